@@ -27,7 +27,7 @@ PAUSE_S = 2.0
 
 def report(running: Running, size_bytes: int) -> None:
     maps = -(-size_bytes // split_sizes.max_split_bytes(size_bytes))
-    reducers = min(auto_reducers.for_size(size_bytes), auto_reducers.most_for(size_bytes))
+    reducers = min(auto_reducers.for_size(size_bytes), auto_reducers.max_for_size(size_bytes))
     lines = 2 * reducers  # of a split: so it has a key for each partition
     text = "".join(f"{line:06}{index:06}\tab\n" for index in range(maps) for line in range(lines))
     files.write(running.client, "/plan/in", io.BytesIO(text.encode()))

@@ -106,7 +106,7 @@ class Connection:
         self._hub.close()
 
     def submit_job(self, spec: "JobSpec", code: bytes) -> Record:
-        return self._record("submit_job", _with_login(spec), _small(code))
+        return self._record("submit_job", _with_login(spec), _checked_size(code))
 
     def new_job(self, spec: "JobSpec", code: bytes, *, replace: bool = False) -> Record:
         """Store a job without starting it.
@@ -115,7 +115,7 @@ class Connection:
         that job's output.
         """
         method = "replace_job" if replace else "new_job"
-        return self._record(method, _with_login(spec), _small(code))
+        return self._record(method, _with_login(spec), _checked_size(code))
 
     def run_job(self, name: str, reuse_options: Sequence[str] = ()) -> Record:
         if reuse_options:
@@ -123,7 +123,9 @@ class Connection:
         return self._record("run_job", name)
 
     def preview_job(self, spec: "JobSpec", code: bytes) -> list[str]:
-        return list(self._record("preview_job", msgspec.to_builtins(spec), _small(code))["lines"])
+        return list(
+            self._record("preview_job", msgspec.to_builtins(spec), _checked_size(code))["lines"]
+        )
 
     def preview_run(self, name: str, reuse_options: Sequence[str] = ()) -> list[str]:
         return list(self._record("preview_run", name, list(reuse_options))["lines"])
@@ -367,7 +369,7 @@ def _with_login(spec: "JobSpec") -> Record:
     return {**msgspec.to_builtins(spec), "login": login}
 
 
-def _small(code: bytes) -> bytes:
+def _checked_size(code: bytes) -> bytes:
     """Return `code`, or raise `JobError` if it is too large to store.
 
     The client checks this because a master drops a much larger call without an error message.

@@ -78,7 +78,7 @@ def _winners(record: JobRecord, tasks: Iterable[PastTask]) -> Iterator[TaskRecor
 
 def keep_tasks(store: Store, job: str, run: str, subjob: str, tasks: Sequence[PastTask]) -> None:
     """Store the tasks of one subjob in the job's history."""
-    items = _of_tasks(job, run, subjob, tasks)
+    items = _task_items(job, run, subjob, tasks)
     store.multi_put(items)
     # The job may have been removed while this master was paused. Nothing else would delete
     # these keys then.
@@ -86,7 +86,7 @@ def keep_tasks(store: Store, job: str, run: str, subjob: str, tasks: Sequence[Pa
         store.multi_delete(items)
 
 
-def of_end(record: JobRecord, subjobs: Mapping[str, Sequence[PastTask]]) -> dict[str, bytes]:
+def final_items(record: JobRecord, subjobs: Mapping[str, Sequence[PastTask]]) -> dict[str, bytes]:
     """Return the keys and values to add to the history when a run ends.
 
     They hold the tasks of `subjobs` and the final record. The caller must delete them again if
@@ -94,17 +94,17 @@ def of_end(record: JobRecord, subjobs: Mapping[str, Sequence[PastTask]]) -> dict
     """
     items: dict[str, bytes] = {}
     for subjob, tasks in subjobs.items():
-        items |= _of_tasks(record.name, record.run, subjob, tasks)
+        items |= _task_items(record.name, record.run, subjob, tasks)
     return items | {store_keys.past_run(record.name, record.run): msgspec.json.encode(record)}
 
 
-def _of_tasks(job: str, run: str, subjob: str, tasks: Sequence[PastTask]) -> dict[str, bytes]:
+def _task_items(job: str, run: str, subjob: str, tasks: Sequence[PastTask]) -> dict[str, bytes]:
     prefix = store_keys.past_tasks(job, run, subjob)
-    parts = enumerate(_cut(map(msgspec.json.encode, tasks)))
+    parts = enumerate(_join_lines(map(msgspec.json.encode, tasks)))
     return {f"{prefix}{number:05d}": part for number, part in parts}
 
 
-def _cut(lines: Iterable[bytes]) -> Iterator[bytes]:
+def _join_lines(lines: Iterable[bytes]) -> Iterator[bytes]:
     """Join lines into store values, starting a new value after `PART_BYTES`."""
     part: list[bytes] = []
     size = 0

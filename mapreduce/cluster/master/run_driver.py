@@ -99,7 +99,7 @@ class RunDriver:
 
         def should_retry(error: DynamoError) -> bool:
             nonlocal reason
-            if waits := is_outage(error) and self._waits(request, deadline):
+            if waits := is_outage(error) and self._retries_during_outage(request, deadline):
                 reason = self._run.commit_waits_for = f"the store: {in_one_line(str(error))}"
             return waits
 
@@ -110,7 +110,7 @@ class RunDriver:
             if reason:
                 self._run.commit_waits_for = ""
 
-    def _waits(self, request: Request[Any], deadline: float) -> bool:
+    def _retries_during_outage(self, request: Request[Any], deadline: float) -> bool:
         """Return whether to retry a request that failed because of a store outage.
 
         Dry runs and takeovers don't retry, because a user or all other jobs are waiting for them.
@@ -289,7 +289,7 @@ class RunDriver:
         )
         record = self._leader.records[self._name] = records.storable(record)
         master_log.ended(run.last.name, *run.end)
-        self._history = history.of_end(record, tasks) | master_log.close(run.id)
+        self._history = history.final_items(record, tasks) | master_log.close(run.id)
 
     @property
     def _record(self) -> JobRecord:

@@ -102,9 +102,11 @@ class MasterService:
         self._forwarder = forwarding.ReportForwarder()
         for role, names in CALLS_OF_USERS.items():
             for method in names.split():
-                setattr(self, method, self._of_term(_call(role)(getattr(ClientService, method))))
+                setattr(
+                    self, method, self._on_current_term(_call(role)(getattr(ClientService, method)))
+                )
 
-    def _of_term(self, method: Call) -> Call:
+    def _on_current_term(self, method: Call) -> Call:
         """Wrap a `ClientService` method so that it runs on the current term's service."""
 
         @functools.wraps(method)

@@ -12,7 +12,7 @@ from mapreduce.engine.plan.options import MIB
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.shuffle.sampling import size_of
 
-FEW = 8
+SMALL_JOB_REDUCERS = 8
 """A job gets a reducer per MiB of input up to this count, so small jobs use several cores."""
 LARGE_BYTES = 64 * MIB
 """The input per reducer of larger jobs. More reducers would make every map store more pieces."""
@@ -23,16 +23,16 @@ def for_splits(splits: Iterable[Split], spec: JobSpec) -> int:
     """Return the number of reducers for a step that reads these splits."""
     size_bytes = sum(map(size_of, splits))
     wanted = for_size(size_bytes)
-    return wanted if spec.limits_tasks else min(wanted, most_for(size_bytes))
+    return wanted if spec.limits_tasks else min(wanted, max_for_size(size_bytes))
 
 
-def most_for(size_bytes: int) -> int:
+def max_for_size(size_bytes: int) -> int:
     """Return the maximum number of reducers for an input of this size.
 
     The limit doubles only when the input grows eightfold, because otherwise the pieces of
     a large input would become tiny.
 
-    >>> [most_for(size * 10**9) for size in (8, 30, 100, 1000, 5000)]
+    >>> [max_for_size(size * 10**9) for size in (8, 30, 100, 1000, 5000)]
     [128, 128, 256, 512, 1024]
     """
     return min(MAX_REDUCERS, LARGE_INPUT_BYTES // LARGE_BYTES << doublings(size_bytes) // 3)
@@ -46,5 +46,5 @@ def for_size(size_bytes: int) -> int:
     """
     small = -(-size_bytes // MIB)
     large = -(-size_bytes // LARGE_BYTES)
-    wanted = min(MAX_REDUCERS, max(1, min(small, FEW), large))
+    wanted = min(MAX_REDUCERS, max(1, min(small, SMALL_JOB_REDUCERS), large))
     return 1 << (wanted - 1).bit_length()

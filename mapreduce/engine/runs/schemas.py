@@ -61,7 +61,9 @@ def unify(
     tasks: list[RewriteTask] = []
     for name, group in outputs.items():
         is_parquet = spec.outputs.get(name, spec.output_format).startswith("parquet")
-        schema, others = (_one_schema if is_parquet else _one_header)(group, "" if name else table)
+        schema, others = (_common_schema if is_parquet else _common_header)(
+            group, "" if name else table
+        )
         for part in others:
             attempt = AttemptId(TaskId(errand, "map", len(tasks)), 1)
             task = RewriteTask(attempt=attempt, part=part, schema=schema)
@@ -72,7 +74,7 @@ def unify(
     return empty, tasks
 
 
-def _one_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
+def _common_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
     """Return the common header, and the parts whose header differs from it."""
     deciding = [part for part in parts if part.records] or parts
     headers = [table or "[]", *(part.schema for part in deciding)]
@@ -80,7 +82,7 @@ def _one_header(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
     return json.dumps(names), [part for part in parts if json.loads(part.schema) != names]
 
 
-def _one_schema(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
+def _common_schema(parts: Sequence[Part], table: str) -> tuple[str, list[Part]]:
     """Return the common Parquet schema, and the parts whose schema differs from it."""
     from mapreduce.data.formats.parquet import schemas  # it needs pyarrow
 

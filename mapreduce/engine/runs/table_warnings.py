@@ -31,21 +31,21 @@ def dropped(table: str, old: Iterable[str], new: Iterable[str]) -> Iterator[str]
     if gone := sorted(before - after - {""}):
         yield (
             f"overwrite has deleted the partitions of {table} for which the job had no rows: "
-            f'{_some(gone)}; to keep their old rows, give overwrite="partitions" '
+            f'{_brief(gone)}; to keep their old rows, give overwrite="partitions" '
             "(--overwrite-partitions)"
         )
 
 
 def shrunk(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     """Yield a warning if replaced partitions have become much smaller."""
-    changes = [
+    losses = [
         f"{partition} from {sum(old[partition]):,} to {sum(new[partition]):,} bytes"
         for partition in sorted(old.keys() & new.keys())
         if _has_shrunk(old[partition], new[partition])
     ]
-    if changes:
+    if losses:
         yield (
-            f"the job has shrunk partitions of {table}: {_some(changes)}; if it had only late rows "
+            f"the job has shrunk partitions of {table}: {_brief(losses)}; if it had only late rows "
             "for them, load them again in full, and add such rows with append=True"
         )
 
@@ -67,14 +67,14 @@ def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     present = {folder for partition in old for folder in _levels(partition)}
     known = {hive.likely_values(folder): folder for folder in sorted(present)}
     added = sorted({folder for partition in new for folder in _levels(partition)} - present)
-    duplicates = [
+    twins = [
         f"{folder} beside {other}"
         for folder in added
         if (other := known.get(hive.likely_values(folder)))
     ]
-    if duplicates:
+    if twins:
         yield (
-            f"the job has written {_some(duplicates)} in {table}, and the rows of both stay: if they "
+            f"the job has written {_brief(twins)} in {table}, and the rows of both stay: if they "
             "are one value, delete the new folder and write the value as the table spells it; "
             "read(types={NAME: str}) keeps that spelling"
         )
@@ -90,9 +90,9 @@ def _levels(partition: str) -> Iterator[str]:
 def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[str]:
     """Yield a warning if the `new` columns lack some of the table's `old` columns."""
     if new and (missing := [repr(name) for name in old if name not in new]):
-        added = _some([repr(name) for name in new if name not in old])
+        added = _brief([repr(name) for name in new if name not in old])
         yield (
-            f"the new rows lack columns of the table {table}: {_some(missing)}"
+            f"the new rows lack columns of the table {table}: {_brief(missing)}"
             f"{added and f', and have {added} instead'}; rename their fields, or give them None"
         )
 
@@ -126,14 +126,14 @@ def misaligned(table: str, old: str, new: str, form: Any, *, may_lack: bool) -> 
 
 def exports(table: str, names: Iterable[str]) -> Iterator[str]:
     """Yield a warning if the table's folder contains merged files that no job wrote."""
-    if foreign := [name for name in names if holds_output(name) and not is_part(name)]:
+    if strays := [name for name in names if holds_output(name) and not is_part(name)]:
         yield (
-            f"the table {table} has {_some(foreign)}, which no job has written, and whose rows are "
+            f"the table {table} has {_brief(strays)}, which no job has written, and whose rows are "
             "read with the others: if they are a copy, move them elsewhere"
         )
 
 
-def _some(names: Sequence[str]) -> str:
+def _brief(names: Sequence[str]) -> str:
     """Join the first few names for a message, and count the rest."""
     more = len(names) - SHOWN
     return ", ".join(names[:SHOWN]) + f" and {more:,} more" * (more > 0)

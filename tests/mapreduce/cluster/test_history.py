@@ -22,7 +22,7 @@ def ended(store: MemoryStore) -> JobRecord:
 def test_the_record_and_the_tasks_of_a_run_are_kept() -> None:
     store = MemoryStore()
     record = ended(store)
-    store.multi_put(history.of_end(record, {"wc-1a2b.1": [TASK]}))
+    store.multi_put(history.final_items(record, {"wc-1a2b.1": [TASK]}))
     assert history.runs(store, "wc") == [record]
     assert list(history.tasks(store, "wc", "wc-1a2b")) == [TASK]
 
@@ -33,7 +33,7 @@ def test_the_last_runs_of_a_replaced_job_are_kept() -> None:
     for number in range(history.RUNS_KEPT + 2):
         run = f"wc-{number:04d}"
         record = msgspec.structs.replace(first, run=run, started_at=float(number))
-        store.multi_put(history.of_end(record, {f"{run}.1": [TASK]}))
+        store.multi_put(history.final_items(record, {f"{run}.1": [TASK]}))
     history.forget_old_runs(store, "wc")
     kept = [record.run for record in history.runs(store, "wc")]
     assert kept == [f"wc-{number:04d}" for number in range(history.RUNS_KEPT + 1, 1, -1)]
@@ -60,7 +60,7 @@ def test_history_that_is_stored_during_the_removal_of_its_job_is_deleted(
 
     def delete_late(key: str) -> None:
         if key == store_keys.status("wc"):
-            store.multi_put(history.of_end(record, {"wc-1a2b.1": [TASK]}))
+            store.multi_put(history.final_items(record, {"wc-1a2b.1": [TASK]}))
         delete(key)
 
     monkeypatch.setattr(store, "delete", delete_late)

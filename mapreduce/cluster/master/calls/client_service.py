@@ -124,7 +124,7 @@ class ClientService(Control):
         self._await_idle(name)
         if name not in self._records:
             return self._create(spec, code)
-        old = self._own(name)
+        old = self._owned_record(name)
         replacement.check_replaceable(old)
         with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
             self._blocking(records.recover_output, self._store, old)
@@ -223,7 +223,7 @@ class ClientService(Control):
         """
         self.await_workers([])
         self._await_idle(name)
-        before = self._own(name)
+        before = self._owned_record(name)
         self._check_startable(before)
         self._check_paths(before)
         self._check_output(before)
@@ -253,7 +253,7 @@ class ClientService(Control):
 
     def preview_run(self, name: str, reuse_options: list[str]) -> dict[str, list[str]]:
         """Describe what `run_job_with` would reuse and run, in the form of `preview_job`."""
-        self._check_paths(self._own(name))
+        self._check_paths(self._owned_record(name))
         spec, code = self._blocking(records.read_spec, self._store, name)
         return self._preview(records.with_reuse(spec, reuse_options), code)
 

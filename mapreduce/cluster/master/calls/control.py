@@ -89,7 +89,7 @@ class Control(queries.Queries):
         This deletes its record, specification, code, side files, plans, logs and history.
         """
         self._await_idle(name)
-        record = self._own(name)
+        record = self._owned_record(name)
         if record.state is JobState.RUNNING:
             raise JobError(f"job {name!r} is running; `mapreduce kill_job {name}` ends it")
         with self._dispatcher.reserving(name):
@@ -118,16 +118,16 @@ class Control(queries.Queries):
             raise JobError(f"no worker {name!r} is alive; `mapreduce status` lists those that are")
         self._dispatcher.mailbox(name).drain(draining)
 
-    def _own(self, name: str) -> JobRecord:
+    def _owned_record(self, name: str) -> JobRecord:
         """Return a job's record, or raise `NotPermitted` if the caller may not change the job."""
-        record = self._known(name)
+        record = self._existing_record(name)
         who = caller.get()
         if record.owner not in ("", who.name):
             who.require(Role.ADMIN, f"change the job {name} of {record.owner}")
         return record
 
     def _checked_running(self, name: str) -> JobRecord:
-        record = self._own(name)
+        record = self._owned_record(name)
         if record.state is not JobState.RUNNING:
             raise JobError(f"job {name!r} is not running, it is {record.state.value}")
         return record

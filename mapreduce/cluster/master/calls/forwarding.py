@@ -17,7 +17,7 @@ from dynamo.net.transport.sockets import shared
 TIMEOUT_S = 1.2
 """The timeout for a forwarded report. It must be longer than the leader holds a report (0.5 s),
 and shorter than the worker waits (1.5 s)."""
-LONGEST_S = 300.0
+MAX_TIMEOUT_S = 300.0
 """The cap on a forwarded call's timeout, which is longer than any client call needs."""
 
 
@@ -35,7 +35,7 @@ def forward(
         return connection("call_for", *arguments, protocols=release.SERVER_TO_MASTER)
 
     try:
-        return {"result": on_connection(leader, min(LONGEST_S, timeout_s), shared(), call)}
+        return {"result": on_connection(leader, min(MAX_TIMEOUT_S, timeout_s), shared(), call)}
     except zerorpc.RemoteError as error:
         return {"error": [error.name, error.msg]}
     except zerorpc.TimeoutExpired:

@@ -52,7 +52,7 @@ class Queries:
         self, name: str, sums: Callable[..., dict[str, Any]] = live_record.summed
     ) -> JobRecord:
         """Return a job's record, with live progress if the job is running."""
-        record = self._known(name)
+        record = self._existing_record(name)
         run = self._tracker.run(record.run)
         if record.state is not JobState.RUNNING or run is None:
             return record
@@ -89,8 +89,8 @@ class Queries:
         The record includes the job's inline output, if any, until that output has been stored.
         """
         deadline = time.monotonic() + min(HOLD_S, at_most_s)
-        self._dispatcher.silences.awaited(self._known(name).run)
-        while self._known(name).state is JobState.RUNNING:
+        self._dispatcher.silences.awaited(self._existing_record(name).run)
+        while self._existing_record(name).state is JobState.RUNNING:
             left_s = deadline - time.monotonic()
             if left_s <= 0:
                 break
@@ -111,7 +111,7 @@ class Queries:
 
         Task times are not included; `mapreduce.cluster.history.tasks` reads them from the store.
         """
-        self._known(name)
+        self._existing_record(name)
         return self._blocking(history.runs, self._store, name)
 
     def latest_tasks(self, name: str) -> list[PastTask]:
@@ -119,7 +119,7 @@ class Queries:
 
         The tasks of earlier steps are in the job's history in the store.
         """
-        run = self._tracker.run(self._known(name).run)
+        run = self._tracker.run(self._existing_record(name).run)
         if run is None:
             return []
         known = filter(self._scheduler.knows, (subjob.name for subjob in run.unfinished()))
@@ -131,7 +131,7 @@ class Queries:
 
     def output(self, name: str) -> dict[str, Any]:
         """Return the path and files of a job's output."""
-        record = self._known(name)
+        record = self._existing_record(name)
         if record.state is not JobState.SUCCEEDED:
             kept = f"; what it was to replace stays in {record.output!r}"
             raise JobError(
@@ -181,7 +181,7 @@ class Queries:
             )
         return worker
 
-    def _known(self, name: str) -> JobRecord:
+    def _existing_record(self, name: str) -> JobRecord:
         self._dispatcher.find(name)
         if name not in self._records:
             raise JobError(f"no job {name!r}; `mapreduce jobs` lists all jobs")
