@@ -218,7 +218,7 @@ class SocketThread:
         """Run `function` in the socket thread, and return its result or raise its error."""
         with self._starting.setdefault(os.getpid(), threading.Lock()):
             if self._thread is None or not self._thread.is_usable:
-                context = SocketContext(self._key, self._cluster)
+                context = SocketContext(self._key, self._cluster, may_be_stale=True)
                 self._sockets = MasterSockets(self._addresses, context)
                 self._thread = HubThread("master-client", context)
             thread = self._thread

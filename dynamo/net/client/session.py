@@ -57,7 +57,7 @@ class Session:
         self.id = f"client-{uuid4().hex}"
         self.rounds = Rounds(next_id)
         self._last_puts: KeyByPut = {}
-        self.context = SocketContext(key, Identity(cluster))
+        self.context = SocketContext(key, Identity(cluster), may_be_stale=True)
         self.hub = HubThread("dynamo-client", self.context)
         self.hub.call(lambda: self._start(Router(self.id, addresses, prefer, self.context, relay)))
         _at_exit_of_multiprocessing_child(self)

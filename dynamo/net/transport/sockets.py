@@ -103,7 +103,8 @@ class OpenConnection(Protocol):
 class SocketContext(zerorpc.Context):  # type: ignore[misc]
     """A ZeroMQ context whose connections are authenticated with `key`.
 
-    If the key file changes, new connections use its new contents.
+    If the key file changes, new connections use its new contents. `may_be_stale` says that the
+    file may have changed since `key` was read, as for a client that connects at its first use.
     """
 
     # pyzmq permits only attributes that the class declares.
@@ -121,7 +122,9 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
     _id_prefix: bytes
     _id_numbers: Iterator[int]
 
-    def __init__(self, key: KeyFile | None, cluster: Identity = ANY_CLUSTER) -> None:
+    def __init__(
+        self, key: KeyFile | None, cluster: Identity = ANY_CLUSTER, *, may_be_stale: bool = False
+    ) -> None:
         super().__init__()
         self.max_sockets = SOCKETS
         self.key = key
@@ -133,7 +136,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
         self._listened = 0
         self._id_prefix = secrets.token_hex(8).encode()
         self._id_numbers = count()
-        self._read_at = _modified_at(key)
+        self._read_at = 0 if may_be_stale else _modified_at(key)
 
     def socket(self, kind: int) -> GreenSocket:
         return GreenSocket(self, kind)

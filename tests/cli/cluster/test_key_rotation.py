@@ -65,11 +65,14 @@ def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
         ann, old = str(tmp_path / "ann.key"), tmp_path / "old.key"
         done(mapreduce("keys", "add", "ann", "-o", ann, *at))
         keyfiles.write(old, keyfiles.read(tmp_path / "keys" / "server.key"))
+        unused = Client(config.node_addresses.values(), key=ann, timeout_s=DEADLINE_S)
         with writing(config, ann):
             assert "is announced" in done(mapreduce("keys", "rotate", *at)).output
             assert is_served(config, str(old))
             assert is_served(config, ann)  # and so the file learns the new key
             assert "refuse the old one" in done(mapreduce("keys", "rotate", *at)).output
+        with unused:  # it has read its key file before the rotation, and connects only now
+            assert unused.put("first", b"use").nodes
         assert not is_served(config, str(old))
         assert is_served(config, ann)
         done(mapreduce("status", *at))
