@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-LONGEST_REQUEST_S = 900.0
+MAX_REQUEST_S = 900.0
 """The limit up to which `Progress` can extend a request's duration.
 
 It is far below the default `reap_after_s`, which must outlast every message in flight.

@@ -107,7 +107,7 @@ def test_it_may_not_if_nodes_ignore_progress():
 
 
 def test_no_request_goes_on_for_ever(monkeypatch):
-    monkeypatch.setattr(pending, "LONGEST_REQUEST_S", 15.0)
+    monkeypatch.setattr(pending, "MAX_REQUEST_S", 15.0)
     cluster = Cluster(3, Node)
     cluster.slow_down("n3", bytes_per_s=50_000)
     assert cluster.put("key", w=3).after_s == pytest.approx(15.0, abs=0.1)

@@ -29,7 +29,7 @@ from dynamo.protocol.messages import (
     with_dots,
 )
 from dynamo.protocol.overtaken import OvertakenPut
-from dynamo.protocol.settings import LONGEST_REQUEST_S
+from dynamo.protocol.settings import MAX_REQUEST_S
 
 
 class PartlyWritten(NamedTuple):
@@ -103,7 +103,7 @@ class Operation:
         self.deadline = math.inf
         """When the operation times out. The router sets this, so earlier delays don't count."""
         now = time.monotonic()
-        self.ends_by = now + LONGEST_REQUEST_S
+        self.ends_by = now + MAX_REQUEST_S
         self.began_at = began_at or now
         """The monotonic start time. For a put, it is taken just before the put's timestamp."""
         self.keeps_time = keeps_time
@@ -171,7 +171,7 @@ class Operation:
         may_wait_s = 0.0
         if self.traffic is Traffic.BULK and not isinstance(request, GetRing):
             is_fixed = self.is_strict or self.failed
-            may_wait_s = (request.timeout_s if is_fixed else LONGEST_REQUEST_S) / 2
+            may_wait_s = (request.timeout_s if is_fixed else MAX_REQUEST_S) / 2
         is_application = self.traffic is Traffic.APPLICATION
         return Envelope(sender, node, request, self.may_return, is_application, may_wait_s)
 

@@ -24,7 +24,7 @@ from dynamo.net.client.router import Router
 from dynamo.net.identity import Identity
 from dynamo.net.transport.hub import BLOCKED_S, CLOSED, HubThread
 from dynamo.net.transport.sockets import SocketContext
-from dynamo.protocol.settings import LONGEST_REQUEST_S
+from dynamo.protocol.settings import MAX_REQUEST_S
 
 log = logging.getLogger("dynamo.client")
 
@@ -66,7 +66,7 @@ class Session:
         """Wait for unfinished `put_async` calls and warn of failures, without closing."""
         with suppress(Unreachable, TimeoutError):  # the hub is closed, or blocked
             puts = self.hub.call(self.router.async_puts, BLOCKED_S)
-            wait(puts, 0.0 if is_interrupt(sys.exception()) else LONGEST_REQUEST_S)
+            wait(puts, 0.0 if is_interrupt(sys.exception()) else MAX_REQUEST_S)
             _warn_of_failed(puts)
 
     # Methods that run in the hub thread ----------------------------------------------------------

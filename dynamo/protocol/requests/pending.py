@@ -16,7 +16,7 @@ from dynamo.protocol.messages import (
     Reply,
 )
 from dynamo.protocol.replica.replica import Replica
-from dynamo.protocol.settings import LONGEST_REQUEST_S
+from dynamo.protocol.settings import MAX_REQUEST_S
 from dynamo.values.wording import listed
 
 
@@ -52,7 +52,7 @@ class RequestContext:
 
     def prolong(self, now: float) -> Envelope:
         """Restart the timeout, and return a `Progress` notice for the client."""
-        renewed = min(now + self._timeout_s, self.began_at + LONGEST_REQUEST_S)
+        renewed = min(now + self._timeout_s, self.began_at + MAX_REQUEST_S)
         self.deadline = max(self.deadline, renewed)
         return self.answer(Progress(0))
 

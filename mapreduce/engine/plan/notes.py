@@ -39,13 +39,13 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.topic}: {self.text}"
 
 
-def of_context(warnings: Iterable[str], shared: Iterable[str]) -> tuple[Note, ...]:
+def from_warnings(warnings: Iterable[str], shared: Iterable[str]) -> tuple[Note, ...]:
     """Convert the warnings in a task's `Context` into notes."""
     own = (Note(topic="warning", text=text) for text in warnings)
     return *own, *(Note(topic="warning", text=text, subject=SHARED + text) for text in shared)
 
 
-def of_rows(reasons: Iterable[str]) -> tuple[Note, ...]:
+def for_row_fallbacks(reasons: Iterable[str]) -> tuple[Note, ...]:
     """Return notes that say why a task had to convert Arrow tables into slower Python rows."""
     texts = (f"tables became rows, which are slower, because {why}" for why in sorted(reasons))
     return tuple(Note(topic="rows", text=text) for text in texts)

@@ -116,8 +116,8 @@ def run_attempt(
         waited_seconds=task.waited_s,
         notes=tuple(output_types.warnings(task, parts))
         + notes.distinct(task.notes)
-        + notes.of_rows(task.context.reasons_for_rows)
-        + notes.of_context(task.context.warnings, task.context.shared_warnings),
+        + notes.for_row_fallbacks(task.context.reasons_for_rows)
+        + notes.from_warnings(task.context.warnings, task.context.shared_warnings),
         is_async=task.context.is_async,
         sightings=task.context.sightings,
     )
