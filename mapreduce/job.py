@@ -344,9 +344,7 @@ class Job:
             )
         except BaseException as error:
             if isinstance(error, InputMissing) and any(error.path in paths for paths in lists):
-                error.add_note(
-                    "strings in a list are paths; to map the strings, write Items([...])"
-                )
+                error.add_note("strings in a list are paths; to map the strings, use Items([...])")
             if temp_folder is not None and temp_folder.exists():
                 temp_folder.rmdir()
             raise

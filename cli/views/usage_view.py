@@ -17,11 +17,11 @@ def text(usage: Usage) -> str:
     """Describe resource usage in one line.
 
     >>> text(Usage(cpu_seconds=1.5, peak_memory_bytes=80 << 20, records=1200))
-    '1.50 s of processor time, peak memory 80.0 MiB, 1,200 records'
+    '1.50 s of CPU time, peak memory 80.0 MiB, 1,200 records'
     """
     cpu, memory, _ = cells(usage)
     records = show.number_of(usage.records, "record")
-    return f"{cpu} of processor time, peak memory {memory}, {records}"
+    return f"{cpu} of CPU time, peak memory {memory}, {records}"
 
 
 def cells(usage: Usage | None) -> tuple[str, str, str]:

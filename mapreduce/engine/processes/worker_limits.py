@@ -100,7 +100,7 @@ class WorkerLimits(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
         seconds above the share.
         """
         what, allowed = {
-            "cpu_share": (f"{taken:.1f} s too much processor time, although paused", "a share"),
+            "cpu_share": (f"{taken:.1f} s too much CPU time, although paused", "a share"),
             "memory_mb": (f"{_mib(taken)} of memory", _mib(self.task_memory_bytes)),
             "disk_mb": (f"{_mib(taken)} of disk for its files", _mib(self.task_disk_bytes)),
             "processes": (f"{taken:.0f} processes", f"{self.processes}"),

@@ -36,6 +36,6 @@ def total(usages: Iterable[Usage]) -> Usage:
 def in_words(used: Usage) -> str:
     """Describe an attempt's usage for its error message, for runs that have no job history."""
     return (
-        f"It had used {used.cpu_seconds:.2f} s of processor time, and "
+        f"It had used {used.cpu_seconds:.2f} s of CPU time, and "
         f"{used.peak_memory_bytes >> 20:,} MiB of memory at its peak."
     )

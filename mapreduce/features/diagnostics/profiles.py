@@ -40,7 +40,7 @@ def check(code_kind: str) -> None:
     if code_kind == "executables":
         raise JobError(
             "profiling shows lines of Python, and this job runs programs: leave out --profile; "
-            "the summary has their processor time and memory"
+            "the summary has their CPU time and memory"
         )
     if not is_installed():
         raise JobError(NOT_INSTALLED)

@@ -34,7 +34,7 @@ def test_run_prints_the_usage_and_the_hottest_line(mapreduce: Call, source: Path
     paths = source, source.with_name("in"), "-o", source.with_name("o")
     ran = mapreduce("run", *paths, "--profile", "--details")
     assert HOT_LINE in ran.output
-    assert "of processor time, peak memory" in ran.output
+    assert "of CPU time, peak memory" in ran.output
 
 
 def test_programs_are_not_profiled(mapreduce: Call, source: Path) -> None:

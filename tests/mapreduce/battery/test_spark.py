@@ -124,7 +124,7 @@ def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
     assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")
 
 
-USED = r"\d+\.\d\d s of processor time, and [1-9][\d,]* MiB of memory at its peak"
+USED = r"\d+\.\d\d s of CPU time, and [1-9][\d,]* MiB of memory at its peak"
 
 
 def test_attempts_that_fail_or_are_killed_are_retried(tmp_path: Path) -> None:

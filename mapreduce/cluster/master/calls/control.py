@@ -109,7 +109,7 @@ class Control(queries.Queries):
         """
         who = caller.get()
         if all_users:
-            who.require(Role.ADMIN, "clear the cache of other people")
+            who.require(Role.ADMIN, "clear the cache of other users")
         return self._dispatcher.cache_keeper.clear(patterns, None if all_users else who.name)
 
     def drain_worker(self, name: str, draining: bool) -> None:

@@ -52,7 +52,7 @@ def login(fields: dict[str, Any]) -> str:
     """
     name = fields.get("login", "")
     if not isinstance(name, str):
-        raise RequestError(f"the job's `login` must be a text, not {type(name).__name__}")
+        raise RequestError(f"the job's `login` must be a string, not {type(name).__name__}")
     return "".join(filter(str.isprintable, name[:_LOGIN_CHARACTERS]))
 
 

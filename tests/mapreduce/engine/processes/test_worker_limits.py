@@ -248,7 +248,7 @@ def test_who_has_an_accomplice_that_continues_it_is_ended(tmp_path: Path) -> Non
                 os.kill(pid, signal.SIGCONT)
         error = bench.done.get(timeout=DEADLINE_S).error
         assert bench.run("pass", number=2).error == ""
-    assert "too much processor time, although paused; worker w1 allows a task" in error
+    assert "too much CPU time, although paused; worker w1 allows a task" in error
     assert "cpu_share = 5%" in error
 
 

@@ -77,7 +77,7 @@ def test_the_local_runner_says_what_a_killed_attempt_had_used(line):
     def hangs(key, value):
         signal.pause()
 
-    with pytest.raises(JobFailed, match=r"It had used [\d.]+ s of processor time, and \d+ MiB"):
+    with pytest.raises(JobFailed, match=r"It had used [\d.]+ s of CPU time, and \d+ MiB"):
         Job("hangs", mapper=hangs, max_attempts=1, time_limit_s=1).run(line)
 
 
