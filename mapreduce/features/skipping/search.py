@@ -22,12 +22,6 @@ Range = tuple[int, int]
 
 FAILURES = 2
 """A task searches for bad records after this many failures, which rules out transient causes."""
-MAX_BAD_ITEMS = 1000
-"""The maximum number of items that a task skips, unless `skip_bad_records` is higher.
-
-All items of one key count as one bad record. Without this limit, a function that always
-fails would be probed for every item.
-"""
 
 
 def is_due(spec: JobSpec, task: TaskSpec) -> bool:
@@ -117,7 +111,7 @@ class _TaskSearch:
 
     def _search_at(self, gate: int, count: int) -> Outcome | None:
         """Find the bad indexes at a gate. Return an outcome only if the attempt must fail."""
-        binary_search = search(count, max(self._limit, MAX_BAD_ITEMS))
+        binary_search = search(count, limit=count)  # `_check_limit` ends it earlier
         probe = next(binary_search)
         while True:
             outcome = self._run_without_bad(gate, probe)
@@ -125,26 +119,23 @@ class _TaskSearch:
                 return outcome
             if outcome.result is None and probe[1] - probe[0] == 1:
                 self._errors.setdefault(gate, {})[probe[0]] = outcome.error
-                if failure := self._check_limits(gate, outcome.error):
+                if failure := self._check_limit(gate, outcome.error):
                     return failure
             try:
                 probe = binary_search.send(outcome.result is not None)
             except StopIteration:
                 return None
 
-    def _check_limits(self, gate: int, error: str) -> Outcome | None:
+    def _check_limit(self, gate: int, error: str) -> Outcome | None:
         """Return a failed outcome if the task would have to skip too much."""
         limit = self._limit
         count = sum(map(len, self._errors.values()))
         if gate != RECORDS and count > limit:
-            if count > MAX_BAD_ITEMS:
-                limit = max(limit, MAX_BAD_ITEMS)
-            else:
-                # Only a probe that succeeds can report which records the items are from.
-                listing = self._run_without_bad(gate, (0, 0))
-                if listing.result is None:
-                    return listing
-                count = count_records(listing.result.skipped)
+            # Only a probe that succeeds can report which records the items are from.
+            listing = self._run_without_bad(gate, (0, 0))
+            if listing.result is None:
+                return listing
+            count = count_records(listing.result.skipped)
         if count <= limit:
             return None
         return Outcome(attempt=self._task_spec.attempt, error=_describe_too_many(limit, error))

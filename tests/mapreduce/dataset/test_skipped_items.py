@@ -9,7 +9,6 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.errors import JobFailed
-from mapreduce.features.skipping import search
 from tests import lengths
 
 pytestmark = pytest.mark.slow
@@ -83,12 +82,9 @@ def test_items_of_different_keys_count_separately() -> None:
         rows().sort("n", reducers=1).map(check).collect(**SKIP)
 
 
-def test_the_search_gives_up_on_a_function_that_always_fails(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(search, "MAX_BAD_ITEMS", 3)
-    with pytest.raises(JobFailed, match="more bad records than the 3 "):
-        rows().repartition(1).map(lambda row: row.typo).collect(**SKIP)
+def test_all_items_of_one_key_count_once(tmp_path: Path) -> None:
+    result = rows().sort("k").map(lambda row: row["missing"]).write(tmp_path / "out", **SKIP)
+    assert result.counters["skipped_records"] == len(ROWS)
 
 
 def test_a_task_with_two_bad_items_of_one_key_is_reused(tmp_path: Path) -> None:
