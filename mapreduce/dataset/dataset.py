@@ -1018,7 +1018,7 @@ class Dataset(Computable[T_co]):
         return Dataset(layout.repartitioned(self._node, int(count)))
 
     def zip_with_index(self) -> Dataset[tuple[T_co, int]]:
-        """Number the items from 0, giving pairs (item, index).
+        """Pair each item with its position from 0, giving pairs (item, index).
 
         The items are stored and read twice, as for `repartition`.
 

@@ -26,12 +26,17 @@ class LocalCluster(Cluster):
         assert Dataset.read("/be.txt").flat_map(str.split).count(cluster=cluster) == 6
     ```
 
-    Without a `folder` the data is temporary, so read results inside the block. With a `folder`, the
-    data is kept there with a cluster.ini. The same call then starts the cluster again, and so does
-    `mapreduce up` in that folder.
+    The servers stop at the latest when the program ends, even if it is killed.
 
-    The servers stop at the latest when the program ends, even if it is killed. Raises `DynamoError`
-    with the end of a server's log if that server can't start.
+    Args:
+        nodes: Number of store nodes.
+        workers: Number of workers.
+        folder: Where to keep the data, with a cluster.ini. The same call then starts the cluster
+            again, and so does `mapreduce up` in that folder. Without a folder the data is
+            temporary, so read results before the cluster is closed.
+
+    Raises:
+        DynamoError: A server can't start. The message includes the end of its log.
     """
 
     def __init__(self, nodes: int = 3, workers: int = 2, folder: str | Path | None = None) -> None:
