@@ -15,7 +15,7 @@ def warnings(expression: Expression, used: Mapping[Path, Column]) -> Iterator[st
     """
     families: dict[Path | str, str] = {path: family(column.type) for path, column in used.items()}
     sides = ({families.get(op, op) for op in operands} for operands in expression.comparisons)
-    if any({"text", "number"} <= compared for compared in sides):
+    if any({"text", "number"} <= kinds for kinds in sides):
         yield (
             f"`{expression}` compares a string with a number, so '19.99' may count as 20: convert "
             "the text, as with read(types=...) or ::double"
