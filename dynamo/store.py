@@ -592,25 +592,25 @@ class Store:
         Returns:
             The id that appears in `Sightings.stopped` while this process is stopped, or "" if
             the store uses no connections.
-        """
+        """  # noqa: D401
         return ""
 
     def witnesses(self) -> tuple[str, ...]:
-        """Internal: return the ids of the node processes that `stay_connected` last reached."""
+        """Internal: return the ids of the node processes that `stay_connected` last reached."""  # noqa: D401
         return ()
 
     def sightings(self) -> Sightings:
         """Internal: ask the nodes which clients that called `stay_connected` are stopped.
 
         Raises `Unreachable` unless the nodes at all of the client's addresses answer.
-        """
+        """  # noqa: D401
         return Sightings(set(), set())
 
     def corrupt_keys(self) -> set[str]:
         """Internal: return the keys of which a reachable node has an unrepaired corrupt copy.
 
         Other replicas of these keys may be intact.
-        """
+        """  # noqa: D401
         return set()
 
     def _start_threads(self) -> None:

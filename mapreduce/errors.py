@@ -133,13 +133,13 @@ class BadPair(BadRecord):
     """Internal: the named output that the pair was written to, or "" for the main output."""
 
     def late(self, is_about: Callable[[Any], bool] | None = None) -> Self:
-        """Internal: mark the error as detected after other records were mapped."""
+        """Internal: mark the error as detected after other records were mapped."""  # noqa: D401
         self.is_current = False
         self.is_about = is_about or self.is_about
         return self
 
     def of_key(self, key: object) -> Self:
-        """Internal: mark the error as detected late, and caused by a pair with this key."""
+        """Internal: mark the error as detected late, and caused by a pair with this key."""  # noqa: D401
         return self.late(lambda value: is_pair(value) and bool(value[0] == key))
 
 

@@ -360,7 +360,7 @@ class Job:
 
         If `inputs` is empty, the job's own inputs are used. `input_format` overrides both the
         job's format and the formats of these inputs.
-        """
+        """  # noqa: D401
         sources = self._inputs(inputs)
         if input_format is not None:
             sources = tuple(
@@ -378,7 +378,7 @@ class Job:
         """Internal: return the job's `JobSpec` and its pickled code.
 
         With `as_objects`, the job writes pickled pairs, whatever its own output format is.
-        """
+        """  # noqa: D401
         sources = self._inputs(inputs)
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value

@@ -204,7 +204,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         return infos, [name for name in listed if name not in infos]
 
     def file_infos(self, names: Iterable[str]) -> dict[str, Info]:
-        """Internal: return the `info` of those of `names` that are files, in few round trips."""
+        """Internal: return the `info` of those of `names` that are files, in few round trips."""  # noqa: D401
         began_at = time.monotonic()
         readings = self.store.multi_get(names)
         infos = {

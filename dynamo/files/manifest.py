@@ -139,7 +139,7 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
         """Internal: return the digest of the chunk at `index`, counting across all extents.
 
         Returns None if the file has no digests.
-        """
+        """  # noqa: D401
         start = index * DIGEST_BYTES
         return self.digests[start : start + DIGEST_BYTES] if self.digests else None
 

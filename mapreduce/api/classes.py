@@ -166,7 +166,7 @@ class PartitionReducer(TaskObject, ABC):
         """Yield the pairs of the result. The task calls this once, after the last piece."""
 
     def reduce_all(self, pieces: Iterator[tuple[str, Iterator[Pair]]]) -> Iterable[Pair] | None:
-        """Internal: call `reduce` for each (map task name, pairs) in `pieces`, then `output`."""
+        """Internal: call `reduce` for each (map task name, pairs) in `pieces`, then `output`."""  # noqa: D401
         for task, pairs in pieces:
             map_output = list(pairs)
             try:

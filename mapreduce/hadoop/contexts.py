@@ -125,7 +125,7 @@ class TaskContext:
         """Do nothing. Unlike in Hadoop, a task need not report progress to stay alive."""
 
     def taken(self) -> list[Pair]:
-        """Internal: remove and return the buffered pairs."""
+        """Internal: remove and return the buffered pairs."""  # noqa: D401
         pairs = self._pairs.copy()
         self._batcher.clear()
         del self._pairs[: len(pairs)]  # a thread may have written more meanwhile
@@ -136,7 +136,7 @@ class TaskContext:
 
         `run` is paused while the caller processes each batch. If the generator is closed early,
         an exception is raised in `run`, and any pairs that it writes afterwards are lost.
-        """
+        """  # noqa: D401
         running = greenlet.greenlet(run)
         thread = threading.get_ident()
 
@@ -210,7 +210,7 @@ class MapContext(TaskContext):
     def __init__(
         self, context: Context, settings: Settings, user: str, records: Iterable[Pair]
     ) -> None:
-        """Internal: only tasks create contexts."""
+        """Internal: only tasks create contexts."""  # noqa: D401
         super().__init__(context, settings, user)
         self.current_value: Any = None
         """The value of the current record."""
@@ -253,7 +253,7 @@ class ReduceContext(TaskContext):
         *,
         combines: bool = False,
     ) -> None:
-        """Internal: only tasks create contexts."""
+        """Internal: only tasks create contexts."""  # noqa: D401
         super().__init__(context, settings, user)
         self.values: Iterator[Any] = iter(())
         """An iterator over the values of the current group. They need not fit into memory."""

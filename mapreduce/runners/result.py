@@ -77,7 +77,7 @@ class RunResult:
         records: int | None = None,
         decoder: OutputDecoder | None = None,
     ) -> None:
-        """Internal: runners create results."""
+        """Internal: runners create results."""  # noqa: D401
         self.output = output
         """The output folder."""
         self.summary = summary
@@ -178,7 +178,7 @@ class RunResult:
         return "\n".join([title, *rows, *([f"and {more:,} more"] if more else [])])
 
     def remove_with_me(self, folder: Path) -> None:
-        """Internal: delete `folder` when this result is garbage-collected, or else at exit."""
+        """Internal: delete `folder` when this result is garbage-collected, or else at exit."""  # noqa: D401
         self._is_temporary = True
         weakref.finalize(self, _remove_folder, folder, os.getpid())
 

@@ -235,7 +235,7 @@ class Client(Store):
         """Internal: ask the nodes to log that this user is about to delete the folder `path`.
 
         Returns whether any node has logged it.
-        """
+        """  # noqa: D401
         arguments = self._addresses, self._context, path, files, size_bytes, purge
         return self._hub.call(lambda: tell_nodes(*arguments))
 

@@ -22,7 +22,7 @@ class FunctionContext:
     """A function's view of the task that calls it, as returned by `mapreduce.context()`."""
 
     def __init__(self, task: Context, *, keeps_rejected: bool) -> None:
-        """Internal: call `mapreduce.context()`."""
+        """Internal: call `mapreduce.context()`."""  # noqa: D401
         self._task = task
         self._keeps_rejected = keeps_rejected
         self._reader: int | None = threading.get_ident()

@@ -61,7 +61,7 @@ class JobHandle:
     """
 
     def __init__(self, name: str, to: Connections) -> None:
-        """Internal: call `Cluster.submit` or `Cluster.job`."""
+        """Internal: call `Cluster.submit` or `Cluster.job`."""  # noqa: D401
         self.name = name
         """The name of the job, for `Cluster.job` and for commands."""
         self._to = to
