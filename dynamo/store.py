@@ -150,6 +150,13 @@ class Store:
       default to the cluster's quorums, or to `n` if that is less.
     - `timeout_s` is the time limit of a request in seconds. Without it, the limits that were
       passed to `Client` apply.
+
+    Examples:
+        >>> from dynamo.store import MemoryStore
+        >>> store = MemoryStore()  # for a cluster: dynamo.Client("127.0.0.1:7401")
+        >>> written = store.put("colour", b"green")
+        >>> store.get("colour").value
+        b'green'
     """
 
     # A subclass must implement `_read`, `_write`, `_list` and `locate`. The private hooks receive
