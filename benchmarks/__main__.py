@@ -17,6 +17,7 @@ BENCHMARKS = {
     "objects": "small requests and listings of S3, beside Garage",
     "s3": "the S3 gateway: large files beside put and get, its memory, and pages of listings",
     "links": "files over slow links, beside plain TCP; what a distant node is sent to catch up",
+    "request_cost": "the CPU time of a single get and put",
     "engines": "the store on LevelDB and on RocksDB, in turns",
     "keys": "the store and a job with encrypted connections and without, in turns",
     "growth": "keys, a large file and many small ones: what ten times as much takes",

@@ -18,7 +18,7 @@ DASK = Contestant("Dask, distributed", python("warm_dask"), ("dask", "distribute
 
 
 def main(actions: int = ACTIONS) -> None:
-    print("| | median, ms | 99%, ms | median ÷ ours |")
+    print("| | median, ms | 99%, ms | ours ÷ this median |")
     print("|---|---:|---:|---:|")
     ours = None
     for one in (*OURS, DASK):

@@ -22,7 +22,7 @@ COMMIT_KEYS = 1000
 
 
 def main() -> None:
-    print(f"batches of {KEYS:,} keys: thousands of keys a second")
+    print(f"batches of {KEYS:,} keys: thousands of keys a second; ratios are our time ÷ LevelDB's")
     print(f"{'':8} {'put':>8} {'LevelDB':>8} {'ratio':>6} {'get':>10} {'LevelDB':>8} {'ratio':>6}")
     with cluster() as running, tempfile.TemporaryDirectory() as folder:
         disks = [LevelDisk(Path(folder, str(number))) for number in range(3)]
@@ -34,8 +34,8 @@ def main() -> None:
             get = _rate(partial(running.client.multi_get, keys))
             disk_get = _rate(partial(_read, disks[:2], keys))
             print(
-                f"round {number:2} {put:8.1f} {disk_put:8.1f} {put / disk_put:6.2f} "
-                f"{get:10.1f} {disk_get:8.1f} {get / disk_get:6.2f}",
+                f"round {number:2} {put:8.1f} {disk_put:8.1f} {disk_put / put:6.2f} "
+                f"{get:10.1f} {disk_get:8.1f} {disk_get / get:6.2f}",
                 flush=True,
             )
         for disk in disks:

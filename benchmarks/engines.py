@@ -1,7 +1,7 @@
 """The store on LevelDB and on RocksDB, in turns.
 
 Two clusters of three nodes on one disk, N=3, W=2, R=2, fsync on, one for each engine. Each row is
-measured on one and then on the other, and what counts is the ratio.
+measured on one and then on the other, and the ratio is RocksDB's time divided by LevelDB's.
 """
 
 import io
@@ -40,7 +40,7 @@ def main() -> None:
 def _row(what: str, level: Running, rocks: Running, rate: Callable[[Running, int], float]) -> None:
     """Medians of all rounds; `rate` is given the number of the round."""
     pairs = [(rate(level, number), rate(rocks, number)) for number in range(ROUNDS)]
-    ratios = sorted(theirs / ours for ours, theirs in pairs)
+    ratios = sorted(ours / theirs for ours, theirs in pairs)
     ours, theirs = (median(rates) for rates in zip(*pairs))
     print(
         f"{what:>22} {ours:9,.0f} {theirs:9,.0f} {median(ratios):6.2f} "

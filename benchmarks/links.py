@@ -32,7 +32,7 @@ def main() -> None:
         return
     with Network([*NODES, "laptop"]) as network, network.entered("laptop"):
         with _nodes(network) as config, _client(config) as store:
-            print("| link | file | upload ÷ TCP's rate | download ÷ TCP's rate |")
+            print("| link | file | upload ÷ TCP's time | download ÷ TCP's time |")
             print("|---|---:|---:|---:|")
             for mbit_per_s, round_trip_s, size_mb in LINKS:
                 with network.slow("laptop", mbit_per_s, round_trip_s):
@@ -70,7 +70,7 @@ def _ratios(network: Network, config: ClusterConfig, data: bytes) -> tuple[float
         up_s = _seconds(lambda: files.write(store, "/file", io.BytesIO(data)))
     with _client(config) as store:
         down_s = _seconds(lambda: sum(map(len, files.read(store, "/file"))))
-    return plain_s / up_s, plain_s / down_s
+    return up_s / plain_s, down_s / plain_s
 
 
 def _send_plainly(network: Network, data: bytes) -> None:

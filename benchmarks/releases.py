@@ -46,6 +46,8 @@ ROWS = {
     "load": "`multi_put`, seconds",
     "callers": f"puts a second from {CALLERS} callers",
 }
+RATES = ("tasks", "callers")
+"""The rows whose figures are rates. Their ratios are inverted, so that above 1 means slower."""
 AIM = "aim: nothing takes more than 1.05 times as long as in the last release"
 
 
@@ -72,12 +74,13 @@ def main(arguments: Sequence[str] = ()) -> None:
 def report(ours: Sequence[Figures], theirs: Sequence[Figures]) -> None:
     if len({figures.get("checksum") for figures in (*ours, *theirs)}) > 1:
         raise SystemExit("the outputs of the sorts differ")
-    print("| | this release | the other | ratio |")
+    print("| | this release | the other | time ratio |")
     print("|---|---:|---:|---:|")
     for name, title in ROWS.items():
         if name in ours[0]:
-            one, other = (statistics.median(turn[name] for turn in side) for side in (ours, theirs))
-            print(f"| {title} | {one:,.1f} | {other:,.1f} | {one / other:.2f} |")
+            new, old = (statistics.median(turn[name] for turn in side) for side in (ours, theirs))
+            ratio = old / new if name in RATES else new / old
+            print(f"| {title} | {new:,.1f} | {old:,.1f} | {ratio:.2f} |")
     print(f"\n{AIM}")
 
 

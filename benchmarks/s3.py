@@ -94,7 +94,7 @@ def _transfers(running: Running, gateway: Gateway, size_mb: int) -> Iterator[tup
     ):
         own_s, our_s = _medians_in_turns([own, ours], ROUNDS)
         yield f"{name} of {size_mb:,} MB, MB/s", size_mb / our_s
-        yield "the same ÷ that without the gateway", own_s / our_s
+        yield "its time ÷ the time without the gateway", our_s / own_s
 
 
 def _memory(gateway: Gateway, size_mb: int, large_mb: int) -> Iterator[tuple[str, float]]:

@@ -8,7 +8,8 @@ when it was due. All processes share this machine, so the fair control is `spin`
 each core, which does not touch the store. Three nodes with fsync, a master and a worker.
 
 Each neighbour runs three times: alone, beside the application, and the same with yielding off. The
-store is filled once, and each run begins with a copy of it.
+store is filled once, and each run begins with a copy of it. Each row of latencies also reports the
+machine's CPU use and the latency of a bare fsync during the same run.
 """
 
 import argparse
@@ -28,7 +29,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from benchmarks import failures
+from benchmarks import failures, machine
 from benchmarks.cluster import Latencies, Running
 from benchmarks.measured import ROOT
 from benchmarks.programs.neighbours import CONFIG, LINES, SPARE
@@ -45,7 +46,7 @@ KEYS, LINES_BYTES, MISSED_KEYS = 500_000, 280_000_000, 100_000
 """At scale 1."""
 LEAD_S = 1.0
 """The application runs so long before its neighbour begins."""
-CONTROLS = {"alone": "nothing", "spin": "busy processors"}
+CONTROLS = {"alone": "nothing", "spin": "busy CPUs"}
 NEIGHBOURS = {
     **CONTROLS,
     "upload": "an upload",
@@ -54,11 +55,11 @@ NEIGHBOURS = {
     "sort": "a sort",
     "job": "a job with the output `keys:`",
     "load": "`multi_put`",
-    "loaders": "eight of them at once",
+    "loaders": "eight concurrent `multi_put` calls",
     "join": "a node that joins",
     "return": "a node that has missed keys",
 }
-AIMS = "aims: 99% at most 3 times that beside busy processors; the neighbour at most 4 times slower"
+AIMS = "aims: 99% at most 3 times that beside busy CPUs; the neighbour at most 4 times slower"
 
 
 class Figures(NamedTuple):
@@ -67,9 +68,11 @@ class Figures(NamedTuple):
     p99_9_ms: float
     beside_s: float
     """The neighbour's time beside the application."""
+    busy_cores: float
+    fsync_p99_ms: float
     alone_s: float = 0.0
     unyielding_p99_ms: float = 0.0
-    """With `latency_target_ms = 0`. The controls have neither this figure nor `alone_s`."""
+    """With `latency_target_ms = 0`. Like `alone_s`, it is 0 if it was not measured."""
 
 
 def main(arguments: Sequence[str] = ()) -> None:
@@ -82,7 +85,7 @@ def main(arguments: Sequence[str] = ()) -> None:
         for _ in range(options.rounds):
             for name, rounds in found.items():
                 rounds.append(measure(folder, name, options))
-                print(f"  {name}:", *(f"{one:.1f}" for one in rounds[-1]), file=sys.stderr)
+                print(f"  {name}:", *(f"{figure:.1f}" for figure in rounds[-1]), file=sys.stderr)
     report({name: Figures(*map(statistics.median, zip(*found[name]))) for name in found})
 
 
@@ -95,34 +98,53 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--target-ms", help="latency_target_ms of cluster.ini")
     parser.add_argument("--folder", type=Path, help="keeps the filled store for the next run")
+    parser.add_argument(
+        "--latency-only", action="store_true", help="skip the runs alone and with yielding off"
+    )
     return parser
 
 
-def report(found: dict[str, Figures]) -> None:
+def report(rows: dict[str, Figures]) -> None:
+    """Print the application's latencies, and then what yielding gains and costs."""
     print(
-        "| beside | median, ms | 99% | 99.9% | 99% ÷ busy | 99%, yielding off "
-        "| its time, s | alone, s | ratio |"
+        "| beside | median, ms | 99%, ms | 99.9%, ms | 99% ÷ busy CPUs "
+        "| CPU use, cores | bare fsync, 99%, ms |"
     )
-    print("|---|" + "---:|" * 8)
-    for name, one in found.items():
-        busy = f"{one.p99_ms / found['spin'].p99_ms:.1f}" if "spin" in found else ""
-        cells = [NEIGHBOURS[name], *(f"{ms:,.0f}" for ms in one[:3]), busy, "", "", "", ""]
-        if name not in CONTROLS:
-            times = (one.beside_s, one.alone_s, one.beside_s / one.alone_s)
-            cells[5:] = (f"{one.unyielding_p99_ms:,.0f}", *(f"{figure:.1f}" for figure in times))
-        print(f"| {' | '.join(cells)} |")
+    print("|---|" + "---:|" * 6)
+    for name, row in rows.items():
+        ratio = f"{row.p99_ms / rows['spin'].p99_ms:.1f}" if "spin" in rows else ""
+        print(
+            f"| {NEIGHBOURS[name]} | {row.median_ms:,.0f} | {row.p99_ms:,.0f} "
+            f"| {row.p99_9_ms:,.0f} | {ratio} | {row.busy_cores:.1f} | {row.fsync_p99_ms:,.1f} |"
+        )
+    if bulk_rows := {name: row for name, row in rows.items() if row.alone_s}:
+        print(
+            "\n| bulk work | 99% with yielding, ms | 99% without, ms "
+            "| beside the application, s | alone, s | beside ÷ alone |"
+        )
+        print("|---|" + "---:|" * 5)
+        for name, row in bulk_rows.items():
+            print(
+                f"| {NEIGHBOURS[name]} | {row.p99_ms:,.0f} | {row.unyielding_p99_ms:,.0f} "
+                f"| {row.beside_s:.1f} | {row.alone_s:.1f} | {row.beside_s / row.alone_s:.1f} |"
+            )
     print(f"\n{AIMS}")
 
 
 def measure(folder: Path, name: str, options: argparse.Namespace) -> Figures:
     def served(target_ms: str | None) -> Figures:
+        loads: list[machine.MachineLoad] = []
         with neighbour(folder, name, options, target_ms) as (client, work):
-            latencies, beside_s = serve(client, int(KEYS * options.scale), work)
-        quantiles = (1000 * latencies[int(len(latencies) * q)] for q in (0.5, 0.99, 0.999))
-        return Figures(*quantiles, beside_s)
+            latencies, beside_s = serve(
+                client,
+                int(KEYS * options.scale),
+                lambda: loads.append(machine.load_during(work, folder)),
+            )
+        median, p99, p99_9 = (1000 * latencies[int(len(latencies) * q)] for q in (0.5, 0.99, 0.999))
+        return Figures(median, p99, p99_9, beside_s, *loads[0])
 
     figures = served(options.target_ms)
-    if name in CONTROLS:
+    if name in CONTROLS or options.latency_only:
         return figures
     with neighbour(folder, name, options, options.target_ms) as (_, work):
         alone_s = timed(work)

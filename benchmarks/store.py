@@ -67,7 +67,7 @@ def _etcd(folder: Path) -> Iterator[Etcd | None]:
 
 
 def _head(what: str) -> None:
-    print(f"{what} a second; latency in ms (median, 99.9%)")
+    print(f"{what} a second; latency in ms (median, 99.9%); ratios of time per request")
     print(
         f"{'callers':>8} {what:>8} {'median':>7} {'99.9%':>7} {'echo':>8} {'÷ echo':>7} "
         f"{'etcd':>7} {'median':>7} {'99.9%':>7} {'÷ etcd':>7}"
@@ -76,9 +76,9 @@ def _head(what: str) -> None:
 
 def _row(callers: int, ours: Latencies, echo: Latencies, etcd: Latencies) -> None:
     rate, echo_rate, etcd_rate = (len(each) / SECONDS for each in (ours, echo, etcd))
-    row = f"{callers:8} {rate:8,.0f} {_times(ours)} {echo_rate:8,.0f} {rate / echo_rate:7.2f}"
+    row = f"{callers:8} {rate:8,.0f} {_times(ours)} {echo_rate:8,.0f} {echo_rate / rate:7.2f}"
     if etcd:
-        row += f" {etcd_rate:7,.0f} {_times(etcd)} {rate / etcd_rate:7.2f}"
+        row += f" {etcd_rate:7,.0f} {_times(etcd)} {etcd_rate / rate:7.2f}"
     print(row, flush=True)
 
 

@@ -53,7 +53,7 @@ def main() -> None:
 def compare(seconds: float, tasks: int) -> None:
     """The table: ours, which took so long for `tasks`, and the others."""
     ours = tasks / seconds
-    print("| | tasks | tasks a second | ÷ ours |")
+    print("| | tasks | tasks a second | our time ÷ theirs |")
     print("|---|---:|---:|---:|")
     print(f"| ours, on the cluster | {tasks:,} | {ours:,.0f} | 1.00 |")
     for other in OTHERS:

@@ -51,7 +51,7 @@ def main() -> None:
             actions_s += actions(running.config.path, JOBS // TURNS)
     action = warm.tail(actions_s)
     ours = warm.tail([sum(steps) for steps in took])
-    print("| | median, ms | 99%, ms | median ÷ ours |")
+    print("| | median, ms | 99%, ms | ours ÷ this median |")
     print("|---|---:|---:|---:|")
     print(row("ours, on the cluster", ours, ours))
     print(row("ours, an action of a `Dataset`", action, ours))
@@ -69,7 +69,7 @@ def main() -> None:
 
 
 def row(name: str, found: Tail, ours: Tail) -> str:
-    share = found.median_ms / ours.median_ms
+    share = ours.median_ms / found.median_ms
     return f"| {name} | {found.median_ms:.0f} | {found.tail_ms:.0f} | {share:.2f} |"
 
 

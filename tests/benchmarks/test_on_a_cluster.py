@@ -16,8 +16,10 @@ from benchmarks import (
     pieces,
     real_sorts,
     releases,
+    request_cost,
     scans,
     serving,
+    store,
     straggler,
     tables,
     tasks,
@@ -152,6 +154,11 @@ def test_two_installations_take_turns(monkeypatch, tmp_path, capsys):
     assert [float(row[3].rstrip("|")) > 0 for row in rows] == [True] * len(releases.ROWS)
 
 
+def test_a_lower_rate_than_the_other_release_is_a_ratio_above_one(capsys):
+    releases.report([{"tasks": 80.0}], [{"tasks": 100.0}])
+    assert "| 80.0 | 100.0 | 1.25 |" in capsys.readouterr().out
+
+
 def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
     ours = [{"sort": 7.0, "checksum": 1}, {"sort": 9.0, "checksum": 1}]
     releases.report(ours, [{"sort": 10.0, "checksum": 1}])
@@ -164,9 +171,23 @@ def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
 def test_an_application_is_timed_beside_its_neighbours(capsys):
     small = ["--scale", "0.002", "--missed", "300", "--seconds", "0.5", "--rounds", "1"]
     serving.main([*small, "--only", "spin", "loaders", "return"])
-    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:5]]
-    assert all(float(row[4]) > 0 for row in rows)
-    assert all(float(cell.replace(",", "")) > 0 for row in rows[1:] for cell in row[5:8])
+    latencies, yielding, _ = map(figures_in, capsys.readouterr().out.split("\n\n"))
+    assert [[figure > 0 for figure in row] for row in latencies] == [[True] * 6] * 3
+    assert [[figure > 0 for figure in row[:4]] for row in yielding] == [[True] * 4] * 2
+
+
+@pytest.mark.long
+def test_the_cpu_time_of_gets_and_puts_is_reported(monkeypatch, capsys):
+    monkeypatch.setattr(store, "SECONDS", 0.5)
+    request_cost.main(rounds=1)
+    rows = figures_in(capsys.readouterr().out)
+    assert [row[0] for row in rows] == [1, 1, 100, 100]
+    assert all(nodes_ms > 0 for _, nodes_ms, _ in rows)
+
+
+def figures_in(table):
+    rows = table.replace(",", "").splitlines()[2:]
+    return [[float(cell) for cell in row.split("|")[2:-1]] for row in rows]
 
 
 @pytest.mark.long
