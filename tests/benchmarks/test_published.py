@@ -1,0 +1,50 @@
+"""The chart, the README and the benchmark pages agree with each other."""
+
+import re
+from xml.etree import ElementTree
+
+import pytest
+
+from benchmarks import chart
+from benchmarks.measured import ROOT
+
+SUMMARY = ROOT / "benchmarks/README.md"
+TOPICS = sorted(set(SUMMARY.parent.glob("*.md")) - {SUMMARY})
+
+
+@pytest.fixture
+def rows():
+    return chart.comparisons(chart.README.read_text("utf-8"), "Speed")
+
+
+def test_the_chart_is_up_to_date(rows):
+    assert chart.CHART.read_text("utf-8") == chart.draw(rows), "run python -m benchmarks.chart"
+
+
+def test_the_published_figures_can_be_read_off_the_axis(rows):
+    svg = ElementTree.parse(chart.CHART)
+    ticks = {t.text: float(t.get("x")) for t in svg.findall("{*}text[@text-anchor='middle']")}
+    decade = ticks["10"] - ticks["1"]
+    assert rows
+    for row, dot, bar in zip(rows, svg.findall("{*}circle"), svg.findall("{*}line"), strict=True):
+        positions = bar.get("x1"), dot.get("cx"), bar.get("x2")
+        ratios = [10 ** ((float(x) - ticks["1"]) / decade) for x in positions]
+        assert ratios == pytest.approx([row.low, row.median, row.high], rel=0.03)
+        assert ratios == sorted(ratios)
+
+
+def test_a_ratio_outside_the_axis_is_an_error():
+    with pytest.raises(ValueError, match="outside the axis"):
+        chart.draw([chart.Comparison("a sort", "GNU sort", 2, 1, 1000)])
+
+
+def test_the_readme_repeats_rows_of_the_summary(rows):
+    summary = chart.comparisons(SUMMARY.read_text("utf-8"), "Compared with other tools")
+    assert set(rows) <= set(summary)
+
+
+@pytest.mark.parametrize("page", TOPICS, ids=lambda page: page.name)
+def test_each_section_with_a_table_names_its_release(page):
+    for section in page.read_text("utf-8").split("\n## "):
+        if "\n|---" in section:
+            assert re.search(r"Measured for \d+\.\d+\.\d+", section), section.splitlines()[0]
