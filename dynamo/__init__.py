@@ -1,7 +1,8 @@
 """A Dynamo-style replicated key-value store.
 
 `Client` connects to a running cluster. It has the methods of `dynamo.store.Store`, and
-`dynamo.files` stores files of any size through it.
+`dynamo.files` stores files of any size through it. `dynamo.store.MemoryStore`, which the
+examples use, needs no cluster. Exceptions such as `Conflict` are in `dynamo.errors`.
 
 To read the source, start with `store.py`.
 """

@@ -1,8 +1,10 @@
 """MapReduce in Python: on this machine, on a cluster or on Spark.
 
 Write a pipeline with `Dataset`, or mappers and reducers for a `Job`. `Cluster` starts and
-controls jobs on a cluster. docs/guides/getting-started.md is the tutorial. To read the source,
-begin with job.py.
+controls jobs on a cluster. `LocalCluster` starts a cluster on this machine. Exceptions such as
+`JobFailed` are in `mapreduce.errors`.
+
+docs/guides/getting-started.md is the tutorial. To read the source, begin with job.py.
 """
 
 from importlib import import_module

@@ -86,8 +86,10 @@ class Job:
         steps: The job's steps. Each reads the previous step, or the inputs that it names. The
             last step writes the output.
         inputs: What to read if `run` receives no inputs: paths, `Items`, results or `Input`s.
-        input_format: How files are divided into records: see docs/reference/formats.md.
-        output_format: How pairs are written to files.
+        input_format: How files are divided into records: see docs/reference/formats.md. The
+            mapper's value is a line with "text", and a dict with "csv:header=yes". Plain "csv"
+            gives a list of strings for each row, including the header row.
+        output_format: How pairs are written to files. "text" writes lines of `key TAB value`.
         outputs: Further outputs for `Context.emit(..., to=NAME)`, as a dict from name to format.
         merged: Write one output file instead of one for each reducer.
         partition_by: Fields of the values by which rows are divided into folders such as

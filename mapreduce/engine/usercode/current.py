@@ -85,6 +85,9 @@ class FunctionContext:
         represent is written as its `repr`. Items that were rejected before a `persist` are only
         counted, in the job that `persist` ran. In a `Job` or a command, the named output
         `_rejected=jsonlines:keys=no` has the same effect.
+
+        `Dataset.read("OUTPUT/_rejected-*.jsonl")` reads the rejected items back, as dicts with
+        the fields "reason" and "item".
         """
         if not isinstance(reason, str) or not reason:
             raise JobError(f"reject takes an item and then a short string, not {reason!r:.80}")
