@@ -856,7 +856,7 @@ def resolved(reading: Reading, resolver: Resolver) -> Reading:
 
 
 def _completed(call: Callable[[], _Result]) -> RemoteResult[_Result]:
-    """Return a future that already contains the result or the error of `call`."""
+    """Return a future that already contains the result of `call`, or its `DynamoError`."""
     future: RemoteResult[_Result] = RemoteResult()
     try:
         future.set_result(call())

@@ -202,7 +202,7 @@ def _mapreduce(host: HostConfig) -> str:
 
 
 def on_hosts(hosts: Collection[HostConfig], work: Callable[[HostConfig], None]) -> None:
-    """Call `work` for all `hosts` in parallel; then raise all failures as one error."""
+    """Call `work` for all `hosts` in parallel; then raise their `CommandError`s as one error."""
     with ThreadPoolExecutor(len(hosts)) as threads:
         futures = [threads.submit(work, host) for host in hosts]
         try:

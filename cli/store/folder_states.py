@@ -5,9 +5,10 @@ its upload, or from the end of the previous file at its path, until it is delete
 Going back from the latest deletion, files belong to the same state until we reach a file that
 was deleted before one of them was created, or before an enclosing folder was deleted.
 
-Existing files are kept, except in a job's output, where `_SUCCESS` promises that all parts come
-from one run. A commit gives all its files the same time, which identifies the run. A table that
-jobs have updated contains parts of many runs, and is handled by `table_states`.
+Existing files change only if `replace` is true. Restored files then overwrite the files at their
+paths. In a job's output, the parts of other runs are also deleted, because `_SUCCESS` promises that
+all parts come from one run. A commit gives all its files the same time, which identifies the run.
+A table that jobs have updated contains parts of many runs, and is handled by `table_states`.
 """
 
 import math

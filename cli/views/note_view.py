@@ -8,7 +8,10 @@ from mapreduce.features.report.record import JobRecord
 
 
 def each(record: JobRecord) -> Iterator[tuple[str, str]]:
-    """Yield every note, prefixed with its step number if the job has several steps."""
+    """Yield (topic, text) for each note of a job.
+
+    If the job has several steps, a note about one step begins with that step's number.
+    """
     for note in record.notes:
         yield note.topic, _about(record, [note.step], note.text)
 

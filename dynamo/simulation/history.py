@@ -127,7 +127,7 @@ class Clocks:
 
     def _errors(self, began: float, ended: float) -> Iterator[tuple[float, float, float]]:
         """Yield (start, end, clock error) for each clock setting in effect during this period."""
-        yield -math.inf, math.inf, 0.0
+        yield -math.inf, math.inf, 0.0  # a correct clock is always included
         for settings in self._settings.values():
             ends = [at for at, _ in settings[1:]] + [math.inf]
             for (since, error_s), until in zip(settings, ends):

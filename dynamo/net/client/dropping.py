@@ -1,8 +1,8 @@
 """The client's side of a *drop*, which removes all ephemeral keys with a prefix.
 
 `dynamo.protocol.replica.drops` has the node's side. Nodes of 0.2.0 don't support drops, so each
-member is asked first. If any lacks support, no member drops anything. The caller then deletes
-key by key, and a node that had already dropped its copy would write a non-ephemeral tombstone.
+member is asked first. If any lacks support, the caller deletes key by key instead. The two ways are
+never mixed, because deleting a copy that was already dropped writes a non-ephemeral tombstone.
 """
 
 from collections.abc import Callable, Collection, Mapping

@@ -201,8 +201,9 @@ class Coordinator(Requester):
         return self._forward(ctx, owners, refusal, now)
 
     def _refuse_puts(self, put: Put, only_one: bool) -> tuple[ErrorReason, str] | None:
-        """Return why the keys of `put` are not a valid batch, or None if they are.
+        """Return why a put with zero or several keys is invalid, or None if it is valid.
 
+        `only_one` means that the put must have exactly one key, so it is always refused.
         Keys with different owners mean that the client has a different ring state. The client
         then resends each key separately.
         """

@@ -53,7 +53,10 @@ def is_count(files: object) -> bool:
 
 
 def taken_from(options: dict[str, Any], output: str) -> Layout:
-    """Pop `files` and `file_size` from a job's options, and return them as a checked `Layout`."""
+    """Pop `files` and `file_size` from a job's options, and return them as a checked `Layout`.
+
+    If `files` is not a number, it names side files and is not removed.
+    """
     files = options.pop("files") if is_count(options.get("files")) else None
     size = options.pop("file_size", None)
     if files is None and size is None:

@@ -218,8 +218,8 @@ def _is_chosen_by_options(run: Run, stage: _Stage) -> bool:
 
 def _has_several_items(stage: _Stage, hints: StageHints, task: AttemptProgress) -> bool:
     """Return whether a task's input has several items that separate tasks could process."""
-    # A task counts each batch of records before it calls user code for them, so the count
-    # can exceed 1 while the first record is still being processed.
+    # A task counts a whole batch of records before it calls user code. So this test detects
+    # several records even if the task is still processing its first record.
     has_records = task.usage is not None and task.usage.records > 1
     if stage.kind == "reduce":
         return has_records and (hints.ungroups or not task.has_one_key)

@@ -141,7 +141,7 @@ def _check_mappers(spec: JobSpec, table_mappers: set[str]) -> None:
 
 
 def _partition_reducers(classes: Iterable[ast.ClassDef]) -> set[str]:
-    """Return the names of the direct and indirect subclasses of `PartitionReducer`."""
+    """Return the names of `PartitionReducer` and its direct and indirect subclasses."""
     names = {"PartitionReducer"}
     for node in classes:
         if _bases(node) & names:
