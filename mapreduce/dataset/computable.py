@@ -78,7 +78,7 @@ class Computable(Generic[T_co]):
     ) -> list[T_co]:
         """Run the pipeline and return a list of all items.
 
-        Every action prints warnings, skipped and rejected items, and any profile to stderr. A
+        The action prints warnings, skipped and rejected items, and any profile to stderr. A
         terminal or notebook shows the progress, unless `progress=False`. A notebook's bar
         disappears if the action succeeds within five seconds; otherwise a line says how it
         ended.
