@@ -167,7 +167,7 @@ def test_up_over_ssh_compares_the_numbers_and_not_the_version(
     protocol, tmp_path, become, monkeypatch
 ):
     printed = CliRunner().invoke(main, ["--version"]).stdout.splitlines()
-    monkeypatch.setattr(ssh, "run", lambda *_: ssh.Ended(0, [*printed, "same"], []))
+    monkeypatch.setattr(ssh, "run", lambda *_: ssh.CommandResult(0, [*printed, "same"], []))
     config = write_config(tmp_path, nodes=1, workers=0)
     become(*filter(None, [protocol]))
     if protocol:
