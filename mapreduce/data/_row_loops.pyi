@@ -1,4 +1,4 @@
-"""See `mapreduce.data.row_loops`."""
+"""Type stubs for the compiled versions of the functions in `mapreduce.data.row_loops`."""
 
 from collections.abc import Iterable
 from typing import Any

@@ -1,5 +1,5 @@
 # cython: language_level=3, infer_types=True, boundscheck=False, wraparound=False
-"""The loops of `mapreduce.data.row_loops`, which describes them and has the same in plain Python."""
+"""Compiled loops over rows. `mapreduce.data.row_loops` documents their Python equivalents."""
 
 from libc.stdint cimport uint8_t
 
@@ -33,7 +33,7 @@ def has_plain_values(dict row not None):
 def alike_columns(list rows not None, list names not None):
     cdef tuple keys = tuple(names), columns = tuple([[] for _ in keys])
     cdef Py_ssize_t at
-    for row in rows:  # row by row, so each is fetched from memory once
+    for row in rows:  # the outer loop, so that each row is fetched from memory only once
         if type(row) is not dict or len(<dict>row) != len(keys):
             return None
         try:
@@ -47,7 +47,7 @@ def alike_columns(list rows not None, list names not None):
 def opening_brackets(bytes text not None):
     cdef const uint8_t* data = text
     cdef size_t size = len(text), start, at, total = 0
-    cdef uint8_t count  # with a counter of one byte, the compiler compares many bytes at once
+    cdef uint8_t count  # a one-byte counter lets the compiler vectorize the inner loop
     for start in range(0, size, 128):
         count = 0
         for at in range(start, min(start + 128, size)):

@@ -1,4 +1,4 @@
-"""The interface of the compiled core."""
+"""The interface of the compiled shuffle core."""
 
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
@@ -11,23 +11,29 @@ from mapreduce.engine.shuffle.ordering import Ordering
 source_checksum: int
 
 class Buffer:
-    """Encoded pairs, grouped by key. Keys are indexed in order of arrival until `sort`.
+    """A buffer of encoded pairs, grouped by key.
 
-    With several `partitions`, the buffer computes the default partition of each key or its group.
-    With a `fold`, it accepts only numbers and keeps one per key. `is_sum` means that `fold` is `+`.
-    With `is_exact`, `gather` stops exactly at the pair that exceeds the limit, not shortly after.
+    Keys are indexed in order of arrival until `sort` is called.
+
+    Args:
+        ordering: How the keys are sorted and grouped.
+        partitions: If above 1, the buffer computes the default partition of each key, or of
+            its group if there is a `group_key`.
+        fold: Combines two values. The buffer then accepts only numbers, and keeps one per key.
+        is_sum: Whether `fold` is addition, which the buffer does without calling `fold`.
+        is_exact: Stop `gather` at the pair that exceeds the limit, instead of shortly after.
     """
 
     records: int
     """The number of pairs that were added."""
     held_bytes: int
-    """The buffer's memory, including what sorting will need."""
+    """The memory that the buffer uses, plus the memory that sorting will need."""
     is_uniform: bool
-    """Whether all values are the same immutable object, which is then only counted."""
+    """Whether all values so far are one immutable object, which is counted instead of stored."""
     first: Any
     """The repeated value, if any value was counted instead of stored."""
     has_refused: bool
-    """Whether the buffer has met a pair that needs plain Python. If so, add no more pairs."""
+    """Whether a pair needed the pure Python buffer. If so, the caller must add no more pairs."""
 
     def __init__(
         self,
@@ -41,10 +47,17 @@ class Buffer:
         """Return the number of distinct keys."""
 
     def gather(self, pairs: Iterator[Pair], limit_bytes: int) -> Iterator[Pair] | None:
-        """Add pairs until full or `has_refused`. Return the remaining pairs, or None if done."""
+        """Add pairs until the buffer exceeds `limit_bytes` or sets `has_refused`.
+
+        Returns:
+            The remaining pairs if the call stopped for either reason, and otherwise None.
+        """
 
     def load(self, block: PackedColumns) -> None:
-        """Add a block's entries without decoding the values. Stops at an unsupported key."""
+        """Add a block's entries without decoding the values.
+
+        An unsupported key stops the call and sets `has_refused`.
+        """
 
     def key(self, index: int) -> Any: ...
     def values(self, index: int, shares_first: bool = False) -> KeyValues:
@@ -55,37 +68,50 @@ class Buffer:
         """
 
     def stored(self, index: int) -> tuple[int, list[tuple[bytes, int, int]]]:
-        """Return a key's repeats of `first`, and its chunks as (encoded values, count, size)."""
+        """Return how often a key repeats `first`, and the chunks of its other values.
+
+        Each chunk is a tuple (encoded values, number of values, capacity in bytes).
+        """
 
     def combine(
         self, function: Callable[[Any, KeyValues], KeyValues], least: int
     ) -> tuple[int, int]:
-        """See `PairBuffer.combine`."""
+        """Apply a combiner to each key that has `least` or more values.
+
+        Returns:
+            The number of values that were replaced, and the number that replaced them.
+        """
 
     def assign(self, start: int, partitions: Iterable[int]) -> None:
-        """Set the partitions of the keys from `start` on."""
+        """Set the partitions of consecutive keys, beginning at the index `start`."""
 
     def sort(self, partitions: int = 1) -> list[int]:
-        """Sort the keys, once, by partition and order. Returns where each partition ends."""
+        """Sort the keys by partition and order, and return each partition's end index.
+
+        Call this only once, because sorting overwrites the prefixes that it compares.
+        """
 
     def blocks(
         self, start: int, stop: int, block_bytes: int, has_orders: bool = False
     ) -> Iterator[tuple[PackedColumns, int]]:
-        """Yield a range of keys as blocks with value counts. The buffer must not change."""
+        """Yield the keys from `start` to `stop` as blocks, each with its number of values.
+
+        The buffer must not change meanwhile. `has_orders` adds the column that `Merge` needs.
+        """
 
     def clear(self) -> None: ...
 
 class Merge:
-    """Merges sorted runs of blocks that were written with `has_orders`.
+    """A merge of sorted runs, whose blocks must have been written with `has_orders`.
 
     With `joins_groups`, all keys with the same `group_key` form one group. `limit_bytes` is the
     approximate encoded size of what a method returns.
     """
 
     is_in_group: bool
-    """True if the last group that was taken has more values."""
+    """Whether the most recently returned group has more values, which `take_rest` returns."""
     groups: int
-    """The number of groups that were begun."""
+    """The number of groups read so far, including a partly read group."""
 
     def __init__(
         self, runs: Iterable[Iterable[PackedColumns]], joins_groups: bool = False
@@ -94,7 +120,7 @@ class Merge:
         """Return the keys and values of the next groups. The last group may be incomplete."""
 
     def take_rest(self) -> tuple[bytes, int] | None:
-        """Return more of the last group's values, as arguments for `decoded`, or None."""
+        """Return more of the current group as arguments for `decoded`, or None at its end."""
 
     def take_pairs(self, limit_bytes: int) -> list[Pair]:
         """Return the next batch of pairs in sorted order."""

@@ -1,9 +1,9 @@
 # cython: language_level=3, infer_types=True, auto_pickle=False
 # cython: boundscheck=False, wraparound=False, cdivision=True
-"""The compiled core of the shuffle of pairs. Each included file says what it is for.
+"""The compiled shuffle core, which encodes, groups, sorts and merges pairs.
 
-_core.pyi describes the interface. `make core` compiles it after a change, `make fuzz-core` runs it
-under AddressSanitizer.
+The code is in the included .pxi files, and _core.pyi documents the interface. After a change,
+compile the core with `make core`. `make fuzz-core` tests it under AddressSanitizer.
 """
 
 cimport cython

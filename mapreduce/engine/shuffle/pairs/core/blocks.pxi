@@ -1,11 +1,12 @@
 # Writes and reads the four columns of a block: see `Packed` in mapreduce.engine.shuffle.blocks.
 
 cdef enum:
-    ENTRY_BYTES = 8192  # about the most values in an entry, as entries are never divided
+    # Entries must be small because they are never split.
+    ENTRY_BYTES = 8192  # `add_more` stops extending an entry at about this size
 
 
 cdef struct Entry:
-    # A key with some of its values.
+    # A key with `count` of its values, all encoded. `Key` explains `order` and `group_bytes`.
     Span key
     Span values
     size_t count
@@ -15,9 +16,11 @@ cdef struct Entry:
 
 @cython.final
 cdef class BlockWriter:
+    """A builder that collects entries into the columns of one block at a time."""
+
     cdef Bytes keys, sizes, values, orders
     cdef size_t block_bytes, records
-    cdef size_t last_count, last_bytes  # of the values in the last entry
+    cdef size_t last_count, last_bytes  # number and size of the values in the last entry
     cdef bint has_orders
 
     def __cinit__(self, size_t block_bytes, bint has_orders):
@@ -25,7 +28,7 @@ cdef class BlockWriter:
         self.block_bytes, self.has_orders = block_bytes, has_orders
 
     cdef inline bint has_room(self, const Entry* entry) noexcept:
-        """An entry that is larger than a block gets one for itself."""
+        """Return whether an entry fits into the block. An empty block accepts any entry."""
         cdef size_t size = self.keys.size + self.sizes.size + self.values.size + self.orders.size
         return size == 0 or size + entry.key.size + entry.values.size <= self.block_bytes
 
@@ -44,19 +47,19 @@ cdef class BlockWriter:
         return 0
 
     cdef int add_more(self, const Entry* entry) except -1:
-        """Like `add`, for an entry with the same key as the last one. Small entries are joined."""
+        """Add more values for the previous entry's key, extending that entry if it is small."""
         if not self.records or self.last_bytes > ENTRY_BYTES + entry.key.size:
             return self.add(entry)
         self.values.add(entry.values.data, entry.values.size)
         self.records += entry.count
         self.last_count += entry.count
         self.last_bytes += entry.values.size
-        self.sizes.size -= 8
+        self.sizes.size -= 8  # overwrite the previous entry's count and size
         self.sizes.add_little_endian(self.last_count, 4)
         return self.sizes.add_little_endian(self.last_bytes, 4)
 
     cdef tuple finish(self):
-        """The columns and the number of values. The next block begins."""
+        """Return the block's columns and its number of values, and start an empty block."""
         columns = self.keys.copy(), self.sizes.copy(), self.values.copy(), self.orders.copy()
         records, self.records = self.records, 0
         self.keys.size = self.sizes.size = self.values.size = self.orders.size = 0
@@ -65,9 +68,9 @@ cdef class BlockWriter:
 
 @cython.final
 cdef class BlockReader:
-    """Has the unread part of each column."""
+    """A cursor over a block's entries. Each span is the unread part of a column."""
 
-    cdef tuple owners
+    cdef tuple owners  # keeps alive the bytes objects that the spans point into
     cdef Span keys, sizes, values, orders
 
     def __cinit__(

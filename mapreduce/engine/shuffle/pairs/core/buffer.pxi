@@ -1,23 +1,23 @@
 # The buffer of a map or reduce task: a table of keys, each with chunks of encoded values.
 
 cdef enum:
-    NUMBER_BYTES = 40  # a number and its place in a list
-    LIST_VALUES = 4096  # a combiner gets more values than this lazily
-    LIST_BYTES = 1 << 20  # and also more bytes of values that were only counted
-    QUEUE_GROWTH = 1 << 20  # a queue that is not full adds less to keys and chunks
+    NUMBER_BYTES = 40  # estimated memory of a number in `Buffer.folded`, with its list slot
+    LIST_VALUES = 4096  # if a key has more values than this, they are decoded lazily
+    LIST_BYTES = 1 << 20  # values are also decoded lazily if copies of `first` exceed this size
+    QUEUE_GROWTH = 1 << 20  # upper bound on what a partly filled queue adds to keys and chunks
 
 
 cdef class Buffer:
-    """See _core.pyi."""
+    """A buffer of encoded pairs, grouped by key. _core.pyi documents its interface."""
 
     cdef readonly uint64_t records
     cdef readonly bint is_uniform, has_refused
     cdef KeyTable table
     cdef Queue queue
     cdef Bytes chunks
-    cdef readonly object first  # an immutable value, or NOTHING
-    cdef object last  # the same
-    cdef object singleton  # what `encoded_first` decodes to, if that is always one object
+    cdef readonly object first  # the first value added if it is immutable, or else NOTHING
+    cdef object last  # the value in `encoded_last` if it is known to be immutable, or NOTHING
+    cdef object singleton  # what `encoded_first` decodes to if always the same object, or NOTHING
     cdef Bytes encoded_first, encoded_last
     cdef object fold
     cdef bint is_sum, is_exact
@@ -51,7 +51,7 @@ cdef class Buffer:
     cdef inline uint64_t size(self) except? 0:
         return self.table.held_bytes() + self.chunks.size + NUMBER_BYTES * len(self.folded)
 
-    # Taking pairs --------------------------------------------------------------------------------
+    # Adding pairs --------------------------------------------------------------------------------
 
     def gather(self, pairs, uint64_t limit_bytes):
         cdef uint64_t taken = 0, room = self.room(limit_bytes)
@@ -93,25 +93,26 @@ cdef class Buffer:
         self.flush()
 
     cdef uint64_t room(self, uint64_t limit_bytes) except? 0:
-        """How many bytes the queue may get before the limit is checked again."""
+        """Return how many bytes may be queued before the memory limit must be checked again."""
         cdef KeyTable table = self.table
         cdef uint64_t size = self.size()
         if self.is_exact:
             if table.sort_key is not None or table.group_key is not None:
-                return 0  # their results may have any size
+                return 0  # check after each pair, as these functions' results may have any size
             size += QUEUE_GROWTH
             if 2 * (table.count + QUEUE_PAIRS) > table.mask:
-                size += table.slots.size  # they may double
+                size += table.slots.size  # the queued keys may make the hash table double
         return limit_bytes - min(limit_bytes, size)
 
     cdef refuse(self, pair, pairs):
+        """Set `has_refused`, and return all pairs that were not added, in their order."""
         left = self.flush()
         self.has_refused = True
         return chain(left, (pair,), pairs)
 
     @cython.final
     cdef inline bint encode_value(self, value) except -1:
-        """Set `encoded_last`. Returns False if the value is refused."""
+        """Encode a value into `encoded_last`. Return False if the buffer can't store it."""
         if value is self.last:  # a mapper often emits one object with many keys
             return True
         self.last = NOTHING
@@ -133,12 +134,12 @@ cdef class Buffer:
         return True
 
     cdef list flush(self):
-        """Empty the queue into the table. Returns the pairs that are left after a refusal."""
+        """Move the queued pairs into the table, and return those left over after a refusal."""
         cdef Queue queue = self.queue
         cdef size_t size = queue.size, index = 0
         cdef list left = []
         queue.prefetch_keys(self.table, self.chunks)
-        queue.size = queue.data.size = 0  # also if user code raises an error
+        queue.size = queue.data.size = 0  # reset first, because user code may raise below
         while index < size and not self.has_refused and self.add(queue, index):
             index += 1
         for index in range(index, size):
@@ -175,7 +176,8 @@ cdef class Buffer:
             result = held + value if self.is_sum else self.fold(held, value)
         except Exception as error:
             raise fold_failed(self.fold, error, original, held, value, is_late=True)
-        if not is_small_number(result):  # its size is unknown, and the function may change it
+        # Other results have an unknown size, and `fold` may mutate them later.
+        if not is_small_number(result):
             result, self.has_refused = snapshot(result), True
         self.folded[key.repeats - 1] = result
         return 0
@@ -207,7 +209,10 @@ cdef class Buffer:
         return decode(&encoded, 0)
 
     cdef values_of(self, size_t index, shared):
-        """The values that were counted are all `shared`, or decoded if that is NOTHING."""
+        """Return a key's values, as a list or as `ManyValues`.
+
+        Each repeat of `first` is the object `shared`, or a decoded copy if `shared` is NOTHING.
+        """
         cdef Key* key = self.checked_key(index)
         if self.fold is not None:
             return [self.folded[key.repeats - 1]]
@@ -300,7 +305,8 @@ cdef class Buffer:
         cdef bint is_first
         for index in range(start, stop):
             key = self.checked_key(index)
-            if index + 16 < self.table.count:  # keys are in memory in order of arrival
+            # Keys are stored in order of arrival, so reading them sorted would miss the CPU cache.
+            if index + 16 < self.table.count:
                 prefetch(self.table.key(index + 16))
                 prefetch(chunk_at(self.chunks, self.table.key(index + 8).first_chunk))
             entry.key, entry.order = encoding_of(key), order_of(key)
@@ -329,7 +335,7 @@ cdef class Buffer:
             yield writer.finish()
 
     cdef size_t write_repeats(self, Bytes out, uint64_t repeats) except 0:
-        """Replace the content of `out` with one chunk of the first value. Returns how often."""
+        """Fill `out` with up to a chunk of copies of the first value, and return their number."""
         cdef size_t count = min(repeats, CHUNK_BYTES // self.encoded_first.size or 1)
         out.size = 0
         for _ in range(count):
@@ -338,6 +344,7 @@ cdef class Buffer:
 
 
 cdef inline bint is_small_number(value) except -1:
+    """Return whether a value is a float, a bool, or an int that fits into 64 bits."""
     cdef int overflow = 0
     if type(value) is int:
         PyLong_AsLongLongAndOverflow(value, &overflow)
@@ -346,7 +353,7 @@ cdef inline bint is_small_number(value) except -1:
 
 @cython.final
 cdef class ManyValues:
-    """The values of a key, decoded in parts while they are read."""
+    """An iterable over a key's values that decodes one chunk at a time."""
 
     cdef object counted, chunks, count
 

@@ -1,13 +1,13 @@
-# The encoded values of a key: a linked list of chunks. ../chunks.py has the same layout.
+# A key's encoded values are stored in a linked list of chunks. ../chunks.py uses the same layout.
 
 cdef struct Chunk:
-    # In memory it is followed by `capacity` bytes, which begin with `count` values.
-    uint32_t next  # 0 for the last chunk of a key
+    # A chunk's header. `capacity` bytes follow, of which the first `size` encode `count` values.
+    uint32_t next  # offset of the key's next chunk in `UNIT`s, or 0 if this is the last
     uint32_t capacity, size, count
 
 
 cdef enum:
-    CHUNK_BYTES = 4096  # the capacity of a key's chunks doubles up to this
+    CHUNK_BYTES = 4096  # each new chunk of a key doubles in capacity, up to this size
 
 
 cdef inline Chunk* chunk_at(Bytes chunks, uint32_t offset) noexcept:
@@ -20,12 +20,12 @@ cdef inline Span values_in(const Chunk* chunk) noexcept:
 
 cdef Bytes no_chunks():
     cdef Bytes chunks = Bytes()
-    chunks.extend(UNIT)  # so that no chunk is at 0
+    chunks.extend(UNIT)  # reserve offset 0, which means "no chunk"
     return chunks
 
 
 cdef int append(Bytes chunks, Key* key, Span values, size_t count) except -1:
-    """Add encoded values to those of a key."""
+    """Append `count` encoded values to a key's last chunk, or to a new chunk if they don't fit."""
     cdef Chunk* chunk = chunk_at(chunks, key.last_chunk)
     cdef size_t capacity = values.size
     cdef uint32_t offset = chunks.size // UNIT

@@ -1,20 +1,20 @@
-# Growing arrays of bytes. All memory of the core is in them, so none needs to be freed by hand.
+# Growable byte arrays. They own all memory that the core allocates, so no other code frees any.
 
 cdef enum:
-    MAX_DEPTH = 32  # of tuples in tuples; it limits the recursion
-    MAX_ITEM_BYTES = 1 << 28  # of one key or value, so that sizes fit into 32 bits
-    PAUSE_ITEMS = 1 << 16  # a loop calls `pause` after so many items
+    MAX_DEPTH = 32  # maximum nesting of tuples, which limits the recursion
+    MAX_ITEM_BYTES = 1 << 28  # maximum size of a key or value, so that sizes fit into 32 bits
+    PAUSE_ITEMS = 1 << 16  # long loops call `pause` after this many items
 
 
 cdef struct Span:
-    # Bytes that another object owns.
+    # A view of bytes that another object owns.
     const uint8_t* data
     size_t size
 
 
 @cython.final
 cdef class Bytes:
-    """Pointers into `data` are valid until it grows."""
+    """A growable byte array. Growing it invalidates all pointers into `data`."""
 
     cdef uint8_t* data
     cdef size_t size, capacity
@@ -26,7 +26,7 @@ cdef class Bytes:
         PyMem_RawFree(self.data)
 
     cdef int grow(self, size_t needed) except -1:
-        # By a quarter only: unused capacity counts towards a task's limit of address space.
+        # Add only a quarter, because unused capacity counts towards a task's address space limit.
         cdef size_t capacity = needed + needed // 4 + 64
         cdef void* data = PyMem_RawRealloc(self.data, capacity)
         if data == NULL:
@@ -35,7 +35,7 @@ cdef class Bytes:
         return 0
 
     cdef inline uint8_t* extend(self, size_t size) except NULL:
-        """Append bytes that the caller fills."""
+        """Append `size` uninitialized bytes, and return a pointer to them."""
         if self.size + size > self.capacity:
             self.grow(self.size + size)
         self.size += size
@@ -76,7 +76,10 @@ cdef inline Span span_of(bytes data) noexcept:
 
 
 cdef inline bytes copy_of(Span span):
-    """As in pickle, a single byte becomes a new object too, not the one that Python shares."""
+    """Copy a span into a bytes object.
+
+    As in pickle, even a single byte becomes a new object instead of Python's cached one.
+    """
     cdef bytes copy = PyBytes_FromStringAndSize(NULL, span.size)
     if span.size:
         memcpy(PyBytes_AS_STRING(copy), span.data, span.size)
@@ -92,7 +95,7 @@ cdef inline int compare(Span one, Span other) noexcept:
     return order if order else (one.size > other.size) - (one.size < other.size)
 
 
-# All that comes from a block is read with these functions, which never pass its end.
+# Blocks are read only through the following functions, which check the bounds.
 
 cdef inline const uint8_t* read(Span* unread, size_t size) except NULL:
     if size > unread.size:
@@ -111,7 +114,7 @@ cdef inline uint64_t read_little_endian(Span* unread, int size) except? 0xFFFFFF
 
 
 cdef inline bint skip(Span* unread, uint8_t byte) noexcept:
-    """Read the next byte if it is this one."""
+    """Consume the next byte if it equals `byte`, and return whether it did."""
     if unread.size == 0 or unread.data[0] != byte:
         return False
     unread.data += 1

@@ -1,22 +1,22 @@
-# Merges sorted runs with a heap. Entries with the same order come in the order of their runs.
+# Merges sorted runs with a heap. If entries compare equal, the one from the earlier run is first.
 
 
 @cython.final
 cdef class Run:
-    """A position in a run: `entry`, which is in the block of `reader`."""
+    """A cursor over a sorted run. `entry` is the current entry, and points into `reader`."""
 
     cdef object blocks
     cdef BlockReader reader
     cdef Entry entry
-    cdef uint64_t prefix
-    cdef size_t number
+    cdef uint64_t prefix  # the first eight bytes of `entry.order`, for fast comparisons
+    cdef size_t number  # the run's index, which breaks ties
 
     def __cinit__(self, blocks, size_t number):
         self.blocks, self.number = iter(blocks), number
         self.reader = BlockReader(b"", b"", b"", b"")
 
     cdef bint advance(self) except -1:
-        """Go to the next entry. Returns False at the end. After an error the entry is the same."""
+        """Move to the next entry, or return False at the end. Errors leave `entry` unchanged."""
         cdef BlockReader reader = self.reader
         cdef Entry entry
         while not reader.has_entry():
@@ -38,14 +38,14 @@ cdef class Run:
 
 @cython.final
 cdef class Merge:
-    """See _core.pyi."""
+    """A merge of sorted runs. _core.pyi documents its interface."""
 
     cdef readonly bint is_in_group
     cdef readonly uint64_t groups
     cdef list heap
     cdef bint joins_groups
-    cdef Bytes group  # what the orders of the current group begin with
-    cdef object key  # its first key
+    cdef Bytes group  # the prefix that the orders of all keys in the current group share
+    cdef object key  # the first key of the current group
 
     def __cinit__(self, runs, bint joins_groups=False):
         cdef Run run

@@ -1,8 +1,8 @@
-# Pairs that are encoded, and not yet in the table.
+# A short queue of encoded pairs that are waiting to be added to the key table.
 #
-# To add a pair takes three reads at random places of the memory: its slot, its key, and the key's
-# last chunk. Each takes as long as the mapper needs for a pair. For several pairs at once, the
-# processor waits for these reads in parallel.
+# Adding a pair takes three random memory reads: its slot, its key, and the key's last chunk. Each
+# read takes as long as the mapper needs to produce a pair. Queueing several pairs lets the CPU
+# prefetch their memory in parallel.
 
 cdef enum:
     QUEUE_PAIRS = 32
@@ -11,14 +11,14 @@ cdef enum:
 
 cdef struct Waiting:
     uint32_t hash
-    uint32_t start, rank_bytes, values_bytes  # in `Queue.data`: the rank, then the values
-    uint32_t count  # of values; 0 stands for the buffer's first value
+    uint32_t start, rank_bytes, values_bytes  # `Queue.data` has the rank at `start`, then values
+    uint32_t count  # number of values, or 0 for one repeat of `Buffer.first`
 
 
 @cython.final
 cdef class Queue:
     cdef Waiting waiting[QUEUE_PAIRS]
-    cdef list keys  # they have ranks, so they are immutable
+    cdef list keys  # need no copying, because keys that have a rank are immutable
     cdef Bytes data
     cdef size_t size
 
@@ -26,7 +26,10 @@ cdef class Queue:
         self.keys, self.data = [None] * QUEUE_PAIRS, Bytes()
 
     cdef inline bint add(self, KeyTable table, key, Span values, size_t count) except -1:
-        """Returns False if the key has no rank. The queue must not be full."""
+        """Queue a key with its encoded values. The queue must not be full.
+
+        Return False if the key has no rank, or if its rank is too large.
+        """
         cdef size_t start = self.data.size
         if not add_rank(self.data, key, 0) or self.data.size > MAX_ITEM_BYTES:
             self.data.size = start

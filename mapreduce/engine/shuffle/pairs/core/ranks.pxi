@@ -1,9 +1,9 @@
-# The rank of a key: bytes that compare as `portable_hash.order` compares the keys. Equal keys, such
-# as 1, 1.0 and True, have the same rank.
+# A key's *rank* is a byte string that sorts as the key does under `portable_hash.order`. Equal
+# keys, such as 1, 1.0 and True, have the same rank.
 #
 #     rank    = 01                     None
-#             / 02 nearest rest        a number: the nearest float, and the integer that is left
-#             / 03 escaped             a text in UTF-8, which has the order of code points
+#             / 02 nearest rest        a number: the nearest float, and the integer remainder
+#             / 03 escaped             a string in UTF-8, which sorts by code point
 #             / 04 escaped             bytes
 #             / 05 *rank 00            a tuple
 #     nearest = 8bytes                 big-endian; sign bit set if positive, else all bits inverted
@@ -11,7 +11,8 @@
 #             / (80 - n) nbytes        256**n + rest, if the rest is negative
 #     escaped = *byte 00               with 01 01 for 00, and 01 02 for 01
 #
-# No rank is the beginning of another. So ranks can be concatenated, and inverted bits descend.
+# No rank is a prefix of another rank. Ranks can therefore be concatenated, and inverting their
+# bits reverses their order.
 
 cdef enum Kind:
     END
@@ -21,12 +22,16 @@ cdef enum Kind:
     BYTES_KEY
     TUPLE_KEY
 
-cdef int64_t EXACT = 1LL << 53  # up to here, floats have all integers
+cdef int64_t EXACT = 1LL << 53  # a float represents every integer up to this one exactly
 cdef uint64_t SIGN = 1ULL << 63
 
 
 cdef bint add_rank(Bytes out, key, int depth) except -1:
-    """Append the rank of a key. Returns False if it has none: NaN, and keys of other types."""
+    """Append a key's rank, or return False if the key has none.
+
+    NaN, integers of over 1,000 bits, tuples nested beyond `MAX_DEPTH` and unsupported types have
+    no rank. `out` may then end with a partial rank.
+    """
     cdef Span text
     if type(key) is str:
         owner = utf8(key, &text)
@@ -72,7 +77,7 @@ cdef inline int add_escaped(Bytes out, uint8_t kind, Span span) except -1:
 
 
 cdef inline int add_nearest(Bytes out, double number) except -1:
-    cdef uint64_t bits = bits_of(fabs(number))  # -0.0 equals 0.0
+    cdef uint64_t bits = bits_of(fabs(number))  # -0.0 must have the same rank as 0.0
     out.add_byte(NUMBER_KEY)
     return out.add_big_endian(~(bits | SIGN) if number < 0 else bits | SIGN, 8)
 
@@ -84,7 +89,7 @@ cdef bint add_int_rank(Bytes out, key) except -1:
         add_nearest(out, <double>number)
         out.add_byte(0x80)
         return True
-    if key.bit_length() > 1000:  # floats end at 1,024 bits
+    if key.bit_length() > 1000:  # `float` overflows at 1,024 bits
         return False
     nearest = float(key)
     rest = key - int(<object>nearest)
@@ -102,8 +107,10 @@ cdef inline void invert(Bytes out, size_t start) noexcept:
 
 
 cdef bint are_alike(one, other) except -1:
-    """True if two objects with ranks are of one kind, in all parts. Python's `<` then agrees with
-    their ranks; for others it may raise an error."""
+    """Return whether two objects with ranks have matching types, including inside tuples.
+
+    If so, Python's `<` agrees with their ranks. Otherwise `<` may raise an error.
+    """
     if type(one) is not tuple or type(other) is not tuple:
         return type(one) is type(other) or (is_number(one) and is_number(other))
     if len(<tuple>one) != len(<tuple>other):
@@ -122,7 +129,7 @@ cdef inline bint is_number(value) noexcept:
 
 
 cdef int add_written(Bytes out, key) except -1:
-    """Append `portable_hash.written` of a key that has a rank."""
+    """Append the bytes that `portable_hash.written` returns for a key, which must have a rank."""
     cdef Span text
     cdef size_t start
     cdef int overflow = 1, size = 1
@@ -168,7 +175,7 @@ fill_crc_table()
 
 
 cdef inline uint32_t crc32(Span span) noexcept:
-    """That of zlib (RFC 1952, section 8)."""
+    """Return the same checksum as `zlib.crc32` (RFC 1952, section 8)."""
     cdef uint32_t crc = 0xFFFFFFFFU
     for i in range(span.size):
         crc = CRC_TABLE[(crc ^ span.data[i]) & 0xFF] ^ crc >> 8
@@ -176,6 +183,6 @@ cdef inline uint32_t crc32(Span span) noexcept:
 
 
 def rank_of(key):
-    """The rank of a key, or None if it has none."""
+    """Return the rank of a key, or None if it has none."""
     out = Bytes()
     return out.copy() if add_rank(out, key, 0) else None

@@ -1,27 +1,27 @@
-# The keys of a buffer, and their sort: a radix sort, from the first byte to the last.
+# The memory layout of a buffer's keys, and a most-significant-byte radix sort for them.
 
 cdef struct Key:
-    # In memory it is followed by its order and its encoding.
+    # A key's header, followed in memory by its *order* (the bytes to sort by) and its encoding.
     #
     #     order = [rank of group_key] [rank of sort_key, tie break] rank of the key
     uint32_t order_bytes
-    uint32_t group_bytes  # how much of the order is the same for all keys of a group
+    uint32_t group_bytes  # length of the prefix of the order that all keys of a group share
     uint32_t rank_bytes
     uint32_t encoded_bytes
-    uint32_t first_chunk, last_chunk  # 0 if it has none
-    uint64_t repeats  # how often it has the buffer's first value, before its chunks
+    uint32_t first_chunk, last_chunk  # offsets in `UNIT`s, or 0 if the key has no chunks
+    uint64_t repeats  # how many repeats of `Buffer.first` precede the values in the chunks
 
 
 cdef struct Item:
-    # What is sorted instead of a key. Most comparisons need only the prefix.
-    uint64_t prefix  # eight bytes of the order
-    uint32_t key
+    # A small record that is sorted in place of a key. Most comparisons need only its prefix.
+    uint64_t prefix  # the eight bytes of the key's order that the sort has reached
+    uint32_t key  # offset of the `Key` in `UNIT`s
     uint32_t partition
 
 
 cdef enum:
-    UNIT = 8  # keys and chunks are found by their offset in units, which fits into 32 bits
-    FEW_ITEMS = 24  # for fewer, insertion is faster than counting
+    UNIT = 8  # offsets of keys and chunks are in units of this many bytes, to fit into 32 bits
+    FEW_ITEMS = 24  # up to this many items, insertion sort is faster than radix sort
 
 
 cdef inline Key* key_at(uint8_t* keys, uint32_t offset) noexcept:
@@ -41,7 +41,7 @@ cdef inline Span encoding_of(const Key* key) noexcept:
 
 
 cdef inline uint64_t prefix_of(Span span, size_t start) noexcept:
-    """Eight bytes from `start` on as a big-endian number, with zeros after the end."""
+    """Return the eight bytes at `start` as a big-endian number, padded with zeros."""
     cdef uint64_t prefix = 0
     for i in range(start, start + 8):
         prefix = prefix << 8 | (span.data[i] if i < span.size else 0)
@@ -49,8 +49,11 @@ cdef inline uint64_t prefix_of(Span span, size_t start) noexcept:
 
 
 cdef int sort_items(Item* items, Item* spare, size_t count, size_t depth, uint8_t* keys) except -1:
-    """Sort items whose orders differ, but not in their first `depth` bytes. `spare` has room for as
-    many. The largest bucket is sorted by the loop, so calls nest at most log2(count) deep."""
+    """Sort items whose orders are distinct, but share their first `depth` bytes.
+
+    `spare` is scratch space for `count` items. The largest bucket is sorted by the loop instead
+    of by recursion, so calls nest at most log2(count) deep.
+    """
     cdef uint32_t ends[256]
     cdef size_t start, size, largest_start, largest
     while count > FEW_ITEMS:
@@ -65,6 +68,7 @@ cdef int sort_items(Item* items, Item* spare, size_t count, size_t depth, uint8_
         for byte in range(256):
             size = ends[byte] - start
             if size > largest:
+                # Defer this bucket, and sort the previously largest bucket now.
                 start, size, largest_start, largest = largest_start, largest, start, size
             if size > 1:
                 sort_items(items + start, spare, size, depth, keys)
@@ -75,7 +79,7 @@ cdef int sort_items(Item* items, Item* spare, size_t count, size_t depth, uint8_
 
 
 cdef void distribute(Item* items, Item* spare, size_t count, int shift, uint32_t* ends) noexcept:
-    """Sort items by one byte of their prefixes. Sets where the items with each byte end."""
+    """Sort items by one byte of their prefixes, and store each bucket's end index in `ends`."""
     cdef uint32_t start = 0
     cdef uint8_t byte
     memset(ends, 0, 256 * sizeof(uint32_t))
@@ -108,7 +112,7 @@ cdef inline bint is_before(Item one, Item other, uint8_t* keys) noexcept:
 
 
 cdef list partition_items(Item* items, Item* spare, size_t count, size_t partitions):
-    """Sort items by partition, and keep their order in each. Returns where each partition ends."""
+    """Sort items stably by partition, and return each partition's end index."""
     cdef Bytes memory = Bytes()
     cdef uint32_t* ends = <uint32_t*>memory.extend(partitions * sizeof(uint32_t))
     cdef uint32_t start = 0

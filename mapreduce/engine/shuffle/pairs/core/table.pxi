@@ -1,9 +1,9 @@
-# A hash table of keys, found by their ranks. All that depends only on a key is computed once, when
-# the key is added: its encoding, its order and its partition. ../footprint.py computes its size.
+# A hash table that looks up keys by their ranks. A key's encoding, order and partition are computed
+# once, when the key is added. ../footprint.py computes the table's size in Python.
 
 cdef struct Slot:
     uint32_t hash
-    uint32_t key  # 0 if the slot is free
+    uint32_t key  # offset of the `Key` in `UNIT`s, or 0 if the slot is free
 
 
 cdef uint64_t SEED = <uint64_t><int64_t>hash("seed")  # random, unless PYTHONHASHSEED is set
@@ -12,13 +12,13 @@ cdef object NOTHING = object()
 
 @cython.final
 cdef class KeyTable:
-    cdef Bytes keys  # each a `Key`, its order and its encoding
-    cdef Bytes slots  # open addressing, at most half full
-    cdef Bytes items  # one for each key, in order of arrival until they are sorted
-    cdef Bytes order, scratch  # of the current key
+    cdef Bytes keys  # for each key: a `Key` header, its order and its encoding
+    cdef Bytes slots  # a `Slot` array with linear probing, at most half full
+    cdef Bytes items  # an `Item` for each key, in order of arrival until `sort`
+    cdef Bytes order, scratch  # work space for the key that is being added
     cdef size_t count, mask, partitions
     cdef object sort_key, group_key
-    cdef object example  # a result of `sort_key`, which all others must be like
+    cdef object example  # the first result of `sort_key`, whose types later results must match
     cdef bint descending
 
     def __cinit__(self, ordering, size_t partitions):
@@ -31,7 +31,7 @@ cdef class KeyTable:
 
     cdef int clear(self) except -1:
         self.keys.size = self.items.size = self.count = 0
-        self.keys.extend(UNIT)  # so that no key is at 0
+        self.keys.extend(UNIT)  # reserve offset 0, which marks a free slot
         self.slots = Bytes()
         return self.resize(4)
 
@@ -48,14 +48,17 @@ cdef class KeyTable:
         return <Slot*>self.slots.data + (at & self.mask)
 
     cdef inline Key* likely_key(self, uint32_t hashed) noexcept:
-        """The first key with this hash, or NULL. It reads only slots."""
+        """Return the first key with this hash, or NULL, without reading any key's memory."""
         cdef size_t at = hashed
         while self.slot(at).key and self.slot(at).hash != hashed:
             at += 1
         return key_at(self.keys.data, self.slot(at).key) if self.slot(at).key else NULL
 
     cdef inline Key* find(self, key, Span rank, uint32_t hashed) except? NULL:
-        """Find a key or add it. NULL if it is refused. The result is valid until the next call."""
+        """Return a key's header, adding the key if it is new, or NULL if it is unsupported.
+
+        The pointer is valid until the next call.
+        """
         cdef size_t at = hashed
         cdef Key* found
         while self.slot(at).key:
@@ -102,7 +105,10 @@ cdef class KeyTable:
         return True
 
     cdef bint add_sort_rank(self, key) except -1:
-        """As in `Ordering.rank`."""
+        """Append the rank of `sort_key(key)` and a tie break to `order`, like `Ordering.rank`.
+
+        Return False if the result has no rank, or if its types don't match those of `example`.
+        """
         chosen = call_for(self.sort_key, key)
         if not add_rank(self.order, chosen, 0):
             return False
@@ -129,7 +135,7 @@ cdef class KeyTable:
         return 0
 
     cdef list sort(self, size_t partitions):
-        """Sort the items by partition and order. Returns where each partition ends."""
+        """Sort the items by partition and order, and return each partition's end index."""
         cdef Bytes memory = Bytes()
         cdef Item* spare = <Item*>memory.extend(self.items.size)
         for i in range(self.count):
@@ -145,10 +151,10 @@ cdef class KeyTable:
 
 
 cdef inline uint32_t hash_of(Bytes data, size_t start) except? 0:
-    """The hash of the bytes from `start` on."""
+    """Return the hash of the bytes from `start` to the end of `data`."""
     cdef uint64_t hashed = SEED, word
     cdef size_t i
-    memset(data.extend(8), 0, 8)  # so that the last word is whole
+    memset(data.extend(8), 0, 8)  # pad with zeros, because the loop reads eight bytes at a time
     data.size -= 8
     for i in range(start, data.size, 8):
         memcpy(&word, data.data + i, 8)

@@ -1,5 +1,5 @@
-# Encodes values, and keys as the mapper emitted them. The codes are those of pickle (see the module
-# pickletools), so a process without this core reads them with `pickle.Unpickler`.
+# Encodes and decodes values, and keys as the mapper emitted them. The format uses pickle's opcodes
+# (see `pickletools`), so a process without this core can read it with `pickle.Unpickler`.
 #
 #     value = NONE / TRUE / FALSE
 #           / INT8 byte / INT32 4bytes / LONG 08 8bytes     little-endian
@@ -27,13 +27,13 @@ cdef enum:
 
 
 cdef enum Encoding:
-    REFUSED  # it can't be pickled, or is too large
-    PLAIN  # nothing can change the value
+    REFUSED  # the value can't be pickled, or is too large
+    PLAIN  # the value is immutable, and was encoded without calling pickle
     AS_PICKLE
 
 
 cdef int encode(Bytes out, value) except -1:
-    """Replace the content of `out` with a value. Returns its `Encoding`."""
+    """Replace the content of `out` with an encoded value, and return the `Encoding` used."""
     out.size = 0
     if add_plain(out, value, 0):
         return PLAIN if out.size <= MAX_ITEM_BYTES else REFUSED
@@ -49,7 +49,7 @@ cdef int encode(Bytes out, value) except -1:
 
 
 cdef bint add_plain(Bytes out, value, int depth) except -1:
-    """Append a value. Returns False if it has to be pickled, as objects of subclasses are."""
+    """Append an encoded value, or return False if it must be pickled, as subclass instances are."""
     cdef Span text
     if type(value) is str:
         owner = utf8(value, &text)
@@ -77,7 +77,10 @@ cdef bint add_plain(Bytes out, value, int depth) except -1:
 
 
 cdef inline object utf8(text, Span* span):
-    """Set `span` to a text as UTF-8, lone surrogates included. Returns the owner of the bytes."""
+    """Point `span` at a string's UTF-8 encoding, which may include lone surrogates.
+
+    Return the object that owns the bytes. The caller must keep it alive while using `span`.
+    """
     cdef Py_ssize_t size
     try:
         span.data = <const uint8_t*>PyUnicode_AsUTF8AndSize(text, &size)
@@ -124,7 +127,7 @@ cdef inline uint64_t bits_of(double number) noexcept:
 
 
 cdef object decode(Span* unread, int depth):
-    """Read one value. Raises `CorruptBlock`."""
+    """Consume and return one value. Raise `CorruptBlock` if its encoding is invalid."""
     cdef uint8_t code = read(unread, 1)[0]
     cdef size_t size
     if code == SHORT_TEXT or code == TEXT:
@@ -168,7 +171,7 @@ cdef tuple decode_tuple(Span* unread, int depth):
     if skip(unread, TUPLE):
         return (first,)
     second = decode(unread, depth)
-    if skip(unread, TUPLE):  # the usual length needs no list
+    if skip(unread, TUPLE):  # pairs are the most common tuples, so build them without a list
         return first, second
     parts = [first, second]
     while not skip(unread, TUPLE):
@@ -177,7 +180,7 @@ cdef tuple decode_tuple(Span* unread, int depth):
 
 
 cdef int decode_into(list values, Span unread, size_t count) except -1:
-    """Append all values, of which there must be `count`."""
+    """Decode a span into `values`. Raise `CorruptBlock` unless it has exactly `count` values."""
     for _ in range(count):
         values.append(decode(&unread, 0))
     if unread.size:
@@ -186,7 +189,7 @@ cdef int decode_into(list values, Span unread, size_t count) except -1:
 
 
 def decoded(bytes data not None, size_t count):
-    """The `count` values in `data`. Raises `CorruptBlock`."""
+    """Return the `count` values encoded in `data`, or raise `CorruptBlock`."""
     values = []
     decode_into(values, span_of(data), count)
     return values
