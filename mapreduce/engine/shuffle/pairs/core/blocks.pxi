@@ -24,8 +24,12 @@ cdef class BlockWriter:
     cdef bint has_orders
 
     def __cinit__(self, size_t block_bytes, bint has_orders):
-        self.keys, self.sizes, self.values, self.orders = Bytes(), Bytes(), Bytes(), Bytes()
-        self.block_bytes, self.has_orders = block_bytes, has_orders
+        self.keys = Bytes()
+        self.sizes = Bytes()
+        self.values = Bytes()
+        self.orders = Bytes()
+        self.block_bytes = block_bytes
+        self.has_orders = has_orders
 
     cdef inline bint has_room(self, const Entry* entry) noexcept:
         """Return whether an entry fits into the block. An empty block accepts any entry."""
@@ -38,7 +42,8 @@ cdef class BlockWriter:
         self.sizes.add_little_endian(entry.count, 4)
         self.sizes.add_little_endian(entry.values.size, 4)
         self.records += entry.count
-        self.last_count, self.last_bytes = entry.count, entry.values.size
+        self.last_count = entry.count
+        self.last_bytes = entry.values.size
         if self.has_orders:
             self.orders.add_little_endian(entry.key.size, 4)
             self.orders.add_little_endian(entry.group_bytes, 4)
@@ -61,7 +66,8 @@ cdef class BlockWriter:
     cdef tuple finish(self):
         """Return the block's columns and its number of values, and start an empty block."""
         columns = self.keys.copy(), self.sizes.copy(), self.values.copy(), self.orders.copy()
-        records, self.records = self.records, 0
+        records = self.records
+        self.records = 0
         self.keys.size = self.sizes.size = self.values.size = self.orders.size = 0
         return columns, records
 
@@ -81,8 +87,10 @@ cdef class BlockReader:
         bytes orders not None,
     ):
         self.owners = keys, sizes, values, orders
-        self.keys, self.sizes = span_of(keys), span_of(sizes)
-        self.values, self.orders = span_of(values), span_of(orders)
+        self.keys = span_of(keys)
+        self.sizes = span_of(sizes)
+        self.values = span_of(values)
+        self.orders = span_of(orders)
 
     cdef inline bint has_entry(self) except -1:
         if not self.sizes.size and (self.keys.size or self.values.size):

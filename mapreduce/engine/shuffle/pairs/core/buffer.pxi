@@ -24,21 +24,28 @@ cdef class Buffer:
     cdef list folded  # with a `fold`, the value of each key; `Key.repeats` is its index plus 1
 
     def __cinit__(self):
-        self.table, self.chunks, self.folded = KeyTable(PLAIN_ORDER, 1), no_chunks(), []
+        self.table = KeyTable(PLAIN_ORDER, 1)
+        self.chunks = no_chunks()
+        self.folded = []
         self.queue = Queue()
         self.first = self.last = self.singleton = NOTHING
-        self.encoded_first, self.encoded_last = Bytes(), Bytes()
+        self.encoded_first = Bytes()
+        self.encoded_last = Bytes()
 
     def __init__(self, ordering, size_t partitions=1, fold=None, is_sum=False, is_exact=False):
         self.table = KeyTable(ordering, partitions)
-        self.fold, self.is_sum, self.is_exact = fold, is_sum, is_exact
+        self.fold = fold
+        self.is_sum = is_sum
+        self.is_exact = is_exact
         self.clear()
 
     def clear(self):
         self.table.clear()
-        self.chunks, self.folded = no_chunks(), []
+        self.chunks = no_chunks()
+        self.folded = []
         self.first = self.last = self.singleton = NOTHING
-        self.records, self.is_uniform = 0, self.fold is None
+        self.records = 0
+        self.is_uniform = self.fold is None
 
     def __len__(self):
         return self.table.count
@@ -69,7 +76,8 @@ cdef class Buffer:
                 return self.refuse(pair, pairs)
             if self.queue.is_full() or self.queue.data.size > room or was_uniform > self.is_uniform:
                 left = self.flush()
-                room, was_uniform = self.room(limit_bytes), self.is_uniform
+                room = self.room(limit_bytes)
+                was_uniform = self.is_uniform
                 if self.has_refused:
                     return chain(left, pairs)
                 if self.size() > limit_bytes:
@@ -178,7 +186,8 @@ cdef class Buffer:
             raise fold_failed(self.fold, error, original, held, value, is_late=True)
         # Other results have an unknown size, and `fold` may mutate them later.
         if not is_small_number(result):
-            result, self.has_refused = snapshot(result), True
+            result = snapshot(result)
+            self.has_refused = True
         self.folded[key.repeats - 1] = result
         return 0
 
@@ -252,12 +261,14 @@ cdef class Buffer:
         cdef Bytes chunks = no_chunks()
         cdef Key* key
         cdef uint64_t before = 0, after = 0, count
-        self.last, self.is_uniform = NOTHING, False
+        self.last = NOTHING
+        self.is_uniform = False
         for index in range(self.table.count):
             key = self.table.key(index)
             count = self.count(key)
             if count >= least:
-                original, values = self.key_of(index), self.values_of(index, self.singleton)
+                original = self.key_of(index)
+                values = self.values_of(index, self.singleton)
                 results = function(original, values)
                 if results is not values:
                     before += count
@@ -309,13 +320,18 @@ cdef class Buffer:
             if index + 16 < self.table.count:
                 prefetch(self.table.key(index + 16))
                 prefetch(chunk_at(self.chunks, self.table.key(index + 8).first_chunk))
-            entry.key, entry.order = encoding_of(key), order_of(key)
-            entry.group_bytes, repeats, chunk = key.group_bytes, key.repeats, key.first_chunk
+            entry.key = encoding_of(key)
+            entry.order = order_of(key)
+            entry.group_bytes = key.group_bytes
+            repeats = key.repeats
+            chunk = key.first_chunk
             is_first = True
             while repeats or chunk:
                 if self.fold is not None:
                     encode(scratch, self.folded[repeats - 1])
-                    entry.values, entry.count, repeats = scratch.span(), 1, 0
+                    entry.values = scratch.span()
+                    entry.count = 1
+                    repeats = 0
                 elif repeats:
                     entry.count = self.write_repeats(scratch, repeats)
                     entry.values = scratch.span()
@@ -358,7 +374,9 @@ cdef class ManyValues:
     cdef object counted, chunks, count
 
     def __cinit__(self, counted, chunks, count):
-        self.counted, self.chunks, self.count = counted, chunks, count
+        self.counted = counted
+        self.chunks = chunks
+        self.count = count
 
     def __len__(self):
         return self.count

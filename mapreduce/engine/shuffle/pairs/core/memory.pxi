@@ -31,7 +31,8 @@ cdef class Bytes:
         cdef void* data = PyMem_RawRealloc(self.data, capacity)
         if data == NULL:
             raise MemoryError
-        self.data, self.capacity = <uint8_t*>data, capacity
+        self.data = <uint8_t*>data
+        self.capacity = capacity
         return 0
 
     cdef inline uint8_t* extend(self, size_t size) except NULL:

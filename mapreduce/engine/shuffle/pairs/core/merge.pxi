@@ -12,7 +12,8 @@ cdef class Run:
     cdef size_t number  # the run's index, which breaks ties
 
     def __cinit__(self, blocks, size_t number):
-        self.blocks, self.number = iter(blocks), number
+        self.blocks = iter(blocks)
+        self.number = number
         self.reader = BlockReader(b"", b"", b"", b"")
 
     cdef bint advance(self) except -1:
@@ -49,7 +50,9 @@ cdef class Merge:
 
     def __cinit__(self, runs, bint joins_groups=False):
         cdef Run run
-        self.heap, self.joins_groups, self.group = [], joins_groups, Bytes()
+        self.heap = []
+        self.joins_groups = joins_groups
+        self.group = Bytes()
         for number, blocks in enumerate(runs):
             run = Run(blocks, number)
             if run.advance():
@@ -66,7 +69,8 @@ cdef class Merge:
             if not (<Run>heap[child]).is_before(<Run>heap[at]):
                 break
             heap[at], heap[child] = heap[child], heap[at]
-            at, child = child, 2 * child + 1
+            at = child
+            child = 2 * child + 1
         return 0
 
     cdef inline Entry* top(self) noexcept:
@@ -99,7 +103,8 @@ cdef class Merge:
         cdef size_t size = 0, start
         while self.heap and size < limit_bytes:
             self.begin_group()
-            values, start = [], size
+            values = []
+            start = size
             while self.is_in_group and size - start < limit_bytes:
                 decode_into(values, self.top().values, self.top().count)
                 size += self.top().key.size + self.top().values.size

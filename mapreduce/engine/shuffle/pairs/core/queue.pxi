@@ -23,7 +23,8 @@ cdef class Queue:
     cdef size_t size
 
     def __cinit__(self):
-        self.keys, self.data = [None] * QUEUE_PAIRS, Bytes()
+        self.keys = [None] * QUEUE_PAIRS
+        self.data = Bytes()
 
     cdef inline bint add(self, KeyTable table, key, Span values, size_t count) except -1:
         """Queue a key with its encoded values. The queue must not be full.

@@ -73,7 +73,8 @@ cdef int sort_items(Item* items, Item* spare, size_t count, size_t depth, uint8_
             if size > 1:
                 sort_items(items + start, spare, size, depth, keys)
             start = ends[byte]
-        items, count = items + largest_start, largest
+        items = items + largest_start
+        count = largest
     insertion_sort(items, count, keys)
     return 0
 
@@ -98,7 +99,8 @@ cdef void insertion_sort(Item* items, size_t count, uint8_t* keys) noexcept:
     cdef Item item
     cdef size_t at
     for i in range(1, count):
-        item, at = items[i], i
+        item = items[i]
+        at = i
         while at and is_before(item, items[at - 1], keys):
             items[at] = items[at - 1]
             at -= 1

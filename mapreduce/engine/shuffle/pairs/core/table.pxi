@@ -22,10 +22,14 @@ cdef class KeyTable:
     cdef bint descending
 
     def __cinit__(self, ordering, size_t partitions):
-        self.keys, self.items = Bytes(), Bytes()
-        self.order, self.scratch = Bytes(), Bytes()
-        self.sort_key, self.group_key = ordering.sort_key, ordering.group_key
-        self.descending, self.partitions = ordering.descending, partitions
+        self.keys = Bytes()
+        self.items = Bytes()
+        self.order = Bytes()
+        self.scratch = Bytes()
+        self.sort_key = ordering.sort_key
+        self.group_key = ordering.group_key
+        self.descending = ordering.descending
+        self.partitions = partitions
         self.example = NOTHING
         self.clear()
 
@@ -93,7 +97,8 @@ cdef class KeyTable:
             item.partition = crc32(self.scratch.span()) % self.partitions
         if self.order.size > MAX_ITEM_BYTES or encode(self.scratch, key) == REFUSED:
             return False
-        head.order_bytes, head.encoded_bytes = self.order.size, self.scratch.size
+        head.order_bytes = self.order.size
+        head.encoded_bytes = self.scratch.size
         head.group_bytes = head.group_bytes or head.order_bytes
         item.prefix = prefix_of(self.order.span(), 0)
         self.keys.add(&head, sizeof(Key))
@@ -131,7 +136,8 @@ cdef class KeyTable:
                 while slots[at].key:
                     at = (at + 1) & (size - 1)
                 slots[at] = old[i]
-        self.slots, self.mask = memory, size - 1
+        self.slots = memory
+        self.mask = size - 1
         return 0
 
     cdef list sort(self, size_t partitions):
