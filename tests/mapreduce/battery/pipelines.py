@@ -64,11 +64,25 @@ def portions(lines: Dataset[str], _: Any) -> Dataset[Any]:
     ).sort(reducers=1)
 
 
+def retries(lines: Dataset[str], _: Any) -> Dataset[Any]:
+    """The first line succeeds at its second try, and the last line is rejected."""
+    tries: Counter[str] = Counter()
+
+    def flaky(line: str) -> str:
+        tries[line] += 1
+        if line == LINES[-1] or (line == LINES[0] and tries[line] == 1):
+            raise ConnectionError("busy")
+        return line
+
+    return lines.map(flaky, retries=1, on_error="reject")
+
+
 _TOP = sorted(sorted(COUNTS.items(), key=lambda pair: pair[::-1])[-25:])
 PIPELINES = [
     Pipeline("commonest", commonest, [f"{word}\t{count}" for word, count in _TOP]),
     Pipeline("joins", joins, [f"{word}\t{COUNTS[word] * n or None}" for word, n in PRICES.items()]),
     Pipeline("portions", portions, [f"{word}\t{count}" for word, count in sorted(COUNTS.items())]),
+    Pipeline("retries", retries, LINES[:-1]),
     Pipeline("rounds", rounds, list(map(str, [0, 1, *sorted({len(line) // 4 for line in LINES})]))),
 ]
 

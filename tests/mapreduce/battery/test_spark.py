@@ -54,7 +54,7 @@ def given(tmp_path: Path) -> str:
 
 
 @pytest.mark.parametrize(
-    "name", lengths.first(["joins", "commonest", "rounds", "portions"], in_ci=1)
+    "name", lengths.first(["joins", "retries", "commonest", "rounds", "portions"], in_ci=2)
 )
 def test_pipelines_run_on_spark(name: str, given: str, tmp_path: Path) -> None:
     [pipeline] = (pipeline for pipeline in pipelines.PIPELINES if pipeline.name == name)

@@ -54,6 +54,13 @@ def test_little_memory_limits_the_processes_unless_the_user_chooses(monkeypatch,
 
 
 @pytest.mark.slow
+def test_a_step_may_request_more_cpus_than_the_limited_processes(monkeypatch, capsys):
+    monkeypatch.setattr(machine, "usable_memory_bytes", lambda: 200 * MIB)
+    assert Dataset.range(2).map(abs, cpus=2).collect() == [0, 1]
+    assert "using 1 of 2 processes" in capsys.readouterr().err
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize(("number", "warnings"), [(signal.SIGKILL, 1), (signal.SIGTERM, 0)])
 def test_killed_tasks_are_reported_although_retries_succeed(tmp_path, capsys, number, warnings):
     def die_once(item):
