@@ -141,7 +141,11 @@ class Inferred(Operation):
         elif kind is DATE and NAIVE.accepts(text):
             remedy = f"types={{{name!r}: datetime.datetime}}, or {remedy}"
         else:
-            remedy += ", or list the value in nulls if it stands for a missing value"
+            nulls = [*(DEFAULT_NULLS if self.nulls is None else self.nulls), text]
+            remedy += (
+                f", or nulls=[{', '.join(map(shown, nulls))}] if these stand for a missing value "
+                "in every field"
+            )
         return JobError(
             f"the field {name!r} is {shown(text)} in {path!r}, but its type was inferred as "
             f"{kind.name} from a sample: give read {remedy}"

@@ -176,6 +176,16 @@ def test_a_contradiction_fails_with_advice_that_works(both_paths, monkeypatch, u
     assert read("in.csv").sum("id", **HERE) == 52  # an unused field is not checked
 
 
+@pytest.mark.parametrize(("missing", "options"), [("NA", {}), ("-", {"nulls": ["-"]})])
+def test_the_advised_nulls_include_the_earlier_ones(monkeypatch, missing, options):
+    monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 100)
+    write("in.csv", f"it\n{missing}\n" + "1.5\n" * 50 + "nan\n")
+    with pytest.raises(JobError) as failure:
+        columns(read("in.csv", **options))
+    nulls = eval(re.search(r"nulls=(\[.*?\])", str(failure.value))[1])
+    assert columns(read("in.csv", nulls=nulls))["it"] == [None, *[1.5] * 50, None]
+
+
 def test_the_sample_is_spread_over_the_files_and_limited(both_paths, monkeypatch):
     monkeypatch.setattr(csv_sample, "MAX_FILES", 3)
     for n in range(5):

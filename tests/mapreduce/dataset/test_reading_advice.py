@@ -43,6 +43,8 @@ def rows_of(path, **options):
         ("Staff~\nname~town\nann~Oslo\nbo~\n", {"format": "csv:delimiter=~"}),
         ("ann;Oslo\nbo;\n", {"format": "csv:header=name,town"}),
         ("ann,Oslo\nbo\n", {"format": "csv:header=name,town"}),
+        ("ann;Oslo\nbo\n", {"format": "csv:header=name,town:pad=yes"}),
+        ("ann,Oslo\nbo\n", {"format": "tsv:header=name,town:pad=yes"}),
         ("name:town\nann:Oslo\nbo:\n", {"sep": ":", "encoding": "latin-1"}),
     ],
 )
@@ -68,6 +70,27 @@ def test_the_advice_for_an_encoding_keeps_the_format(path, text, item):
     Path(path).write_text(text, encoding="latin-1")
     advised = advice(lambda: Dataset.read(path, encoding="latin-1"), r'format="(.*?)"')
     assert Dataset.read(path, format=advised).collect(**HERE) == [item]
+
+
+@pytest.mark.parametrize("delimiter", ";|\t")
+@pytest.mark.parametrize("last_name", ["note", "price, EUR"])
+def test_padding_does_not_hide_the_delimiter(both_paths, delimiter, last_name):
+    Path("in.csv").write_text(f"id;name;{last_name}\n1;Ann;x\n2;Bo\n3\n".replace(";", delimiter))
+    advised = advice(lambda: rows_of("in.csv", format="csv:pad=yes"), r'format="(.*?)"')
+    assert [row["name"] for row in rows_of("in.csv", format=advised)] == ["Ann", "Bo", ""]
+
+
+@pytest.mark.parametrize("name", ["csv:delimiter=tab", "tsv"])
+def test_padding_trusts_a_chosen_delimiter(name):
+    Path("in").write_text("1\t2\n3;4\n")
+    assert rows_of("in", format=f"{name}:header=a,b:pad=yes")[1] == {"a": "3;4", "b": ""}
+
+
+@pytest.mark.parametrize("delimiter", ",;")
+def test_the_advice_for_a_missing_header_keeps_all_rows(delimiter):
+    Path("in.csv").write_text("1,1\n2,3\n4,5\n".replace(",", delimiter))
+    advised = advice(lambda: rows_of("in.csv"), r'format="(.*?)"')
+    assert [row["c2"] for row in rows_of("in.csv", format=advised)] == ["1", "3", "5"]
 
 
 def test_padding_does_not_hide_long_rows():

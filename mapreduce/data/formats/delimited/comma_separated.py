@@ -107,6 +107,10 @@ class ReadCsv(ReadRows):
         if self.delimiter is None:  # a delimiter that the user has set is not questioned
             super().check_header(part, names, rows)
 
+    def check_padding(self, part: Slice, rows: list[Row]) -> None:
+        if self.delimiter is None:
+            super().check_padding(part, rows)
+
     @property
     def has_quoting(self) -> bool:
         return self.quotes

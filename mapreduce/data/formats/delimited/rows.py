@@ -57,6 +57,7 @@ OTHERS = ("comma", "semicolon", "tab", "pipe")
 """The delimiters that are detected in a header. Other characters occur in names too."""
 MAX_NAMES = 5_000_000
 """The maximum number of header fields. Such a row takes seconds and most of a gigabyte."""
+_MAX_ADVISED_NAMES = 100
 _QUOTED = re.compile(rb'"[^"]*"')
 FOR_SPARK = 'with escapes=yes if it has \\" for a quote, as Spark writes it'
 
@@ -366,6 +367,8 @@ class ReadRows(LineFormat):
         detected, first = detected.with_delimiter(part, texts)
         if self.header_line:
             first = detected._find_header(part, texts, first)
+        if self.pad and not part.is_output:
+            detected.check_padding(part, list(detected.sample(texts[first:]).values()))
         return detected, lines.positions[first] if self.header_line <= 1 else 0
 
     def as_written(self) -> Self:
@@ -420,6 +423,23 @@ class ReadRows(LineFormat):
                     "name of one field"
                 )
 
+    def check_padding(self, part: Slice, rows: list[Row]) -> None:
+        """Raise `BadRecord` if padding could hide that the file uses a different delimiter.
+
+        That is the case if the other delimiter splits the header into at least as many fields.
+        If the file has no header, the short rows among its first `rows` are checked instead.
+        """
+        width = len(self.given_names)
+        checked = [row for row in rows if len(row) < width] if width else rows[:1]
+        own = delimiter_name(self.separator)
+        for row, other in itertools.product(checked, OTHERS):
+            if other != own and "".join(row).count(NAMES[other]) >= max(1, len(row) - 1):
+                raise BadRecord(
+                    f"the delimiter of {part.path!r} is unclear with pad=yes: read it with "
+                    f"{self.advice(part, 'csv', delimiter=other)}, or with "
+                    f"{self.advice(part, 'csv', delimiter=own)} if {shown(row)} is split correctly"
+                )
+
     def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
         """Yield a slice's blocks, skipping lines before offset `top` or above the header."""
         above = max(0, self.header_line - 1)
@@ -469,8 +489,10 @@ class ReadRows(LineFormat):
         names = _numbered(rows[0])
         header = positions[0]
         if len(set(names)) != len(names):
+            example = ",".join(f"c{at + 1}" for at in range(min(len(names), _MAX_ADVISED_NAMES)))
             raise BadRecord(
-                f"the header of {part.path!r} names a field twice: {shown(names)}; if the names "
+                f"the header of {part.path!r} names a field twice: {shown(names)}; if the file has "
+                f"no header, give names, as in {self.advice(part, header=example)}; if the names "
                 f"are in another line, set its number, as in {self.advice(part, header='2')}"
             )
         if part.start == 0:

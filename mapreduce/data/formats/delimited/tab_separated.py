@@ -60,6 +60,10 @@ class ReadTsv(ReadRows):
         if is_quoted and not self.escapes:
             raise self._other_dialect(part, "the names in its header are in quotes")
 
+    def check_padding(self, part: Slice, rows: list[Row]) -> None:
+        if all(len(row) <= 1 for row in rows):  # a single tab confirms the format
+            super().check_padding(part, rows)
+
     def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
         signs = Signs()
         for block in super()._content(part, reader, top):
