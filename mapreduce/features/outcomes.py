@@ -25,7 +25,7 @@ class Skipped(msgspec.Struct, frozen=True, kw_only=True):
     """The index of the record or key in the task, from 0."""
     input: str = ""
     position: str = ""
-    """The shortened `repr` of the record's key."""
+    """The shortened `repr` of the record's key. It is empty for a stored item without a key."""
     error: str = ""
     item: str = ""
     """The shortened `repr` of the item, if only an item was skipped."""

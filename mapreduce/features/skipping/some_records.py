@@ -8,6 +8,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from mapreduce.data.formats import Batch
+from mapreduce.data.formats.pickled import NO_KEY
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.engine.tasks.attempt_context import ALL_RECORDS, Selection
@@ -118,7 +119,8 @@ class SomeRecords(Selection):
 
 
 def _describe(number: int, input: str, key: Any) -> Skipped:
-    return Skipped(number=number, input=input, position=reprlib.repr(key))
+    is_placeholder = type(key) is bytes and key == NO_KEY
+    return Skipped(number=number, input=input, position="" if is_placeholder else reprlib.repr(key))
 
 
 def _describe_current(batch: Batch, first_number: int, input: str) -> Skipped:

@@ -65,6 +65,15 @@ def test_only_the_bad_items_are_skipped_and_named(name: str, tmp_path: Path) -> 
     assert result.counters["skipped_records"] == 2
 
 
+def test_an_item_without_a_key_has_no_position(tmp_path: Path) -> None:
+    async def invert(number):
+        return 1 / number
+
+    result = Dataset.range(2, per_task=2).sort().map(invert).write(tmp_path / "out", **SKIP)
+    [skipped] = result.summary["skipped"]
+    assert (skipped["item"], skipped["position"]) == ("0", "")
+
+
 def test_a_stored_table_loses_single_rows() -> None:
     stored = table().select("n").persist(runner="inline")
     kept = stored.map(check).collect(runner="local", **SKIP | {"skip_bad_records": 2})
