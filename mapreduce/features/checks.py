@@ -133,6 +133,11 @@ def _check_numbers(spec: JobSpec) -> None:
 
 
 def _check_keys(spec: JobSpec) -> None:
+    if REJECTED in spec.outputs:
+        raise JobError(
+            f"rejects=True (the named output {REJECTED}) is for files, but the output is "
+            f"{spec.output}: leave it out, and rejected items are only counted"
+        )
     defaults = options.JobOptions()
     for name in _ONLY_FOR_FILES:
         if getattr(spec, name) != getattr(defaults, name):
@@ -146,7 +151,8 @@ def _check_keys(spec: JobSpec) -> None:
     if spec.overwrite and (paths := overlapping_key_inputs(spec)):
         raise JobError(
             f"overwrite could delete keys of the input {paths[0]}, which overlaps the output "
-            f"{spec.output}: write to another prefix, or leave out overwrite"
+            f"{spec.output}: write to another prefix, or change the keys in place as in "
+            "docs/guides/applications.md#change-keys-in-place"
         )
 
 

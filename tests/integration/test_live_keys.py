@@ -9,6 +9,7 @@ import pytest
 
 from dynamo.store import MemoryStore
 from mapreduce import Cluster, Dataset
+from mapreduce.errors import JobError
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/applications.md"
 
@@ -42,6 +43,31 @@ def test_only_overwrite_deletes_stale_keys(cluster, prefix):
     results.write(f"keys:{prefix}", overwrite=True, cluster=cluster)
     contents = {key: store.get(key).value for key in store.list(prefix[:-1])}
     assert contents == {f"{prefix}tea": b"3", prefix[:-1]: b"old"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("loss", ["rejected", "skipped", None])
+def test_overwrite_keeps_keys_if_items_were_lost_before_persist(cluster, prefix, capsys, loss):
+    cluster.store.put(f"{prefix}0", b"old")
+    policy = {"on_error": "reject"} if loss == "rejected" else {}
+    numbers = Dataset.from_items([2, 0] if loss else [2], per_task=2)
+    inverses = numbers.map(lambda n: (n, 1 / n), **policy)
+    stored = inverses.persist(cluster=cluster, skip_bad_records=1, max_attempts=1)
+    stored.map_values(str).persist().write(f"keys:{prefix}", overwrite=True)
+    assert cluster.store.get(f"{prefix}2").value == b"0.5"
+    assert cluster.store.get(f"{prefix}0").values == ((b"old",) if loss else ())
+    assert capsys.readouterr().err.count("will delete no key") == bool(loss)
+    with pytest.raises(JobError, match="end the prefix with a separator"):
+        stored.write(f"keys:{prefix}user", overwrite=True)
+
+
+@pytest.mark.slow
+def test_refused_options_are_explained(cluster, prefix):
+    pairs = Dataset.read(f"scan:{prefix}")
+    with pytest.raises(JobError, match=r"rejects=True .* is for files"):
+        pairs.write(f"keys:new-{prefix}", rejects=True, cluster=cluster)
+    with pytest.raises(JobError, match=r"another prefix, or .*#change-keys-in-place"):
+        pairs.write(f"keys:{prefix}", overwrite=True, cluster=cluster)
 
 
 @pytest.mark.slow

@@ -117,9 +117,13 @@ def job_of(
 
     steps = steps_to(*files.applied(last, writer, written), makes_files)
     has_objects = isinstance(writer, records.Pack)
-    return results.PipelineJob(
+    job = results.PipelineJob(
         None if has_objects else for_objects, steps=steps, output_format=written, **options
     )
+    job.has_incomplete_input = any(
+        isinstance(node, Source) and node.is_incomplete for node in in_order(last)
+    )
+    return job
 
 
 def compute(
@@ -148,7 +152,15 @@ def persisted(last: Node, options: Options) -> Source:
     # import all of them except `__main__`.
     if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
         modules = job.own_modules()
-    return Source((), (result,), None, {"runner": None, **how}, modules, last.depth)
+    has_lost_items = any(result.rejected.values()) or bool(result.counters.get("skipped_records"))
+    return Source(
+        parents=(),
+        origins=(result,),
+        runs_with={"runner": None, **how},
+        modules=modules,
+        earlier_depth=last.depth,
+        is_incomplete=has_lost_items or job.has_incomplete_input,
+    )
 
 
 def check_has_inputs(last: Node) -> None:

@@ -1,6 +1,7 @@
 """The `Job` and result classes of a dataset, which give users items rather than records."""
 
 import copy
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -9,6 +10,7 @@ from msgspec.structs import replace
 
 from mapreduce.api import Given, Step, inputs_in
 from mapreduce.data import formats
+from mapreduce.data.locations import KEYS
 from mapreduce.dataset.plan import stage_hints
 from mapreduce.dataset.plan.chains import Chain, portion_records
 from mapreduce.dataset.plan.table_path import keeps_tables
@@ -17,8 +19,10 @@ from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
 from mapreduce.dataset.verbs.batches import MapTables
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.engine.usercode.shipping import pickling
+from mapreduce.features.checks import check_spec
 from mapreduce.job import Job
 from mapreduce.runners.result import RunResult, import_pandas
+from mapreduce.terminal import safe_name
 
 
 class PipelineJob(Job):
@@ -30,6 +34,8 @@ class PipelineJob(Job):
 
     needs_folder = True
     """False if only an action reads the result: neither the user nor another job gets its path."""
+    has_incomplete_input = False
+    """True if the pipeline has rejected or skipped items before a `persist`."""
 
     def __init__(self, for_objects: Callable[[], Sequence[Step]] | None, **options: Any) -> None:
         super().__init__(**options)
@@ -49,6 +55,8 @@ class PipelineJob(Job):
         if same_machine and _can_do_without_pandas(job.steps):
             libraries = tuple(lib for lib in spec.code.libraries if not lib.startswith("pandas"))
             spec = replace(spec, code=replace(spec.code, libraries=libraries))
+        if self.has_incomplete_input and spec.overwrite and spec.output.startswith(KEYS):
+            spec = _keep_stale_keys(spec)
         return replace(spec, accepts_inline_output=not self.needs_folder), data
 
     def own_modules(self) -> tuple[str, ...]:
@@ -70,6 +78,17 @@ class PipelineJob(Job):
         job.steps = tuple(self._for_objects())
         job._for_objects = None
         return job
+
+
+def _keep_stale_keys(spec: JobSpec) -> JobSpec:
+    """Turn `overwrite` off with a warning, because the keys of lost items would look stale."""
+    check_spec(spec)  # an unsafe `overwrite` is refused whether or not items were lost
+    print(
+        f"warning: overwrite will delete no key of {safe_name(spec.output)}, because the pipeline "
+        "rejected or skipped some items before persist",
+        file=sys.stderr,
+    )
+    return replace(spec, overwrite=False)
 
 
 def _can_do_without_pandas(steps: Sequence[Step]) -> bool:
