@@ -68,7 +68,7 @@ def test_the_advised_format_keeps_partition_columns():
 )
 def test_the_advice_for_an_encoding_keeps_the_format(path, text, item):
     Path(path).write_text(text, encoding="latin-1")
-    advised = advice(lambda: Dataset.read(path, encoding="latin-1"), r'format="(.*?)"')
+    advised = advice(lambda: Dataset.read(path, encoding="latin-1"), r'format="(.*?)"', TypeError)
     assert Dataset.read(path, format=advised).collect(**HERE) == [item]
 
 
