@@ -119,7 +119,9 @@ class Job:
         reuse_check: Run a sample of the reused tasks again, and fail if a result differs.
         depends_on: Further paths and values. If they change, tasks are not reused.
         labels: Names and values by which `Cluster.jobs` and `mapreduce jobs` find the job.
-        priority: The job's share of a cluster's slots. Priority 2 receives twice as many as 1.
+        priority: The job's weight when its user's share of a cluster's slots is divided among
+            that user's jobs. A job with priority 2 receives twice as many slots as a job with
+            priority 1. Other users' shares are not affected.
         max_running: Maximum number of tasks that run at the same time. 0 means no limit.
         slow_start: Reduce tasks may start when this fraction of the map tasks is done.
         backups: Start second attempts of slow tasks near the end of a stage. Defaults to True,
