@@ -18,6 +18,7 @@ _FOR_PROGRAMS = frozenset(
         "mapreduce.data.inputs.numbers",
         "mapreduce.dataset.plan.chains",
         "mapreduce.dataset.shuffles.joins",
+        "mapreduce.engine.tasks.csv_numbers",
         "mapreduce.executor.warm.resting",
     }
 )
