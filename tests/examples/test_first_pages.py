@@ -84,6 +84,10 @@ def type_in(page: str, checkout: Path) -> None:
     assert list(shell.folder.glob("*/part-*"))
 
 
+def test_the_readme_works_from_top_to_bottom(checkout: Path) -> None:
+    type_in("README.md", checkout)
+
+
 @pytest.mark.slow
 def test_the_readme_works_from_top_to_bottom_and_once_more(checkout: Path) -> None:
     type_in("README.md", checkout)
