@@ -207,7 +207,7 @@ def _remedy(text: str) -> str:
     if _REGIONAL.fullmatch(text.strip()):
         return (
             "types reads numbers like 1234.5 and dates like 2024-03-01: leave this field out of "
-            'it, and use with_columns, as "CSV exports" in docs/guides/datasets.md shows'
+            "it, and use with_columns: see docs/reference/dataset-methods.md#spreadsheet-exports"
         )
     return (
         "give types a function that reads such strings, list them in nulls, or drop these rows "

@@ -151,5 +151,5 @@ def test_a_header_that_nearly_fits_is_named(name, says, rows):
     ("text", "kind"), [("19,99", float), ("1.019,99", Decimal), ("01.03.2024", datetime)]
 )
 def test_regional_spellings_point_to_the_recipe(text, kind):
-    with pytest.raises(JobError, match=r'with_columns, as "CSV exports" in docs/guides/datasets'):
+    with pytest.raises(JobError, match=r"with_columns: see .*methods\.md#spreadsheet-exports"):
         export(f'0,0,"{text}",\n', types={"price": kind}).count(**INLINE)
