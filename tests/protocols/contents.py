@@ -25,7 +25,7 @@ from mapreduce.cluster.master.calls.replacement import Replaced
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
-from mapreduce.data.outputs import Part, turns
+from mapreduce.data.outputs import Part, keys_commit, turns
 from mapreduce.data.slices import Split
 from mapreduce.engine.plan import provenance
 from mapreduce.engine.runs import listings
@@ -128,6 +128,7 @@ def worker(schema):
     schema.add("stored journal", journal._entries.type)
     schema.add("stored replacement of a job", Replaced)
     schema.add("stored flags of a run", saved_subjobs.RunFlags)
+    schema.add("stored progress of a keys output", keys_commit.Progress)
     schema.add("stored splits", list[Split])
     schema.add("stored reused step", WholeSubjob[FullResult])
     schema.add("stored result of a step", FullSubjobResult)
@@ -165,7 +166,7 @@ IN_NO_PROTOCOL = {
         mapreduce.engine.scheduling.status.JobStatus
         mapreduce.engine.scheduling.status.RunningAttempt
         mapreduce.engine.scheduling.status.TaskStatus
-        mapreduce.engine.usercode.executables.fields""",
+        mapreduce.engine.usercode.executables.fields mapreduce.data.outputs.keys_commit._Frame""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
         mapreduce.engine.processes.worker_limits""",
