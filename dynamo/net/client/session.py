@@ -59,7 +59,13 @@ class Session:
         self._last_puts: KeyByPut = {}
         self.context = SocketContext(key, Identity(cluster), may_be_stale=True)
         self.hub = HubThread("dynamo-client", self.context)
-        self.hub.call(lambda: self._start(Router(self.id, addresses, prefer, self.context, relay)))
+        try:
+            self.hub.call(
+                lambda: self._start(Router(self.id, addresses, prefer, self.context, relay))
+            )
+        except BaseException:  # after Ctrl-C, for example, nobody else could stop the thread
+            self.hub.stop()
+            raise
         _at_exit_of_multiprocessing_child(self)
 
     def await_puts(self) -> None:
@@ -92,6 +98,14 @@ class Session:
         self.router.forget_calls()
 
 
+class _Lifeline:
+    """An object that is freed together with a client, and whose finalizer stops one session.
+
+    The finalizer can't watch the client itself. A session may start while its client is being
+    collected, and Python 3.14 does not call the callbacks of new weak references to such garbage.
+    """
+
+
 class Sessions:
     """The sessions of one client, one for each process that uses the client.
 
@@ -109,6 +123,7 @@ class Sessions:
         A child can't use its parent's lock, which may have been held during the fork, or
         created before gevent patched the process.
         """
+        self._lifelines: list[_Lifeline] = []
         self._is_closed = False
         file_limit.ensure_free_descriptors()
         if _NO_THREADS_AT_EXIT and "uwsgi" not in sys.modules:
@@ -136,7 +151,9 @@ class Sessions:
         if self._is_closed or sys.is_finalizing():
             raise Unreachable(CLOSED)
         session = self._by_process[pid] = self._connect()
-        weakref.finalize(self, _drop, self._by_process, pid).atexit = False
+        lifeline = _Lifeline()
+        self._lifelines.append(lifeline)
+        weakref.finalize(lifeline, _drop, self._by_process, pid).atexit = False
         if self._is_closed:  # another thread closed the client while this one was connecting
             session.hub.stop()
         return session
