@@ -84,7 +84,7 @@ docs: $(SPHINX)  ## The manual as a site with search, in build/site; a warning o
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist loadfile
 QUICK := not slow and not faults and not systems and not long
 
-test: $(DEVELOPERS)  ## The quick tests, in two to five minutes (PROCESSES=n)
+test: $(DEVELOPERS)  ## The quick tests, in about 3.5 minutes on two cores (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
