@@ -15,7 +15,6 @@ The progress is stored before each frame, so the next leader repeats at most one
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -23,9 +22,6 @@ from dynamo.fencing import STEP_S, next_write_time, write_at
 from dynamo.store import Store
 from mapreduce.data.outputs.key_frames import FrameReader
 from mapreduce.data.outputs.parts import Part
-
-if TYPE_CHECKING:
-    from mapreduce.data.outputs.key_set import KeySet
 
 PAGE_KEYS = 4096
 """How many keys one step of the search for stale keys lists."""
@@ -86,11 +82,11 @@ class KeysCommit:
         self._progress_key = f"job:{run}.keys:progress"
         self._reader = FrameReader(store, parts)
         self._frame: _Frame | None = None
-        self._result_keys: KeySet | None = None
+        self._result_keys = None
         if deletes_stale:
-            from mapreduce.data.outputs import key_set  # few jobs need SQLite
+            from mapreduce.data.outputs.key_set import KeySet  # few jobs need SQLite
 
-            self._result_keys = key_set.KeySet()
+            self._result_keys = KeySet()
 
     def step(self) -> None:
         """Write or delete one batch of keys. The first step only reads the stored progress.
