@@ -1,4 +1,4 @@
-"""Checks of the arguments of `Dataset`'s methods. Each raises `JobError`."""
+"""Checks of the arguments of `Dataset`'s methods. An invalid value raises `JobError`."""
 
 import itertools
 import math
