@@ -19,10 +19,10 @@ SPLIT = "mapreduce.input.fileinputformat.split"
 
 OF_JOBS = """
 fs.defaultFS
-dynamo.client.completion.pollinterval
-dynamo.client.output.filter
-dynamo.client.progressmonitor.pollinterval
-dynamo.client.submit.file.replication
+mapreduce.client.completion.pollinterval
+mapreduce.client.output.filter
+mapreduce.client.progressmonitor.pollinterval
+mapreduce.client.submit.file.replication
 mapreduce.fileoutputcommitter.algorithm.version
 mapreduce.framework.name
 mapreduce.input.fileinputformat.input.dir.recursive
