@@ -42,8 +42,8 @@ def output(
 
     Each file has the keys of one reducer, sorted. --merged merges the files: it prints lines `key
     TAB value`, sorted by key, whatever the job's output format. Memory use does not grow with the
-    size of the output. Jobs with their own sort_key or group_key can't be merged, because their
-    code does not run here.
+    size of the output. A job with its own sort_key or group_key also needs total_order or a single
+    reducer, because this command does not run the job's code.
 
     The command fails if non-empty files of the main output were deleted or moved, and warns if
     another job has written to the folder since.
