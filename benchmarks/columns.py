@@ -1,6 +1,6 @@
 """What these cost in a `Dataset`: leaving out `select`, a function for each group, gaps and width.
 
-Figures are processor seconds of the runner "inline": medians of rounds in turns.
+Figures are CPU seconds of the runner "inline": medians of rounds in turns.
 """
 
 import functools

@@ -139,7 +139,7 @@ def hold(
     """Let all contestants that are installed run, and print the table. Ratios are to the first."""
     read_once(inputs)
     results = play([each for each in contestants if not each.missing], inputs, check)
-    print("| | seconds | ratio | processor seconds | without its start | largest process |")
+    print("| | seconds | ratio | CPU seconds | without its start | largest process |")
     print("|---|---:|---:|---:|---:|---:|")
     for each in contestants:
         print(_row(each, results.get(each, []), results[contestants[0]]))

@@ -51,7 +51,7 @@ def print_row(count: int, side: str, milliseconds: int, config: str = "") -> Non
 
 
 def _cell(run: Measure) -> str:
-    """The processor time leaves out the servers of a cluster."""
+    """The CPU time leaves out the servers of a cluster."""
     return f"{run.seconds:.1f} s (processor {run.cpu_s:.1f} s)"
 
 

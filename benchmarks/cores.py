@@ -4,7 +4,7 @@
 
 The calls sleep, so any machine can pretend to have 64 cores. The figure is the time of all calls,
 divided by that of the action. The aims: 50 slots locally and 45 under `mapreduce cluster`, and at
-most 15 ms of processor time for a portion, in all processes.
+most 15 ms of CPU time for a portion, in all processes.
 
 Also how many cores the nodes of `mapreduce cluster` can serve in a shuffle: see `busiest_server`.
 """
@@ -66,7 +66,7 @@ def prepared(folder: Path, slots: int) -> Path:
 
 
 def portion_ms(count: int) -> float:
-    """The processor time for each of so many portions whose function does nothing."""
+    """The CPU time for each of so many portions whose function does nothing."""
 
     def used_s() -> float:
         return sum(map(processor_s, family(os.getpid())))
@@ -89,7 +89,7 @@ def main(arguments: Sequence[str] = ()) -> None:
     parser.add_argument("--runners", nargs="+", choices=LAUNCHERS, default=list(LAUNCHERS))
     given = parser.parse_args(arguments)
     if count := given.portions:
-        print(f"{count:,} portions: {portion_ms(count):.1f} ms of processor time each\n")
+        print(f"{count:,} portions: {portion_ms(count):.1f} ms of CPU time each\n")
     if given.shuffle_mb:
         print_cores_served(given.shuffle_mb, given.slots, given.jobs)
     if not given.work_s:

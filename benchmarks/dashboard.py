@@ -5,7 +5,7 @@ that report as real ones do. Three real nodes store its data. The page Cluster i
 dashboard, whose cluster.ini has the same master and 100 model nodes. A client loads each page again
 and again, as `static/live.js` does. Then it kills the job, and loads the pages of its ended run.
 
-Processor times are those of a whole process (proc(5)): the dashboard's for each page include its
+CPU times are those of a whole process (proc(5)): the dashboard's for each page include its
 questions to the servers. The master's are taken in turns, while nobody looks and while a browser
 shows the job.
 """
@@ -48,7 +48,7 @@ COLUMNS = "{:34} {:>9} {:>9} {:>12} {:>9}"
 
 
 class Loaded(NamedTuple):
-    """The loads of one page: how long each took, and the dashboard's processor time for each."""
+    """The loads of one page: how long each took, and the dashboard's CPU time for each."""
 
     latencies_ms: list[float]
     processor_ms: float
@@ -124,7 +124,7 @@ def start_job(config: ClusterConfig, tasks: int) -> JobHandle:
 def master_shares(
     running: Running, pages: Dashboard, turns: int, turn_s: float
 ) -> list[tuple[float, float]]:
-    """The master's processor time in percent, in each turn while nobody looks and while a browser
+    """The master's CPU time in percent, in each turn while nobody looks and while a browser
     shows the job."""
     [master] = [server for server in servers(running.config) if server.kind == "master"]
     process = running.processes.process(master)
@@ -155,7 +155,7 @@ def report_master(shares: Sequence[tuple[float, float]]) -> None:
     alone, watched = (statistics.mean(turn) for turn in zip(*shares))
     more = ", ".join(f"{with_one - without:+.1f}" for without, with_one in shares)
     print(
-        f"\nthe master's processor time: {alone:.1f} %, with a browser that shows the job "
+        f"\nthe master's CPU time: {alone:.1f} %, with a browser that shows the job "
         f"{watched:.1f} % (in turns: {more}; aim: +{MASTER_AIM:g})"
     )
 

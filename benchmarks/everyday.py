@@ -101,7 +101,7 @@ def main(
     peers: Sequence[str] = tuple(PEERS),
     rounds: int = ROUNDS,
 ) -> None:
-    heads = ["by hand, s", "ours ÷ by hand", "aim", "in processor time", *map(PEERS.get, peers)]
+    heads = ["by hand, s", "ours ÷ by hand", "aim", "in CPU time", *map(PEERS.get, peers)]
     rows = [f"| work | {' | '.join(heads)} |", "|---|" + "---:|" * len(heads)]
     rows += [_row(name, scale, peers, rounds) for name in names or WORKS]
     print("\n".join(rows))

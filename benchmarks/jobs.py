@@ -2,7 +2,7 @@
 
 The input of the cluster's jobs is in its store, three copies of it, and so is their output; the
 local runner reads and writes files. Both use two processes for tasks: on the cluster two workers
-with a slot each. Three rounds in which all take turns; the outputs are compared. Processor time is
+with a slot each. Three rounds in which all take turns; the outputs are compared. CPU time is
 that of all processes that took part, the client apart: on the cluster by kind.
 """
 
@@ -40,7 +40,7 @@ class Workload(NamedTuple):
 
 
 class Took(NamedTuple):
-    """Wall time, and processor seconds by kind of process."""
+    """Wall time, and CPU seconds by kind of process."""
 
     seconds: float
     processor_s: dict[str, float]

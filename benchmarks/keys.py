@@ -1,6 +1,6 @@
 """What keys cost: the store and a job with encrypted connections, and without, in turns.
 
-Two clusters of three nodes, N=3, W=2, fsync on, and a worker. What counts is the processor time of
+Two clusters of three nodes, N=3, W=2, fsync on, and a worker. What counts is the CPU time of
 all servers and of the client, and its ratio; a round of one cluster follows that of the other.
 """
 
@@ -61,7 +61,7 @@ def _row(what: str, plain: Running, keyed: Running, cost: Callable[[Running, int
 
 
 def _processor_s(running: Running, work: Callable[[], object]) -> float:
-    """Processor time of the nodes and of this process."""
+    """CPU time of the nodes and of this process."""
     before = processor_s(running.client) + time.process_time()
     work()
     return processor_s(running.client) + time.process_time() - before

@@ -5,7 +5,7 @@
 Three nodes with fsync start on filled disks (`benchmarks.filled`). All the time an application
 sends 100 requests a second, half gets and half puts of random stored keys. In this order:
 
-    steady     its 99th percentile, and the processor time, writes and memory of a node
+    steady     its 99th percentile, and the CPU time, writes and memory of a node
     repair     one node lacks 100 keys that no client reads: the mean time until it has them
     merge      `steady` after all nodes have written out their buffers, as they do every 16 MiB
     restart    `repair` from the node's start, after it has missed the keys in an orderly stop
@@ -48,7 +48,7 @@ VICTIM, OTHERS = failures.VICTIM, ("n1", "n2")
 POLL_S = 0.25
 TIMEOUT_S = 60.0
 PATIENCE_S = 3600.0
-AIM = "aim: with ten times the keys, 99%, processor time and repair grow at most 1.5 times"
+AIM = "aim: with ten times the keys, 99%, CPU time and repair grow at most 1.5 times"
 
 Figures = dict[str, float]
 """By the title of their row."""

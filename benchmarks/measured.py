@@ -24,7 +24,7 @@ class Measure(NamedTuple):
     peak_bytes: int
     said: str
     cpu_s: float = 0.0
-    """The processor time of all its processes."""
+    """The CPU time of all its processes."""
 
 
 def measure(command: Sequence[str]) -> Measure:

@@ -1,6 +1,6 @@
 """What small requests of S3 cost, here and in Garage: `python -m benchmarks.objects [FILES]`.
 
-The processor time is that of all servers: our three nodes and a gateway, or three nodes of Garage.
+The CPU time is that of all servers: our three nodes and a gateway, or three nodes of Garage.
 Both have three copies, and fsync. Only one of the two runs at a time. Without Garage, its columns
 stay empty. A round trip is a call of the gateway to the nodes, with any number of keys.
 """
@@ -30,7 +30,7 @@ PAGE = "/small?list-type=2&encoding-type=url"
 
 
 class Load(NamedTuple):
-    """`aim` is for our processor time ÷ Garage's."""
+    """`aim` is for our CPU time ÷ Garage's."""
 
     name: str
     aim: float
@@ -74,7 +74,7 @@ def _loads(endpoint: Endpoint, files: int, folder: str) -> list[Load]:
 
 
 def _costs_ms(endpoint: Endpoint, files: int) -> list[list[float]]:
-    """For each load, the processor time that a request takes in each server."""
+    """For each load, the CPU time that a request takes in each server."""
     endpoint.send([endpoint.signed("PUT", "/small"), endpoint.signed("PUT", "/small/warm", b"up")])
     costs = [_cost_ms(endpoint, load) for load in _loads(endpoint, files, "/small/files")]
     names = endpoint.send([endpoint.signed("GET", PAGE)]).count(b"<Key>")

@@ -1,4 +1,4 @@
-"""What it costs to delete small pieces, beside putting them: processor time of nodes and client.
+"""What it costs to delete small pieces, beside putting them: CPU time of nodes and client.
 
     python -m benchmarks.pieces [MAPS]
 
@@ -22,7 +22,7 @@ from mapreduce.cluster import records
 MAPS, REDUCERS, PIECE_BYTES = 200, 512, 200
 RUN = "pieces-1a2b"
 REPETITIONS = 10
-TITLE, AIM = "deleting pieces ÷ putting them, processor time", 0.35
+TITLE, AIM = "deleting pieces ÷ putting them, CPU time", 0.35
 
 
 def measure(running: Running, maps: int) -> tuple[float, float]:

@@ -1,4 +1,4 @@
-"""What new processes cost: the processor time of a cold command, and of first and later actions.
+"""What new processes cost: the CPU time of a cold command, and of first and later actions.
 
     python -m benchmarks.processes [PYTHON]
 
@@ -27,7 +27,7 @@ _WORD_COUNT = Path(__file__).parents[1] / "examples" / "wordcount.py"
 
 
 def one_round(python: str) -> Iterator[tuple[str, float]]:
-    """The name and the processor seconds of each row."""
+    """The name and the CPU seconds of each row."""
     with tempfile.TemporaryDirectory() as folder:
 
         def run(*words: object) -> str:
@@ -50,7 +50,7 @@ def one_round(python: str) -> Iterator[tuple[str, float]]:
 def main(*others: str) -> None:
     pythons = (sys.executable, *others)
     rounds = [[dict(one_round(python)) for python in pythons] for _ in range(ROUNDS)]
-    print("| | processor time, ms |" + " the other | ratio |" * len(others))
+    print("| | CPU time, ms |" + " the other | ratio |" * len(others))
     print("|---|---:|" + "---:|---:|" * len(others))
     for row in rounds[0][0]:
         ours, *theirs = (statistics.median(one[row] for one in side) for side in zip(*rounds))

@@ -4,7 +4,7 @@
 
 PYTHON is the interpreter of an environment with the other release. The two take turns, and each
 turn has a fresh cluster: three nodes with keys and fsync, three masters, a worker with two slots.
-The sort's processor time is that of the servers, the tasks and the client, until its pieces are
+The sort's CPU time is that of the servers, the tasks and the client, until its pieces are
 deleted. The sorted outputs are compared. The row `deletion` is that of `benchmarks.pieces`.
 """
 
@@ -38,7 +38,7 @@ DELETION_S = 60.0
 Figures = dict[str, float]
 
 ROWS = {
-    "sort": "a sort, processor seconds",
+    "sort": "a sort, CPU seconds",
     "action": "a tiny `collect()`, median ms",
     "tasks": "empty tasks a second",
     "deletion": f"{pieces.TITLE}, %",
@@ -131,7 +131,7 @@ def measure_store(running: Running, source: Path, scale: float, names: Sequence[
 
 
 def measure_sort(running: Running, source: Path) -> Figures:
-    """Processor seconds in all and by kind of process, and the checksum of the output."""
+    """CPU seconds in all and by kind of process, and the checksum of the output."""
     with source.open("rb") as file:
         files.write(running.client, "/records", file)
     with Cluster(running.config.path) as ours:

@@ -2,7 +2,7 @@
 
 The first table has an executor with one slot: the time from its start to the end of its first task
 (the median of some, each sandbox in turn), an empty task in a process that is warm, and the
-processor time of the warden that measures a task which loops. The second has three processes of one
+CPU time of the warden that measures a task which loops. The second has three processes of one
 task that loop for some seconds: the part that they got of all processors, beside the share that
 they were allowed; they give way to whatever else this machine does. The last line has gets from a
 store node by the relay that sandboxes use, beside TCP.

@@ -4,7 +4,7 @@
 
 Aims: at 200,000 keys a scan takes a tenth of the time of keys:, and ten times the keys take 11
 times as long, with the same memory in the master and in tasks. On five nodes 90% of the maps run at
-a node that has their keys. The nodes together need 35 µs of processor time for each key.
+a node that has their keys. The nodes together need 35 µs of CPU time for each key.
 """
 
 import sys

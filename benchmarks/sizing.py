@@ -31,7 +31,7 @@ class Work(NamedTuple):
     """A job, for each MB of its input."""
 
     own_ms: float
-    """The processor time that it takes with the local runner too."""
+    """The CPU time that it takes with the local runner too."""
     pieces_mb: float
     output_mb: float
 
@@ -83,7 +83,7 @@ def main(arguments: Sequence[str] = ()) -> None:
     parser.add_argument("--machines", type=int, default=10)
     parser.add_argument("--cores", type=int, default=8, help="of each machine")
     parser.add_argument("--disk-mb-s", type=float, default=1000, help="of each machine")
-    parser.add_argument("--map-ms", type=float, help="processor time of your map for a MB")
+    parser.add_argument("--map-ms", type=float, help="CPU time of your map for a MB")
     options = parser.parse_args(arguments)
     if options.machines < COPIES:
         parser.error(f"{COPIES} copies need at least {COPIES} machines")

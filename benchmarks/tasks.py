@@ -1,4 +1,4 @@
-"""Empty tasks on a warm cluster: what a task costs that does nothing, in time and in processor time
+"""Empty tasks on a warm cluster: what a task costs that does nothing, in time and in CPU time
 of each kind of process; beside the same by others that are warm.
 
 Three nodes, a master, a worker with two slots, all on this machine. A task is one number of
@@ -30,7 +30,7 @@ class Nothing(Mapper):
 
 
 class Took(NamedTuple):
-    """The map tasks of one job: wall time, and processor seconds by kind of process."""
+    """The map tasks of one job: wall time, and CPU seconds by kind of process."""
 
     seconds: float
     processor_s: dict[str, float]
@@ -80,7 +80,7 @@ def run(config: ClusterConfig, processes: ClusterProcesses, tasks: int) -> Took:
 
 def report(took: Took, tasks: int) -> None:
     print(f"{tasks:,} empty tasks in {took.seconds:.1f} s: {tasks / took.seconds:,.0f} a second")
-    print("processor time for each task, in microseconds:")
+    print("CPU time for each task, in microseconds:")
     for kind, seconds in took.processor_s.items():
         print(f"  {kind:8} {seconds / tasks * 1e6:7.0f}")
     print(f"  {'all':8} {sum(took.processor_s.values()) / tasks * 1e6:7.0f}")

@@ -1,9 +1,9 @@
-"""A pytest plugin: `--costs=FILE` records the processor time and the process starts of each test.
+"""A pytest plugin: `--costs=FILE` records the CPU time and the process starts of each test.
 
     python -m tests.costs FILE          # the most expensive modules
     python -m tests.costs FILE TEXT     # the most expensive tests whose names contain TEXT
 
-The clock says little where tests wait, or share the cores. The processor time is that of the pytest
+The clock says little where tests wait, or share the cores. The CPU time is that of the pytest
 process and its descendants, so it lacks servers that have outlived the command that started them.
 A fixture counts for the first test that uses it.
 """

@@ -2,7 +2,7 @@
 
     mapreduce cluster -- python -m benchmarks.programs.busiest_server
 
-A server answers in one thread. So a job can use at most its tasks' processor time, divided by that
+A server answers in one thread. So a job can use at most its tasks' CPU time, divided by that
 of the busiest thread of any server. Prints the number of nodes, and two medians for each shuffle:
 that figure, and the bytes that the busiest node has written to files, divided by the nodes' mean.
 The optional argument is the number of jobs for each median.
@@ -57,7 +57,7 @@ def write_inputs(folder: Path, size_mb: int) -> None:
 
 
 def threads_s(servers: list[psutil.Process]) -> Counter[int]:
-    """The processor time of each thread."""
+    """The CPU time of each thread."""
     threads = (thread for server in servers for thread in server.threads())
     return Counter({thread.id: thread.user_time + thread.system_time for thread in threads})
 

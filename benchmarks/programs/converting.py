@@ -13,7 +13,7 @@ PROCESSES = 2
 
 
 def copied(source: Path, target: Path, milliseconds: int) -> Path:
-    """Copy a file, and use this much processor time."""
+    """Copy a file, and use this much CPU time."""
     end = time.thread_time() + milliseconds / 1000
     while time.thread_time() < end:
         sum(range(1000))

@@ -1,4 +1,4 @@
-"""Runs one kind of action again and again, and prints the processor seconds of the first and of
+"""Runs one kind of action again and again, and prints the CPU seconds of the first and of
 each later one. It uses only public names, so older versions run it too. See `benchmarks.processes`.
 """
 

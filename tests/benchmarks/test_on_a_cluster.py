@@ -143,7 +143,7 @@ def test_each_page_of_the_dashboard_is_loaded_and_its_cost_is_told(monkeypatch, 
     pages = {line[:34].strip(): float(line.split()[-1]) for line in lines[1:7]}
     assert min(pages.values()) > 0
     assert {"the running job", "4 nodes and workers", "its past runs"} <= pages.keys()
-    assert lines[-1].startswith("the master's processor time: ")
+    assert lines[-1].startswith("the master's CPU time: ")
 
 
 @pytest.mark.long

@@ -216,7 +216,7 @@ def test_a_process_that_dies_of_its_memory_is_told_whose_limit_it_had(limited: B
     assert "allows a task 160 MiB of memory" in limited.run("os.abort()").error
 
 
-# Processor time ----------------------------------------------------------------------------------
+# CPU time ----------------------------------------------------------------------------------
 
 
 @pytest.mark.slow
