@@ -1,16 +1,32 @@
-"""Limits the default number of processes of a local run by the available memory.
+"""Determines the number of processes of a local run.
 
-A container often sees all CPUs of its host, but may use only a small part of the memory.
+The default is limited by the available memory, because a container often sees all CPUs of its
+host, but may use only a small part of the memory.
 """
+
+from numbers import Integral
 
 from dynamo.sizes import in_mib
 from mapreduce.engine.plan.options import MIB
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.errors import JobError
 
 PROCESS_BYTES = 64 * MIB
 """The memory that a task's process is assumed to need besides its data."""
 BATCH_BYTES = 64 * MIB
 """The data that a task is assumed to hold if it has no shuffle buffer."""
+
+
+def requested(processes: object) -> int:
+    """Validate the user's `processes`, and return it as a plain int, or 0 for the default."""
+    if not processes:
+        return 0
+    if isinstance(processes, Integral) and int(processes) > 0:
+        return int(processes)
+    raise JobError(
+        f"processes must be a positive integer, not {processes!r}; "
+        "omit it to use one process for each CPU"
+    )
 
 
 def bytes_per_process(spec: JobSpec) -> int:

@@ -56,7 +56,8 @@ def run(
     traceback of user code. `program` is what `code` was pickled from. With it, processes that have
     results of `per_process(keep=True)` are shared with the program's other runs.
     """
-    here = machine.whole(processes or 0)
+    processes = process_count.requested(processes)
+    here = machine.whole(processes)
     check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
     for text in request_warnings(spec, {"this machine": here.capacity}):
         print(f"warning: {text}", file=sys.stderr)  # now, as Slurm may kill the run for it

@@ -7,11 +7,13 @@ import subprocess
 import sys
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 
 from mapreduce import Dataset
 from mapreduce.engine.plan.options import MIB
 from mapreduce.engine.processes import machine, process_tree, task_limits
+from mapreduce.errors import JobError
 from mapreduce.features.diagnostics import usage_watch
 from mapreduce.runners.local import process_count
 from mapreduce.runners.start_warnings import warn_once
@@ -41,6 +43,18 @@ def processes_used(**options) -> int:
 )
 def test_the_default_processes_fit_into_memory(options, memory_mib, processes):
     assert process_count.default(job_spec(**options), 16, memory_mib * MIB) == processes
+
+
+@pytest.mark.parametrize("processes", [-1, -2, 1.5, "2"])
+def test_an_invalid_number_of_processes_is_refused(processes):
+    with pytest.raises(JobError, match=f"positive integer, not {processes!r}; omit it"):
+        processes_used(processes=processes)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("processes", [0, np.int64(1)])
+def test_zero_and_numpy_integers_are_valid_numbers_of_processes(processes):
+    assert Dataset.range(2).map(str).collect(processes=processes) == ["0", "1"]
 
 
 @pytest.mark.slow
