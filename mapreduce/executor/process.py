@@ -397,9 +397,11 @@ class TaskProcess:
         if self.allowance.memory_mb:
             error += f"; {self.allowance.explained(MemoryError())}"
         if isinstance(task_spec, TaskSpec) and not spec.skip_bad_records:
-            error += (
-                f"; {_input_of(task_spec)}skip_bad_records would find a record that causes this"
-            )
+            if task_input := _describe_input(task_spec):
+                error += f"; its input was {task_input}"
+            # SIGKILL may mean that other tasks took the memory. Skipping would lose good records.
+            if code != -signal.SIGKILL:
+                error += "; skip_bad_records would find a record that causes this"
         return self._failed(task_spec.attempt, error)
 
     def _failed(self, attempt: AttemptId, error: str) -> Outcome:
@@ -451,15 +453,15 @@ def shortened(error: str, most: int = _ERROR_LENGTH) -> str:
     return f"{error[:half]}\n[{omitted:,} characters omitted]\n{error[-half:]}"
 
 
-def _input_of(task_spec: Task) -> str:
+def _describe_input(task_spec: Task) -> str:
     """Return a short description of a map task's input, for an error."""
     if not (slices := slices_of(task_spec)):
         return ""
     first, *others = slices
     if first.source == "scan":
-        return f"its input was partition {first.start} of {first.path}; "
+        return f"partition {first.start} of {first.path}"
     more = f" and {len(others)} more" if others else ""
-    return f"its input was {first.path}, bytes {first.start} to {first.stop}{more}; "
+    return f"{first.path}, bytes {first.start} to {first.stop}{more}"
 
 
 def _exit_reason(code: int) -> str:

@@ -10,8 +10,9 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import AttemptFailed
 
 REMEDY = (
-    "if memory ran out, reserve what each task needs with memory= (--memory), so that fewer tasks "
-    "run at once"
+    "if memory ran out, reserve what each task needs with memory= (--memory), as in "
+    'map(f, memory="2GiB") or Job(memory="2GiB"), so that fewer tasks run at once; if the task '
+    "sorts, groups or joins, you can also shrink its buffer with memory_bytes= (--memory-mib)"
 )
 _KILLED = r"the task's process was killed by SIGKILL|was killed by signal 9 \(SIGKILL\)"
 """Matches the error of a task or executable killed from outside, but not by the engine."""

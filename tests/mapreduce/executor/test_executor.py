@@ -109,6 +109,9 @@ def test_a_crash_is_told_and_the_slot_goes_on(bench: Bench, statement: str, mann
     outcome = bench.run(f"print('last words')\n{statement}")
     assert outcome.result is None
     assert manner in outcome.error
+    may_lack_memory = "SIGKILL" in manner
+    assert ("memory_bytes=" in outcome.error) == may_lack_memory
+    assert ("skip_bad_records" in outcome.error) != may_lack_memory
     assert "last words" in outcome.error
     assert bench.run("pass", number=2).error == ""
 
