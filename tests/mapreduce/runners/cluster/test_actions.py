@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -60,6 +61,15 @@ def test_threads_share_the_connections(ini):
     with ThreadPoolExecutor(3) as threads:
         assert list(threads.map(times, range(3))) == [[""], ["word"], ["wordword"]]
     assert connections.kept(ini) is first
+
+
+def test_the_store_is_connected_before_the_next_job_checks_it(ini):
+    """Otherwise the check times out on a slow link, and each job opens new connections."""
+    threads_before = set(threading.enumerate())
+    store = connections.kept(ini).store
+    new_threads = set(threading.enumerate()) - threads_before
+    assert "dynamo-client" in {thread.name for thread in new_threads}
+    wait_until(lambda: store._router._has_ring, "the ring, without any request")
 
 
 def test_each_job_has_its_own_process_which_ends_with_it(cluster):
