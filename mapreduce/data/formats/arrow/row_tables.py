@@ -310,7 +310,11 @@ def as_pairs(table: Any) -> TablePairs:
         if table.num_columns
         else table
     )
-    return TablePairs(pyarrow.table({"key": keys, "value": stored.to_struct_array()}))
+    if len(stored):
+        rows = stored.to_struct_array()
+    else:  # in older versions of pyarrow, `to_struct_array` fails on an empty table
+        rows = pyarrow.chunked_array([], pyarrow.struct(stored.schema))
+    return TablePairs(pyarrow.table({"key": keys, "value": rows}))
 
 
 def _with_named_type(name: str, column: Any) -> Any:
