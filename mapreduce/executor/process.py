@@ -461,6 +461,8 @@ def _describe_input(task_spec: Task) -> str:
     if first.source == "scan":
         return f"partition {first.start} of {first.path}"
     more = f" and {len(others)} more" if others else ""
+    if first.source == "range":
+        return f"{first.path}, the records in range({first.start}, {first.stop}){more}"
     return f"{first.path}, bytes {first.start} to {first.stop}{more}"
 
 

@@ -10,8 +10,10 @@ from queue import Empty
 import msgspec
 import pytest
 
+from mapreduce import Dataset
 from mapreduce.data.inputs import Slice, Split
 from mapreduce.engine.plan import store_keys
+from mapreduce.errors import JobFailed
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S, wait_until
@@ -114,6 +116,18 @@ def test_a_crash_is_told_and_the_slot_goes_on(bench: Bench, statement: str, mann
     assert ("skip_bad_records" in outcome.error) != may_lack_memory
     assert "last words" in outcome.error
     assert bench.run("pass", number=2).error == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "numbers",
+    [Dataset.range(6, per_task=2), Dataset.from_items(range(6), per_task=2)],
+    ids=["range", "items"],
+)
+def test_a_crash_names_the_records_of_an_input_without_bytes(numbers) -> None:
+    crashing = numbers.map(lambda number: os._exit(7) if number == 3 else number)
+    with pytest.raises(JobFailed, match=r"the records in range\(2, 4\)"):
+        crashing.collect(max_attempts=1)
 
 
 def test_a_crash_is_noticed_though_a_grandchild_holds_everything_open(bench: Bench) -> None:
