@@ -30,6 +30,8 @@ CHECK_S = 1.0
 
 _kept: dict[tuple[int, Path], tuple["Connections", threading.Timer]] = {}
 """The cached connections and their expiry timers, by process id and configuration file."""
+_locks: dict[int, threading.Lock] = {}
+"""Locks for updates of `_kept`, by process id, because a fork may copy a lock that is held."""
 
 
 def kept(path: LocalPath | None) -> "Connections":
@@ -40,19 +42,26 @@ def kept(path: LocalPath | None) -> "Connections":
     """
     config = configuration(path)
     cache_key = os.getpid(), config.path.absolute()
-    connections, timer = _kept.get(cache_key, (None, None))
+    connections, _ = _kept.get(cache_key, (None, None))
     if not (connections and connections.can_serve(config)):
         connections = Connections(config)  # the old ones close when their last result is gone
         # A small job never uses the store. Connect to it in the background anyway, because on a
         # slow link the next job's check would time out if it had to connect first.
         start_threads(connections.store)
-    if timer:
-        timer.cancel()
+    _keep(cache_key, connections)
+    return connections
+
+
+def _keep(cache_key: tuple[int, Path], connections: "Connections") -> None:
+    """Cache the connections for `KEPT_S`, and cancel the timer of the entry that they replace."""
     timer = threading.Timer(KEPT_S, _kept.pop, (cache_key, None))
     timer.daemon = True
-    _kept[cache_key] = connections, timer
+    with _locks.setdefault(os.getpid(), threading.Lock()):
+        _, old_timer = _kept.get(cache_key, (None, None))
+        _kept[cache_key] = connections, timer
+    if old_timer:
+        old_timer.cancel()
     timer.start()
-    return connections
 
 
 def configuration(path: LocalPath | None, key: LocalPath | None = None) -> ClusterConfig:

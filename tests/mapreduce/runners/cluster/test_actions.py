@@ -63,6 +63,23 @@ def test_threads_share_the_connections(ini):
     assert connections.kept(ini) is first
 
 
+def test_concurrent_jobs_leave_only_one_expiry_timer(ini, monkeypatch):
+    shared = connections.kept(ini)
+    can_serve, barrier = shared.can_serve, threading.Barrier(3)
+
+    def check_together(config):
+        barrier.wait(DEADLINE_S)
+        return can_serve(config)
+
+    monkeypatch.setattr(shared, "can_serve", check_together)
+    threads_before = set(threading.enumerate())
+    with ThreadPoolExecutor(3) as threads:
+        assert list(threads.map(connections.kept, [ini] * 3)) == [shared] * 3
+    new_threads = set(threading.enumerate()) - threads_before
+    timers = [thread for thread in new_threads if isinstance(thread, threading.Timer)]
+    assert sum(not timer.finished.is_set() for timer in timers) == 1
+
+
 def test_the_store_is_connected_before_the_next_job_checks_it(ini):
     """Otherwise the check times out on a slow link, and each job opens new connections."""
     threads_before = set(threading.enumerate())
