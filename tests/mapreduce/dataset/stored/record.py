@@ -117,6 +117,16 @@ ACTIONS = {
         Dataset.read("sales.csv").filter("shop > 'a'").sort("shop").top(1, "shop")
         Dataset.read("sales.csv").aggregate("cents", last=("shop", "max"))
     """,
+    "0.6.0": """
+        numbers.map(operator.neg, retries=1).filter(bool, retries=1).map(later, retries=2)
+        numbers.map(lambda n: 12 // n, on_error="reject")
+        lines.flat_map(str.split, retries=1, on_error="reject")
+        pairs.map_values(operator.neg, retries=1)
+        table.map_batches(same, format="pandas", retries=1, on_error="reject")
+        Dataset.read("sales.csv", infer_types=True).aggregate("shop", **folds("max"))
+        numbers.shuffle(1).split([0.5, 0.5], seed=3)[0]
+        numbers.shuffle(1).sample(0.5, seed=3)
+    """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
 """Operations that remain only for stored jobs."""
