@@ -17,9 +17,10 @@ The number of replicas changes in the same way: the target lists are longer or s
 ring has its own quorums. If they are shorter, the owners that stay catch up while BOOTSTRAPPING.
 
 A member that is down blocks a change until an operator declares it dead. The others then refuse its
-messages permanently. The change in progress still keeps its target, because a node may already be
-in the next phase and read from the target owners. The next change takes the partitions of the dead
-member away.
+messages permanently. The declaration keeps the target, because a node may already be in the next
+phase and read from the target owners. If all members see the declaration while BOOTSTRAPPING, and
+the dead member was to gain partitions, the change begins again with a new target. Otherwise the
+next change takes the partitions of the dead member away.
 
 Sources: the joint quorum is that of Raft's joint consensus (Ongaro and Ousterhout 2014, section 6).
 Riak's ring gossip also waits until all members have seen a change.
@@ -70,7 +71,12 @@ def advance(cluster: ClusterState) -> ClusterState:
     if is_final or not all_have_seen(cluster):
         return cluster
     next_version = RingVersion(ring_state.ring_version.epoch + 1)
-    if ring_state.phase is Phase.BOOTSTRAPPING:
+    if ring_state.phase is Phase.BOOTSTRAPPING and _moves_to_dead_member(ring_state):
+        # Releases up to 0.6.0 would begin SWITCHING as `next_version`. They can't, because this
+        # node moves on before it reports being ready. In case it did report that before it was
+        # upgraded, the higher stage keeps the two states distinct.
+        ring_state = _begin_without_dead(cluster, next_version._replace(stage=1))
+    elif ring_state.phase is Phase.BOOTSTRAPPING:
         if not all(cluster.seen[member].ready for member in ring_state.live):
             return cluster
         ring_state = ring_state._replace(ring_version=next_version, phase=Phase.SWITCHING)
@@ -89,13 +95,27 @@ def advance(cluster: ClusterState) -> ClusterState:
             dead=without(ring_state.dead, gone),
         )
     elif ring_state.dead:  # remove the members that were declared dead during the last change
-        ring_state = ring_state._replace(sites=sites_of(cluster, ring_state.members))
-        ring_state = _begin(
-            ring_state, next_version, ring_state.n, ring_state.final.preference_lists
-        )
+        ring_state = _begin_without_dead(cluster, next_version)
     else:  # all initial members have seen each other
         ring_state = ring_state._replace(ring_version=next_version)
     return only_members(cluster._replace(ring_state=ring_state))
+
+
+def _moves_to_dead_member(ring_state: RingState) -> bool:
+    """Return whether the change in progress gives a partition to a member that is dead."""
+    before, after = ring_state.writing
+    return any(
+        set(after.held_by(node, after.n)).difference(before.held_by(node, before.n))
+        for node in ring_state.dead
+    )
+
+
+def _begin_without_dead(cluster: ClusterState, ring_version: RingVersion) -> RingState:
+    """Begin to move partitions from their present owners to live members, replacing any target."""
+    ring_state = cluster.ring_state
+    sites = sites_of(cluster, ring_state.members)
+    present = ring_state._replace(target=(), target_lists=(), target_n=0, sites=sites)
+    return _begin(present, ring_version, ring_state.final.n, present.final.preference_lists)
 
 
 def stage(cluster: ClusterState, change: Change, proposer: str) -> ClusterState:

@@ -275,8 +275,24 @@ def test_dead_members_block_nothing_and_stay_removed() -> None:
     assert (stable.ring_state.dead, stable.ring_state.removed) == ((), ("n4",))
 
 
-@pytest.mark.parametrize("phase", [Phase.BOOTSTRAPPING, Phase.SWITCHING])
-@pytest.mark.parametrize("name", ["n3", "n5"])
+@pytest.mark.parametrize("n", [1, 3])
+@pytest.mark.parametrize("change", [CHANGES[0], CHANGES[2]], ids=str)
+def test_reads_never_switch_to_a_removed_joining_node(change: Change, n: int) -> None:
+    joining = committed(change, stable_cluster(n=n))
+    cluster = committed(Change(ChangeKind.REMOVE, change.joins), joining)
+    assert advance(with_reports(cluster, "n1", "n2")).ring_state == cluster.ring_state
+    # The target must change before any node is ready, because older releases would then switch.
+    cluster = after_all_report(cluster, ready=False)
+    for _ in range(2):
+        assert all(change.joins not in ring.members for ring in cluster.ring_state.writing)
+        cluster = after_all_report(cluster)
+    assert (cluster.ring_state.phase, cluster.ring_state.members) == (Phase.STABLE, NAMES)
+
+
+@pytest.mark.parametrize(
+    ("name", "phase"),
+    [("n3", Phase.BOOTSTRAPPING), ("n3", Phase.SWITCHING), ("n5", Phase.SWITCHING)],
+)
 def test_a_removal_unblocks_the_change_in_progress_and_follows_it(phase: Phase, name: str) -> None:
     cluster = committed(CHANGES[0])
     if phase is Phase.SWITCHING:
