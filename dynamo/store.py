@@ -144,8 +144,9 @@ class Store:
 
     Most methods share these arguments:
 
-    - `n` is the key's number of replicas, by default the cluster's. A key that was put with
-      another `n` must be read and deleted with the same `n`, and may be missing from listings.
+    - `n` is the key's number of replicas, by default the cluster's. A key that was put with a
+      lower `n` must be read and deleted with the same `n`, and may be missing from listings. A
+      higher `n` is capped at the cluster's number, as are that call's `r` and `w`.
     - `r` and `w` are the numbers of replicas that must answer a read and store a write. They
       default to the cluster's quorums, or to `n` if that is less.
     - `timeout_s` is the time limit of a request in seconds. Without it, the limits that were

@@ -107,16 +107,26 @@ class Ring:
         """The `n` owners of each partition."""
         return tuple(self.partition_owners(p, self.n) for p in range(len(self.owners)))
 
-    def quorum(self, configured: int, n: int = 0) -> int:
-        """Return R or W: the `configured` value, or a majority of the replicas if that is 0.
+    def capped(self, n: int) -> int:
+        """Return the number of replicas for a request's `n`, where 0 means the ring's number.
 
-        The result is capped at the request's replica count `n`, which defaults to the ring's.
+        A request can't add replicas, because nodes delete the copies that they don't own.
+        """
+        return n if n and n < self.n else self.n
+
+    def quorum(self, configured: int, n: int = 0, requested: int = 0) -> int:
+        """Return R or W for a request that asks for `requested` of `n` replicas.
+
+        The default is the `configured` value, or a majority of the replicas if that is 0, capped at
+        `n`. A `requested` value is capped only if `n` is too.
 
         >>> ring = Ring(("a", "b", "c", "d"), n=4)
-        >>> ring.quorum(0), ring.quorum(2), ring.quorum(0, n=1)
-        (3, 2, 1)
+        >>> ring.quorum(0), ring.quorum(2), ring.quorum(0, n=1), ring.quorum(0, n=9, requested=5)
+        (3, 2, 1, 4)
         """
-        return min(configured or self.replicas // 2 + 1, n or self.n)
+        if requested:
+            return min(requested, self.replicas) if n > self.n else requested
+        return min(configured or self.replicas // 2 + 1, self.capped(n))
 
     @cached_property
     def _walks(self) -> list[tuple[str, ...]]:

@@ -189,7 +189,7 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     if item.context is not None or request.condition or len(item.value or b"") > SMALL_BYTES:
         return None
     kind = request.durable, request.expires_at, request.ephemeral, request.first_try
-    owners = frozenset(ring.preference_list(request.key, request.n or n))
+    owners = frozenset(ring.preference_list(request.key, min(request.n or n, n)))
     return *common, owners, request.n, request.w, kind
 
 

@@ -190,8 +190,8 @@ class Client(Store):
         self, key: str, *, n: int | None = None, timeout_s: float | None = None
     ) -> tuple[str, ...]:
         check_key(key)
-        ring, default_n = self._known_ring("locate", key, timeout_s)
-        return ring.preference_list(key, n or default_n)
+        ring, _ = self._known_ring("locate", key, timeout_s)
+        return ring.preference_list(key, ring.capped(n or 0))
 
     def status(self, timeout_s: float = 2.0) -> StatusByAddress:
         """Fetch the status of each node whose address was passed to this client.

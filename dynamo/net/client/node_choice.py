@@ -41,7 +41,7 @@ def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) 
         if links[node].up and node not in operation.tried and node not in operation.asked
     ]
     if isinstance(request, KeyRequest):
-        owners = ring.preference_list(operation.key, request.n or n)
+        owners = ring.preference_list(operation.key, ring.capped(request.n))
     elif isinstance(request, ListKeys) and request.partition is not None:
         owners = ring.partition_owners(request.partition, n)
     else:

@@ -12,6 +12,7 @@ owners may have promised its ballot already. `dynamo.net.client.rounds` tries a 
 Everything here runs in the client's hub, the thread that owns the sockets.
 """
 
+import logging
 import time
 from collections.abc import Container, Iterable, Sequence
 from concurrent.futures import Future
@@ -51,6 +52,8 @@ from dynamo.protocol.messages import (
     repeated,
 )
 from dynamo.values.ring import Ring
+
+log = logging.getLogger("dynamo.client")
 
 RETRY_S = 0.5
 """Delay before an operation that no owner could carry out is tried on all of them again."""
@@ -107,6 +110,7 @@ class Router:
         self._unrouted: list[Operation] = []
         """Operations that wait for a retry: the ring is unknown, or all nodes are down or busy."""
         self._has_ring = False
+        self._has_warned_of_n = False
         self._arrived: list[Operation] = []
         """New operations since the router last ran; they are sent together."""
         self._next_id = count(FIRST_BATCH_ID).__next__
@@ -220,6 +224,8 @@ class Router:
             if node is None:
                 self._postpone(operation, RETRY_S if operation.failed or operation.refusal else 0.0)
             else:
+                if n := getattr(operation.request, "n", 0):
+                    self._warn_if_capped(n)
                 operation.asked[node] = now
                 if operation.sent_at:
                     operation.request = repeated(operation.request)
@@ -227,6 +233,16 @@ class Router:
                 by_node.setdefault(node, []).append(envelope)
         for node, envelopes in by_node.items():
             self._ring_refresh.links[node].send(envelopes)
+
+    def _warn_if_capped(self, n: int) -> None:
+        if self.known and n > self.known[1] and not self._has_warned_of_n:
+            self._has_warned_of_n = True
+            log.warning(
+                "n=%d exceeds the cluster's number of replicas, so n, r and w are capped at %d; "
+                "for more copies, raise `replicas` in cluster.ini and run `dynamo commit`",
+                n,
+                self.known[1],
+            )
 
     def _postpone(self, operation: Operation, for_s: float) -> None:
         operation.again_at = time.monotonic() + for_s

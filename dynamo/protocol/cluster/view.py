@@ -12,7 +12,7 @@ class View:
 
     While partitions move there are two rings (see `dynamo.values.cluster`): reads use one of them,
     and writes need a quorum in each. The rings may differ in their number of replicas, so
-    methods take `n=0` to mean each ring's own number.
+    methods apply a request's `n` to each ring separately (`Ring.capped`).
     """
 
     def __init__(self, me: str, cluster: ClusterState) -> None:
@@ -66,7 +66,7 @@ class View:
 
     def write_preference_lists(self, key: str, n: int = 0) -> tuple[tuple[str, ...], ...]:
         """Return the preference list of `key` in each ring. A write needs a quorum in each."""
-        return tuple([ring.preference_list(key, n or ring.n) for ring in self.rings])
+        return tuple([ring.preference_list(key, ring.capped(n)) for ring in self.rings])
 
     def representatives(self, keys: Iterable[str], n: int) -> tuple[str, ...]:
         """Return one key from each group of `keys` that have the same owners in every ring."""
@@ -83,6 +83,6 @@ class View:
         Each owner that is down is replaced by a fallback: see `Ring.with_fallbacks`.
         """
         if len(self.rings) == 1:
-            return self.ring.placements(key, n or self.ring.n, up)
+            return self.ring.placements(key, self.ring.capped(n), up)
         owners = dict.fromkeys(chain.from_iterable(self.write_preference_lists(key, n)))
         return self.ring.with_fallbacks(self.partition_of(key), tuple(owners), up)

@@ -189,7 +189,7 @@ class Replica:
             copy.siblings, item.context, actor, item.value, put.written_at, put.expires_at
         )
         if len(siblings.versions) > 1:
-            self._check_size(siblings, copy.siblings, item, put.n)
+            self._check_size(siblings, copy.siblings, item)
         return Copy(actor or copy.actor, siblings)
 
     def _actor_for(self, copy: Copy, ephemeral: bool) -> str:
@@ -201,10 +201,10 @@ class Replica:
         suffix = versions.EPHEMERAL if ephemeral else ""
         return f"{self._incarnation}{next(self._actor_numbers):x}{suffix}"
 
-    def _check_size(self, siblings: Siblings, before: Siblings, item: Item, n: int) -> None:
+    def _check_size(self, siblings: Siblings, before: Siblings, item: Item) -> None:
         """Raise `TooLarge` if a write grows the siblings beyond 1/N of `MERGED_BYTES`."""
         size_bytes = versions.values_bytes(siblings)
-        limit_bytes = MERGED_BYTES // max(n, self._view.table.n)
+        limit_bytes = MERGED_BYTES // self._view.table.n
         if size_bytes > max(limit_bytes, versions.values_bytes(before), len(item.value or b"")):
             raise TooLarge("siblings", size_bytes, limit_bytes)
 

@@ -157,8 +157,8 @@ class Coordinator(Requester):
         if put.round:
             return self._on_round(envelope, put, put.round, now)
         ring = self._view.ring
-        n = put.n or ring.n
-        w = put.w or ring.quorum(self._settings.w, put.n)
+        n = ring.capped(put.n)
+        w = ring.quorum(self._settings.w, put.n, put.w)
         reads_first = needs_read(put)
         if len(put.items) != 1 and (refusal := self._refuse_puts(put, reads_first)):
             return envelope.refuse(*refusal)
@@ -174,8 +174,8 @@ class Coordinator(Requester):
         if get.round:
             return self._on_round(envelope, get, get.round, now)
         ring = self._view.ring
-        n = get.n or ring.n
-        r = get.r or ring.quorum(self._settings.r, get.n)
+        n = ring.capped(get.n)
+        r = ring.quorum(self._settings.r, get.n, get.r)
         if get.asked and len(get.keys) == 1:
             return [envelope.reply(direct_read_reply(get, n, r, self._node, self._replica))]
         if len(get.keys) != 1 and (refusal := self._refuse_gets(get.keys)):
@@ -288,8 +288,8 @@ class Coordinator(Requester):
             detail = f"partitions are 0 to {self._view.partitions - 1}, not {request.partition}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
         ring = self._view.ring
-        n = request.n or ring.n
-        r = request.r or ring.quorum(self._settings.r, request.n)
+        n = ring.capped(request.n)
+        r = ring.quorum(self._settings.r, request.n, request.r)
         if not 1 <= r <= min(n, len(ring.members)):
             return envelope.refuse(ErrorReason.REQUEST, self._impossible_quorum("r", r, n))
         ctx = self._request_context(envelope, request.timeout_s, now)

@@ -73,7 +73,7 @@ class PendingPut(PendingRequest):
         for ring in self._view.rings:
             needed = self._put.w or ring.quorum(self._ctx.settings.w, self._n)
             for key in self._keys:
-                nodes = ring.preference_list(key, self._n or ring.n)
+                nodes = ring.preference_list(key, ring.capped(self._n))
                 lists.append(Owners(nodes, min(needed, len(nodes)), ring.domains))
         return lists
 

@@ -321,7 +321,7 @@ def test_a_page_of_a_wrong_size_is_refused(limit: int) -> None:
         Put(7, (Item("colour", b""),), 1.0, n=-1, w=1),
         Get(7, ("colour",), n=-1, r=1),
         Get(7, ("colour",), r=4),
-        Get(7, ("colour",), n=9, r=4),
+        Get(7, ("colour",), n=3, r=4),
     ],
 )
 def test_a_quorum_that_can_t_be_met_is_refused_before_anything_is_written(
