@@ -6,6 +6,7 @@ expiry and of conditional puts are in `ttl_checks` and `conditional_put_checks`.
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import permutations
 
 from dynamo.protocol.messages import Condition
@@ -13,7 +14,7 @@ from dynamo.protocol.settings import quorum
 from dynamo.simulation.history import History, Operation
 from dynamo.simulation.writes import Violation, Writes
 from dynamo.values.cluster import ClusterState, Phase
-from dynamo.values.versions import EPHEMERAL, Siblings, Version
+from dynamo.values.versions import EPHEMERAL, Dot, Siblings, Version
 
 
 def check(
@@ -45,6 +46,7 @@ def check(
         violations += false_siblings(key, writes, gets)
         violations += differing_copies(key, copies[key])
     violations += wrong_lists(history, owners, w)
+    violations += wrong_scans(history, owners, w)
     violations += quiet_failures(history)
     return violations
 
@@ -372,6 +374,27 @@ def wrong_lists(
             yield Violation("wrong list", op.key, text)
         if op.client == "reader" and op.listed != live:
             yield Violation("wrong list", op.key, f"{op} returned {op.listed}, but gets {live}")
+
+
+def wrong_scans(
+    history: History, owners: Mapping[str, Sequence[str]], w: int
+) -> Iterator[Violation]:
+    """Check that a scan includes its key if that key certainly exists, with a current value."""
+    certain = _never_deleted(history, owners, w)
+    puts = {(put.key, put.value): put for put in history.of_kind("put")}
+    for scan in (op for op in history.of_kind("scan") if op.succeeded):
+        key = scan.key
+        value = scan.scanned.get(key)
+        if scan.listed != sorted(set(scan.listed)):
+            yield Violation("wrong scan", key, f"{scan} is out of order: {scan.listed}")
+        if value is None and certain.get(key, math.inf) < scan.began_at:
+            yield Violation("wrong scan", key, f"{scan} returned only {scan.listed}")
+        if value and (key, value) not in puts:
+            yield Violation("invented value", key, f"{scan} has {value!r}, which no client wrote")
+        elif value:
+            version = Version(Dot("", 0), value, puts[key, value].written_at)
+            as_get = replace(scan, siblings=Siblings({}, (version,)))
+            yield from resurrected(key, Writes(key, history), [as_get], owners[key], w)
 
 
 def _never_deleted(

@@ -12,7 +12,7 @@ from dynamo.protocol.messages import Condition, ErrorReason, Item, Put, PutReply
 from dynamo.values.contexts import MARKS, Context
 from dynamo.values.versions import Siblings
 
-Kind = Literal["get", "put", "delete", "list"]
+Kind = Literal["get", "put", "delete", "list", "scan"]
 
 
 @dataclass
@@ -21,7 +21,7 @@ class Operation:
 
     kind: Kind
     key: str = ""
-    """The key to read or write, or the prefix to list."""
+    """The key to read or write, the prefix to list, or a key in the partition to scan."""
     value: bytes | None = None
     """The value of a put, unique in the run."""
     context: Context | None = None
@@ -38,6 +38,8 @@ class Operation:
     """The maximum number of keys in each page of a listing."""
     with_neighbour: bool = False
     """Whether the request also carries a second key with the same owners, to exercise batches."""
+    is_direct: bool = False
+    """Whether a get asks R owners directly. It is cleared if a coordinator has to take over."""
     at_node: str = ""
     """The node to send the request to, or "" to choose at random."""
     client: str = ""
@@ -61,6 +63,8 @@ class Operation:
     """The result of a get."""
     listed: list[str] = field(default_factory=list)
     """The keys that a listing returned, from all its pages."""
+    scanned: dict[str, bytes] = field(default_factory=dict)
+    """The keys and values that a scan returned. A value is b"" if it must be read with a get."""
 
     @property
     def expires_at(self) -> float:

@@ -108,6 +108,10 @@ class Plan:
     """The fraction of puts that have a time to live."""
     conditional: float = 0.0
     """The fraction of puts that have a condition."""
+    direct_reads: float = 0.0
+    """The fraction of gets that are first sent directly to R owners."""
+    scans: float = 0.0
+    """The fraction of operations that scan a partition."""
     ephemeral_keys: int = 0
     """Number of additional keys with ephemeral values."""
     splits: int = 0
@@ -163,7 +167,7 @@ class Plan:
     @classmethod
     def of_seed(cls, seed: int) -> "Plan":
         """Return the plan that `python -m dynamo.simulation` runs for a seed."""
-        plan = cls.drawn(seed)
+        plan = replace(cls.drawn(seed), direct_reads=0.4, scans=0.04)
         if seed % APPLICATION_EVERY == APPLICATION_EVERY - 1:
             plan = plan.with_application()
         if seed % REAPING_EVERY == 0:

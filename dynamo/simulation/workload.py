@@ -29,6 +29,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.requests.pending import is_overdue
 from dynamo.simulation.application import Application
+from dynamo.simulation.direct_reads import DirectRead
 from dynamo.simulation.faults import Faults, Losses
 from dynamo.simulation.history import Operation
 from dynamo.simulation.operator import Operator
@@ -54,6 +55,9 @@ EPHEMERAL_TTL_S = (0.3, 1.0, 3.0, 8.0)
 
 TTL_S = (0.2, 1.0, 4.0, 1000.0)
 """The possible times to live of non-ephemeral values."""
+
+RING_REFRESH_SHARE = 0.2
+"""The fraction of direct reads that first update the client's ring, which is often outdated."""
 
 OPERATOR_IDS = 1 << 31
 READER_IDS = 1 << 32
@@ -83,6 +87,8 @@ class VirtualClient:
         """The ids of the current operation's requests whose replies are still accepted."""
         self._put: Put | None = None
         """The latest request of the current write, or None if the operation is a read."""
+        self._direct_read: DirectRead | None = None
+        self._ring = world.cluster.ring_state.reading
         self.working = False
         world.network.receivers[name] = self.receive
 
@@ -102,12 +108,12 @@ class VirtualClient:
             return True  # ignore a late or duplicate reply
         if isinstance(message, Progress):
             return True  # this client's deadline is fixed, so progress does not extend it
-        if isinstance(message, ListKeysReply):
+        if self._direct_read:
+            self._take_direct_reply(operation, self._direct_read, envelope)
+        elif isinstance(message, ListKeysReply):
             self._take_page(operation, message)
         elif isinstance(message, GetReply) and operation.kind == "get":
-            operation.siblings = message.siblings[0]
-            self.readings[operation.key] = operation.siblings
-            self._end(operation, True)
+            self._end_get(operation, message.siblings[0])
         elif isinstance(message, PutReply) and self._put:
             self._take_put_reply(operation, self._put, message)
         elif is_overdue(message):
@@ -134,7 +140,44 @@ class VirtualClient:
         self._rounds = OvertakenPut(operation.began_at, self._random.random)
         self._nodes = [operation.at_node] if operation.at_node else self.nodes_for(operation)
         self._given_back = 0
-        self._ask(operation, "")
+        if operation.is_direct:
+            self._read_directly(operation)
+        else:
+            self._ask(operation, "")
+
+    def _read_directly(self, operation: Operation) -> None:
+        world = self._world
+        if self._random.random() < RING_REFRESH_SHARE:
+            self._ring = world.cluster.ring_state.reading
+        owners = self._ring.preference_list(operation.key, self._ring.n)
+        asked = self._random.sample(owners, self._ring.quorum(world.plan.settings.r))
+        request = Get(next(self._ids), (operation.key,), asked=tuple(asked))
+        self._direct_read = DirectRead(request)
+        self._sent = [request.id]
+        for node in asked:
+            world.network.send(Envelope(self.name, node, request))
+        world.clock.after(
+            world.plan.patience_s, self._use_coordinator, operation, self._direct_read
+        )
+
+    def _take_direct_reply(self, operation: Operation, read: DirectRead, reply: Envelope) -> None:
+        read.add(reply)
+        if not read.has_ended:
+            return
+        copy = read.agreed_copy()
+        if copy is None:
+            self._use_coordinator(operation, read)
+        else:
+            self._direct_read = None
+            self._end_get(operation, copy)
+
+    def _use_coordinator(self, operation: Operation, read: DirectRead) -> None:
+        """Send a get to a coordinator, unless its direct read has already ended."""
+        if self._direct_read is read:
+            self._direct_read = None
+            self._sent = []
+            operation.is_direct = False
+            self._ask(operation, "")
 
     def nodes_for(self, operation: Operation) -> list[str]:
         """Return up to three random nodes, which the operation tries in turn."""
@@ -153,7 +196,7 @@ class VirtualClient:
         if self._put and self._sent:
             self._put = repeated(self._put)
         # A listing accepts only the newest reply, as an older one may be for another page.
-        self._sent = [id] if operation.kind == "list" else [*self._sent, id]
+        self._sent = [id] if operation.kind in ("list", "scan") else [*self._sent, id]
         request = self._request(operation, id, after, remaining_s)
         self._after = after
         may_return = self._world.plan.slow_disks > 0 and self._given_back < len(self._nodes) - 1
@@ -176,6 +219,11 @@ class VirtualClient:
         key = operation.key
         if operation.kind == "list":
             return ListKeys(id, key, after, operation.limit, timeout_s=timeout_s)
+        if operation.kind == "scan":
+            partition = self._ring.partition_of(key)
+            return ListKeys(
+                id, "key", after, operation.limit, timeout_s=timeout_s, partition=partition
+            )
         other_key = self._world.neighbour_of(key, same_partition=True)
         keys = (key, other_key) if operation.with_neighbour else (key,)
         return Get(id, keys, r=operation.r, timeout_s=timeout_s)
@@ -228,10 +276,16 @@ class VirtualClient:
 
     def _take_page(self, operation: Operation, page: ListKeysReply) -> None:
         operation.listed += page.keys
+        operation.scanned.update(zip(page.keys, page.summaries))
         if page.after:
             self._ask(operation, page.after)
         else:
             self._end(operation, True)
+
+    def _end_get(self, operation: Operation, copy: Siblings) -> None:
+        operation.siblings = copy
+        self.readings[operation.key] = copy
+        self._end(operation, True)
 
     def _end(self, operation: Operation, succeeded: bool) -> None:
         operation.succeeded = succeeded
@@ -245,10 +299,15 @@ def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
     """Yield random operations that conflict often, through blind puts and reused contexts."""
     random = stream(plan.seed, f"script {client.name}")
     special = stream(plan.seed, f"special {client.name}")
+    reads = stream(plan.seed, f"reads {client.name}")
     for number in range(1, plan.operations + 1):
         ephemeral = plan.ephemeral_keys and special.random() < EPHEMERAL_SHARE
         key = random.choice(plan.ephemeral_names if ephemeral else plan.non_ephemeral_names)
+        if reads.random() < plan.scans:
+            yield Operation("scan", key, limit=reads.randint(1, 3))
+            continue
         chosen = _choose(random, key, f"{client.name}.{number}".encode(), plan, client.readings)
+        chosen.is_direct = chosen.kind == "get" and reads.random() < plan.direct_reads
         is_blind = chosen.kind != "list" and chosen.context is None
         chosen.with_neighbour = is_blind and random.random() < 0.5
         if chosen.kind == "delete" and ephemeral and special.random() < 0.9:
