@@ -114,6 +114,8 @@ class Job:
         time_limit_s: An attempt fails if it runs longer than this. 0 means no limit.
         memory_limit_bytes: An attempt fails if it uses more memory than this. 0 means no limit.
         skip_bad_records: How many records each task may skip because the job's code fails on them.
+        max_rejects: The job fails, and commits no output, if it rejects or skips more items than
+            this in all. None means no limit.
         reuse: Skip tasks that have finished before with the same input, code and options.
         reuse_despite_changes: Also skip the tasks that the last run finished with different code.
         reuse_check: Run a sample of the reused tasks again, and fail if a result differs.
@@ -188,6 +190,7 @@ class Job:
         time_limit_s: float = _DEFAULT.time_limit_s,
         memory_limit_bytes: int = _DEFAULT.memory_limit_bytes,
         skip_bad_records: int = _DEFAULT.skip_bad_records,
+        max_rejects: int | None = _DEFAULT.max_rejects,
         reuse: bool = _DEFAULT.reuse,
         reuse_despite_changes: bool = _DEFAULT.reuse_despite_changes,
         reuse_check: bool = _DEFAULT.reuse_check,
@@ -253,6 +256,7 @@ class Job:
         self.time_limit_s = time_limit_s
         self.memory_limit_bytes = memory_limit_bytes
         self.skip_bad_records = skip_bad_records
+        self.max_rejects = max_rejects
         self.reuse = reuse
         self.reuse_despite_changes = reuse_despite_changes
         self.reuse_check = reuse_check

@@ -59,9 +59,10 @@ class Computable(Generic[T_co]):
         report(result)
         return result
 
-    @property
-    def _persisted(self) -> Any:
-        """The `RunResult` that `persist` stored for this dataset, or None if a job must run."""
+    def _persisted(self, options: actions.Options) -> Any:
+        """Return the `RunResult` that `persist` stored, or None if a job must run."""
+        if options.get("max_rejects") is not None and actions.earlier_rejects(self._node):
+            return None  # only a job checks the limit
         match self._node:
             case Source(origins=[RunResult() as persisted], runs_with=run_options) if run_options:
                 return persisted
@@ -89,9 +90,9 @@ class Computable(Generic[T_co]):
         - As for `Job`: `name`, `input_format`, `outputs`, `files`, `modules`,
           `modules_by_value`, `env`, `requirements`, `params`, `split_bytes`,
           `least_split_bytes`, `task_per_file`, `combine_files`, `memory_bytes`, `max_attempts`,
-          `time_limit_s`, `memory_limit_bytes`, `skip_bad_records`, `reuse_despite_changes`,
-          `reuse_check`, `depends_on`, `labels`, `priority`, `max_running`, `slow_start`,
-          `backups` and `profile`.
+          `time_limit_s`, `memory_limit_bytes`, `skip_bad_records`, `max_rejects`,
+          `reuse_despite_changes`, `reuse_check`, `depends_on`, `labels`, `priority`,
+          `max_running`, `slow_start`, `backups` and `profile`.
         - `times="pandas"` uses pandas' types for the timestamps and durations in files and
           batches: see docs/reference/dataset-methods.md#column-types.
 
@@ -187,7 +188,7 @@ class Computable(Generic[T_co]):
             4
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
-        if (persisted := self._persisted) is not None:
+        if (persisted := self._persisted(settings)) is not None:
             return len(persisted)
         return sum(self._then(summaries.CountItems())._result(settings))
 
@@ -383,7 +384,7 @@ class Computable(Generic[T_co]):
 
     def __iter__(self) -> Iterator[T_co]:
         """Run the job, and iterate over its items. They need not fit into memory."""
-        return iter(self._persisted or self._result({}))
+        return iter(self._persisted({}) or self._result({}))
 
     def iter_batches(
         self,
@@ -423,7 +424,7 @@ class Computable(Generic[T_co]):
         batching = iteration.Batching(size, shuffle_seed, *shard, drop_last)
         if format == "list":
             return iteration.prefetched(
-                batching.of_items(self._persisted or self._result(settings))
+                batching.of_items(self._persisted(settings) or self._result(settings))
             )
         tables = self._then(batches.ToTables(*batches.limits(None)))._result(settings)
         in_pandas = settings.get("times") == "pandas"

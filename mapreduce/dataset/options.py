@@ -37,6 +37,7 @@ class CommonOptions(TypedDict, total=False):
     time_limit_s: float
     memory_limit_bytes: int
     skip_bad_records: int
+    max_rejects: int | None
     profile: bool
     reuse_despite_changes: bool
     reuse_check: bool

@@ -12,6 +12,7 @@ from dynamo.store import Store
 from mapreduce.data.inputs import Files
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import open_output
+from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.plan.specs import (
     MapOutputUpdate,
     MapTask,
@@ -95,7 +96,7 @@ def _run_map_or_reduce(
             loaded.reloads.measuring() as reload_seconds,
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
-        reads = watch.reads(task.context)
+        reads = replace(watch.reads(task.context), has_rejects=bool(rejects_in(done.counters)))
         # Never reuse a task that rejected every item, because a service may have been down.
         if operations := task.context.rejecting_all:
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")

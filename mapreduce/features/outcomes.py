@@ -93,6 +93,8 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     """
     never: str = ""
     """Why the task can't be reused, for example because its reads are not all known."""
+    has_rejects: bool = False
+    """True if items were rejected or skipped, so that a run with `max_rejects` repeats the task."""
 
 
 class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -197,6 +199,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Map tasks whose output this reduce attempt could not read."""
     is_input_changed: bool = False
     """True if the attempt failed because its input changed or is damaged, not on a bad record."""
+    is_final: bool = False
+    """True if the failure ends the job, without further attempts."""
     usage: Usage | None = None
     """The resources that the attempt used, or None if it ended before any measurement."""
     process_cpu_seconds: float = 0.0

@@ -21,8 +21,8 @@ from mapreduce.data.formats import FILES, Batch, hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
+from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
-from mapreduce.engine.usercode.current import REJECTED_COUNTER
 from mapreduce.errors import JobError
 from mapreduce.features.outcomes import RELOADS, HotLine
 from mapreduce.features.own_modules import OWN_MODULES

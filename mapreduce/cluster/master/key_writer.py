@@ -4,8 +4,8 @@ from dynamo.store import Store
 from mapreduce.data.outputs.keys import prefix_of
 from mapreduce.data.outputs.keys_commit import KeysCommit
 from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.usercode.current import REJECTED_COUNTER
 
 
 class KeyWriter:

@@ -51,8 +51,8 @@ def without_rejections(
             continue
         reason = type(outcome.error).__name__
         message = context.hide_secrets(_message_of(outcome.error))[:MAX_MESSAGE_CHARACTERS]
-        current.reject_for_error(outcome.item, reason, message)
         _print_first_traceback(outcome, operation)
+        current.reject_for_error(outcome.item, reason, message)
         if not (has_succeeded or complaint):
             context.rejecting_all.add(operation)
             complaint = (

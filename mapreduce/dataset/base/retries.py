@@ -12,6 +12,7 @@ from mapreduce.dataset.base.arguments import check_choice, check_count
 from mapreduce.dataset.base.batch_formats import row_tables
 from mapreduce.dataset.base.operations import Function, Items, Operation, fail
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
+from mapreduce.engine.plan.reject_limit import TooManyRejects
 from mapreduce.engine.usercode import frames
 from mapreduce.engine.usercode.returned import guarded
 from mapreduce.values.snapshots import snapshot
@@ -24,6 +25,8 @@ FIRST_DELAY_S = 1.0
 MAX_DELAY_S = 30.0
 JITTER = 0.25
 """Each delay is shortened by up to this fraction, so that tasks don't all retry at once."""
+
+_FATAL_ERRORS = MemoryError, TooManyRejects
 
 
 @dataclass(frozen=True)
@@ -212,7 +215,7 @@ def _is_fatal(error: BaseException) -> bool:
     """Return True if an error, or one that it wraps, is the fault of the task and not the item."""
     errors = [error]
     for current in errors:  # also visits the wrapped errors that the loop appends
-        if isinstance(current, MemoryError) or frames.is_from_task_resource(current):
+        if isinstance(current, _FATAL_ERRORS) or frames.is_from_task_resource(current):
             return True
         members = current.exceptions if isinstance(current, BaseExceptionGroup) else ()
         wrapped = (current.__cause__, *members)

@@ -43,8 +43,8 @@ class Source(Node):
     infer_types: bool | None = None
     nulls: tuple[str, ...] | None = None
     """The arguments of `Dataset.read`. None means that the user has left the argument out."""
-    is_incomplete: bool = False
-    """For a persisted dataset, True if its pipeline has rejected or skipped any item."""
+    earlier_rejects: tuple[Mapping[str, int], ...] = ()
+    """For a persisted dataset, the rejects by reason of each job that led to it and had any."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "depth", self.earlier_depth)

@@ -27,6 +27,7 @@ from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
 from mapreduce.engine.plan.options import suggestion
+from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.usercode.current import REJECTED
 from mapreduce.errors import JobError
 from mapreduce.job import Job
@@ -120,10 +121,15 @@ def job_of(
     job = results.PipelineJob(
         None if has_objects else for_objects, steps=steps, output_format=written, **options
     )
-    job.has_incomplete_input = any(
-        isinstance(node, Source) and node.is_incomplete for node in in_order(last)
-    )
+    job.earlier_rejects = earlier_rejects(last)
     return job
+
+
+def earlier_rejects(last: Node) -> tuple[Mapping[str, int], ...]:
+    """Return the rejects of each `persist` before `last`, once even if several paths lead to it."""
+    persisted = (node for node in in_order(last) if isinstance(node, Source))
+    by_job = {id(rejects): rejects for node in persisted for rejects in node.earlier_rejects}
+    return tuple(by_job.values())
 
 
 def compute(
@@ -152,14 +158,14 @@ def persisted(last: Node, options: Options) -> Source:
     # import all of them except `__main__`.
     if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
         modules = job.own_modules()
-    has_lost_items = any(result.rejected.values()) or bool(result.counters.get("skipped_records"))
+    rejects = rejects_in(result.counters)
     return Source(
         parents=(),
         origins=(result,),
         runs_with={"runner": None, **how},
         modules=modules,
         earlier_depth=last.depth,
-        is_incomplete=has_lost_items or job.has_incomplete_input,
+        earlier_rejects=(*job.earlier_rejects, rejects) if rejects else job.earlier_rejects,
     )
 
 

@@ -157,6 +157,10 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         FAILURES, "Records that each task may skip because the job's code fails on them.",
         (0, 10**9),
     )] = 0
+    max_rejects: Annotated[int | None, Option(
+        FAILURES, "The job fails if it rejects or skips more items than this in all.",
+        (0, 10**18), default_text="no limit",
+    )] = None
 
     reuse: Annotated[bool, Option(
         REUSE, "Skip tasks that have finished before with the same input, code and options, and "

@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from mapreduce.data.locations import KEYS
+from mapreduce.engine.plan.reject_limit import RejectLimit
 from mapreduce.engine.plan.specs import TaskResult
 from mapreduce.engine.runs import journal_entries, portion_limit, requests
 from mapreduce.engine.runs.commit import Committer
@@ -118,6 +119,7 @@ class Lifecycle:
             end_run=self._end,
         )
         self._kill_reason = ""
+        self._rejects = RejectLimit(run.spec)
         self._unused: list[tuple[AttemptId, TaskResult]] = []
 
     @property
@@ -173,8 +175,11 @@ class Lifecycle:
                 # them, because a stage starts no backups before its first result.
                 if result.is_async and self.run.spec.backups is None:
                     self._emit(events.BackupsForbidden(attempt.task.job))
-                self._count_parts(subjobs[attempt.task.job], len(result.parts))
-            case events.OutputLost():
+                subjobs[attempt.task.job].parts_won += len(result.parts)
+                self._count_rejects(action)
+                self._enforce_limits(subjobs[attempt.task.job])
+            case events.OutputLost(task=task):
+                self._rejects.record(task, {})
                 self._emit(action)
                 self.hooks.task_changed(action)
             case events.FailureCounted():
@@ -191,11 +196,17 @@ class Lifecycle:
             case events.JobEnded(job=job, state=state, error=error):
                 self._on_subjob_ended(subjobs[job], End(state, error))
 
-    def _count_parts(self, subjob: Subjob, count: int) -> None:
-        """Count newly written parts, and fail the run if the step has too many portions."""
-        subjob.parts_won += count
+    def _count_rejects(self, won: events.AttemptWon) -> None:
+        if not self.run.subjobs[won.attempt.task.job].sampling:
+            self._rejects.record(won.attempt.task, won.result.counters)
+
+    def _refusal(self, subjob: Subjob) -> str:
+        """Return an error message if there are too many rejects or portions, otherwise ""."""
+        return self._rejects.refusal() or portion_limit.refusal(self.run, subjob)
+
+    def _enforce_limits(self, subjob: Subjob) -> None:
         # A committing subjob can't be killed, so in that case `_commit` reports the failure.
-        reason = portion_limit.refusal(self.run, subjob)
+        reason = self._refusal(subjob)
         if reason and not subjob.status().committing:
             self._end(End(JobState.FAILED, reason))
 
@@ -263,6 +274,8 @@ class Lifecycle:
     def _schedule(self, subjob: Subjob, started: events.JobStarted) -> None:
         subjob.is_scheduled = True
         subjob.parts_won = sum(len(won.result.parts) for won in started.done)
+        for won in started.done:
+            self._count_rejects(won)
         self._emit(started)
 
     def _take_over(self, workers: tuple[str, ...]) -> Procedure:
@@ -329,6 +342,8 @@ class Lifecycle:
         journals = {}
         for name, subjob in self.run.subjobs.items():
             subjob.result = stored.results.get(name)
+            if subjob.result:
+                self._rejects.record(name, subjob.result.counters)
             subjob.is_begun = name in stored.results or name in stored.begun
             if name in stored.begun:
                 subjob.layout, entries = stored.begun[name]
@@ -341,7 +356,7 @@ class Lifecycle:
 
     def _commit(self, subjob: Subjob) -> Procedure:
         """Commit a subjob whose tasks are done, and tell the scheduler how that has ended."""
-        if reason := portion_limit.refusal(self.run, subjob):
+        if reason := self._refusal(subjob):
             self._emit(events.CommitFailed(subjob.name, reason))
             return
         try:

@@ -203,6 +203,7 @@ class AttemptFailed(Event, frozen=True):
 
     `error` is a message for the user, with the traceback. `lost` names the map tasks whose
     output a reduce attempt could not read. Such an attempt is not counted as a failure.
+    If `is_final`, the job fails without further attempts.
     """
 
     attempt: AttemptId
@@ -210,6 +211,7 @@ class AttemptFailed(Event, frozen=True):
     error: str
     lost: tuple[TaskId, ...] = ()
     usage: Usage | None = None
+    is_final: bool = False
 
 
 class AttemptReturned(Event, frozen=True):

@@ -326,6 +326,10 @@ class Scheduler(SchedulerTables):
         if not job or not task or not attempt or attempt.state is not AttemptState.RUNNING:
             return
         attempt.usage = event.usage or attempt.usage
+        if event.is_final:
+            self._close(attempt, AttemptState.FAILED)
+            self._end(job, JobState.FAILED, f"{task.id} failed:\n{event.error}")
+            return
         lost = [named for named in map(job.task, event.lost) if named and named.id.kind == "map"]
         if not lost:
             self._fail(job, task, attempt, event.error)

@@ -18,6 +18,7 @@ from mapreduce.data import outputs
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.engine.plan import notes
+from mapreduce.engine.plan.reject_limit import RejectLimit
 from mapreduce.engine.plan.specs import OUR_FILES, MapTask, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.gathering import (
@@ -158,8 +159,11 @@ def enter_user_code(task: AttemptContext) -> Iterator[None]:
     Errors are annotated with the user's method and the input record. Finding the record may
     require mapping the split again.
     """
+    spec = task.subjob.spec
+    is_trial = task.subjob.sampling or not task.selection.keeps_output
+    limit = None if spec.max_rejects is None or is_trial else RejectLimit(spec)
     with (
-        current.running(task.context, task.subjob.spec.outputs),
+        current.running(task.context, spec.outputs, limit),
         task.context.ending,
         error_context.with_error_context(task.context, functools.partial(_locate_record, task)),
     ):

@@ -8,12 +8,11 @@ from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.data.locations import ITEMS, RANGE
+from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER, RejectLimit, TooManyRejects
 from mapreduce.errors import JobError
 
 REJECTED = "_rejected"
 """The named output for rejected items. Readers of the folder skip names that begin with _."""
-REJECTED_COUNTER = "rejected: "
-"""The prefix of the counters of rejected items. The reason follows it."""
 FIRST_REJECT = "first reject of "
 """The prefix of each printed line of a rejected item's traceback. The operation's name follows."""
 
@@ -21,10 +20,13 @@ FIRST_REJECT = "first reject of "
 class FunctionContext:
     """A function's view of the task that calls it, as returned by `mapreduce.context()`."""
 
-    def __init__(self, task: Context, *, keeps_rejected: bool) -> None:
+    def __init__(
+        self, task: Context, *, keeps_rejected: bool, limit: RejectLimit | None = None
+    ) -> None:
         """Internal: call `mapreduce.context()`."""  # noqa: D401
         self._task = task
         self._keeps_rejected = keeps_rejected
+        self._limit = limit
         self._reader: int | None = threading.get_ident()
         """The ID of the thread in which `input` is currently valid, or None."""
 
@@ -95,6 +97,10 @@ class FunctionContext:
 
     def _reject(self, item: Any, reason: str, **details: str) -> None:
         self._task.count(REJECTED_COUNTER + reason)
+        if self._limit:
+            self._limit.add(reason)
+            if refusal := self._limit.refusal():
+                raise TooManyRejects(refusal, self._task.counters)
         if self._keeps_rejected:
             record = {"reason": reason, **details, "item": _for_json(item)}
             self._task.emit(None, record, to=REJECTED)
@@ -140,9 +146,9 @@ def context() -> FunctionContext:
 
 
 @contextlib.contextmanager
-def running(task: Context, outputs: Mapping[str, str]) -> Iterator[None]:
+def running(task: Context, outputs: Mapping[str, str], limit: RejectLimit | None) -> Iterator[None]:
     """Make `context()` refer to `task` during the block. `outputs` are the job's named outputs."""
-    _running.append(own := FunctionContext(task, keeps_rejected=REJECTED in outputs))
+    _running.append(own := FunctionContext(task, keeps_rejected=REJECTED in outputs, limit=limit))
     try:
         yield
     finally:

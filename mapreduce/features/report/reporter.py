@@ -11,12 +11,12 @@ from msgspec.structs import asdict, replace
 from mapreduce.data.outputs import is_main
 from mapreduce.engine.plan import notes
 from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.runs.hooks import Reporter
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, SubjobResult
 from mapreduce.engine.scheduling import usage
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
-from mapreduce.engine.usercode.current import REJECTED_COUNTER
 from mapreduce.features.diagnostics import idle_slots, isolation_cost, profiles, reloads, stragglers
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import FullResult, HotLine

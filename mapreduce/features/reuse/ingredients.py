@@ -38,6 +38,7 @@ HARMLESS = {
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
     "skip_bad_records",  # `is_allowed` checks each cached result against this limit instead.
+    *("max_rejects", "earlier_rejects"),  # See `Reads.has_rejects`.
 }
 """The job and step fields that cannot change a result. All other fields are fingerprinted."""
 IN_CODE = {"name", "code", "files", "modules", "python"}

@@ -44,6 +44,7 @@ class Total:
         self._written: set[str] = set()
         self._context: dict[str, str] = {}
         self._never = ""
+        self._has_rejects = False
         for task_reads in reads:
             self.add(task_reads)
 
@@ -54,6 +55,7 @@ class Total:
         self._written.update(reads.written)
         self._context |= reads.context
         self._never = self._never or reads.never
+        self._has_rejects |= reads.has_rejects
 
     def paths(self) -> Paths:
         return Paths(tuple(self._files), dict.fromkeys(sorted(self._written), ""))
@@ -61,7 +63,12 @@ class Total:
     def reads(self) -> Reads:
         if len(self._files) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
-        return Reads(dict(self._files), context=dict(self._context), never=self._never)
+        return Reads(
+            dict(self._files),
+            context=dict(self._context),
+            never=self._never,
+            has_rejects=self._has_rejects,
+        )
 
 
 class Checker:
@@ -122,7 +129,7 @@ class Checker:
         if context.pop("task", None) and not all(code.sees_task for code in maps):
             never = "the code reads `context.task` by a computed name"
         files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
-        return Reads(files, context=context, never=never)
+        return Reads(files, context=context, never=never, has_rejects=reads.has_rejects)
 
     def note(self, step: int, used: Paths, ttl_s: float | None) -> None:
         """Add the paths that the tasks of a step have used to the records of its code."""
@@ -148,6 +155,8 @@ class Checker:
         """Yield a message for each reason why a result with these reads cannot be reused."""
         if reads.never:
             yield reads.never
+        if reads.has_rejects and self._using.run.spec.max_rejects is not None:
+            yield "max_rejects repeats the tasks that had rejects"
         now = _context(self._using.run)
         for name, value in reads.context.items():
             if now[name] != value:

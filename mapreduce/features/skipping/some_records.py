@@ -65,7 +65,8 @@ class SomeRecords(Selection):
         if not self.skipped:
             return result
         counters = result.counters | {"skipped_records": len(self.skipped)}
-        reads = replace(result.reads, context=result.reads.context | {LIMITS: limits_of(spec)})
+        context = result.reads.context | {LIMITS: limits_of(spec)}
+        reads = replace(result.reads, context=context, has_rejects=True)
         return replace(result, counters=counters, reads=reads, skipped=tuple(self.skipped))
 
     @property

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.store import MemoryStore
+from mapreduce.engine.plan.reject_limit import TooManyRejects
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.resources import Capacity
@@ -120,6 +121,10 @@ def _run_tasks(driver: Driver, loaded: Loaded, store: MemoryStore, scratch: Path
     def start(subjob: SubjobSpec, task_spec: Task) -> None:
         try:
             result = run_here(subjob, task_spec)
+        except TooManyRejects as error:
+            failure = events.AttemptFailed(task_spec.attempt, WORKER, str(error), is_final=True)
+            pending.append(failure)
+            return
         except Exception as error:
             if subjob.spec.skip_bad_records:
                 error.add_note('the runner "inline" skips no records: use the runner "local"')

@@ -185,4 +185,6 @@ def _event(outcome: Outcome) -> events.Event:
         error = f"{error.rstrip()}\n{in_words(outcome.usage)}"
     if outcome.output and outcome.output[-200:] not in error:
         error += f"\nIt printed:\n{outcome.output[-2000:]}"
-    return events.AttemptFailed(outcome.attempt, WORKER, error, outcome.lost)
+    return events.AttemptFailed(
+        outcome.attempt, WORKER, error, outcome.lost, is_final=outcome.is_final
+    )

@@ -35,6 +35,7 @@ from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runners.spark.context import own_processes
+from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import Common, Ended, Record
@@ -132,6 +133,8 @@ class SparkDriver(Driver):
         output = self._local_folder()
         self._scheduler.launch = partial(self._launch, spark, output, self._sent(spark))
         self.run_errand = partial(self._run_errand, spark, output)
+        if self.spec.max_rejects is not None:
+            self._scheduler.rejects = RejectWatch(spark, self.spec)
         try:
             self.begin()
             while not self.ended:
@@ -215,10 +218,14 @@ class SparkDriver(Driver):
             self.run.task_spec(AttemptId(TaskId(name, "map", index), 1)) for index in range(maps)
         ]
         shared = spark.broadcast(common)
-        mapped = spark.parallelize(tasks, len(tasks)).flatMap(partial(spark_tasks.run_map, shared))
+        watch = self._scheduler.rejects
+        rejects = watch.reports if watch and not subjob.sampling else None
+        run_map = partial(spark_tasks.run_map, shared, rejects)
+        run_reduce = partial(spark_tasks.run_reduce, shared, rejects)
+        mapped = spark.parallelize(tasks, len(tasks)).flatMap(run_map)
         if subjob.reducers:
             shuffled = _shuffled(mapped, subjob.reducers)
-            results = shuffled.mapPartitionsWithIndex(partial(spark_tasks.run_reduce, shared))
+            results = shuffled.mapPartitionsWithIndex(run_reduce)
         else:
             results = mapped.values()
 

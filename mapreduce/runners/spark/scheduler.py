@@ -11,6 +11,7 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
 from mapreduce.features.outcomes import FullResult
+from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.stages import SparkStages
 from mapreduce.runners.spark.tasks import MARK, Ended
 
@@ -69,11 +70,17 @@ class SparkScheduler:
     def __init__(self) -> None:
         self._jobs: dict[str, SparkJob] = {}
         self._running: dict[str, SparkJob] = {}
+        self.rejects: RejectWatch | None = None
 
     def handle(self, event: events.Event, now: float) -> list[events.Action]:
         match event:
             case events.JobStarted(job=name, done=reused):
                 self._jobs[name] = self._running[name] = self.launch(name, reused)
+            case events.Tick() if self.rejects and (refusal := self.rejects.refusal()):
+                self.cancel()
+                names = list(self._running)
+                self._running.clear()
+                return [events.JobEnded(name, JobState.FAILED, refusal) for name in names]
             case events.Tick():
                 done = [name for name, job in self._running.items() if job.future.done()]
                 return [action for name in done for action in self._computed(name)]

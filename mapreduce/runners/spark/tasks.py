@@ -14,6 +14,7 @@ import pickle
 import socket
 import tempfile
 import time
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -22,6 +23,7 @@ import msgspec
 
 from dynamo.store import MemoryStore
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.reject_limit import TooManyRejects, rejects_in
 from mapreduce.engine.plan.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec, slices_of
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
@@ -34,12 +36,14 @@ from mapreduce.executor import handlers
 from mapreduce.executor.child import collect_seldom, describe
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.features.diagnostics.metering import Meter
+from mapreduce.features.environments import masking
 from mapreduce.features.environments.masked_output import masked_output
-from mapreduce.features.outcomes import FullResult
+from mapreduce.features.outcomes import FullResult, Reads
 from mapreduce.runners.local.packstore import PackStore
+from mapreduce.runners.spark.rejects import Reports
 
 if TYPE_CHECKING:
-    from pyspark import Broadcast
+    from pyspark import Accumulator, Broadcast
 
 MARK = "\x1e"
 """A delimiter around a task's error message, so the driver can find it in Spark's tracebacks."""
@@ -78,13 +82,16 @@ class Ended(NamedTuple):
 Record = Blocks | Ended
 
 
-def run_map(common: "Broadcast[Common]", task_spec: TaskSpec) -> Iterator[tuple[int, Record]]:
+def run_map(
+    common: "Broadcast[Common]", rejects: "Accumulator[Reports] | None", task_spec: TaskSpec
+) -> Iterator[tuple[int, Record]]:
     """Run a map task, and yield `(partition, record)` for its blocks and then for its result.
 
     The result travels to the driver through an arbitrary partition.
     """
     with _opened(common.value, task_spec.attempt.task) as attempt:
         ended = attempt.run(task_spec)
+        _report_rejects(ended, rejects)
         for piece in ended.result.pieces:
             for blocks in attempt.blocks(piece):
                 yield piece.partition, blocks
@@ -109,7 +116,10 @@ def pickled(partitions: int, records: Iterable[tuple[int, Record]]) -> Iterator[
 
 
 def run_reduce(
-    common: "Broadcast[Common]", partition: int, records: Iterable[Record]
+    common: "Broadcast[Common]",
+    rejects: "Accumulator[Reports] | None",
+    partition: int,
+    records: Iterable[Record],
 ) -> Iterator[Ended]:
     """Run a reduce task on the blocks in `records`, and yield its result.
 
@@ -126,7 +136,14 @@ def run_reduce(
                 attempt.store(record.blocks)
         # Equal keys have their values in the order of the map tasks, whichever ended first.
         in_order = sorted(pieces, key=lambda piece: (piece.map_index, piece.run))
-        yield attempt.run(ReduceTask(attempt=attempt.id, pieces=tuple(in_order)))
+        ended = attempt.run(ReduceTask(attempt=attempt.id, pieces=tuple(in_order)))
+        _report_rejects(ended, rejects)
+        yield ended
+
+
+def _report_rejects(ended: Ended, rejects: "Accumulator[Reports] | None") -> None:
+    if rejects is not None and rejects_in(ended.result.counters):
+        rejects.add(deque([(ended.attempt.task, ended.result.counters)]))
 
 
 @contextlib.contextmanager
@@ -198,7 +215,16 @@ class _Attempt:
         load = functools.partial(_code_loader().load, subjob, self._pieces)
         here = WorkerLimits(worker=socket.gethostname())
         host = handlers.Host(self._pieces, "local", self._scratch, load, self._meter, here)
-        return handlers.dispatch(host, subjob, task_spec)
+        try:
+            return handlers.dispatch(host, subjob, task_spec)
+        except TooManyRejects as error:
+            # Spark would retry a failed task. This result has no output, but it can't be
+            # committed or reused, because its counters fail the run.
+            counters = Counter[str]()
+            for name, count in error.counters.items():
+                counters[masking.counter_name(name, subjob.spec.env)] += count
+            reads = Reads(never="a task exceeded max_rejects")
+            return FullResult(counters=dict(counters), reads=reads)
 
     def _new_split_points(self) -> dict[str, bytes]:
         """Return the split points that a sampling's reduce task computed; {} for other tasks."""
