@@ -25,7 +25,7 @@ from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.environments import variables
-from mapreduce.features.report.record import of_reply
+from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import input_copies, outages, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.submission import Submission
@@ -138,14 +138,15 @@ def unchanged(cluster: Connections, name: str, reuse_options: Sequence[str]) -> 
         [safe_name(path.name) for path in _changed_files(cluster, arguments)] if arguments else []
     )
 
-    def start(gives_up: outages.GivesUp) -> None:
-        cluster.master.run_job(name, reuse_options)
+    def start(gives_up: outages.GivesUp) -> str:
+        record = of_reply(cluster.master.run_job(name, reuse_options))
         if changed:
             click.echo(
                 f"{', '.join(changed)} changed after job {name} was created; this run uses the old "
                 f"version, `mapreduce run_job {name} --update` runs the new one",
                 err=True,
             )
+        return record.run
 
     return start
 
@@ -216,10 +217,10 @@ def described_again(cluster: Connections, name: str) -> Submission:
         ) from None
 
 
-def run_and_wait(cluster: Connections, name: str, details: bool, start: Start) -> None:
+def run_and_wait(cluster: Connections, name: str, details: bool, start: Start) -> JobRecord:
     """Start a job and wait for it. If it fails, say how to rerun it with corrected files."""
     try:
-        wait_and_tell(cluster, name, details, start)
+        return wait_and_tell(cluster, name, details, start)
     except CommandError as error:
         if advice := _how_to_update(cluster, name):
             raise CommandError(f"job {name} failed; {advice}") from error

@@ -22,8 +22,8 @@ from mapreduce.runners.cluster.connections import Connections
 AGAIN_S = 2.0
 """How long to wait for a second Ctrl-C, which offers to kill the job."""
 
-Start = Callable[[outages.GivesUp], object]
-"""A function that starts a job."""
+Start = Callable[[outages.GivesUp], str]
+"""A function that starts a job, and returns the id of its run."""
 
 
 class Interrupted(click.exceptions.Exit):
@@ -40,19 +40,20 @@ def wait_and_tell(
     start: Start | None = None,
     *,
     as_json: bool = False,
-) -> None:
+) -> JobRecord:
     """Start a job, or join one that is running, wait for its end and print a summary.
 
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
-    confirmation. Returns only if the job has succeeded.
+    confirmation. Returns the job's record, and only if the job has succeeded.
     """
     with ending.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
 
         def detached() -> bool:
             return bool(signals) or presses() > 0
 
+        run = ""
         if start:
-            start(lambda lost_s: detached())
+            run = start(lambda lost_s: detached())
         else:
             _warn_if_new(
                 polling.wait(cluster, name, timeout_s=0, detached=detached, is_known=False)
@@ -61,6 +62,7 @@ def wait_and_tell(
             cluster,
             name,
             progress=True,
+            run=run,
             printed=True,
             detached=detached,
             is_known=start is not None,
@@ -72,13 +74,16 @@ def wait_and_tell(
             again = not signals and _pressed_again(presses)
     if not record.state.ended:
         if again and click.confirm(f"kill job {name}?", err=True):
-            click.echo(what_killing_did(cluster.master.interrupt_job(name)))
+            reply = cluster.master.interrupt_run(name, record.run)
+            polling.check_run(of_reply(reply), record.run)
+            click.echo(what_killing_did(reply))
         raise Interrupted
     record = msgspec.structs.replace(record, inline_output=msgspec.UNSET)
     lines = job_view.at_the_end(record, details) + (job_view.keys(record) if details else [])
     show.answer(as_json, msgspec.to_builtins(record), lines)
     if record.state is not JobState.SUCCEEDED:
         raise CommandError(f"job {name} {record.state}{_how_to_continue(record)}")
+    return record
 
 
 @contextmanager
@@ -102,6 +107,8 @@ def ctrl_c() -> Iterator[Callable[[], int]]:
 def what_killing_did(reply: Record) -> str:
     record = of_reply(reply)
     name = record.name
+    if record.state in (JobState.SUCCEEDED, JobState.FAILED):
+        return f"job {name} had already {record.state}"
     if record.committing and not record.state.ended and record.output.startswith(KEYS):
         return (
             f"job {name} stops after its current batch of keys; "

@@ -39,12 +39,14 @@ PLANNING_TIMEOUT_S = 120.0
 """The timeout for `SLOW_CALLS`, which may have to look up every input file or key of a job."""
 SLOW_CALLS = (
     "submit_job",
+    "resubmit_job",
     "new_job",
     "replace_job",
     "run_job",
     "run_job_with",
     "remove_job",
     "interrupt_job",
+    "interrupt_run",
     "preview_job",
     "preview_run",
     "cache_usage",
@@ -108,6 +110,10 @@ class Connection:
     def submit_job(self, spec: "JobSpec", code: bytes) -> Record:
         return self._record("submit_job", _with_login(spec), _checked_size(code))
 
+    def resubmit_job(self, spec: "JobSpec", code: bytes, reuse_options: Sequence[str]) -> Record:
+        job = _with_login(spec), _checked_size(code)
+        return self._record("resubmit_job", *job, list(reuse_options))
+
     def new_job(self, spec: "JobSpec", code: bytes, *, replace: bool = False) -> Record:
         """Store a job without starting it.
 
@@ -138,6 +144,9 @@ class Connection:
 
     def interrupt_job(self, name: str) -> Record:
         return self._record("interrupt_job", name)
+
+    def interrupt_run(self, name: str, run: str) -> Record:
+        return self._record("interrupt_run", name, run)
 
     def kill_job(self, name: str) -> Record:
         return self._record("kill_job", name)

@@ -147,7 +147,7 @@ class Dispatcher:
             self.election.raise_above(newest)
             raise TermOver(self.term)
         for record in self.records.values():
-            if record.revision and record.state is JobState.NEW:
+            if record.revision and not record.state.ended:
                 self.reserved.add(record.name)
                 self.spawn(self._finish_replacement, record)
         running = [r for r in self.records.values() if r.state is JobState.RUNNING]

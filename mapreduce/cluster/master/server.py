@@ -52,7 +52,8 @@ CALLS_OF_USERS = {
     Role.READER: "job_status await_job jobs history latest_tasks output workers await_workers "
     "scoreboard cache_usage",
     Role.USER: "submit_job new_job replace_job run_job kill_job kill_task pause_job resume_job "
-    "remove_job run_job_with interrupt_job preview_job preview_run clear_cache",
+    "remove_job run_job_with interrupt_job preview_job preview_run clear_cache resubmit_job "
+    "interrupt_run",
     Role.ADMIN: "drain_worker",
 }
 """The methods of `ClientService` that are served, by the role that they need."""
@@ -207,11 +208,11 @@ class MasterService:
         return messages.encode(reply)
 
 
-def _with_spec(method: Call, service: ClientService, fields: dict[str, Any], code: bytes) -> Any:
+def _with_spec(method: Call, service: ClientService, fields: dict[str, Any], *args: Any) -> Any:
     """Call a method with `fields` converted to a `JobSpec`, and warn of unknown fields."""
     spec, warnings = plain_spec.read(fields, caller.get().name)
     login.set(plain_spec.login(fields))
-    record = msgspec.to_builtins(method(service, spec, code))
+    record = msgspec.to_builtins(method(service, spec, *args))
     for warning in warnings:
         log.warning("job %r: %s", spec.name, warning)
     return {**record, "warnings": warnings} if warnings else record

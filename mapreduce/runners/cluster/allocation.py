@@ -29,7 +29,7 @@ from mapreduce.errors import JobError
 from mapreduce.executor import launching
 from mapreduce.executor.thread_counts import thread_warnings
 from mapreduce.features.checks import check_spec
-from mapreduce.runners.cluster import shared_paths, unnamed
+from mapreduce.runners.cluster import attended, shared_paths, unnamed
 from mapreduce.runners.cluster.client import Cluster
 from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult
@@ -71,8 +71,8 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
     cluster = _cluster(folder, os.getpid())
     with output.claimed(), _waiting_for(meeting, sent):
         try:
-            Submission(cluster._to, sent, code, local=()).start()
-            result = cluster._result_of(sent, progress or False)
+            submission = Submission(cluster._to, sent, code, local=())
+            result = attended.run(cluster._to, submission, progress or False)
         except BaseException:
             if sent.output.startswith(_FILE):
                 leftovers.note(meeting, sent.name, sent.output, output.update)

@@ -4,28 +4,23 @@
 """
 
 import contextlib
-import functools
 import os
-import weakref
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
 import msgspec
 
-from dynamo import files
-from dynamo.errors import DynamoError, RequestError
-from dynamo.files.catalog import calls
+from dynamo.errors import DynamoError
 from dynamo.interrupts import OneLineInterrupt
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import recursion
-from mapreduce.errors import JobError, JobFailed
+from mapreduce.errors import JobError
 from mapreduce.features.checks import check_python
 from mapreduce.features.own_modules import edits
 from mapreduce.features.report.record import JobRecord, of_reply
-from mapreduce.runners import display
-from mapreduce.runners.cluster import connections, job_filter, notebook, outages, unnamed
+from mapreduce.runners.cluster import attended, connections, job_filter, notebook, unnamed
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.submission import Submission
@@ -142,10 +137,12 @@ class Cluster:
             >>> print(handle.wait().state)
             succeeded
         """
-        spec = self._start(job, inputs, output, name, progress, first_bytes)
-        return self._handle(spec.name)
+        submission = self._uploaded(job, inputs, output, name, progress, first_bytes)
+        with _noting_local_inputs(submission.spec):
+            submission.start()
+        return self._handle(submission.spec.name)
 
-    def _start(
+    def _uploaded(
         self,
         job: Submittable,
         inputs: tuple[Any, ...],
@@ -154,7 +151,8 @@ class Cluster:
         progress: bool,
         first_bytes: int,
         is_attached: bool = False,
-    ) -> JobSpec:
+    ) -> Submission:
+        """Pickle a job, upload its local inputs, and return its submission, ready to start."""
         series = "" if name else job.name
         name = name or unnamed.new_name(job.name)
         folder = unnamed.folder_of(name) if output is None else str(output)
@@ -167,13 +165,11 @@ class Cluster:
         if local or spec.files or spec.modules:
             workers = self._master.workers([worker.name for worker in self.config.workers])
             check_python(spec, {worker["python"] for worker in workers})
-        with _noting_local_inputs(spec):
-            submission = Submission(
-                self._to, spec, code, local, shown=progress, first_bytes=first_bytes
-            )
-            submission.upload()
-            submission.start()
-        return spec
+        submission = Submission(
+            self._to, spec, code, local, shown=progress, first_bytes=first_bytes
+        )
+        submission.upload()
+        return submission
 
     @OneLineInterrupt()
     def run(
@@ -186,7 +182,7 @@ class Cluster:
     ) -> RunResult:
         """Run a job, wait until it ends, and return its result.
 
-        If the wait is interrupted, the job is killed. If only the connection is lost, the job
+        If the call is interrupted, the job is killed. If only the connection is lost, the job
         continues.
 
         Args:
@@ -201,57 +197,19 @@ class Cluster:
         Raises:
             JobError: The job can't start.
             JobFailed: The job failed or was killed.
+            DynamoError: The job was replaced or started again before this call saw its end.
 
         Examples:
             >>> dict(cluster.run(job, "/towns.txt"))
             {'Oslo': 2, 'Rome': 1}
         """
-        spec = self._start(
+        submission = self._uploaded(
             job, inputs, output, None, progress is True, first_bytes, is_attached=output is None
         )
-        result = self._result_of(spec, progress)
+        with _noting_local_inputs(submission.spec):
+            result = attended.run(self._to, submission, progress)
         warn_of_modules(result)
         return result
-
-    def _result_of(self, spec: JobSpec, progress: Progress | bool | None) -> RunResult:
-        """Wait for a started job and return its result. Kill the job if the wait is interrupted."""
-        running = self._handle(spec.name)
-        try:
-            with display.opened(progress) as on_status:
-                record = running._awaited(on_status, printed=True)
-                result = running._results(record)
-        except (JobFailed, RequestError):
-            self._interrupt(running)
-            raise
-        except DynamoError as error:  # the job is not at fault, and may still succeed
-            outages.note_how_to_attach(error, running.name)
-            raise
-        except KeyboardInterrupt:
-            # Raise a new exception, because the original's note says that the job is still running.
-            raise KeyboardInterrupt(self._interrupt(running)) from None
-        except BaseException:
-            self._interrupt(running)
-            raise
-        if spec.files or spec.modules:
-            _forget_files(running)
-        if spec.is_attached and not record.has_inline_output:
-            result._is_temporary = True
-            remove = functools.partial(_remove_files, self._to, result.output, os.getpid())
-            weakref.finalize(result, self._to.in_background, remove)
-        return result
-
-    def _interrupt(self, running: JobHandle) -> str:
-        """Kill a job, delete its side files, and return a message that reports the outcome."""
-        kept = ""
-        try:
-            with contextlib.suppress(RequestError):  # the job has already ended
-                if self._master.interrupt_job(running.name)["has_kept_work"]:
-                    kept = "; its finished work is kept: to continue, run it with reuse=True"
-        except DynamoError as error:
-            command = f"mapreduce kill_job {running.name}"
-            return f"job {running.name} may still be running, `{command}` kills it: {error}"
-        _forget_files(running)
-        return f"job {running.name} was killed{kept}"
 
     def job(self, name: str) -> JobHandle:
         """Return the handle of an existing job, whoever started it.
@@ -370,20 +328,3 @@ def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
 
 def _is_local(path: str) -> bool:
     return Path(path).exists() or any(Path("/").glob(path.lstrip("/")))
-
-
-def _forget_files(ended: JobHandle) -> None:
-    with contextlib.suppress(DynamoError):  # otherwise they are deleted when the job is removed
-        ended.forget_files()
-
-
-def _remove_files(to: Connections, folder: str, owner_pid: int) -> None:
-    """Delete a temporary output from the store, unless the connections are already closed.
-
-    A forked child inherits this finalizer, so only the process `owner_pid` deletes the output.
-    """
-    if os.getpid() != owner_pid:
-        return
-    with contextlib.suppress(DynamoError):
-        for path, reading in calls.read_all(to.store, to.store.list(f"{folder}/")):
-            files.remove(to.store, path, reading, purge=True)

@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Callable, Iterator
 
+from dynamo.errors import DynamoError
 from mapreduce.features.report.record import JobRecord, as_status, of_reply
 from mapreduce.runners import display, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages
@@ -12,17 +13,33 @@ from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.result import Progress
 
 
+class RunReplaced(DynamoError):
+    """The job's name now belongs to another run than the one that this program started."""
+
+
+def check_run(record: JobRecord, run: str) -> None:
+    """Raise `RunReplaced` unless `record` describes `run`. An empty `run` matches any record."""
+    if run and record.run != run:
+        raise RunReplaced(
+            f"job {record.name} was replaced or started again after its run {run} had ended; "
+            f"`mapreduce history {record.name}` shows how that run ended"
+        )
+
+
 def wait(
     to: Connections,
     name: str,
     progress: Progress | bool | None = False,
     *,
+    run: str = "",
     printed: bool = False,
     timeout_s: float = math.inf,
     detached: Callable[[], bool] = lambda: False,
     is_known: bool = True,
 ) -> JobRecord:
     """Wait as `JobHandle.wait` does, or until `detached` returns True. Returns the last record.
+
+    With `run`, the wait is for that run only, and raises `RunReplaced` if the job has another.
 
     Unless the job `is_known` to exist, an outage before the first answer ends the wait soon, and
     what the job has printed is shown only if it has not ended yet.
@@ -39,6 +56,7 @@ def wait(
 
     with _shown(to, name, progress) as show_progress:
         for record in records(name, ask, gives_up):
+            check_run(record, run)
             show_progress(record)
             is_known = is_known or not record.state.ended
             if printed and is_known:

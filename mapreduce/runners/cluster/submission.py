@@ -7,19 +7,20 @@ again answers as it did the first time, so the call can be repeated until there 
 import contextlib
 import secrets
 import tempfile
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
 import msgspec
 
 from dynamo.errors import DynamoError, RequestError, Unreachable
 from mapreduce.cluster import records
-from mapreduce.cluster.connection import Unanswered
+from mapreduce.cluster.connection import Record, Unanswered
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError
-from mapreduce.runners.cluster import input_copies, outages
+from mapreduce.features.report.record import JobRecord, of_reply
+from mapreduce.runners.cluster import input_copies, outages, polling
 from mapreduce.runners.cluster.connections import Connections
 
 
@@ -46,6 +47,9 @@ class Submission:
         self._code = code
         self._replace = replace
         self._shown = shown and bool(local)
+        self.sent: JobSpec | None = None
+        """The spec that was sent to the master, with the side files' paths in the store."""
+        self._run = ""
         self.spec, self.local = input_copies.plan_copies(
             to.store, spec, local, self._shown, first_bytes
         )
@@ -84,37 +88,63 @@ class Submission:
 
     def start(
         self, gives_up: outages.GivesUp = outages.never, reuse_options: Sequence[str] = ()
-    ) -> None:
-        """Create the job and start it. `reuse_options` are for a job that replaces another."""
+    ) -> str:
+        """Create the job and start it, in one atomic call. Return the id of its run.
+
+        `reuse_options` are for a job that replaces another.
+        """
         name = self.spec.name
-        if self._replace:
-            self.create(gives_up)
-            self._master.run_job(name, reuse_options)
-        else:  # A single call creates and starts the job atomically.
-            self._send(lambda sent: self._master.submit_job(sent, self._code), gives_up)
+        self._run = self._send(lambda sent: self._submit(sent, reuse_options), gives_up)["run"]
         if not outages.about_job(
             name, lambda: input_copies.are_stored(self._store, self.local), gives_up
         ):
-            with contextlib.suppress(RequestError):  # it has ended already
-                self._master.kill_job(name)  # it may have been planned with a part of its input
+            self.interrupt()  # the job may have been planned with a part of its input
             raise RequestError(
                 f"uploaded inputs of job {name} were deleted while it started; submit it again"
                 + (" with --replace" if self.spec.arguments else "")
             )
+        return self._run
 
-    def _send(self, create: Callable[[JobSpec], object], gives_up: outages.GivesUp) -> None:
+    def interrupt(self) -> JobRecord:
+        """Kill the run that `start` began, unless it has ended. Return the job's current record.
+
+        If `start` was interrupted before the master answered, its call may still arrive. So the
+        call is first repeated, which returns when the master has started or refused the job.
+        """
+        assert self.sent
+        if not self._run:
+            with _noting_doubt(self.sent):
+                self._run = self._submit(self.sent)["run"]
+        record = of_reply(self._master.interrupt_run(self.sent.name, self._run))
+        polling.check_run(record, self._run)
+        return record
+
+    def remove_side_files(self) -> None:
+        """Delete the side files and modules that were sent with the job, ignoring errors."""
+        assert self.sent
+        with contextlib.suppress(DynamoError):
+            sidefiles.remove(self._store, self.sent)
+
+    def _submit(self, sent: JobSpec, reuse_options: Sequence[str] = ()) -> Record:
+        if self._replace:
+            return self._master.resubmit_job(sent, self._code, reuse_options)
+        return self._master.submit_job(sent, self._code)
+
+    def _send(self, create: Callable[[JobSpec], Record], gives_up: outages.GivesUp) -> Record:
         """Upload the side files and call `create`, repeating the call if it is not answered.
 
         The side files are deleted only if it is certain that the job was not created.
         """
         sent = msgspec.structs.replace(self._with_side_files(), submission=secrets.token_hex(16))
+        self.sent = sent
         try:
-            create(sent)
+            with _noting_doubt(sent):
+                return create(sent)
         except Unanswered:
-            _repeat(sent, create, gives_up)
+            with _noting_doubt(sent, Unreachable):
+                return outages.outlasted(lambda: create(sent), _doubt(sent), gives_up)
         except DynamoError:
-            with contextlib.suppress(DynamoError):  # A failed cleanup must not hide the error.
-                sidefiles.remove(self._store, sent)
+            self.remove_side_files()
             raise
 
     def _with_side_files(self) -> JobSpec:
@@ -126,14 +156,16 @@ class Submission:
             return sidefiles.uploaded(modules.zipped(self.spec, Path(folder)), self._store)
 
 
-def _repeat(spec: JobSpec, create: Callable[[JobSpec], object], gives_up: outages.GivesUp) -> None:
-    """Repeat an unanswered submission until the master answers.
-
-    The side files are kept even after an error, because the first call may still arrive.
-    """
-    doubt = f"job {spec.name} may have been accepted"
+@contextlib.contextmanager
+def _noting_doubt(spec: JobSpec, *errors: type[Exception]) -> Iterator[None]:
+    """Add a note that the job may exist, if Ctrl-C or one of `errors` ends the block."""
     try:
-        outages.outlasted(lambda: create(spec), doubt, gives_up)
-    except (Unreachable, KeyboardInterrupt) as error:
-        error.add_note(f"{doubt}: see `mapreduce status {spec.name}` before you submit it again")
+        yield
+    except (KeyboardInterrupt, *errors) as error:
+        remedy = f"see `mapreduce status {spec.name}` before you submit it again"
+        error.add_note(f"{_doubt(spec)}: {remedy}")
         raise
+
+
+def _doubt(spec: JobSpec) -> str:
+    return f"job {spec.name} may have been accepted"

@@ -536,6 +536,7 @@ class TestAnyClient:
         published = set(client._zerorpc_list())
         assert published == {
             *("run_job_with", "interrupt_job", "preview_job", "preview_run"),
+            *("resubmit_job", "interrupt_run"),
             *("cache_usage", "clear_cache"),
             "new_job", "replace_job", "run_job", "kill_job", "job_status", "jobs", "output",
             "workers", "leader",

@@ -5,6 +5,7 @@ All calls run in gevent's event loop; see `mapreduce.cluster.master.dispatcher`.
 """
 
 import contextlib
+import functools
 import secrets
 import time
 from collections.abc import Callable, Iterator
@@ -81,6 +82,13 @@ class ClientService(Control):
         """Store a job as `new_job` does, and start it. If it can't start, nothing is stored."""
         return self._once(self._submit, spec, code)
 
+    def resubmit_job(self, spec: JobSpec, code: bytes, reuse_options: list[str]) -> JobRecord:
+        """Store a job as `replace_job` does, and start it. If it can't start, nothing is replaced.
+
+        `reuse_options` are as for `run_job_with`. They apply only if there is a job to replace.
+        """
+        return self._once(functools.partial(self._resubmit, reuse_options), spec, code)
+
     def _once(
         self, create: Callable[[JobSpec, bytes], JobRecord], spec: JobSpec, code: bytes
     ) -> JobRecord:
@@ -129,17 +137,51 @@ class ClientService(Control):
         with self._dispatcher.reserving(name), self._dispatcher.vault.sealed(spec) as spec:
             self._blocking(records.recover_output, self._store, old)
             spec = self._blocking(records.check, self._store, spec, code, old)
-            arguments = old, spec, code, self._term, login.get()
-            record = self._blocking(replacement.replace, self._store, *arguments)
+            record = self._replacing_record(old, spec)
+            self._blocking(replacement.replace, self._store, old, record, spec, code)
             self._records[name] = record
         return record
 
-    def _submit(self, spec: JobSpec, code: bytes) -> JobRecord:
+    def _resubmit(self, reuse_options: list[str], spec: JobSpec, code: bytes) -> JobRecord:
+        self._check_submission(spec)
+        name = spec.name
+        self._dispatcher.find(name)
+        self._await_idle(name)
+        if name not in self._records:
+            return self._submit(spec, code)
+        old = self._owned_record(name)
+        replacement.check_replaceable(old)
+        with (
+            self._dispatcher.reserving(name),
+            self._writing_to(spec),
+            self._dispatcher.vault.sealed(spec) as spec,
+        ):
+            self._blocking(records.recover_output, self._store, old)
+            spec = self._blocking(records.complete, spec, code)
+            record = self._replacing_record(old, spec)
+            record = records.started(record, _run_id(name), self._term, reuse_options)
+            run_spec = records.with_reuse(spec, reuse_options)
+            run = runs.new_run(record.run, run_spec, code, self._scheduler)
+            run.replaces_output = record.replaces_output
+            self._blocking(runs.prepare, self._store, run, code, self._term)
+            self._blocking(replacement.replace, self._store, old, record, spec, code)
+            self._records[name] = record
+        self._begin(run)
+        return self.record(name)
+
+    def _replacing_record(self, old: JobRecord, spec: JobSpec) -> JobRecord:
+        arguments = old, spec, self._term, login.get()
+        return self._blocking(replacement.new_record, self._store, *arguments)
+
+    def _check_submission(self, spec: JobSpec) -> None:
         self._check_paths(records.new(spec))
         self._check_rules(spec.owner, spec.output)
         self.await_workers([])
         self._check_workers()
         self._check_needs(spec)
+
+    def _submit(self, spec: JobSpec, code: bytes) -> JobRecord:
+        self._check_submission(spec)
         run_id = _run_id(spec.name)
         with (
             self._new(spec.name),

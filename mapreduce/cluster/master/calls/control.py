@@ -18,6 +18,13 @@ from mapreduce.engine.scheduling.tasknames import parse_task
 from mapreduce.errors import JobError
 from mapreduce.features.reuse.cluster.eviction import Cleared
 
+_NOT_RUNNING = {
+    JobState.NEW: "is new",
+    JobState.SUCCEEDED: "has succeeded",
+    JobState.FAILED: "has failed",
+    JobState.KILLED: "was killed",
+}
+
 
 class Control(queries.Queries):
     """The `ClientService` calls that change existing jobs, workers and the reuse cache."""
@@ -29,6 +36,16 @@ class Control(queries.Queries):
     def interrupt_job(self, name: str) -> JobRecord:
         """Kill a job, but keep its finished work for reuse as if it had failed."""
         return self._kill(name, lifecycle.Kill(interrupted=True))
+
+    def interrupt_run(self, name: str, run: str) -> JobRecord:
+        """Call `interrupt_job` if the job's run `run` is in progress, and return the job's record.
+
+        If that run has ended, nothing changes, so a later run of the same name is never killed.
+        """
+        record = self._existing_record(name)
+        if record.run == run and record.state is JobState.RUNNING:
+            return self.interrupt_job(name)
+        return self.record(name)
 
     def _kill(self, name: str, kill: lifecycle.Kill) -> JobRecord:
         record = msgspec.structs.replace(self._checked_running(name), kill_wanted=True)
@@ -129,7 +146,7 @@ class Control(queries.Queries):
     def _checked_running(self, name: str) -> JobRecord:
         record = self._owned_record(name)
         if record.state is not JobState.RUNNING:
-            raise JobError(f"job {name!r} is not running, it is {record.state.value}")
+            raise JobError(f"job {name!r} is not running, it {_NOT_RUNNING[record.state]}")
         return record
 
     def _check_rules(self, person: str, output: str, adding: bool = True) -> None:

@@ -45,28 +45,31 @@ def check_replaceable(old: JobRecord, replace: bool = True) -> None:
         )
 
 
-def replace(
-    store: Store, old: JobRecord, spec: JobSpec, code: bytes, term: int = 0, login: str = ""
+def new_record(
+    store: Store, old: JobRecord, spec: JobSpec, term: int = 0, login: str = ""
 ) -> JobRecord:
+    """Return the record for a job that is about to replace `old`."""
+    record = records.new(spec, secrets.token_hex(4), login)
+    replaces_output = spec.changes_output or records.replaces_output(store, spec, old)
+    return msgspec.structs.replace(record, term=term, replaces_output=replaces_output)
+
+
+def replace(store: Store, old: JobRecord, record: JobRecord, spec: JobSpec, code: bytes) -> None:
     """Store a job in the place of `old`, which does not run, and delete what is left of `old`.
 
     The put of the new record replaces all of the old job at once. If it fails, or the master dies
     before, `old` stays as it was. If the master dies after it, the next leader calls `finish`.
     """
-    record = records.new(spec, secrets.token_hex(4), login)
-    replaces_output = spec.changes_output or records.replaces_output(store, spec, old)
-    record = msgspec.structs.replace(record, term=term, replaces_output=replaces_output)
     replaced = Replaced(old)
     items = records.description(spec, code, record.revision)
     store.multi_put({**items, store_keys.replaced(spec.name): msgspec.json.encode(replaced)})
     if not records.save(store, record):
         records.save_first(store, record)
     finish(store, record)
-    return record
 
 
 def finish(store: Store, record: JobRecord) -> None:
-    """Delete what is left of the job that `record` has replaced. The new job has not run yet."""
+    """Delete what is left of the job that `record` has replaced. The new job may be running."""
     try:
         if stored := store.get(store_keys.replaced(record.name)).value:
             old = msgspec.json.decode(stored, type=Replaced).record
@@ -88,7 +91,7 @@ def _forget(store: Store, old: JobRecord, record: JobRecord) -> None:
     replaced = store_keys.replaced(record.name)  # deleted last, so a failed cleanup can be retried
     current = records.description(spec, b"", record.revision)
     history.forget_old_runs(store, spec.name)
-    past = store.list(store_keys.past_run(spec.name))
-    kept = {store_keys.status(spec.name), replaced, *current, *past}
-    store.multi_delete(set(records.keys_of(store, spec.name)) - kept)
+    past = store_keys.past_run(spec.name)
+    unused_keys = {key for key in records.keys_of(store, spec.name) if not key.startswith(past)}
+    store.multi_delete(unused_keys - {store_keys.status(spec.name), replaced, *current})
     store.delete(replaced)

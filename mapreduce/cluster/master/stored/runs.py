@@ -87,10 +87,15 @@ def plan(
     run = new_run(run_id, records.with_reuse(spec, reuse_options), code, tables)
     records.recover_output(store, before)
     run.replaces_output |= records.has_output(store, before)
-    in_parallel(lambda: effects.plan_first(store, run), lambda: check_output(store, run))
-    store.multi_put(_first_items(run, code, term))
+    prepare(store, run, code, term)
     records.forget_run(store, before.run)
     return run
+
+
+def prepare(store: Store, run: Run, code: bytes, term: int) -> None:
+    """Plan a run's first steps and check its output. Then store the plan."""
+    in_parallel(lambda: effects.plan_first(store, run), lambda: check_output(store, run))
+    store.multi_put(_first_items(run, code, term))
 
 
 def check_output(store: Store, run: Run) -> None:

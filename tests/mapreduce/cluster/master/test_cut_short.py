@@ -208,6 +208,20 @@ def test_a_job_can_be_removed_again(masters: Succession) -> None:
         assert parts(store) == []
 
 
+def test_repeated_resubmission_runs_once_and_leaves_only_the_new_job(masters: Succession) -> None:
+    def resubmit(term: Term) -> None:
+        term.requests.resubmit_job(msgspec.structs.replace(NEW, submission="once"), NEW_SOURCE, [])
+
+    for term, store in cut(masters, complete, resubmit):
+        stored = records.read(store, "wc").state, records.read_spec(store, "wc")[1]
+        assert stored in [(JobState.SUCCEEDED, SOURCE), (JobState.RUNNING, NEW_SOURCE)]
+        worker = TaskServer()
+        worker.report(term)
+        resubmit(term)
+        finish(term, store, worker)
+        assert [store.get(key).value for key in store.list("job:wc:code")] == [NEW_SOURCE]
+
+
 def test_a_job_can_be_replaced_again(masters: Succession) -> None:
     """And until then it is the old one or the new one, never a mixture."""
 

@@ -48,13 +48,19 @@ def store() -> Unsteady:
     return store
 
 
+def replace_job(store: MemoryStore, old: records.JobRecord, term: int = 0) -> records.JobRecord:
+    record = replacement.new_record(store, old, NEW, term)
+    replacement.replace(store, old, record, NEW, CODE)
+    return record
+
+
 def contents(store: MemoryStore) -> dict[str, bytes | None]:
     return {key: store.get(key).value for key in store.list("")}
 
 
 def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
     old = records.read(store, "wc")
-    record = replacement.replace(store, old, NEW, CODE, term=3)
+    record = replace_job(store, old, term=3)
     assert records.read(store, "wc") == record
     assert (record.state, record.run, record.term) == (JobState.NEW, "", 3)
     assert records.read_spec(store, "wc") == (NEW, CODE)
@@ -65,7 +71,7 @@ def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
 def test_keys_of_an_application_outlive_a_replacement_and_a_removal(store: Unsteady) -> None:
     theirs = dict.fromkeys(["job:wc:owner", "job:wc:history:2024", "job:wc:code:python"], b"ann")
     store.multi_put(theirs)
-    record = replacement.replace(store, records.read(store, "wc"), NEW, CODE)
+    record = replace_job(store, records.read(store, "wc"))
     records.remove(store, record, with_output=False)
     assert contents(store) == theirs
 
@@ -75,7 +81,7 @@ def test_if_the_store_fails_the_old_job_is_left(store: Unsteady, refused: str) -
     before = contents(store)
     store.refused = refused
     with pytest.raises(QuorumFailed):
-        replacement.replace(store, records.read(store, "wc"), NEW, CODE)
+        replace_job(store, records.read(store, "wc"))
     assert contents(store).items() >= before.items()
     assert records.read_spec(store, "wc") == (OLD, b"old code")
 
@@ -87,5 +93,5 @@ def test_only_the_output_of_the_replaced_job_may_exist(store: Unsteady) -> None:
         with pytest.raises(OutputExists):
             records.check_output(store, job_spec(inputs=(reads,)), old)
     records.check_output(store, NEW, old)
-    assert replacement.replace(store, old, NEW, CODE).replaces_output
+    assert replace_job(store, old).replaces_output
     assert list(store.list("/")) == ["/out/wc/_SUCCESS"]

@@ -151,7 +151,7 @@ def test_a_paused_job_starts_nothing_until_it_is_resumed(cluster, tmp_path):
         cluster.connection.resume_job("paused")
     record = ended(cluster, "paused")
     assert (record["state"], record["paused"]) == ("succeeded", False)
-    with pytest.raises(JobError, match="not running, it is succeeded"):
+    with pytest.raises(JobError, match="not running, it has succeeded"):
         cluster.connection.pause_job("paused")
 
 

@@ -214,11 +214,11 @@ def test_ctrl_c_ends_the_waiting_and_says_how_to_come_back(cluster):
 def test_a_job_is_paused_resumed_looked_back_at_and_removed(cluster):
     job = submit(cluster, "steered", Words, least_split_bytes=1 << 20)
     job.wait(DEADLINE_S)
-    with pytest.raises(JobError, match="not running, it is succeeded"):
+    with pytest.raises(JobError, match="not running, it has succeeded"):
         job.pause()
-    with pytest.raises(JobError, match="not running, it is succeeded"):
+    with pytest.raises(JobError, match="not running, it has succeeded"):
         job.resume()
-    with pytest.raises(JobError, match="not running, it is succeeded"):
+    with pytest.raises(JobError, match="not running, it has succeeded"):
         job.kill("map-00000")
     wait_until(job.history, "the history")
     assert [record.run for record in job.history()] == [job.record()["run"]]
