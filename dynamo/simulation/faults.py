@@ -5,15 +5,28 @@ from collections.abc import Callable, Iterable
 from itertools import count
 from random import Random
 
-from dynamo.disk.contract import COPIES, HINTS, MemoryDisk, key_of_copy, owner_and_key_of_hint
+from dynamo.disk.contract import (
+    COPIES,
+    EXPIRIES,
+    HINTS,
+    INDEX,
+    RECORD_KEYS,
+    MemoryDisk,
+    key_of_copy,
+    owner_and_key_of_hint,
+    tombstone_key,
+)
 from dynamo.simulation.network import Way, both_ways
 from dynamo.simulation.plan import stream
 from dynamo.simulation.slow_links import SlowLink
-from dynamo.simulation.world import Machine, World, siblings_in
+from dynamo.simulation.world import PARTITIONS, Machine, World, siblings_in
 from dynamo.values.versions import Siblings, reconcile
 
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
 """The offsets by which a `clock_jumps` fault may put a machine's wall clock wrong."""
+
+TOMBSTONES = (tombstone_key(0, ""), tombstone_key(PARTITIONS, ""))
+"""Start and stop of a scan over the tombstone index."""
 
 Snapshot = dict[bytes, bytes]
 """The contents of a disk."""
@@ -47,6 +60,7 @@ class Faults:
             "clock_jumps": self._jump_clock,
             "fast_clocks": self._set_clock_ahead,
             "bit_flips": self._flip_bit,
+            "bad_blocks": self._corrupt_block,
             "full_disks": self._fill_disk,
             "slow_disks": self._slow_disk,
             "old_disks": self._keep_old_disk,
@@ -207,6 +221,21 @@ class Faults:
             machine.disk.flip_bit(disk_key, random.randrange(8 * len(stored[disk_key])))
             machine.note(f"has a corrupt record of {key_of(disk_key)}")
 
+    def _corrupt_block(self, random: Random) -> None:
+        """Corrupt a few adjacent keys, always on the same machine."""
+        machine = self._world.machines[self._names[0]]
+        spans = (COPIES, INDEX, INDEX, HINTS, EXPIRIES, TOMBSTONES)
+        areas = [keys for keys in map(machine.disk_keys, spans) if keys]
+        if not areas or self._losses.unsound() - {machine.name} or not self._losses.are_repaired():
+            self._after(0.1, self._corrupt_block, random)
+            return
+        keys = random.choice(areas)
+        block = keys[random.randrange(len(keys)) :][: random.randint(1, 4)]
+        if block[0].startswith(RECORD_KEYS):
+            self._losses.lose(machine.name, dict(machine.disk.scan(block[0], block[-1] + b"\0")))
+        machine.bad_blocks.corrupt(block)
+        machine.note(f"has a corrupt block from {block[0]!r} to {block[-1]!r}")
+
     def _keep_old_disk(self, random: Random) -> None:
         machine = self._any_machine(random)
         snapshot = machine.disk.snapshot()
@@ -347,10 +376,11 @@ class Losses:
         return self._last_versions.keys() & self._world.cluster.ring_state.live
 
     def unsound(self) -> set[str]:
-        """Return the members that are destroyed, or whose disk is unmounted or not yet rebuilt."""
+        """Return the members that are destroyed, or whose disk is absent, bad or rebuilding."""
         members = self._world.cluster.ring_state.members
         machines = self._world.machines
-        in_doubt = {*self.rebuilding(), *self.absent}
+        damaged = [name for name in members if machines[name].bad_blocks.ranges]
+        in_doubt = {*self.rebuilding(), *self.absent, *damaged}
         return {name for name in members if name in in_doubt or machines[name].destroyed}
 
     def may_lose(self, name: str, stored: Iterable[bytes]) -> bool:

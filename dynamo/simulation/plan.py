@@ -1,5 +1,6 @@
 """Derives the parameters of a simulated run from a seed: cluster size, workload and faults."""
 
+import math
 from dataclasses import dataclass, replace
 from random import Random
 
@@ -50,6 +51,12 @@ APPLICATION_EVERY = 6
 """One seed in this many runs an application whose requests have priority over all others."""
 RESTARTS_EVERY = 3
 """One seed in this many also restarts machines cleanly, unless it reaps tombstones."""
+ENDLESS_EVERY = 5
+"""One seed in this many has disks that stay full or slow. So does every other seed that reaps."""
+TINY_LIMITS_EVERY = 4
+"""One seed in this many has tiny limits."""
+BAD_BLOCKS_EVERY = 9
+"""One seed in this many has corrupt blocks, unless it loses hosts or unmounts disks."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -114,6 +121,8 @@ class Plan:
     """The fraction of operations that scan a partition."""
     ephemeral_keys: int = 0
     """Number of additional keys with ephemeral values."""
+    pieces: int = 0
+    """The number of ephemeral values that must outlast the run; see `dynamo.simulation.pieces`."""
     splits: int = 0
     one_way_cuts: int = 0
     broken_links: int = 0
@@ -127,6 +136,13 @@ class Plan:
     full_disks: int = 0
     slow_disks: int = 0
     """The number of slow-disk faults. If it is 0, machines run without a `DiskWatch`."""
+    endless_full: int = 0
+    endless_slow: int = 0
+    bad_blocks: int = 0
+    tiny_limits: float = 0.0
+    """The fraction of the limits in `dynamo.simulation.limits` that are tiny."""
+    inbox_limit: float = math.inf
+    """The number of waiting envelopes at which a machine declines requests while faults last."""
     old_disks: int = 0
     absent_disks: int = 0
     changes: int = 0
@@ -167,7 +183,12 @@ class Plan:
     @classmethod
     def of_seed(cls, seed: int) -> "Plan":
         """Return the plan that `python -m dynamo.simulation` runs for a seed."""
-        plan = replace(cls.drawn(seed), direct_reads=0.4, scans=0.04)
+        plan = cls._with_brief_faults(seed)
+        return replace(plan, direct_reads=0.4, scans=0.04)
+
+    @classmethod
+    def _with_brief_faults(cls, seed: int) -> "Plan":
+        plan = cls.drawn(seed)
         if seed % APPLICATION_EVERY == APPLICATION_EVERY - 1:
             plan = plan.with_application()
         if seed % REAPING_EVERY == 0:
@@ -245,6 +266,41 @@ class Plan:
         settings = replace(self.settings, latency_target_s=0.001)
         return replace(self, application=True, settings=settings)
 
+    def with_endless_faults(self) -> "Plan":
+        """Return a variant with many keys, in which some disks stay full or one stays slow."""
+        draw = stream(self.seed, "endless")
+        full = draw.choice((0, 1, 1, 2, self.nodes))
+        return replace(
+            self,
+            endless_full=full,
+            endless_slow=0 if full else 1,
+            keys=30,
+            pause_s=0.1,
+            expiring=max(self.expiring, 0.3),
+            changes=draw.choice((0, 1, 1, 2)),
+        )
+
+    def with_tiny_limits(self) -> "Plan":
+        """Return a variant in which about half of the limits are tiny."""
+        draw = stream(self.seed, "limits")
+        usual = self.settings
+        settings = replace(
+            usual,
+            hints_limit=draw.choice((1, 4, usual.hints_limit)),
+            pending_limit=draw.choice((4, usual.pending_limit)),
+            pending_bytes=draw.choice((400, usual.pending_bytes)),
+            handoff_bytes=draw.choice((300, usual.handoff_bytes)),
+            expiry_batch=draw.choice((1, usual.expiry_batch)),
+            exchange_window=draw.choice((1, usual.exchange_window)),
+        )
+        inbox_limit = draw.choice((3, math.inf))
+        return replace(self, tiny_limits=0.5, inbox_limit=inbox_limit, settings=settings)
+
+    def with_bad_blocks(self) -> "Plan":
+        """Return a variant in which one disk has corrupt blocks while the members change."""
+        plan = replace(self, bad_blocks=4, keys=30, changes=max(self.changes, 1))
+        return replace(plan, bit_flips=0, old_disks=0).scrubbed()  # no other disk may lose data
+
     def in_domains(self) -> "Plan":
         """Return a variant in which whole hosts or zones are lost while members and N change."""
         draw = stream(self.seed, "domains")
@@ -315,6 +371,12 @@ class Plan:
     @property
     def faults(self) -> list[str]:
         return [kind for kind in FAULTS if getattr(self, kind)]
+
+    @property
+    def loses_data(self) -> bool:
+        """Whether some fault destroys data that a disk has synced."""
+        damages = self.bit_flips or self.bad_blocks
+        return bool(damages or self.old_disks or self.absent_disks or self.lost_domains)
 
     @property
     def node_names(self) -> list[str]:

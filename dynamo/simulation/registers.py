@@ -23,6 +23,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.node import Node
 from dynamo.protocol.paxos.caller import Call, Doubts
 from dynamo.simulation.faults import Faults, Losses
+from dynamo.simulation.limits import limits_of
 from dynamo.simulation.linearizability import State, Transition, is_linearizable
 from dynamo.simulation.operator import Operator
 from dynamo.simulation.plan import Plan
@@ -204,7 +205,7 @@ def plan_of_seed(seed: int) -> Plan:
     plan = Plan.of_seed(seed)
     if seed % REAPING_EVERY == 0 or plan.fast_clocks:
         # Call durations, message delays and clock errors must all be below `reap_after_s`.
-        plan = plan.soon_reaped()
+        plan = replace(plan.soon_reaped(), bad_blocks=0)  # they would prevent reaping
         settings = replace(plan.settings, reap_after_s=3.0, anti_entropy_s=1.0)
         plan = replace(plan, settings=settings, faults_last_s=30.0, slow_links=0, lost_domains=0)
         return replace(plan, keys=4, clients=2, operations=8, pause_s=4.0, absent_disks=0)
@@ -215,7 +216,12 @@ def plan_of_seed(seed: int) -> Plan:
 
 def simulate(plan: Plan, node_type: NodeMaker = Node) -> tuple[Registers, list[str]]:
     """Run a plan, and return the clients' observations and a description of each violation."""
-    world = World(plan, node_type)
+    with limits_of(plan):
+        return _run(World(plan, node_type))
+
+
+def _run(world: World) -> tuple[Registers, list[str]]:
+    plan = world.plan
     seen = Registers()
     losses = Losses(world)
     clock = world.clock

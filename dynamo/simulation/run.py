@@ -20,6 +20,7 @@ from dynamo.simulation.checkers import (
     unfinished_changes,
 )
 from dynamo.simulation.history import History
+from dynamo.simulation.limits import limits_of
 from dynamo.simulation.network import Note, Passage, Trace
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.workload import read_back, work
@@ -87,10 +88,11 @@ def simulate(
     if isinstance(plan, int):
         plan = Plan.of_seed(plan)
     try:
-        world = World(plan, node_type, machine_type)
-        workload(world)
-        at_rest = {key: world.stored_copies(key) for key in plan.key_names}
-        read_back(world)
+        with limits_of(plan):
+            world = World(plan, node_type, machine_type)
+            workload(world)
+            at_rest = {key: world.stored_copies(key) for key in plan.key_names}
+            read_back(world)
     except Exception as error:
         error.add_note(f"in the simulation of seed {plan.seed}; repeat with: {command(plan.seed)}")
         raise
@@ -102,7 +104,7 @@ def simulate(
     violations += ttl_checks.check(world.history)
     all_keys = _disk_keys(world, (b"", b"\xff"))
     violations += ttl_checks.leftovers(world.history, plan.ephemeral_names, all_keys)
-    disks_are_reliable = not plan.bit_flips and not plan.old_disks
+    disks_are_reliable = not (plan.bit_flips or plan.bad_blocks or plan.old_disks)
     violations += conditional_put_checks.check(
         world.history, owners, w, reap_after_s, disks_are_reliable
     )
@@ -119,7 +121,7 @@ def simulate(
     violations += forgotten_hints(_disk_keys(world, HINTS))
     for machine in world.machines.values():
         machine.check_trees()
-    violations += sorted(world.wrong_trees)
+    violations += sorted(world.wrong_trees) + world.violations
     commits = sum(machine.commits for machine in world.machines.values())
     return Run(plan, world.history, world.trace, violations, commits, copies)
 
@@ -127,7 +129,7 @@ def simulate(
 def _disk_keys(world: World, range_: tuple[bytes, bytes]) -> dict[str, list[bytes]]:
     """Return the disk keys in this range, for each machine that was not destroyed."""
     return {
-        name: [disk_key for disk_key, _ in machine.disk.scan(*range_)]
+        name: machine.disk_keys(range_)
         for name, machine in world.machines.items()
         if not machine.destroyed
     }

@@ -4,7 +4,7 @@ Each client performs one operation at a time. It tries another node after a time
 a node with a slow disk gives its request back.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import count
 from random import Random
 
@@ -30,9 +30,11 @@ from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.requests.pending import is_overdue
 from dynamo.simulation.application import Application
 from dynamo.simulation.direct_reads import DirectRead
+from dynamo.simulation.endless_faults import EndlessFaults
 from dynamo.simulation.faults import Faults, Losses
 from dynamo.simulation.history import Operation
 from dynamo.simulation.operator import Operator
+from dynamo.simulation.pieces import Pieces
 from dynamo.simulation.plan import Plan, stream
 from dynamo.simulation.world import EPOCH_S, World
 from dynamo.values.cluster import RingState
@@ -370,6 +372,8 @@ def work(world: World) -> None:
     losses = Losses(world)
     faults = Faults(world, losses)
     operator = Operator(world, losses, count(OPERATOR_IDS))
+    endless = EndlessFaults(world)
+    pieces = Pieces(world) if world.plan.pieces else None
     if world.plan.application:
         Application(world)
     clients = [
@@ -383,8 +387,26 @@ def work(world: World) -> None:
     for client in clients:
         clock.run(until=client.has_ended)
     faults.end()
+    if world.plan.endless_full or world.plan.endless_slow:
+        _outlast(world, endless, lambda: operator.working or bool(losses.absent))
     clock.run(until=lambda: not operator.working and not losses.absent, for_s=CHANGES_S)
     clock.run(for_s=REST_S)
+    if pieces:
+        world.violations += pieces.check()
+
+
+def _outlast(world: World, faults: EndlessFaults, is_changing: Callable[[], bool]) -> None:
+    """Check that the cluster settles while disks stay full or slow, and only then repair them."""
+    faults.renew()
+    deadline = world.clock.now + CHANGES_S
+    while world.clock.now < deadline:
+        world.clock.run(for_s=REPAIR_S)
+        if not any(faults.missing_progress()) and (faults.blocks_changes() or not is_changing()):
+            break
+    world.violations += faults.missing_progress()
+    if not is_changing():
+        world.violations += faults.refused_puts()
+    faults.end()
 
 
 def read_back(world: World) -> None:

@@ -6,6 +6,7 @@ set or on memory addresses, so a seed always gives the same run.
 
 import math
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import cast
 
 from dynamo.disk import record
 from dynamo.disk.contract import MemoryDisk, copy_key
@@ -13,9 +14,10 @@ from dynamo.disk.write_batch import WriteBatch
 from dynamo.protocol.cluster.disk_watch import DiskWatch
 from dynamo.protocol.cluster.gossip import load
 from dynamo.protocol.cluster.view import View
-from dynamo.protocol.messages import Envelope, Progress, Put, Request
+from dynamo.protocol.messages import Envelope, ErrorReason, Progress, Put, Request
 from dynamo.protocol.node import Node, Step
 from dynamo.simulation import tree_checks
+from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.simulation.history import Clocks, History
 from dynamo.simulation.network import EVENT_LIMIT, Clock, Network, Note, Trace
 from dynamo.simulation.plan import Plan
@@ -46,6 +48,7 @@ class Machine:
     def __init__(self, name: str, world: "World") -> None:
         self.name = name
         self.disk = MemoryDisk()
+        self.bad_blocks = BadBlocks(self.disk)
         self.commits = 0
         self.wall_error_s = 0.0
         """How far this machine's wall clock is ahead of the correct time."""
@@ -87,6 +90,10 @@ class Machine:
     def view(self) -> View | None:
         """The cluster as its node sees it; None if no node runs."""
         return self.node.view if self.node is not None else None
+
+    def disk_keys(self, span: tuple[bytes, bytes]) -> list[bytes]:
+        """Return the disk keys in a range, except those in corrupt blocks."""
+        return [key for key, _ in self.disk.scan(*span) if not self.bad_blocks.hides(key)]
 
     def destroy(self) -> None:
         """Crash permanently."""
@@ -233,6 +240,9 @@ class Machine:
                 self._arrived_at.setdefault((envelope.sender, message.id), self._now)
             if self._turn_away(envelope):
                 return
+            if len(self._inbox) >= self._world.plan.inbox_limit and not self._world.network.calm:
+                self.send([envelope.decline(ErrorReason.OVERLOADED, "the queue is full")])
+                return
             if isinstance(message, Put):
                 self._world.put_arrived(self.name, message)
         self._inbox.append(envelope)
@@ -266,7 +276,8 @@ class Machine:
         self._read_only = self._full
         read_only = "the disk is full" if self._full else ""
         incarnation = self.draw_incarnation()
-        self.node = self._world.make_node(self.name, self.disk, incarnation, read_only)
+        disk = cast(MemoryDisk, self.bad_blocks) if self._world.plan.bad_blocks else self.disk
+        self.node = self._world.make_node(self.name, disk, incarnation, read_only)
         self._up = self.node.members.up
         self.check_trees()
         for partition in self.node.view.local_partitions if self._world.plan.restarts else ():
@@ -439,6 +450,8 @@ class World:
         self.trace: Trace = []
         self.history = History(clocks=Clocks(EPOCH_S))
         self.wrong_trees: set[Violation] = set()
+        self.violations: list[Violation] = []
+        """The violations that the workload has found during the run."""
         self.network = network_type(self.clock, plan, self.trace)
         self._node_type = node_type
         self._partitions = partitions

@@ -1,0 +1,62 @@
+"""A simulated job, which writes ephemeral values with a single replica, and drops some of them.
+
+These *pieces* don't expire during the run, so membership changes must hand them off.
+"""
+
+from collections.abc import Iterator
+
+from dynamo.disk.contract import COPIES, HINTS
+from dynamo.protocol.messages import DropEphemeral, Item, Put, PutReply
+from dynamo.simulation.caller import Caller
+from dynamo.simulation.faults import key_of
+from dynamo.simulation.world import World
+from dynamo.simulation.writes import Violation
+
+KEPT = "piece/kept/"
+DROPPED = "piece/dropped/"
+TTL_S = 1e9
+"""The pieces' time to live, which exceeds every clock error."""
+
+
+class Pieces:
+    """Writes `plan.pieces` pieces under each of the two prefixes while faults are injected."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._caller = Caller("job", world)
+        self._random = world.plan.stream("pieces")
+        self._puts: dict[str, int] = {}
+        """The request id of each kept piece's put."""
+        for number in range(world.plan.pieces):
+            world.clock.after(
+                self._random.uniform(0.0, world.plan.faults_last_s), self._work, number
+            )
+
+    def _work(self, number: int) -> None:
+        self._puts[f"{KEPT}{number}"] = self._put(f"{KEPT}{number}")
+        self._put(f"{DROPPED}{number}")
+        if self._random.random() < 0.3:
+            self._caller.send(self._random.choice(self._world.running), DropEphemeral, DROPPED)
+
+    def _put(self, key: str) -> int:
+        wall = self._world.wall
+        options = {"n": 1, "ephemeral": True, "expires_at": wall + TTL_S}
+        return self._caller.send(
+            self._world.owners(key)[0], Put, (Item(key, b"1"),), wall, **options
+        )
+
+    def check(self) -> Iterator[Violation]:
+        """Repeat the drop in the settled cluster, and check that exactly the kept pieces remain."""
+        world = self._world
+        for name in world.cluster.ring_state.live:
+            self._caller.call(name, DropEphemeral, DROPPED)
+            machine = world.machines[name]
+            for key in map(key_of, machine.disk_keys(COPIES) + machine.disk_keys(HINTS)):
+                if key.startswith(DROPPED):
+                    yield Violation("undropped piece", key, f"{name} still stores it")
+        if world.plan.loses_data or any(machine.destroyed for machine in world.machines.values()):
+            return
+        for key, id in self._puts.items():
+            is_stored = any(copy.values for copy in world.stored_copies(key).values())
+            if isinstance(self._caller.replies.get(id), PutReply) and not is_stored:
+                yield Violation("lost piece", key, "it was acknowledged, but no owner stores it")
