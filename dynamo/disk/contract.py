@@ -36,6 +36,12 @@ from dynamo.disk import record
 from dynamo.errors import CorruptData, ReadOnly
 from dynamo.values.versions import is_ephemeral
 
+DAMAGE_REMEDY = (
+    "stop the node, move all files out of its folder, keep them, and start it. It copies what "
+    "other replicas have; without any, restore a backup"
+)
+"""What an operator must do about a corrupt block, which a storage engine can't remove."""
+
 LARGE_BYTES = 128 << 10
 """The size from which a record is stored in its own file rather than in the database.
 
@@ -79,8 +85,8 @@ class Disk(Protocol):
     needs_rebuild: bool
     """Whether opening the disk revealed a loss of acknowledged data.
 
-    The node then bootstraps all its partitions. The driver clears the flag once the start of
-    that bootstrap is committed.
+    The node then bootstraps all its partitions. The flag survives restarts, until the driver
+    calls `confirm_rebuild`.
     """
 
     def get(self, key: bytes) -> bytes | None:
@@ -115,6 +121,9 @@ class Disk(Protocol):
         `use_reserve`, that space may be used too. After a restart or `recover`, the writes of a
         failed commit may turn out to have been applied.
         """
+
+    def confirm_rebuild(self) -> None:
+        """Clear `needs_rebuild`, because the start of the bootstrap is committed."""
 
     def accepts_deletes(self) -> bool:
         """Return whether small commits with `use_reserve` still work after a `ReadOnly` error."""
@@ -393,6 +402,9 @@ class MemoryDisk:
     def recover(self) -> None:
         if self.refuses or self.full:
             raise ReadOnly(self.refuses or self.full)
+
+    def confirm_rebuild(self) -> None:
+        self.needs_rebuild = False
 
     def accepts_deletes(self) -> bool:
         return bool(self.full) and not self.refuses

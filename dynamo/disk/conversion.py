@@ -4,14 +4,19 @@ It writes a copy within that folder, which replaces the database once it is comp
 `dynamo.disk.folder` for what a crash leaves.
 """
 
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 from dynamo.disk import record
 from dynamo.disk.contract import LARGE_BYTES, RECORD_KEYS, Disk, Write
 from dynamo.disk.engines import disk_class, engine_of
-from dynamo.disk.folder import CONVERTING, adopt_copy, database_files, finish_conversion
+from dynamo.disk.folder import (
+    CONVERTING,
+    adopt_copy,
+    database_files,
+    finish_conversion,
+    prepare_conversion,
+)
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
 
 BATCH_BYTES = 4 << 20
@@ -49,8 +54,7 @@ def _copy_folder(
     new_disk = disk_class(engine)  # fail early if the target engine is not installed
     old = disk_class(written_by)(folder, strict=True)
     try:
-        if target.exists():
-            shutil.rmtree(target)
+        prepare_conversion(folder)
         usage = old.usage()
         if usage.free_bytes is not None and usage.free_bytes < usage.used_bytes:
             raise ReadOnly(

@@ -6,6 +6,8 @@ The folder may be a mount point, so it is never renamed, and nothing is created 
     values/                    its large records: see `dynamo.disk.value_files`
     LOCK                       locked by the process that has the database open
     damaged-TIME/              a database that could not be opened
+    RECORDS-LOST               a marker: see `dynamo.disk.losses`
+    orphaned-TIME/             value files whose records were lost
 
 A conversion (`dynamo.disk.conversion`) writes a second database into a subfolder, whose name
 records the progress:
@@ -19,17 +21,20 @@ Other files, such as `lost+found`, are left alone.
 
 import contextlib
 import fcntl
+import logging
 import os
 import re
-import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.disk import value_files
-from dynamo.disk.value_files import sync_folder
+from dynamo.disk.value_files import ValueFiles, sync_folder
 from dynamo.errors import NodeFailed
 
+log = logging.getLogger("dynamo.disk")
+
+CURRENT = "CURRENT"
 LOCK = "LOCK"
 CONVERTING = "converting"
 CONVERTED = "converted"
@@ -46,18 +51,25 @@ def database_files(folder: Path) -> list[Path]:
     """Return the database's paths in `folder`, in a safe order for moving or deleting them.
 
     The folder of large records comes first, and the engine's data files last. After a crash
-    midway, the remainder is then recognized as a damaged database. Otherwise a new database could
-    be created, which would delete the large records as unreferenced.
+    midway, the remainder is then recognized as a damaged database.
     """
     paths = folder.iterdir() if folder.is_dir() else ()
     own = [path for path in paths if _DATABASE_NAMES.fullmatch(path.name)]
     return sorted(own, key=lambda p: (p.name != value_files.FOLDER, p.suffix in DATA_SUFFIXES))
 
 
+def new_subfolder(folder: Path, kind: str) -> Path:
+    """Create and return a subfolder named `KIND-TIME`, with a suffix if that name is taken."""
+    name = time.strftime(f"{kind}-%Y%m%dT%H%M%S")
+    while (folder / name).exists():
+        name += "+"
+    (folder / name).mkdir()
+    return folder / name
+
+
 def move_aside(folder: Path) -> Path:
     """Move the database into a new `damaged-TIME` subfolder and return it. Raises `OSError`."""
-    aside = folder / time.strftime("damaged-%Y%m%dT%H%M%S")
-    aside.mkdir()
+    aside = new_subfolder(folder, "damaged")
     for path in database_files(folder):
         path.rename(aside / path.name)
     sync_folder(aside)
@@ -65,9 +77,24 @@ def move_aside(folder: Path) -> Path:
     return aside
 
 
+def prepare_conversion(folder: Path) -> None:
+    """Delete the incomplete copy that an interrupted conversion has left.
+
+    Raises `NodeFailed` if other files occupy a subfolder that a conversion needs.
+    """
+    copy = folder / CONVERTING
+    own = {copy / LOCK, *database_files(copy)}
+    for subfolder in (copy, folder / CONVERTED, folder / ARRIVING):
+        if subfolder.is_file() or not own.issuperset(subfolder.glob("*")):
+            raise NodeFailed(
+                f"a conversion needs the path {subfolder}, which contains other data: move it away"
+            )
+    _delete_database(copy)
+
+
 def adopt_copy(folder: Path) -> None:
     """Replace the database by the complete one in `CONVERTING`."""
-    with _locked(folder):
+    with locked(folder):
         (folder / CONVERTING).rename(folder / CONVERTED)
         sync_folder(folder)
     finish_conversion(folder)
@@ -81,21 +108,58 @@ def finish_conversion(folder: Path) -> None:
     _finish_renames(folder)
     converted = folder / CONVERTED
     arriving = folder / ARRIVING
-    if not (converted.exists() or arriving.exists()):
+    # The lock file is the last to leave `arriving`, so it identifies that folder until the end.
+    if not (_has_database(converted) or (arriving / LOCK).exists()):
         return
-    with _locked(folder):
-        if converted.exists():
-            for path in database_files(folder):
-                (shutil.rmtree if path.is_dir() else os.unlink)(path)
+    with locked(folder):
+        if _has_database(converted):
+            _delete_database(folder)
             sync_folder(folder)
             converted.rename(arriving)
             sync_folder(folder)
-        if arriving.exists():
+        if (arriving / LOCK).exists():
             for path in database_files(arriving):
-                path.rename(folder / path.name)
+                _move_into(folder, path)
             sync_folder(folder)
-            shutil.rmtree(arriving)
-            sync_folder(folder)
+            _remove_emptied(arriving)
+
+
+def _has_database(folder: Path) -> bool:
+    return (folder / CURRENT).exists() and (folder / LOCK).exists()
+
+
+def _delete_database(folder: Path) -> None:
+    """Delete the value files and the engine's files in `folder`, except for the lock file."""
+    files = ValueFiles(folder, fsync=True)
+    files.delete(list(files.numbers()))
+    for path in database_files(folder):
+        if path.name == value_files.FOLDER:
+            with contextlib.suppress(OSError):  # the folder contains other files
+                path.rmdir()
+        else:
+            path.unlink()
+
+
+def _move_into(folder: Path, path: Path) -> None:
+    """Move `path` into `folder`, merging it with any subfolder of the same name."""
+    target = folder / path.name
+    if target.is_dir():
+        for child in list(path.iterdir()):
+            _move_into(target, child)
+        sync_folder(target)
+        path.rmdir()
+    else:
+        path.rename(target)
+
+
+def _remove_emptied(folder: Path) -> None:
+    """Remove a folder whose database is gone, unless the folder contains other files."""
+    (folder / LOCK).unlink(missing_ok=True)
+    if any(folder.iterdir()):
+        log.warning("%s is not deleted, because it contains files that no node wrote", folder)
+    else:
+        folder.rmdir()
+    sync_folder(folder.parent)
 
 
 def _finish_renames(folder: Path) -> None:
@@ -104,14 +168,15 @@ def _finish_renames(folder: Path) -> None:
     Those releases wrote the copy next to the folder, and could crash between their two renames.
     """
     copy, replaced = (folder.parent / f"{folder.name}.{end}" for end in (CONVERTING, "replaced"))
-    if not folder.exists() and replaced.exists():
+    if not folder.exists() and _has_database(replaced) and _has_database(copy):
         copy.rename(folder)
         sync_folder(folder.parent)
-        shutil.rmtree(replaced)
+        _delete_database(replaced)
+        _remove_emptied(replaced)
 
 
 @contextlib.contextmanager
-def _locked(folder: Path) -> Iterator[None]:
+def locked(folder: Path) -> Iterator[None]:
     """Keep nodes from opening `folder`, by taking the lock file that both engines use."""
     with (folder / LOCK).open("w") as file:
         try:

@@ -95,7 +95,7 @@ class Ledger:
     """The disk's value files and partition sizes as of the last commit.
 
     `get` and `scan` read the database directly, without following file references. The ledger is
-    rebuilt if `recount` is set, or if it is missing or corrupt.
+    rebuilt if it is missing or corrupt, or if `recount` says that the database has lost records.
     """
 
     def __init__(self, get: Get, scan: Scan, files: ValueFiles, *, recount: bool) -> None:
@@ -115,10 +115,16 @@ class Ledger:
             self.released.extend(int.from_bytes(k[-8:], "big") for k, _ in scan(RELEASED, SIZE))
         self.is_stored = not recount and self._load()
         """Whether the ledger is in the database. A rebuilt ledger is not, until it is committed."""
+        self.is_recounted = recount
         self.has_format = False
         with suppress(CorruptData):
             self.has_format = get(FORMAT_KEY) == FORMAT
         orphans = [*files.numbers(self.totals.next_file)] if self.is_stored else self._rebuild()
+        self.files_of_lost_records: list[int] = []
+        """The unreferenced files after a recount. They may be the last copies, so they are kept."""
+        if recount:
+            self.files_of_lost_records = orphans
+            orphans = []
         self.released.extendleft(orphans)
         self.totals.next_file = max(self.totals.next_file, max(self.released, default=-1) + 1)
         self.first_new_file = self.totals.next_file
@@ -153,7 +159,7 @@ class Ledger:
         with suppress(CorruptData):
             if next(self._records(b""), None) is None:
                 self.totals.counted_to = OWN_KEYS
-            if existing:
+            if existing or self.is_recounted:
                 for reference in filter(None, (reference_in(v) for _, v in self._records(b""))):
                     existing.discard(reference.number)
                     self.totals.file_bytes += reference.size_bytes
@@ -287,7 +293,9 @@ class Change:
 
     @property
     def changes_ledger(self) -> bool:
-        """Whether this change alters the ledger's totals or partition sizes."""
+        """Whether this change alters the stored totals or partition sizes."""
+        if self._ledger.is_recounted and not self._ledger.is_stored:
+            return True
         return bool(self.sizes) or self.totals != self._ledger.totals
 
     def batch(self) -> list[Write]:

@@ -11,6 +11,7 @@ Large records are in files beside the database (`value_files`), which stays the 
     a corrupt block        `get` raises `CorruptData`; a scan does so after it has returned the data
                            before the block
     a corrupt log          the engine drops the unreadable records; `records_lost`, and a warning
+    a missing log          likewise; see `dynamo.disk.losses`
     can't be opened        its files are moved, never deleted: `moved_aside`, a warning, and an
                            empty disk
     a transient read error `Unreadable`: see `dynamo.disk.unreadable`
@@ -21,15 +22,16 @@ import contextlib
 import errno
 import logging
 import os
+import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from threading import Lock
 
-from dynamo.disk import record
+from dynamo.disk import losses, record
 from dynamo.disk.compaction import Compaction
-from dynamo.disk.contract import RECORD_KEYS, Usage, Write
-from dynamo.disk.folder import DATA_SUFFIXES, Anchor, database_files, move_aside
+from dynamo.disk.contract import DAMAGE_REMEDY, RECORD_KEYS, Usage, Write
+from dynamo.disk.folder import CURRENT, DATA_SUFFIXES, Anchor, database_files, locked, move_aside
 from dynamo.disk.ledger import FORMAT_KEY, KNOWN_FORMATS, OWN_KEYS, Change, Inventory, Ledger
 from dynamo.disk.room import REMEDY, FreeSpace, mib
 from dynamo.disk.unreadable import Unreadable, raise_if_transient
@@ -64,7 +66,7 @@ class LocalDisk(ABC):
     With `fsync=False` commits do not wait for the disk. This is faster, but a power failure can
     lose acknowledged writes; a killed process loses nothing. With less than `reserve_bytes` free,
     writes are rejected, which leaves space for deletes and for reopening the engine. With
-    `strict` a damaged database is neither opened nor changed.
+    `strict` a corrupt database is neither opened nor changed.
     """
 
     engine: str
@@ -78,7 +80,7 @@ class LocalDisk(ABC):
         self.moved_aside: Path | None = None
         """The new path of a database that could not be opened; this disk is then a new one."""
         self.records_lost = False
-        """True if the engine dropped corrupt records: acknowledged writes may be missing here."""
+        """True if opening found corrupt or missing records, which may have been acknowledged."""
         self.lacks_files = False
         self.needs_rebuild = False
         self._folder = folder
@@ -104,13 +106,15 @@ class LocalDisk(ABC):
         """The lock that is held from building a `Change` until it has been applied."""
         try:
             folder.mkdir(parents=True, exist_ok=True)
+            self.needs_rebuild = losses.is_remembered(folder)
             if strict:
+                self._check_for_missing_part()
                 self._open_database(create=False, strict=True)
             else:
                 self._open_or_replace()
             self._anchor = Anchor(folder)
             self._check_format()
-            self._open_ledger(recount=self.records_lost)
+            self._open_ledger()
         except (EngineError, OSError) as error:
             is_locked = "LOCK" in str(error) and "lock" in str(error)
             remedy = "check the folder's permissions and its disk"
@@ -234,6 +238,11 @@ class LocalDisk(ABC):
                 raise
             raise ReadOnly(f"the disk of {self._folder} is full; {self._remedy}") from error
 
+    def confirm_rebuild(self) -> None:
+        self.needs_rebuild = False
+        with contextlib.suppress(OSError):  # at worst, the next start bootstraps again
+            losses.forget(self._folder)
+
     def accepts_deletes(self) -> bool:
         self._anchor.check()
         try:
@@ -252,9 +261,7 @@ class LocalDisk(ABC):
     def _reopen(self) -> None:
         if self._broken.startswith("Corruption"):  # the database would reopen, but soon fail again
             raise ReadOnly(
-                f"{self.title} in {self._folder} is damaged ({self._broken}): stop the node, move "
-                "all files out of its folder, keep them, and start it. It copies what other "
-                "replicas have; without any, restore a backup"
+                f"{self.title} in {self._folder} is damaged ({self._broken}): {DAMAGE_REMEDY}"
             )
         self._free_space.check(REOPENING_BYTES, "make room there")
         self._free_space.check_inodes(reserves=0.25)
@@ -263,7 +270,7 @@ class LocalDisk(ABC):
             self._close_database()
             try:
                 self._open()
-                self._open_ledger(recount=self.records_lost)
+                self._open_ledger()
             except (EngineError, OSError) as error:
                 raise NodeFailed(
                     f"{self.title} in {self._folder} can't be opened again: {error}"
@@ -371,13 +378,11 @@ class LocalDisk(ABC):
 
     def _probe(self) -> None:
         """Check that files can be written, before the engine closes the ones that it has open."""
-        probe = self._folder / "probe"
         try:
-            with probe.open("wb") as file:
+            with tempfile.TemporaryFile(dir=self._folder) as file:
                 file.write(bytes(PROBE_BYTES))
                 file.flush()
                 os.fsync(file.fileno())
-            probe.unlink()
         except OSError as error:
             raise ReadOnly(f"the disk of {self._folder} rejects writes: {error}") from error
 
@@ -389,9 +394,11 @@ class LocalDisk(ABC):
                 self._close_database()
                 raise NodeFailed(f"{self._folder} can't be opened: {marker.decode()}")
 
-    def _open_ledger(self, *, recount: bool) -> None:
+    def _open_ledger(self) -> None:
         """Load the ledger, and delete the unreferenced files that a crash has left."""
-        self._ledger = Ledger(self._get, self._scan, self._files, recount=recount)
+        self._ledger = Ledger(self._get, self._scan, self._files, recount=self.needs_rebuild)
+        if self._ledger.files_of_lost_records:
+            losses.set_aside(self._folder, self._files, self._ledger.files_of_lost_records)
         self._compaction = Compaction()
         self._next_unsynced = 0
         self._inventory = Inventory(self._ledger)
@@ -401,31 +408,46 @@ class LocalDisk(ABC):
             self._open()
         except EngineCorrupt as error:
             self.moved_aside = self._move_aside(str(error))
-            self.needs_rebuild = True
             self._open()
 
     def _open(self) -> None:
         """Open the database; create it if the folder has none."""
-        create = not (self._folder / "CURRENT").exists()
+        create = not (self._folder / CURRENT).exists()
         if create and any(path.suffix in DATA_SUFFIXES for path in database_files(self._folder)):
             raise EngineCorrupt("Corruption: the file CURRENT is missing")
+        self._check_for_missing_part()
         try:
             self._open_database(create=create, strict=True)
         except EngineCorrupt as error:
             if "No such file" in str(error):  # a non-strict open would lose that file's data
                 raise
+            self._remember_loss()
             self._open_database(create=False, strict=False)
-            self.records_lost = self.needs_rebuild = True
-            log.warning(
-                "%s in %s dropped damaged records (%s): writes may be missing here until this node "
-                "has copied them from the other nodes",
-                self.title,
-                self._folder,
-                error,
-            )
+            self._report_loss(f"dropped damaged records ({error})")
+
+    def _check_for_missing_part(self) -> None:
+        if reason := losses.missing_part(self._folder, self._files):
+            with locked(self._folder):  # a running node may yet save its records in a sorted file
+                self._remember_loss()
+            self._report_loss(f"has lost records ({reason})")
+
+    def _remember_loss(self) -> None:
+        losses.remember(self._folder)
+        self.needs_rebuild = True
+
+    def _report_loss(self, description: str) -> None:
+        self.records_lost = True
+        log.warning(
+            "%s in %s %s: writes may be missing here until this node has copied them from the "
+            "other nodes",
+            self.title,
+            self._folder,
+            description,
+        )
 
     def _move_aside(self, reason: str) -> Path:
         try:
+            self._remember_loss()
             aside = move_aside(self._folder)
         except OSError as error:
             raise EngineError(f"it is damaged ({reason}), and can't be moved: {error}") from error

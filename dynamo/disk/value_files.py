@@ -16,6 +16,7 @@ file for each value, as in Garage, needs no garbage collection within files.
 
 import errno
 import os
+import re
 import struct
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
@@ -31,6 +32,7 @@ OPEN_FILES = 64
 MARK = b"\x00value file\x00"
 """The prefix of a file reference. A record's fifth byte differs: it starts a msgpack array."""
 
+_NUMBER = re.compile("0|[1-9][0-9]*")
 _HEAD = struct.Struct(f">{len(MARK)}sQQ4s")
 
 
@@ -121,11 +123,19 @@ class ValueFiles:
             else:
                 self._sync(self._root)
 
+    def move(self, numbers: Collection[int], target: Path) -> None:
+        """Move files durably into the existing folder `target`."""
+        for number in numbers:
+            self._path(number).rename(target / str(number))
+        for folder in (target, target.parent, *self._folders_of(numbers)):
+            self._sync(folder)
+
     def numbers(self, first: int = 0) -> Iterator[int]:
         """Yield the numbers of the existing files from `first` on, skipping earlier subfolders."""
         for folder in _numbered(self._root):
             if folder >= first // FILES_PER_FOLDER:
-                yield from (n for n in _numbered(self._root / str(folder)) if n >= first)
+                numbers = _numbered(self._root / str(folder))
+                yield from (n for n in numbers if n >= first and n // FILES_PER_FOLDER == folder)
 
     def folder_bytes(self, stop: int) -> Iterator[int]:
         """Yield, for each subfolder, the total size of its files numbered below `stop`."""
@@ -162,5 +172,5 @@ def sync_folder(folder: Path) -> None:
 def _numbered(folder: Path) -> list[int]:
     """Return the numeric names in `folder` as integers, or [] if the folder is missing."""
     with suppress(FileNotFoundError, NotADirectoryError):
-        return [int(path.name) for path in folder.iterdir() if path.name.isdecimal()]
+        return [int(path.name) for path in folder.iterdir() if _NUMBER.fullmatch(path.name)]
     return []

@@ -348,7 +348,8 @@ class NodeLoop:
         _result_of(result)
         self._watch.end(time.monotonic())
         self.metrics.committed(len(step.writes), began)
-        self._disk.needs_rebuild = False
+        if self._disk.needs_rebuild:  # a node's first commit contains its bootstrap markers
+            _in_thread(self._disk.confirm_rebuild)
 
     def _give_back(self) -> None:
         """Answer or decline all requests that need not wait for the overdue commit."""

@@ -301,9 +301,19 @@ class Gossiper(Requester):
             and mine.version >= self._own_entry.version
         ):
             self._on_other_disk(mine, _owned(merged.ring_state.writing, me))
+        elif not self._has_heard_peer and self._lacks_any():
+            self._rebuild_forgotten(merged.ring_state)
         self._update(merged)
         if self._view.cluster != before:
             self._schedule_rumours(now)
+
+    def _rebuild_forgotten(self, ring_state: RingState) -> None:
+        """Bootstrap the partitions that this node gained in a change that its disk has lost."""
+        owned = _owned([ring_state.reading], self._view.me)
+        if forgotten := sorted(owned.difference(self._view.local_partitions)):
+            for callback in self.on_other_disk:
+                callback(forgotten)
+            self._start_rebuild(forgotten)
 
     def _on_other_disk(self, last: Member, partitions: Iterable[int]) -> None:
         """Bootstrap `partitions`, because this node has run on another disk since using this one.

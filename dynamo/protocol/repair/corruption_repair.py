@@ -16,6 +16,8 @@ from collections.abc import Callable, Collection, Iterable
 from itertools import islice
 from typing import Any
 
+from dynamo.disk.contract import DAMAGE_REMEDY, copy_key
+from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext, Requester
 from dynamo.protocol.messages import (
     DropCorrupt,
@@ -146,6 +148,9 @@ class CorruptionRepair(Requester):
         reason = self._waits_for.get(key)
         if self._replica.read(key) is not None:
             return envelope.refuse(ErrorReason.REQUEST, f"the copy on {me} is not corrupt")
+        if (reason == NO_OTHER_COPY or self._staging.read_only) and self._is_in_corrupt_block(key):
+            detail = f"the database of {me} is damaged, and dropping keys can't fix it"
+            return envelope.refuse(ErrorReason.REQUEST, f"{detail}: {DAMAGE_REMEDY}")
         if reason != NO_OTHER_COPY:
             detail = f"{me} may still repair its copy; it waits for {reason or 'its turn'}"
             return envelope.refuse(ErrorReason.REQUEST, detail)
@@ -155,6 +160,13 @@ class CorruptionRepair(Requester):
         self._later = deque(entry for entry in self._later if entry[1] != key)
         self.dropped += 1
         return [envelope.reply(DropCorruptReply(request.id))]
+
+    def _is_in_corrupt_block(self, key: str) -> bool:
+        try:
+            self._staging.outline(copy_key(self._view.partition_of(key), key))
+        except CorruptData:
+            return True
+        return False
 
     # One copy ------------------------------------------------------------------------------------
 

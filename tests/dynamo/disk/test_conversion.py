@@ -16,6 +16,7 @@ from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed
 from dynamo.values.versions import EMPTY, update
 from tests.dynamo.disk.engines import ENGINES, engine_named
+from tests.dynamo.disk.records import large
 
 ITEMS = [(b"v%04d" % number, b"%d" % number * 3000) for number in range(1000)]
 """More than one batch of a conversion."""
@@ -131,6 +132,37 @@ def test_the_folder_itself_and_other_files_in_it_stay_as_on_a_mount_point(folder
     assert os.path.samestat(before, folder.stat())
     assert (folder / "lost+found").is_dir()
     assert (folder / "notes.log").read_text() == "mine"
+
+
+def add_notes(folder: Path) -> Path:
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / "notes.txt").write_text("mine")
+    return folder / "notes.txt"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["converting", "converted", "arriving"])
+def test_foreign_subfolder_is_not_taken_for_a_conversion(folder: Path, name: str) -> None:
+    notes = add_notes(folder / name)
+    with pytest.raises(NodeFailed, match=f"{name}, which contains other data"):
+        conversion.convert(folder, "rocksdb", nothing)
+    assert held(folder, "leveldb") == ITEMS
+    assert notes.exists()
+
+
+def test_conversion_keeps_foreign_file_among_value_files(folder: Path) -> None:
+    write(folder, "leveldb", [(b"v9999", large("a"))])
+    notes = add_notes(folder / "values/0")
+    assert conversion.convert(folder, "rocksdb", nothing)
+    assert held(folder, "rocksdb") == [*ITEMS, (b"v9999", large("a"))]
+    assert notes.exists()
+
+
+def test_finishing_an_earlier_releases_conversion_keeps_foreign_file(folder: Path) -> None:
+    write(folder.with_name("n1.converting"), "rocksdb", ITEMS)
+    notes = add_notes(folder.rename(folder.with_name("n1.replaced")))
+    assert held(folder, "rocksdb") == ITEMS
+    assert list(notes.parent.iterdir()) == [notes]
 
 
 def test_damaged_data_is_not_copied_in_part(folder: Path) -> None:

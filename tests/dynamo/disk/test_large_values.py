@@ -114,7 +114,7 @@ def test_lost_files_are_noticed_after_a_start_and_deleted_ones_are_not(engine, f
         assert disk.lacks_files == lost
 
 
-def test_files_of_records_that_a_damaged_log_has_lost_are_deleted(engine, folder, tmp_path):
+def test_files_of_records_that_a_damaged_log_has_lost_are_moved_aside(engine, folder, tmp_path):
     with closing(engine(tmp_path / "before")) as disk:
         for key, letter in (A, "a"), (B, "b"), (C, "c"):
             disk.commit(
@@ -127,6 +127,7 @@ def test_files_of_records_that_a_damaged_log_has_lost_are_deleted(engine, folder
         assert disk.records_lost
         assert everything(disk).keys() == {A, C, b"z"}
         assert in_files(folder) == sorted(map(large, "ac"))
+        assert [path.read_bytes() for path in folder.glob("orphaned-*/*")] == [large("b")]
         tidy(disk)
         assert disk.partition_bytes() == {1: 2 * len(A + large("a"))}
 

@@ -1,0 +1,60 @@
+"""Detects that a database has lost records, and remembers the loss until the node has reacted.
+
+Opening a database destroys the evidence, because the engine replaces a corrupt or missing log with
+a new one. So a marker file is synced first. The marker is deleted when the node has committed the
+start of its bootstrap (`dynamo.protocol.replica.bootstrap`).
+
+A truncated log is not detected, because a power failure leaves the same traces.
+"""
+
+import logging
+from collections.abc import Collection
+from pathlib import Path
+
+from dynamo.disk.folder import CURRENT, database_files, new_subfolder
+from dynamo.disk.room import mib
+from dynamo.disk.value_files import ValueFiles, sync_folder
+
+log = logging.getLogger("dynamo.disk")
+
+MARKER = "RECORDS-LOST"
+_BEING_CREATED = b"MANIFEST-000001\n"
+"""The contents of CURRENT in a new database. Both engines change it after creating the log."""
+
+
+def missing_part(folder: Path, files: ValueFiles) -> str:
+    """Describe what is missing from `folder` without the engine noticing, or return ""."""
+    current = folder / CURRENT
+    if any(path.suffix == ".log" for path in database_files(folder)):
+        return ""
+    if current.exists() and current.read_bytes() != _BEING_CREATED:
+        return "its write-ahead log, NUMBER.log, is missing"
+    if next(files.numbers(), None) is not None:
+        return "only its value files are left"
+    return ""
+
+
+def remember(folder: Path) -> None:
+    (folder / MARKER).touch()
+    sync_folder(folder)
+
+
+def is_remembered(folder: Path) -> bool:
+    return (folder / MARKER).exists()
+
+
+def forget(folder: Path) -> None:
+    (folder / MARKER).unlink(missing_ok=True)
+    sync_folder(folder)
+
+
+def set_aside(folder: Path, files: ValueFiles, numbers: Collection[int]) -> None:
+    """Move the value files of lost records into a new subfolder, and log its path and size."""
+    aside = new_subfolder(folder, "orphaned")
+    log.warning(
+        "moving %s of value files to %s, because their records are lost. Delete that folder once "
+        "all data is back",
+        mib(sum(map(files.size, numbers))),
+        aside,
+    )
+    files.move(numbers, aside)

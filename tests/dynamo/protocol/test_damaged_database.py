@@ -1,0 +1,44 @@
+"""A node whose database has lost records, or contains a corrupt block."""
+
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from dynamo.protocol.messages import DropCorrupt, Envelope, Get, Item, Put, Rumour
+from dynamo.protocol.node import Node
+from dynamo.values.cluster import Delta, RingVersion
+from tests.dynamo.disk.engines import ENGINES, engine_named
+from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of, ring_of, used_disk
+
+
+def test_partitions_gained_in_a_lost_ring_change_are_bootstrapped():
+    disk = used_disk()
+    disk.needs_rebuild = True
+    node = Node("n1", cluster_of(ring_of(4)), SETTINGS, disk, incarnation=1)
+    assert len(node.bootstrap.incomplete) == 6
+    shrunk = cluster_of(ring_of(3)).ring_state._replace(ring_version=RingVersion(5))
+    node.step([Envelope("n2", "n1", Rumour(1, Delta(shrunk, {}, {})))], 0.0, 0.0)
+    assert len(node.bootstrap.incomplete) == 8
+
+
+@pytest.fixture(params=ENGINES)
+def sole_node(request, tmp_path):
+    """A cluster's only node, on which the key "order:50" is in a corrupt block."""
+    engine = engine_named(request.param)
+    options = {"ring": ring_of(1), "settings": replace(SETTINGS, n=1, r=1, w=1)}
+    items = tuple(Item(f"order:{number}", b"<%d>" % number * 200) for number in range(100))
+    with closing(engine(tmp_path)) as disk:
+        Bench(disk=disk, **options).hears(Put(1, items, 1.0))
+    engine(tmp_path).close()  # turns the log into a sorted file
+    [table] = [*tmp_path.glob("*.ldb"), *tmp_path.glob("*.sst")]
+    table.write_bytes(table.read_bytes().replace(b"<50>", b"<51>", 1))
+    with closing(engine(tmp_path)) as disk:
+        yield Bench(disk=disk, incarnation=2, **options)
+
+
+def test_giving_up_a_key_in_a_corrupt_block_is_refused_with_the_remedy(sole_node):
+    sole_node.hears(Get(1, ("order:50",)))
+    [refusal] = sole_node.hears(DropCorrupt(2, "order:50"))
+    assert "the database of n1 is damaged" in refusal.message.detail
+    assert "restore a backup" in refusal.message.detail
