@@ -276,7 +276,7 @@ class TreeOutput(Output):
 
     def _roll_back(self, parts: Sequence[Part], merged: str) -> None:
         """Hide the parts of an incomplete output again, as far as possible, `_SUCCESS` first."""
-        for name in (SUCCESS, merged):
+        for name in filter(None, (SUCCESS, merged)):
             with contextlib.suppress(Exception):
                 self.check_leader()
                 self.remove(name)

@@ -6,6 +6,8 @@ import pytest
 
 from dynamo.errors import DynamoError
 from dynamo.files.manifest import SMALL_BYTES
+from mapreduce import Items, Job
+from mapreduce.data.outputs import tree
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
 from tests import lengths
@@ -136,3 +138,21 @@ def test_a_commit_leaves_the_output_that_another_job_has_made_meanwhile():
     with pytest.raises(OutputExists):
         place.output.commit(parts, {"job": "late"})
     assert complete(place) == OLD
+
+
+def test_failed_replacement_keeps_a_link_to_the_output_folder(tmp_path, monkeypatch):
+    (tmp_path / "target").mkdir()
+    link = tmp_path / "link"
+    link.symlink_to("target")
+    job = Job("copy", mapper=lambda word: [(word, 1)], overwrite=True)
+    job.run(Items(["old"]), output=link, runner="inline")
+    before = {path.name: path.read_bytes() for path in link.iterdir()}
+
+    def fail(*arguments):
+        raise OSError("the disk is full")
+
+    monkeypatch.setattr(tree.TreeOutput, "_publish", fail)
+    with pytest.raises(DynamoError, match="the disk is full"):
+        job.run(Items(["new"]), output=link, runner="inline")
+    assert link.is_symlink()
+    assert {path.name: path.read_bytes() for path in link.iterdir()} == before
