@@ -330,8 +330,8 @@ class Executor:
         task_spec = task.task_spec
         attempt = functools.partial(self._attempt, slot, subjob)
         try:
-            if error := self._provide_requirements(slot, task):
-                return Outcome(attempt=task_spec.attempt, error=error)
+            if failure := self._provide_requirements(slot, task):
+                return failure
             if isinstance(task_spec, TaskSpec) and search.is_due(subjob.spec, task_spec):
                 return search.skip_bad_records(task_spec, subjob.spec.skip_bad_records, attempt)
             return attempt(task_spec)
@@ -348,21 +348,21 @@ class Executor:
             message = f"{self._config.place} could not run it:\n{traceback.format_exc()}"
             return Outcome(attempt=task_spec.attempt, error=message)
 
-    def _provide_requirements(self, slot: Slot, task: _Attempt) -> str:
-        """Install and mount a sandboxed job's requirements. Return an error message, or "".
+    def _provide_requirements(self, slot: Slot, task: _Attempt) -> Outcome | None:
+        """Install and mount a sandboxed job's requirements. Return an outcome if that fails.
 
         Processes without a sandbox install the requirements themselves.
         """
         spec = task.subjob.spec
         id = task.task_spec.attempt
         if not (self._config.allowance.is_sandboxed and spec.requirements) or slot.libraries:
-            return ""
+            return None
 
         def install() -> str:
             task.has_installer = True
             outcome = self._attempt(slot, task.subjob, InstallTask(attempt=id))
             task.has_installer = False
-            installer_output.append(outcome.output)
+            installs.append(outcome)
             return outcome.error
 
         def waiting() -> None:
@@ -371,11 +371,12 @@ class Executor:
             status = f"requirements: {installations.WAITING}"
             self._save_progress(AttemptProgress(attempt=id, status=status))
 
-        installer_output: list[str] = []
+        installs: list[Outcome] = []
         error = sandboxed_installing.provide(slot, spec, install, waiting)
         # Save the output, because the installer's process has ended.
-        task.installer_output = "".join(installer_output)
-        return error
+        task.installer_output = "".join(outcome.output for outcome in installs)
+        outage = installs[-1].outage if installs else None
+        return Outcome(attempt=id, error=error, outage=outage) if error else None
 
     def _attempt(self, slot: Slot, subjob: SubjobSpec, task_spec: Task) -> Outcome:
         """Run a task in the slot's process, or in a new one if that has exited."""

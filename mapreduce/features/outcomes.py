@@ -11,7 +11,7 @@ import msgspec
 
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import IsolationCost, TaskResult
-from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.events import AttemptId, OutageKind, TaskId
 from mapreduce.engine.scheduling.usage import Usage
 
 RELOADS = "reloads"
@@ -197,6 +197,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """The message for the user: the traceback of user code, or how the process ended."""
     lost: tuple[TaskId, ...] = ()
     """Map tasks whose output this reduce attempt could not read."""
+    outage: OutageKind | None = None
+    """Set if the attempt failed because the store could not serve one of the engine's calls."""
     is_input_changed: bool = False
     """True if the attempt failed because its input changed or is damaged, not on a bad record."""
     is_final: bool = False

@@ -25,7 +25,8 @@ class TimeLeft:
         if not (done or stage.running):
             return ""
         since, before = self._first.setdefault(name, (now, done))
-        if not before < done < stage.total:
+        is_stalled = stage.underway and stage.seconds_left is None
+        if is_stalled or not before < done < stage.total:
             return ""
         return f"about {roughly((stage.total - done) * (now - since) / (done - before))} left"
 

@@ -133,7 +133,7 @@ def test_trouble_occurs() -> None:
     """Seeds without trouble would prove little."""
     missing = {
         *("messages lost", "messages duplicated", "crashes", "deaths", "deadly", "stragglers"),
-        *("drains", "pieces lost", "pieces missing", "skipped"),
+        *("drains", "pieces lost", "pieces missing", "skipped", "interrupted", "outages too long"),
         *("leaders", "two leaders", "killed in a commit", "decisions refused", "replies refused"),
         *("reported again", "adopted", "early", "preempted", "backups", "returned"),
         *("Pause(paused=True)", "Pause(paused=False)", str(lifecycle.Kill()), "TaskKilled"),

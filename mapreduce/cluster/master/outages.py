@@ -1,4 +1,4 @@
-"""Recognizes temporary outages of the store, and retries calls during them.
+"""Retries the master's calls during temporary outages of the store.
 
 Any other error would recur on every retry, so it fails only the job that it concerns.
 """
@@ -8,8 +8,10 @@ from typing import TypeVar
 
 import gevent
 
-from dynamo.errors import BatchFailed, CorruptData, DynamoError, RequestError
-from mapreduce.errors import JobError, JobFailed, TermOver
+from dynamo.errors import DynamoError
+from mapreduce.engine.store_outages import is_outage
+
+__all__ = ["is_outage", "retry"]
 
 T = TypeVar("T")
 
@@ -31,18 +33,3 @@ def retry(
             if not should_retry(error):
                 raise
         sleep(pause_s)
-
-
-def is_outage(error: BaseException | None) -> bool:
-    """Return whether an error is temporary, because nodes are down, slow or out of space.
-
-    >>> from dynamo.errors import TooLarge, Unreachable
-    >>> is_outage(Unreachable("no node answers")), is_outage(TooLarge("value", 9, 8))
-    (True, False)
-    """
-    if isinstance(error, BatchFailed):
-        return all(map(is_outage, error.failed.values()))
-    if isinstance(error, JobError | JobFailed):  # these may just wrap a store error for the user
-        return is_outage(error.__cause__)
-    is_final = isinstance(error, RequestError | CorruptData | TermOver)
-    return isinstance(error, DynamoError) and not is_final

@@ -18,6 +18,7 @@ from mapreduce.engine.scheduling.workers import Workers
 
 MAX_PROGRESS = 0.9
 """The cap on progress in time estimates, because a task that has read all its input may hang."""
+_RUNNING_OR_FAILED = (AttemptState.RUNNING, AttemptState.FAILED)
 
 
 def choose(
@@ -86,11 +87,12 @@ def _slow_attempts(
 def _has_backup(stage: Stage, attempt: Attempt) -> bool:
     """Return whether the attempt's task has used up its single backup.
 
-    A second running attempt counts as a backup. A backup that was lost does not.
+    A second running attempt counts as a backup. A backup that was lost, returned or killed
+    does not.
     """
     attempts = stage.tasks[attempt.id.task.index].attempts.values()
     running = sum(1 for a in attempts if a.state is AttemptState.RUNNING)
-    return running > 1 or any(a.backup and a.state is not AttemptState.LOST for a in attempts)
+    return running > 1 or any(a.backup and a.state in _RUNNING_OR_FAILED for a in attempts)
 
 
 def began_at(attempt: Attempt, job: ScheduledSubjob) -> float:
@@ -124,15 +126,22 @@ def seconds_left(attempt: Attempt, began_at: float, now: float) -> float:
 def _choose_worker(
     job: ScheduledSubjob, task: Task, workers: Workers, reserved: reservations.Reserved
 ) -> Worker | None:
-    """Choose a worker with an idle slot that has not tried the task, preferably near its data."""
+    """Choose a worker with an idle slot for a backup, preferably near the task's data."""
     barred = _barred_workers(job, task)
     free = [w for w in reservations.with_room(job, workers, reserved, 1) if w.name not in barred]
     return workers.nearest(free, task.nodes) if free else None
 
 
 def _barred_workers(job: ScheduledSubjob, task: Task) -> set[str]:
-    """Return the workers that must not run a backup of `task`."""
-    return job.excluded.keys() | {a.worker for a in task.attempts.values()}
+    """Return the workers that must not run a backup of `task`.
+
+    A backup is not repeated where it was lost, because the task may be what crashes that worker.
+    """
+    return job.excluded.keys() | {
+        a.worker
+        for a in task.attempts.values()
+        if a.state in _RUNNING_OR_FAILED or (a.backup and a.state is AttemptState.LOST)
+    }
 
 
 def _leaves_a_slot(attempt: Attempt, workers: Workers) -> bool:

@@ -47,6 +47,15 @@ class Locality(StrEnum):
     """The task has no preferred location."""
 
 
+class OutageKind(StrEnum):
+    """Why the store could not serve an attempt."""
+
+    UNAVAILABLE = "unavailable"
+    """Too many nodes are down, unreachable or overloaded."""
+    FULL = "full"
+    """A node has reported that its disk accepts no writes."""
+
+
 class JobState(StrEnum):
     """The state of a job. The last three states are final."""
 
@@ -212,6 +221,8 @@ class AttemptFailed(Event, frozen=True):
     lost: tuple[TaskId, ...] = ()
     usage: Usage | None = None
     is_final: bool = False
+    outage: OutageKind | None = None
+    """Set if an outage of the store ended the attempt (see the module `outages`)."""
 
 
 class AttemptReturned(Event, frozen=True):

@@ -90,13 +90,6 @@ def admitted(new: ScheduledSubjob, jobs: dict[str, ScheduledSubjob]) -> dict[str
     return {**large, new.id: new, **jobs}
 
 
-def has_less(job: ScheduledSubjob, other: ScheduledSubjob) -> bool:
-    """Return whether `job` is further below its fair share than `other`."""
-    if job.person is other.person:
-        return share(job) < share(other)
-    return job.person.slots < other.person.slots
-
-
 def share(job: ScheduledSubjob) -> float:
     """Return the job's slot count divided by its priority."""
     return job.slots / (job.options.priority or MIN_PRIORITY)

@@ -72,7 +72,7 @@ def choose(
     if not (stage.waiting.at_node or stage.waiting.failed):
         # Fast path: without locality preferences or retries, the first free worker will do.
         for task in stage.waiting.for_any_worker(now):
-            if not (task.failed_on or task.unread_on):
+            if not task.may_decline_workers:
                 return task, first
     avoids = partial(avoids_worker, job, workers=workers, now=now, policy=policy)
     return (
@@ -128,7 +128,7 @@ def _choose_on_host(
 
 def _choose_anywhere(waiting: PendingTasks, free: Free, avoids: Avoids, now: float) -> Pair | None:
     tasks = waiting.for_any_worker(now)
-    if tasks and (tasks[0].failed_on or tasks[0].unread_on):
+    if tasks and tasks[0].may_decline_workers:
         tasks = waiting.for_any_worker(now, LOOKAHEAD)
     for task in tasks:
         for worker in free():
@@ -146,14 +146,15 @@ def avoids_worker(
 ) -> bool:
     """Return whether `task` should decline `worker` and wait for another live worker.
 
-    For a limited time, a task avoids workers where it failed or could not read its pieces.
+    For a limited time, a task avoids workers where it failed or could not reach its data.
     """
     waited_s = now - task.waiting_since
     is_kept = worker.name in task.failed_on and retry.kept_for(job, task, workers)
     if is_kept and waited_s < policy.last_attempt_wait_s:
         return True
-    if worker.name in task.unread_on and waited_s < policy.unread_wait_s:
-        return workers.any_but(task.unread_on)
+    for cut_off in (task.unread_on, task.interrupted_on):
+        if worker.name in cut_off and waited_s < policy.unread_wait_s:
+            return workers.any_but(cut_off)
     if worker.name in task.failed_on and waited_s < policy.other_worker_wait_s:
         return len(set(task.failed_on)) < workers.usable
     return False

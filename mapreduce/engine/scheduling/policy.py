@@ -23,6 +23,10 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     node_hosts: dict[str, str] = {}
     """The host of each store node. Workers' reports only cover the nodes that have a worker."""
 
+    # Reservations
+    reservation_wait_s: float = 60.0
+    """How long a reservation remains on its first worker. The time doubles with each move."""
+
     # Loss
     worker_timeout_s: float = 5.0
     """A worker is lost after this time without a report."""
@@ -53,9 +57,17 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     last_attempt_wait_s: float = 3600.0
     """How long a task's last attempt waits for a worker on which the task has not failed."""
     unread_wait_s: float = 30.0
-    """How long a reduce that could not read its pieces waits for another worker."""
+    """How long a task that could not reach its pieces or the store waits for another worker."""
     set_aside_after: int = 3
     """A worker is excluded from a job after this many different tasks of the job failed on it."""
+
+    # Outages of the store
+    outage_wait_s: float = 600.0
+    """How long the store may be unavailable before interrupted attempts count as failures."""
+    full_store_wait_s: float = 60.0
+    """The same limit for a full store. It is short because the waiting job may be what fills it."""
+    max_outage_pause_s: float = 10.0
+    """The longest delay before an interrupted task is retried."""
 
     # Backups
     backup_after_medians: float = 1.5

@@ -6,16 +6,20 @@ with the smallest shortfall. Jobs later in fair-share order leave those resource
 in YARN's capacity scheduler. Slots are reserved only once the memory and GPUs are free, so
 waiting for a GPU leaves no CPU idle.
 
+The reserved worker may be running a task that takes days. So a reservation moves to another worker
+after a wait. The wait doubles with each move, until it is long enough for a worker's tasks to end.
+
 A job that is between stages reserves the slot that it used last (see `places`).
 
-Reservations are not stored: they follow from the order of the jobs at each decision.
+Only that wait is stored. The reservations follow from the order of the jobs at each decision.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
+from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.resources import NOTHING, ONE_SLOT, Claim
-from mapreduce.engine.scheduling.stages import ScheduledSubjob
+from mapreduce.engine.scheduling.stages import ReservationWait, ScheduledSubjob
 from mapreduce.engine.scheduling.task_table import Worker
 from mapreduce.engine.scheduling.workers import Workers
 
@@ -62,10 +66,12 @@ def wanted(job: ScheduledSubjob, workers: Workers, reserved: Reserved) -> Reserv
     """
     if not job.options.request or not len(job.current.waiting):
         return Reservation(job.place, ONE_SLOT) if job.place else None
-    nearest = min(_lacks(job, workers, reserved), key=_distance, default=None)
-    if nearest is None or not any(nearest[1]):
+    lacks = list(_lacks(job, workers, reserved))
+    if not lacks or not all(any(lack) for _, lack in lacks):
         return None
-    worker, lack = nearest
+    tried = job.reservation_wait.tried if job.reservation_wait else ()
+    untried = [(worker, lack) for worker, lack in lacks if worker.name not in tried]
+    worker, lack = min(untried or lacks, key=_distance)
     claim = worker.claim(job.options.request)
     needs_more_than_slots = lack.memory_bytes or lack.gpus
     return Reservation(worker.name, claim._replace(slots=0) if needs_more_than_slots else claim)
@@ -78,6 +84,23 @@ def add(reserved: Reserved, job: ScheduledSubjob, workers: Workers) -> int:
         return 0
     reserved[new.worker] = reserved.get(new.worker, NOTHING).plus(new.claim)
     return new.claim.slots
+
+
+def move_overdue(
+    jobs: Iterable[ScheduledSubjob], workers: Workers, now: float, policy: Policy
+) -> None:
+    """Move each reservation whose wait is over to another worker. `jobs` is in fair-share order."""
+    reserved: Reserved = {}
+    for job in jobs:
+        if job.options.request and (reservation := wanted(job, workers, reserved)):
+            wait = job.reservation_wait = job.reservation_wait or ReservationWait(since=now)
+            if now - wait.since >= policy.reservation_wait_s * 2**wait.moves:
+                if reservation.worker in wait.tried:  # All workers have had their turn.
+                    wait.tried.clear()
+                wait.tried.add(reservation.worker)
+                wait.moves += 1
+                wait.since = now
+        add(reserved, job, workers)
 
 
 def _lacks(

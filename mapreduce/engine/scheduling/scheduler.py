@@ -17,6 +17,7 @@ Rules (defaults are in `policy`, sources in docs/reference/scheduling.md):
 - A failed task is retried later, on another worker: `retry`. The slowest tasks of a stage get a
   second attempt: `backups`. The first attempt that succeeds wins, even if it was killed or counted
   as lost meanwhile, because a result may be discarded only for a reason that the next leader knows.
+- An attempt that a store outage ends is retried, and for a while is not counted: `outages`.
 - A silent worker gets strikes. From the first strike it gets no tasks until it reports again; with
   the last it is lost. An attempt that its worker does not know is lost too. Lost attempts run again
   and don't count as failures.
@@ -49,6 +50,7 @@ from mapreduce.engine.scheduling import (
     slow_start,
 )
 from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.outages import Outage
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.scheduler_tables import SchedulerTables
 from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob, Stage
@@ -109,6 +111,8 @@ class Scheduler(SchedulerTables):
         self._fire_timers()
         if self._places:
             self._places.expire(now)
+        if isinstance(event, events.Tick):
+            reservations.move_overdue(self._in_turn(), self._workers, now, self.policy)
         self._assign()
         if isinstance(event, events.Tick):
             self._preempt()
@@ -247,7 +251,7 @@ class Scheduler(SchedulerTables):
             self._adopt(unknown, worker.name)
         for attempt_id, progress in event.progress:
             if known := worker.attempts.get(attempt_id):
-                known.progress, known.progress_at = progress, self._now
+                self._record_progress(known, progress)
         for attempt_id, usage in event.usages:
             if known := worker.attempts.get(attempt_id):
                 known.usage = usage
@@ -309,6 +313,8 @@ class Scheduler(SchedulerTables):
         stage = job.stage(task.id.kind)
         stage.win(task, attempt, result)
         stage.completion_times.append(self._now)
+        stage.record_advance(self._now)
+        job.outage = None
         self._workers.done[attempt.worker] += 1
         if attempt.began:  # The duration of an earlier leader's attempt is unknown.
             stage.durations.append(self._now - backups.began_at(attempt, job))
@@ -330,6 +336,12 @@ class Scheduler(SchedulerTables):
             self._close(attempt, AttemptState.FAILED)
             self._end(job, JobState.FAILED, f"{task.id} failed:\n{event.error}")
             return
+        if event.outage:
+            job.outage = job.outage or Outage(began_at=self._now, seen_at=self._now)
+            job.outage.record_interruption(self._now, self.policy)
+            if job.outage.is_tolerated(event.outage, self.policy):
+                self._interrupt(job, task, attempt, event.outage, job.outage.pause_s(self.policy))
+                return
         lost = [named for named in map(job.task, event.lost) if named and named.id.kind == "map"]
         if not lost:
             self._fail(job, task, attempt, event.error)
@@ -349,6 +361,20 @@ class Scheduler(SchedulerTables):
         self._actions.append(events.FailureCounted(attempt.id, attempt.worker))
         job.first_error = job.first_error or f"{task.id} on {attempt.worker}: {error}"
         self._try_again(job, task, error, retry.backoff_s(task.failures, self.policy))
+
+    def _interrupt(
+        self,
+        job: ScheduledSubjob,
+        task: Task,
+        attempt: Attempt,
+        outage: events.OutageKind,
+        pause_s: float,
+    ) -> None:
+        """Retry a task after a pause, without counting the attempt against any limit."""
+        self._close(attempt, AttemptState.LOST)
+        task.interrupted_on = tuple(sorted({*task.interrupted_on, attempt.worker}))
+        if not task.running:
+            self._queue(job.stage(task.id.kind), task, pause_s, outage)
 
     def _on_attempt_returned(self, event: events.AttemptReturned) -> None:
         job, task, attempt = self._find(event.attempt)

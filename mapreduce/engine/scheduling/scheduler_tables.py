@@ -5,7 +5,6 @@ the policy modules decide when to call them.
 """
 
 import heapq
-import math
 from collections.abc import Callable
 from functools import partial
 
@@ -13,7 +12,7 @@ from mapreduce.engine.scheduling import events, placement, retry
 from mapreduce.engine.scheduling.events import AttemptId, Locality
 from mapreduce.engine.scheduling.places import Places
 from mapreduce.engine.scheduling.policy import Policy
-from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob, Stage
+from mapreduce.engine.scheduling.stages import Backoff, Person, ScheduledSubjob, Stage
 from mapreduce.engine.scheduling.status import StatusViews
 from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.engine.scheduling.workers import Workers
@@ -129,6 +128,13 @@ class SchedulerTables(StatusViews):
         if self._places:
             self._places.give_up(job.group)
 
+    def _record_progress(self, attempt: Attempt, progress: float) -> None:
+        if progress > attempt.progress:
+            task = attempt.id.task
+            self._jobs[task.job].stage(task.kind).record_advance(self._now)
+        attempt.progress = progress
+        attempt.progress_at = self._now
+
     def _close(self, attempt: Attempt, state: AttemptState) -> None:
         """End the attempt in `state`, and free its slot."""
         job = self._jobs[attempt.id.task.job]
@@ -155,16 +161,23 @@ class SchedulerTables(StatusViews):
             if not task.winner and not task.running and task.id.index not in stage.backing_off:
                 self._queue(stage, task)
 
-    def _queue(self, stage: Stage, task: Task, backoff_s: float = 0.0) -> None:
-        """Queue `task` for a slot, after a pause of `backoff_s`."""
+    def _queue(
+        self,
+        stage: Stage,
+        task: Task,
+        backoff_s: float = 0.0,
+        outage: events.OutageKind | None = None,
+    ) -> None:
+        """Queue `task` for a slot, after a pause of `backoff_s` for a failure or an `outage`."""
         if not backoff_s:
             placement.queue(stage, task, self._workers, self._now, self.policy)
             return
-        stage.backing_off[task.id.index] = self._now + backoff_s
+        stage.backing_off[task.id.index] = Backoff(self._now + backoff_s, outage)
         self._set_timer(self._now + backoff_s, partial(self._end_backoff, stage, task))
 
     def _end_backoff(self, stage: Stage, task: Task) -> None:
-        if stage.backing_off.get(task.id.index, math.inf) <= self._now:
+        backoff = stage.backing_off.get(task.id.index)
+        if backoff and backoff.ends_at <= self._now:
             del stage.backing_off[task.id.index]
             self._queue(stage, task)
 
@@ -180,6 +193,7 @@ class SchedulerTables(StatusViews):
             backup=backup,
         )
         task.attempts_started += 1
+        job.reservation_wait = None
         self._assignments += 1
         job.person.served = self._assignments
         self._active[job.id] = self._active.pop(job.id)

@@ -2,7 +2,7 @@
 
 This is Hadoop's rule, with preemption, so that waiting reduces never block the maps they wait for.
 Such an *early reduce* only takes an idle slot that nothing else needs. It is preempted when
-the slot is needed by a map of its job, a map's backup, or a job below its fair share. A worker
+the slot is needed by a map of its job, a map's backup, or a task of any other job. A worker
 that runs an early reduce prefetches no tasks.
 
 A job with a resource request starts no early reduces, because they would hold the resources
@@ -13,7 +13,6 @@ jobs' maps may be waiting for the reservation to end.
 from collections.abc import Iterable, Iterator
 
 from mapreduce.engine.scheduling import reservations, retry
-from mapreduce.engine.scheduling.fairness import has_less
 from mapreduce.engine.scheduling.stages import ScheduledSubjob
 from mapreduce.engine.scheduling.task_table import Attempt
 from mapreduce.engine.scheduling.workers import Workers
@@ -80,9 +79,7 @@ def _is_preemptible(job: ScheduledSubjob, wanting: ScheduledSubjob) -> bool:
     """Return whether a pending task of `wanting` may preempt early reduces of `job`."""
     if wanting.paused or wanting.is_recovering:
         return False
-    if job is wanting or job in wanting.siblings:
-        return True
-    return wanting.has_room and (job.paused or has_less(wanting, job))
+    return job is wanting or job in wanting.siblings or wanting.has_room
 
 
 def youngest(attempts: Iterable[Attempt]) -> Attempt | None:

@@ -6,9 +6,10 @@ Counts are updated with each change, so that no query iterates over all tasks.
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
-from mapreduce.engine.scheduling.events import AttemptId, JobStarted, JobState, TaskId
+from mapreduce.engine.scheduling.events import AttemptId, JobStarted, JobState, OutageKind, TaskId
+from mapreduce.engine.scheduling.outages import Outage
 from mapreduce.engine.scheduling.pending_tasks import PendingTasks
 from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task
 
@@ -17,6 +18,25 @@ RECENT_TASKS = 200
 
 LATEST = 500
 """How many recently ended attempts each stage keeps for `StatusViews.latest_tasks`."""
+
+
+class Backoff(NamedTuple):
+    """The pause before a task's next attempt."""
+
+    ends_at: float
+    outage: OutageKind | None
+    """The store outage that caused the pause, or None if the task has failed."""
+
+
+@dataclass(slots=True)
+class ReservationWait:
+    """A job's wait for the resources that it has reserved (see `reservations`)."""
+
+    since: float
+    """When the reservation was made or last moved."""
+    moves: int = 0
+    tried: set[str] = field(default_factory=set)
+    """The workers from which the reservation has moved away."""
 
 
 class Stage:
@@ -28,8 +48,8 @@ class Stage:
         self.kind = kind
         self.tasks = [Task(TaskId(job, kind, i), near) for i, near in enumerate(nodes)]
         self.waiting = PendingTasks()
-        self.backing_off: dict[int, float] = {}
-        """Index of a failed task -> the time of its next attempt."""
+        self.backing_off: dict[int, Backoff] = {}
+        """The pauses of the tasks that will be retried, by task index."""
         self.running: dict[AttemptId, Attempt] = {}
         self.slots = 0
         """How many slots the running attempts take."""
@@ -51,6 +71,10 @@ class Stage:
         self.completion_times: deque[float] = deque(maxlen=RECENT_TASKS)
         self.latest: deque[Attempt] = deque(maxlen=LATEST)
         """The last attempts that have ended."""
+        self.advanced_at: float | None = None
+        """When a task last finished or reported more progress than before."""
+        self.longest_stall_s = 0.0
+        """The longest time that has passed before such an advance."""
 
     @property
     def complete(self) -> bool:
@@ -60,6 +84,15 @@ class Stage:
     def has_unstarted(self) -> bool:
         """True if a task is pending or backing off."""
         return bool(len(self.waiting) or self.backing_off)
+
+    def stalled_s(self, now: float) -> float:
+        """Return for how long no task has finished or advanced."""
+        since = self.started_at if self.advanced_at is None else self.advanced_at
+        return 0.0 if since is None else now - since
+
+    def record_advance(self, now: float) -> None:
+        self.longest_stall_s = max(self.longest_stall_s, self.stalled_s(now))
+        self.advanced_at = now
 
     def clear(self) -> None:
         """Drop all pending tasks, as the job has ended."""
@@ -164,6 +197,9 @@ class ScheduledSubjob:
     """The other running jobs of the same group, such as parallel steps of one run."""
     place: str = ""
     """The worker on which a slot is held for the job's next stage, or "" (see `places`)."""
+    outage: Outage | None = None
+    """The store outage that has interrupted attempts since a task last succeeded."""
+    reservation_wait: ReservationWait | None = None
 
     @classmethod
     def from_event(cls, event: JobStarted, person: Person, now: float) -> "ScheduledSubjob":

@@ -1,6 +1,7 @@
 """The status of jobs, tasks and workers: read-only copies of the scheduler's tables."""
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Any
 
@@ -11,7 +12,7 @@ from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, Ta
 from mapreduce.engine.scheduling.places import Places
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.resources import NOTHING, Capacity
-from mapreduce.engine.scheduling.stages import Person, ScheduledSubjob, Stage
+from mapreduce.engine.scheduling.stages import Backoff, Person, ScheduledSubjob, Stage
 from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task, Worker
 from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.engine.scheduling.workers import Workers
@@ -32,7 +33,7 @@ class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
     failed_attempts: int = 0
     """Attempts that ended with an error."""
     lost_attempts: int = 0
-    """Attempts that were lost with their worker, or whose output or input was lost."""
+    """Attempts that lost their worker, their input or output, or access to the store."""
     preempted_attempts: int = 0
     """Attempts that were killed because their user had more than a fair share of the slots."""
     localities: dict[str, int] = {}
@@ -257,7 +258,7 @@ class StatusViews:
         backing_off = len(stage.backing_off)
         waiting = len(stage.tasks) - stage.done - stage.running_tasks - backing_off
         counts = {self._reason(job, stage): waiting} if waiting > 0 and not job.state.ended else {}
-        return counts | ({"for another try after it failed": backing_off} if backing_off else {})
+        return counts | dict(Counter(map(_backoff_reason, stage.backing_off.values())))
 
     def _reason(self, job: ScheduledSubjob, stage: Stage) -> str:
         """Return the first reason why the stage's pending tasks cannot start."""
@@ -337,6 +338,12 @@ def stage_status(
     )
 
 
+def _backoff_reason(backoff: Backoff) -> str:
+    if backoff.outage:
+        return f"for the store (it is {backoff.outage})"
+    return "for another try after it failed"
+
+
 def _holders(job: ScheduledSubjob, people: Iterable[Person]) -> str:
     """Return a message suffix that says who else occupies slots, or "" if nobody does."""
     held = {
@@ -367,9 +374,12 @@ def recent_rate(stage: Stage, now: float) -> float:
 def seconds_left(stage: Stage, rate: float, now: float) -> float | None:
     """Estimate the time until `stage` is done, as its remaining work divided by `rate`.
 
-    If no task has ended recently, the average rate since the stage's start is used.
+    If no task has ended recently, the average rate since the stage's start is used. There is
+    no estimate while the stage stands still for much longer than it ever has.
     """
     if stage.started_at is None or stage.complete:
+        return None
+    if stage.stalled_s(now) > max(RATE_WINDOW_S, 2 * stage.longest_stall_s):
         return None
     underway = _underway(stage)
     if not rate:

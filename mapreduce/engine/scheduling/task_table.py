@@ -20,7 +20,7 @@ class AttemptState(Enum):
     SUCCEEDED = "succeeded"
     FAILED = "failed"
     LOST = "lost"
-    """The worker is gone or no longer reports the attempt. A late result may still be used."""
+    """The attempt lost its worker, its input or the store. A late result may still be used."""
     KILLED = "killed"
     RETURNED = "returned"
     """The worker handed the attempt back, so that the task can run elsewhere."""
@@ -73,6 +73,8 @@ class Task:
     """The workers of the failed attempts."""
     unread_on: tuple[str, ...] = ()
     """For a reduce task: the workers on which it could not read all its pieces."""
+    interrupted_on: tuple[str, ...] = ()
+    """The workers on which a store outage ended an attempt. They may be cut off from the store."""
     unread_by: tuple[str, ...] = ()
     """For a finished map task: the workers on which a reduce could not read its output."""
     losses: int = 0
@@ -86,6 +88,11 @@ class Task:
     hosts: tuple[str, ...] = ()
     """The hosts that store the task's data. Any worker there may run it after `host_from`."""
     host_from: float = 0.0
+
+    @property
+    def may_decline_workers(self) -> bool:
+        """Whether the task has had trouble on some worker, and so may wait for another."""
+        return bool(self.failed_on or self.unread_on or self.interrupted_on)
 
     @property
     def running(self) -> list[Attempt]:

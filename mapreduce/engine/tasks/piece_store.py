@@ -118,13 +118,13 @@ def _read_blocks(
     try:
         readings = store.multi_get(keys, r=r)
     except BatchFailed as error:
-        if not all(map(_is_corruption, error.failed.values())):
+        if not all(map(is_corruption, error.failed.values())):
             raise
         readings = _readings_in(error)
     return {key: reading.value for key, reading in readings.items()}
 
 
-def _is_corruption(error: DynamoError) -> bool:
+def is_corruption(error: DynamoError) -> bool:
     """Return True if a get failed because the stored copies are corrupt.
 
     With several replicas a get waits for a repair, and then fails with a `QuorumFailed` in

@@ -21,6 +21,7 @@ def _paths(*names: str) -> tuple[str, ...]:
 
 
 PACKAGES = _paths("mapreduce/", "dynamo/")
+_STORE_PACKAGE = _paths("dynamo/")
 CALLERS = _paths(
     "mapreduce/api/", "mapreduce/dataset/", "mapreduce/hadoop/", "mapreduce/engine/usercode/"
 )
@@ -59,6 +60,19 @@ def is_from_task_resource(error: BaseException) -> bool:
     """
     stack = traceback.walk_tb(error.__traceback__)
     return any(frame.f_code.co_filename in _TASK_RESOURCES for frame, _ in stack)
+
+
+def is_from_engine_call(error: BaseException) -> bool:
+    """Return whether the engine, rather than user code, made the store call that raised `error`.
+
+    The innermost caller decides, because user code also calls the engine. For example, the engine
+    fetches pieces while a reducer iterates over its values.
+    """
+    files = [frame.f_code.co_filename for frame, _ in traceback.walk_tb(error.__traceback__)]
+    in_store = (depth for depth, file in enumerate(files) if file.startswith(_STORE_PACKAGE))
+    outer = files[: max(in_store, default=None)]  # Deeper frames only carry out the call.
+    callers = (file for file in reversed(outer) if not file.startswith(_STORE_PACKAGE))
+    return next(filter(None, map(_owner, callers)), "user") == "engine"
 
 
 def moves_records(file: str) -> bool:

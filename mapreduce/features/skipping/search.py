@@ -115,7 +115,7 @@ class _TaskSearch:
         probe = next(binary_search)
         while True:
             outcome = self._run_without_bad(gate, probe)
-            if outcome.lost or outcome.is_input_changed or outcome.is_returned:
+            if outcome.lost or outcome.outage or outcome.is_input_changed or outcome.is_returned:
                 return outcome
             if outcome.result is None and probe[1] - probe[0] == 1:
                 self._errors.setdefault(gate, {})[probe[0]] = outcome.error

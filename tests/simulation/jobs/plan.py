@@ -28,6 +28,7 @@ TROUBLE = {
     "wishes": "users kill, pause and resume jobs, kill tasks, and drain workers",
     "masters": "leaders die, or continue as if they still led",
     "commits": "commits fail",
+    "outages": "the store is full or unavailable to tasks for a while",
 }
 
 
@@ -139,6 +140,7 @@ class Plan:
     wishes: int = 0
     masters: int = 0
     commits: float = 0.0
+    outages: int = 0
     cuts: tuple[int, ...] = ()
     """The leader of each term dies after this number of actions."""
     deposes: bool = False
@@ -179,6 +181,7 @@ class Plan:
             masters=int(some(1, 2, 4)),
             commits=some(0.3),
             walls=_walls(dice, workers) if dice.random() < 0.3 else frozenset(),
+            outages=int(some(1, 3)),
         )
         return _shared(plan)
 

@@ -29,6 +29,7 @@ from mapreduce.engine.scheduling.events import (
     JournalFailed,
     KillAttempt,
     Locality,
+    OutageKind,
     OutputLost,
     RunAttempt,
     TaskId,
@@ -85,6 +86,8 @@ class Watch:
         """Each task that has failed, with the worker."""
         self._unrecorded: set[str] = set()
         """Subjobs with a result that can't be stored."""
+        self._outage_began_at: dict[str, float] = {}
+        """When an outage first interrupted each subjob after its latest finished task."""
         self._maps_done: Counter[str] = Counter()
         self._shares = Shares(world, self._require)
 
@@ -194,11 +197,23 @@ class Watch:
 
     def _attempt_failed(self, event: AttemptFailed) -> None:
         known = event.attempt in self._open or self._can_be_adopted(event.attempt)
-        if known and not event.lost:
+        if known and not event.lost and not self._is_excused(event):
             self._failures[event.attempt.task] += 1
             self._failed_on[event.attempt.task.job].add(event.worker)
             self._tried.add((event.attempt.task, event.worker))
         self._close(event.attempt)
+
+    def _is_excused(self, event: AttemptFailed) -> bool:
+        """Return whether the attempt met an outage for which its job must still wait."""
+        if event.outage is None:
+            return False
+        world = self._world
+        began_at = self._outage_began_at.setdefault(event.attempt.task.job, world.now)
+        is_full = event.outage is OutageKind.FULL
+        limit_s = world.policy.full_store_wait_s if is_full else world.policy.outage_wait_s
+        is_excused = world.now - began_at < limit_s
+        world.counted["outages too long"] += not is_excused
+        return is_excused
 
     # Actions -------------------------------------------------------------------------------------
 
@@ -384,6 +399,7 @@ class Watch:
 
     def _note_won(self, attempt: AttemptId) -> None:
         self._won[attempt.task] = attempt
+        self._outage_began_at.pop(attempt.task.job, None)
         if attempt.task.kind == "map":
             self._maps_done[attempt.task.job] += 1
 

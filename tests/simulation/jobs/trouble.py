@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from mapreduce.engine.runs import requests, tracker
+from mapreduce.engine.scheduling.events import OutageKind
 from tests.simulation.jobs.leader import Leader
 
 if TYPE_CHECKING:
@@ -27,6 +28,7 @@ class Trouble:
             (plan.gone, self._lose_pieces),
             (plan.wishes, world.users.act),
             (plan.masters, self._change_masters),
+            (plan.outages, self._begin_outage),
         ):
             for _ in range(count):
                 world.at(self._dice.uniform(0.0, plan.trouble_s), self._if_trouble, happens)
@@ -38,6 +40,7 @@ class Trouble:
         world.log("world", "the trouble ends")
         world.has_trouble = False
         world.store.walls = frozenset()
+        self._end_outage()
         for worker in world.workers.values():
             worker.stalled_until = world.now
             worker.draining = False
@@ -81,6 +84,15 @@ class Trouble:
             self._world.log("store", f"loses the pieces of {attempt} of {attempt.task.job}")
             self._world.counted["pieces lost"] += 1
             del pieces[attempt]
+
+    def _begin_outage(self) -> None:
+        world = self._world
+        world.store.outage = self._dice.choice(list(OutageKind))
+        world.log("store", f"is {world.store.outage}")
+        world.after(self._dice.uniform(0.5, 15.0), self._end_outage)
+
+    def _end_outage(self) -> None:
+        self._world.store.outage = None
 
     # Masters -------------------------------------------------------------------------------------
 

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from dynamo.store import VALUE_LIMIT_BYTES
 from mapreduce.data import outputs
-from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.events import AttemptId, OutageKind, TaskId
 from mapreduce.engine.shuffle import pieces
 from mapreduce.features.outcomes import FullResult
 from tests.simulation.jobs.plan import StepPlan
@@ -53,6 +53,8 @@ class Store:
     """Attempt -> the worker that has its pieces."""
     walls: frozenset[frozenset[str]] = frozenset()
     """Pairs of workers that can't read each other's pieces."""
+    outage: OutageKind | None = None
+    """Set while no attempt can store its output."""
 
     def read(self, attempt: AttemptId, reader: str) -> list[Piece] | None:
         """The pieces of an attempt, or None if the worker `reader` can't read them."""

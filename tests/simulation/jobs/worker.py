@@ -291,6 +291,9 @@ class Worker:
             self._fail(running, "the task raised an exception")
         elif running.input and not running.input.complete:
             running.waits = True
+        elif outage := self.world.store.outage:
+            self.world.counted["interrupted"] += 1
+            self._end(AttemptFailed(attempt, self.name, f"the store is {outage}", outage=outage))
         else:
             self._finish(running)
 

@@ -107,7 +107,11 @@ class World:
         """Event -> how often it happened, for tests of the simulation itself."""
         # Tasks are short here, and many of them should have backups.
         self.policy = Policy(
-            max_losses=plan.max_losses, backup_after_s=1.0, preempt_after_s=plan.preempt_after_s
+            max_losses=plan.max_losses,
+            full_store_wait_s=6.0,
+            reservation_wait_s=2.0,
+            backup_after_s=1.0,
+            preempt_after_s=plan.preempt_after_s,
         )
         self._make_scheduler = scheduler
         self._log = log

@@ -177,5 +177,11 @@ def _as_event(outcome: Outcome, worker: str) -> events.Event:
     if outcome.result is not None:
         return events.AttemptSucceeded(outcome.attempt, worker, outcome.result, outcome.usage)
     return events.AttemptFailed(
-        outcome.attempt, worker, outcome.error, outcome.lost, outcome.usage, outcome.is_final
+        outcome.attempt,
+        worker,
+        outcome.error,
+        outcome.lost,
+        outcome.usage,
+        outcome.is_final,
+        outcome.outage,
     )
