@@ -22,6 +22,8 @@ class WriteBatch:
         self.read_bytes = 0
         """Number of bytes read from the disk."""
         self._staged: dict[bytes, bytes | None] = {}
+        self._committing: dict[bytes, bytes | None] = {}
+        """The writes that were taken, until their commit has succeeded."""
         self._sync = False
 
     def get(self, key: bytes) -> bytes | None:
@@ -42,6 +44,10 @@ class WriteBatch:
     def changes(self, key: bytes) -> bool:
         """Return whether `key` has a staged change, which disk scans can't see yet."""
         return key in self._staged
+
+    def is_uncommitted(self, key: bytes) -> bool:
+        """Return whether a change of `key` is staged, or is being committed."""
+        return key in self._staged or key in self._committing
 
     def put(self, key: bytes, value: bytes, *, durable: bool) -> None:
         """Stage one write; a durable one makes the whole commit wait for fsync."""
@@ -66,6 +72,10 @@ class WriteBatch:
         if not self._staged:
             return [], False
         taken = [Write(*item) for item in self._staged.items()], self._sync
+        self._committing = self._staged
         self._staged = {}
         self._sync = False
         return taken
+
+    def on_committed(self) -> None:
+        self._committing = {}

@@ -3,7 +3,10 @@
     step = node.step(envelopes, now, wall)    # computes, and changes nothing outside
     send(step.before_commit)                  # copies, which the other nodes store meanwhile
     disk.commit(step.writes, sync=step.sync)
+    node.on_committed()
     send(step.after_commit)                   # all else: durable before acknowledged
+
+At any point of this cycle, `node.read_now` can answer most reads of a single local copy.
 
 A node reads its disk, but no clock; it opens no sockets and writes nothing itself. So the same code
 runs over zerorpc and a storage engine (`dynamo.net.server`) and in a simulation with a seed
@@ -16,7 +19,7 @@ from functools import partial
 from itertools import count
 from typing import Any, NamedTuple, Protocol
 
-from dynamo.disk.contract import Disk, Write
+from dynamo.disk.contract import CLUSTER, Disk, Write, bootstrap_key, copy_key
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.protocol.admission.bulk_queue import BulkQueue
 from dynamo.protocol.admission.controller import Controller
@@ -31,6 +34,9 @@ from dynamo.protocol.messages import (
     Envelope,
     ErrorReason,
     FetchCopies,
+    FetchCopiesReply,
+    Get,
+    GetReply,
     Gossip,
     Handlers,
     Message,
@@ -110,6 +116,16 @@ only in a later step, when its own vote is on disk.
 """
 
 
+def _key_of_local_read(request: Envelope) -> str | None:
+    """Return the key if `request` reads one local copy, and is neither bulk work nor a repair."""
+    match request.message:
+        case Get(keys=[key], asked=[_, *_], round=None) if not request.may_wait_s:
+            return key
+        case FetchCopies(keys=[key], even_if_incomplete=False):
+            return key
+    return None
+
+
 class Step(NamedTuple):
     """The result of one step, which the driver must carry out.
 
@@ -172,6 +188,8 @@ class Node:
         self.initial = initial
         self._settings = settings
         self.read_only = read_only
+        self.is_recovering = False
+        """Set by the driver when it is about to replace this node or to reopen the disk."""
         self.wall = 0.0
         """This machine's clock at the last step, in seconds since 1970."""
         self.now = 0.0
@@ -318,6 +336,45 @@ class Node:
             sent += self.coordinator.on_ring_change(now)
         self.trees.end_step()
         return Step(*self._staging.take(), self.monitor.tell(sent, now))
+
+    def on_committed(self) -> None:
+        """Record that the last step's writes are on the disk."""
+        self._staging.on_committed()
+
+    def read_now(self, request: Envelope, now: float, wall: float) -> Envelope | None:
+        """Answer a read of one local copy, or return None if `request` must go through `step`.
+
+        The reply depends only on committed data, so it need not wait for a commit in progress.
+        The driver may also call this between two envelopes of a step.
+        """
+        key = _key_of_local_read(request)
+        if key is None or not self._may_read_now(request.sender, key):
+            return None
+        step_wall = self.wall
+        self.wall = wall
+        try:
+            [reply] = self._handlers[type(request.message)](request, now)
+        except Exception:  # the step repeats the read, and the driver handles its error
+            return None
+        finally:
+            self.wall = step_wall
+        if not (isinstance(reply.message, GetReply | FetchCopiesReply) and reply.message.siblings):
+            return None  # the copy may be corrupt, and only a step can begin its repair
+        if request.latency_s and request.sender in self.view.members:
+            self.monitor.hear(request, now)
+        return self.monitor.tell([reply], now)[0]
+
+    def _may_read_now(self, sender: str, key: str) -> bool:
+        if self.read_only or self.is_recovering or not self.gossip.settled:
+            return False
+        was_down = sender in self.view.members and sender not in self.members.up
+        if was_down or sender in self.view.table.removed:
+            return False
+        # Memory is ahead of the disk until the commit. For example, a partition may count as
+        # complete before its last copies are stored.
+        partition = self.view.partition_of(key)
+        dependencies = copy_key(partition, key), bootstrap_key(partition), CLUSTER
+        return not any(map(self._staging.is_uncommitted, dependencies))
 
     def last_writes(self) -> list[Write]:
         """Return the writes to commit at shutdown, which save the hash trees.

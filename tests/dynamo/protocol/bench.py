@@ -77,6 +77,7 @@ class Bench:
     def step(self, *envelopes: Envelope) -> Step:
         step = self.node.step(envelopes, self.now, self.now)
         self.disk.commit(step.writes, sync=step.sync)
+        self.node.on_committed()
         return step
 
     def hears(self, *messages: Message, sender: str = "client") -> list[Envelope]:
