@@ -1,16 +1,19 @@
-"""The checked options of puts, gets and listings."""
+"""The checked options of puts, gets and listings.
+
+Only a cluster uses `n`, `r`, `w` and `timeout_s`, so those are checked when its client builds a
+request.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Literal
 
 import msgspec
+from msgspec.structs import force_setattr
 
+from dynamo.arguments import check_context, check_string, check_ttl
 from dynamo.errors import RequestError
 from dynamo.values.groups import group_of
 from dynamo.values.versions import Context
-
-FOREVER_S = 1e10
-"""The exclusive upper limit of `ttl_s`: about 300 years."""
 
 PAGE_KEYS = 1000
 """The number of keys in one page of a long listing."""
@@ -42,6 +45,11 @@ class Listing(msgspec.Struct, frozen=True):
     summary: str = ""
     """The kind of summary that nodes are to make of each value: see `dynamo.files.listing`."""
 
+    def __post_init__(self) -> None:
+        force_setattr(self, "prefix", check_string("prefix", self.prefix))
+        force_setattr(self, "after", check_string("after", self.after or ""))
+        force_setattr(self, "delimiter", check_string("delimiter", self.delimiter or ""))
+
     def group_of(self, key: str) -> str:
         return group_of(key, self.prefix, self.delimiter)
 
@@ -66,9 +74,14 @@ class PutOptions(msgspec.Struct, frozen=True):
     """
 
     def __post_init__(self) -> None:
-        is_number = isinstance(self.ttl_s, int | float)
-        if self.ttl_s is not None and not (is_number and 0 < self.ttl_s < FOREVER_S):
-            raise RequestError(f"ttl_s is a number of seconds above 0, not {self.ttl_s!r}")
+        if self.ttl_s is not None:
+            force_setattr(self, "ttl_s", check_ttl(self.ttl_s))
+        if self.context is not None:
+            force_setattr(self, "context", check_context("context", self.context))
+        if self.if_context is not None:
+            force_setattr(self, "if_context", check_context("if_context", self.if_context))
+        force_setattr(self, "ephemeral", bool(self.ephemeral))
+        force_setattr(self, "if_absent", bool(self.if_absent))
         if self.ephemeral and self.ttl_s is None:
             raise RequestError("an ephemeral put needs ttl_s, the seconds after which it expires")
         conditions = (self.context is not None, self.if_absent, self.if_context is not None)
@@ -83,7 +96,7 @@ class PutOptions(msgspec.Struct, frozen=True):
     @property
     def fsync(self) -> bool:
         """Whether the put waits for fsync; by default all except ephemeral puts do."""
-        return not self.ephemeral if self.durable is None else self.durable
+        return not self.ephemeral if self.durable is None else bool(self.durable)
 
     def expires_at(self, written_at: float) -> float:
         """Return the Unix time at which a put made at `written_at` expires, or 0 for never."""

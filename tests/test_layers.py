@@ -27,7 +27,7 @@ STORE = named(
     "dynamo",
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
     host_names own_keys keyfiles inifile config values disk protocol options store update people
-    open_files files manifest fencing backup simulation net file_system s3""",
+    arguments open_files files manifest fencing backup simulation net file_system s3""",
 )
 ENGINE = (
     *named("mapreduce", "old_names terminal durations errors values api data engine"),
@@ -54,7 +54,7 @@ DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc options store people
-    own_keys open_files files fencing values.versions""",
+    arguments own_keys open_files files fencing values.versions""",
 )
 """All that mapreduce sees of the store."""
 CONNECTS = named("mapreduce", "cluster features.reuse.cluster runners.cluster.connections")

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from itertools import repeat
 
+from dynamo.arguments import check_replicas
 from dynamo.options import PAGE_KEYS, Listing, ReadOptions
 from dynamo.protocol.messages import PAGE_LIMIT, ListKeys, ListKeysReply
 
@@ -20,8 +21,8 @@ def entries(
     prefix = listing.prefix
     after = listing.after
     delimiter = listing.delimiter
-    n = options.n or 0
-    r = options.r or 0
+    n = check_replicas("n", options.n)
+    r = check_replicas("r", options.r)
     limit = min(listing.expected, PAGE_LIMIT)
     while True:
         page = ask(ListKeys(0, prefix, after, limit, n, r, 0.0, delimiter, listing.summary))
