@@ -14,7 +14,13 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
-from dynamo.errors import BatchFailed, Conflict, DynamoError, Overtaken, RequestError, TooLarge
+from dynamo.arguments import KEY_LIMIT_BYTES as KEY_LIMIT_BYTES
+from dynamo.arguments import VALUE_LIMIT_BYTES as VALUE_LIMIT_BYTES
+from dynamo.arguments import check_key as check_key
+from dynamo.arguments import check_limit, check_string
+from dynamo.arguments import check_value as check_value
+from dynamo.errors import BatchFailed, Conflict, DynamoError, Overtaken, RequestError
+from dynamo.errors import TooLarge as TooLarge
 from dynamo.interrupts import RemoteResult
 from dynamo.options import PAGE_KEYS, Listing, PutOptions, ReadOptions, Resolver, check_resolver
 from dynamo.own_keys import is_own
@@ -25,9 +31,6 @@ from dynamo.values.versions import Context, Siblings
 
 _PUBLIC = ["Current", "MemoryStore", "Reading", "Store", "Written"]
 """The public names. An `__all__` would hide the others from programs that use `import *`."""
-
-KEY_LIMIT_BYTES = 1024
-VALUE_LIMIT_BYTES = 8 << 20
 
 _DEFAULTS = ReadOptions()
 _Result = TypeVar("_Result")
@@ -140,7 +143,8 @@ class Store:
     what each call promises.
 
     A key is a string of 1 to 1,024 bytes in UTF-8. A value is `bytes` of at most 8 MiB;
-    `dynamo.files` stores larger data.
+    `dynamo.files` stores larger data. Subclasses of built-in types, such as `numpy.str_`, work
+    like their base types.
 
     Most methods share these arguments:
 
@@ -206,7 +210,7 @@ class Store:
             >>> store.get("cart:8").value is None
             True
         """
-        check_key(key)
+        key = check_key(key)
         check_resolver(resolver)
         return resolved(self._read(key, ReadOptions(n, r, timeout_s)), resolver)
 
@@ -264,8 +268,8 @@ class Store:
             >>> store.get("cart:7").value
             b'book, lamp'
         """
-        check_key(key)
-        check_value(value)
+        key = check_key(key)
+        value = check_value(value)
         if isinstance(if_context, UpdateContext):
             copy = if_context.seen or self._read_with_versions(key)[1]
             ttl_s, was_ephemeral = if_context.lifetime(copy, ttl_s, self._now())
@@ -306,7 +310,7 @@ class Store:
             >>> store.get("cart:7").values
             ()
         """
-        check_key(key)
+        key = check_key(key)
         return self._write(key, None, PutOptions(context, n, w, timeout_s, durable))
 
     def get_current(
@@ -338,7 +342,7 @@ class Store:
             >>> store.get_current("visits").value
             b'1'
         """
-        check_key(key)
+        key = check_key(key)
         values, version = self._read_current(key, settle, timeout_s)
         return Current(values, version or None)
 
@@ -382,15 +386,16 @@ class Store:
             True
             >>> store.compare_and_set("lock", mine, None)
         """
-        check_key(key)
+        key = check_key(key)
         if value is not None:
-            check_value(value)
+            value = check_value(value)
         if version is not None and not register.is_version(version):
             raise RequestError(
                 f"a version is None, or a result of get_current or compare_and_set, not {version!r}"
             )
         options = PutOptions(timeout_s=timeout_s, ttl_s=ttl_s)
-        return self._swap(key, version or register.ABSENT, value, options) or None
+        expected = check_string("version", version or register.ABSENT)
+        return self._swap(key, expected, value, options) or None
 
     def multi_get(
         self,
@@ -425,9 +430,9 @@ class Store:
             {'cart:7': b'book', 'cart:8': None}
         """
         check_resolver(resolver)
-        keys = _distinct_keys("multi_get", keys)
-        readings = self._read_many(keys, ReadOptions(n, r, timeout_s))
-        return {key: resolved(reading, resolver) for key, reading in readings.items()}
+        originals = _distinct_keys("multi_get", keys)
+        readings = self._read_many([*originals], ReadOptions(n, r, timeout_s))
+        return {originals[key]: resolved(reading, resolver) for key, reading in readings.items()}
 
     def multi_get_versions(
         self, keys: Iterable[str], *, r: int | None = None, timeout_s: float | None = None
@@ -450,8 +455,9 @@ class Store:
             >>> version.value, round(version.expires_at - version.written_at)
             (b'ann', 3600)
         """
-        keys = _distinct_keys("multi_get_versions", keys)
-        return self._read_versions(keys, ReadOptions(None, r, timeout_s))
+        originals = _distinct_keys("multi_get_versions", keys)
+        copies = self._read_versions([*originals], ReadOptions(None, r, timeout_s))
+        return _by_original_key(copies, originals)
 
     def multi_put(
         self,
@@ -490,11 +496,14 @@ class Store:
             >>> store.get("cart:8").value
             b'lamp'
         """
-        for key, value in items.items():
-            check_key(key)
-            check_value(value)
+        originals = {}
+        values = {}
+        for original, value in items.items():
+            key = check_key(original)
+            originals[key] = original
+            values[key] = check_value(value)
         options = PutOptions(None, n, w, timeout_s, durable, ttl_s, ephemeral)
-        return self._write_many(items, options)
+        return _by_original_key(self._write_many(values, options), originals)
 
     def multi_delete(
         self,
@@ -528,8 +537,9 @@ class Store:
             >>> list(store.list(""))
             ['user:7']
         """
-        items = dict.fromkeys(_distinct_keys("multi_delete", keys))
-        return self._write_many(items, PutOptions(None, n, w, timeout_s, durable))
+        originals = _distinct_keys("multi_delete", keys)
+        options = PutOptions(None, n, w, timeout_s, durable)
+        return _by_original_key(self._write_many(dict.fromkeys(originals), options), originals)
 
     def list(
         self,
@@ -569,8 +579,8 @@ class Store:
             >>> list(store.list("", delimiter=":"))
             ['cart:', 'motd']
         """
-        if limit is not None and not (isinstance(limit, int) and limit >= 0):
-            raise RequestError(f"limit is a number of keys, 0 or more, not {limit!r}")
+        if limit is not None:
+            limit = check_limit(limit)
         listing = Listing(prefix, after, delimiter, limit or PAGE_KEYS)
         entries = entries_of(self, listing, ReadOptions(n, r, timeout_s))
         return (name for name, _ in islice(entries, limit))
@@ -620,9 +630,6 @@ class Store:
         Other replicas of these keys may be intact.
         """  # noqa: D401
         return set()
-
-    def _start_threads(self) -> None:
-        pass
 
     def _proposed_values(self, prefix: str) -> Iterator[bytes]:
         return iter(())
@@ -730,11 +737,6 @@ def entries_of(
     return _without_repeats(entries, last) if listing.delimiter else entries
 
 
-def start_threads(store: Store) -> None:
-    """Start the threads that the store would otherwise start at its first use."""
-    store._start_threads()
-
-
 def partition_owners(store: Store) -> Sequence[tuple[str, ...]]:
     """Return the preference list of each partition of the ring."""
     return store._partition_owners()
@@ -746,7 +748,7 @@ def scan(store: Store, prefix: str, partition: int) -> Iterator[Scanned]:
     A key that exists throughout the scan appears exactly once, with a value that a get could
     have returned during the scan. Any other key appears at most once.
     """
-    return store._scan(prefix, partition)
+    return store._scan(check_string("prefix", prefix), partition)
 
 
 def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None]:
@@ -757,7 +759,7 @@ def read_with_versions(store: Store, key: str) -> tuple[Reading, Siblings | None
     get: Any = store.get
     if getattr(get, "__func__", None) is not _ORIGINAL_GET:
         return get(key), None
-    check_key(key)
+    key = check_key(key)
     return cast(Store, get.__self__)._read_with_versions(key)
 
 
@@ -778,7 +780,7 @@ def drop_ephemeral(store: Store, prefix: str) -> Dropped | None:
     A drop is not ordered with writes: it may remove a later put, or miss an earlier put that
     is still in flight. Use it only for keys that will never be needed again.
     """
-    check_key(prefix)
+    prefix = check_key(prefix)
     return store._drop_ephemeral(prefix)
 
 
@@ -807,8 +809,8 @@ def _true_with_a_warning(call: str) -> bool:
     return True
 
 
-def _distinct_keys(call: str, keys: Iterable[str]) -> list[str]:
-    """Validate the keys of a multi-key call, and return them without duplicates."""
+def _distinct_keys(call: str, keys: Iterable[str]) -> dict[str, str]:
+    """Check the keys of a multi-key call, and map each converted key to the caller's object."""
     if isinstance(keys, str):
         warnings.warn(
             f"{call} got one string, and takes each of its characters as a key: for one key, "
@@ -816,30 +818,12 @@ def _distinct_keys(call: str, keys: Iterable[str]) -> list[str]:
             RuntimeWarning,
             stacklevel=3,
         )
-    distinct = list(dict.fromkeys(keys))
-    for key in distinct:
-        check_key(key)
-    return distinct
+    return {check_key(key): key for key in keys}
 
 
-def check_key(key: str) -> None:
-    """Raise `RequestError` if `key` is not a valid key."""
-    if not isinstance(key, str) or not key:
-        raise RequestError(f"a key is a string of 1 to {KEY_LIMIT_BYTES:,} bytes, not {key!r}")
-    try:
-        size_bytes = len(key) if key.isascii() else len(key.encode())
-    except UnicodeEncodeError as error:
-        raise RequestError(f"the key {key!r} can't be written as UTF-8: {error.reason}") from None
-    if size_bytes > KEY_LIMIT_BYTES:
-        raise TooLarge("key", size_bytes, KEY_LIMIT_BYTES)
-
-
-def check_value(value: bytes) -> None:
-    """Raise `RequestError` if `value` is not bytes within the limit."""
-    if not isinstance(value, bytes):
-        raise RequestError(f"a value is bytes, not {type(value).__name__}; encode it first")
-    if len(value) > VALUE_LIMIT_BYTES:
-        raise TooLarge("value", len(value), VALUE_LIMIT_BYTES)
+def _by_original_key(results: dict[str, _Result], originals: dict[str, str]) -> dict[str, _Result]:
+    """Return `results` under the caller's own key objects, which may be members of an enum."""
+    return {originals[key]: result for key, result in results.items()}
 
 
 def resolved(reading: Reading, resolver: Resolver) -> Reading:
@@ -902,7 +886,7 @@ class MemoryStore(Store):
         timeout_s: float | None = None,
     ) -> RemoteResult[Reading]:
         """Read a key like `Client.get_async`. The returned future is already complete."""
-        check_key(key)
+        key = check_key(key)
         return _completed(lambda: self._read(key, ReadOptions(n, r, timeout_s)))
 
     def put_async(
@@ -921,8 +905,8 @@ class MemoryStore(Store):
         if_context: Context | None = None,
     ) -> RemoteResult[Written]:
         """Write a key like `Client.put_async`. The returned future is already complete."""
-        check_key(key)
-        check_value(value)
+        key = check_key(key)
+        value = check_value(value)
         options = PutOptions(
             context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
         )

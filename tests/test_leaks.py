@@ -20,9 +20,7 @@ from mapreduce.cluster.launch.ports import free_ports
 kept = []
 
 def connect():
-    client = Client(f"127.0.0.1:{free_ports(1)[0]}")
-    client._sessions.here()  # starts the thread, as the first request would
-    return client
+    return Client(f"127.0.0.1:{free_ports(1)[0]}")
 
 def start(*command):
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)

@@ -6,9 +6,11 @@ and hold other keys already: each test writes below a prefix of its own.
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from enum import Enum
 from typing import Any
 from uuid import uuid4
 
+import numpy
 import pytest
 
 from dynamo.errors import Conflict, DynamoError, RequestError, TooLarge
@@ -61,6 +63,32 @@ class StoreBattery(RegisterBattery):
         store.put(at + name, b"1")
         assert store.get(at + name).value == b"1"
         assert list(store.list(at)) == [at + name]
+
+    def test_subclasses_work_like_their_base_types(self, store: Store, at: str) -> None:
+        key = numpy.str_(at + "key")
+        options = {"n": numpy.int64(3), "timeout_s": numpy.float64(100)}
+        store.put(key, numpy.bytes_(b"1\0"), ttl_s=numpy.float64(3600), durable=1, **options)
+        reading = store.get(key, **options)
+        assert (reading.value, type(reading.value)) == (b"1\0", bytes)
+        context = {numpy.str_(actor): numpy.uint64(n) for actor, n in reading.context.items()}
+        store.put(key, b"2", context=context)
+        assert store.multi_get([key], **options)[key].values == (b"2",)
+        assert list(store.list(numpy.str_(at), limit=True, **options)) == [key]
+
+    def test_results_contain_the_callers_key_objects(self, store: Store, at: str) -> None:
+        key = Enum("Keys", {"COLOUR": at + "colour"}, type=str).COLOUR
+        written = store.multi_put({key: b"green"})
+        assert store.get(at + "colour").value == b"green"
+        for result in written, store.multi_get([key]), store.multi_delete([key]):
+            assert [member.name for member in result] == ["COLOUR"]
+
+    def test_wrong_context_or_prefix_is_refused(self, store: Store, at: str) -> None:
+        with pytest.raises(RequestError, match="the attribute `context` of a get's result"):
+            store.put(at, b"", context=store.get(at))
+        with pytest.raises(RequestError, match="prefix is a string, not b'cart'"):
+            store.list(b"cart")
+        with pytest.raises(RequestError, match="can't be written as UTF-8"):
+            store.list(at, after="\ud800")
 
     def test_a_later_put_replaces_an_earlier_one(self, store: Store, at: str) -> None:
         for number in range(5):

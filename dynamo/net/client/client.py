@@ -23,6 +23,7 @@ import dynamo.net.client.scanning as scanning
 import dynamo.net.traffic as traffic
 import dynamo.people as people
 from dynamo.addresses import check_all
+from dynamo.arguments import check_key, check_replicas, check_string, check_timeout, check_value
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.interrupts import RemoteResult
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
@@ -64,16 +65,7 @@ from dynamo.protocol.messages import (
     repeated,
 )
 from dynamo.protocol.paxos import open_proposals
-from dynamo.store import (
-    Dropped,
-    Reading,
-    Scanned,
-    Sightings,
-    Store,
-    Written,
-    check_key,
-    check_value,
-)
+from dynamo.store import Dropped, Reading, Scanned, Sightings, Store, Written
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 
@@ -88,10 +80,10 @@ class Client(Store):
         store.put("colour", b"green")
     ```
 
-    Any number of threads or gevent greenlets can share a client. It connects at its first use,
-    and again in a forked child, so a module may create it at import. An unclosed client is
-    closed when it is garbage-collected; unfinished requests, listings and open files keep it
-    alive.
+    Any number of threads or gevent greenlets can share a client. It connects in the background,
+    so creating it succeeds even while all nodes are down. It connects again in a forked child,
+    so a module may create it at import. An unclosed client is closed when it is
+    garbage-collected; unfinished requests, listings and open files keep it alive.
 
     Args:
         addresses: The "host:port" of one or more nodes. The first node that answers tells the
@@ -108,7 +100,7 @@ class Client(Store):
         cluster: If set, nodes refuse the client unless their cluster has this name.
 
     Raises:
-        RequestError: An address is invalid.
+        RequestError: An address or a time limit is invalid.
 
     Examples:
         `Cluster.store` is a client with the addresses from a cluster.ini:
@@ -132,8 +124,11 @@ class Client(Store):
         key: str | os.PathLike[str] | keyfiles.KeyFile | None = None,
         cluster: str = "",
     ) -> None:
-        self._addresses = check_all(addresses)
-        self._timeout_s = silence_s if timeout_s is None else timeout_s
+        self._addresses = [check_string("an address", address) for address in check_all(addresses)]
+        if timeout_s is None:
+            self._timeout_s = check_timeout("silence_s", silence_s)
+        else:
+            self._timeout_s = check_timeout("timeout_s", timeout_s)
         self._is_strict = timeout_s is not None
         self._in_task = traffic.is_in_task()
         self._ids = count(1)
@@ -189,7 +184,8 @@ class Client(Store):
     def locate(
         self, key: str, *, n: int | None = None, timeout_s: float | None = None
     ) -> tuple[str, ...]:
-        check_key(key)
+        key = check_key(key)
+        n = check_replicas("n", n)
         ring, _ = self._known_ring("locate", key, timeout_s)
         return ring.preference_list(key, ring.capped(n or 0))
 
@@ -266,9 +262,6 @@ class Client(Store):
         answers = self._hub.call(lambda: statuses_of(*arguments)).values()
         return {key for answer in answers if not isinstance(answer, str) for key in answer}
 
-    def _start_threads(self) -> None:
-        self._sessions.here()
-
     def _proposed_values(self, prefix: str) -> Iterator[bytes]:
         def ask(address: str, request: ListProposals) -> ListProposalsReply:
             arguments = address, request, self._timeout_s, self._context
@@ -336,8 +329,8 @@ class Client(Store):
             >>> store.get("seat:2").value
             b'free'
         """
-        check_key(key)
-        check_value(value)
+        key = check_key(key)
+        value = check_value(value)
         options = PutOptions(
             context, n, w, timeout_s, durable, ttl_s, ephemeral, if_absent, if_context
         )
@@ -368,7 +361,7 @@ class Client(Store):
             >>> future.result().value  # in a coroutine: (await future).value
             b'green'
         """
-        check_key(key)
+        key = check_key(key)
         return self._begin_read(key, ReadOptions(n, r, timeout_s), is_async=True)
 
     def _begin_read(
@@ -453,7 +446,7 @@ class Client(Store):
         settle: bool = False,
     ) -> RoundReply:
         """Run a compare-and-set or `get_current`, which may take several Paxos rounds."""
-        limit_s = timeout_s or self._timeout_s
+        limit_s = self._limit_s(timeout_s)
         is_strict = bool(timeout_s) or self._is_strict
         tried: set[str] = set()
         kind = traffic.of_key(request.key, self._in_task)
@@ -517,7 +510,9 @@ class Client(Store):
         return tally.result(items)
 
     def _get_request(self, batch: Batch, options: ReadOptions) -> Get:
-        return Get(next(self._ids), tuple(batch), options.n or 0, options.r or 0)
+        n = check_replicas("n", options.n)
+        r = check_replicas("r", options.r)
+        return Get(next(self._ids), tuple(batch), n, r)
 
     def _put_request(
         self, items: Mapping[str, bytes | None], batch: Batch, options: PutOptions, now: float
@@ -526,8 +521,8 @@ class Client(Store):
             next(self._ids),
             tuple([Item(key, items[key], options.seen) for key in batch]),
             now,
-            options.n or 0,
-            options.w or 0,
+            check_replicas("n", options.n),
+            check_replicas("w", options.w),
             durable=options.fsync,
             expires_at=options.expires_at(now),
             ephemeral=options.ephemeral,
@@ -575,7 +570,13 @@ class Client(Store):
 
         known = self._router.known if batches else None
         nodes = known[0].owners if known else ()
-        sender = WindowSender(self._window_keys, size_bytes, timeout_s or self._timeout_s, nodes)
+        sender = WindowSender(
+            self._window_keys,
+            size_bytes,
+            self._limit_s(timeout_s),
+            nodes,
+            lambda: self._router.round_trip_s,
+        )
         alone: list[Batch] = []
         for batch, outcome in sender.outcomes(batches, send):
             if isinstance(outcome, ErrorReply):
@@ -619,13 +620,16 @@ class Client(Store):
         `finish` turns the outcomes into the future's result. Only writes need `began_at` and
         `keeps_time`: see `Operation`.
         """
-        limit_s = timeout_s or self._timeout_s
+        limit_s = self._limit_s(timeout_s)
         is_strict = bool(timeout_s) or self._is_strict
         operations = [
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests
         ]
         return self._dispatch(Call(operations, finish, is_async, self))
+
+    def _limit_s(self, timeout_s: float | None) -> float:
+        return check_timeout("timeout_s", timeout_s) or self._timeout_s
 
     def _dispatch(self, call: Call[Result]) -> Call[Result]:
         session = self._sessions.here()

@@ -1,16 +1,17 @@
-"""Client-coordinated reads, which save a network hop when keys are read one after another.
+"""Client-coordinated reads, which save a network hop and need not wait for the nodes' commits.
 
 The client asks R owners at once. The first sends its copy, and the others send only their
 versions. If all agree, that copy is the answer. Otherwise the get goes to a coordinator as
-usual, which merges and repairs the copies. Concurrent gets always use a coordinator, because
+usual, which merges and repairs the copies. A busy client's gets always use a coordinator, because
 they gain more from being batched.
 
 Source: the Dynamo paper, section 6.4.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from itertools import count
+from typing import NamedTuple
 
 import msgspec
 
@@ -18,14 +19,28 @@ from dynamo.net.client.calls import Operation
 from dynamo.net.client.node_choice import candidates_for
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.second_requests import MIN_WAIT_S
-from dynamo.protocol.messages import Get, GetReply, Message
+from dynamo.net.traffic import Traffic
+from dynamo.protocol.messages import Get, GetReply, Message, Put
 from dynamo.values.versions import without_values
 
-REST_S = 10.0
-"""How long direct reads are suspended after an owner was slow or refused.
+COORDINATED_EVERY = 20
+"""The first get, and one in this many, go to a coordinator, because it repairs all N copies."""
+MAX_OPEN = 8
+"""The number of unfinished operations above which a client is too busy for direct reads."""
+MIN_REST_S = 0.25
+MAX_REST_S = 10.0
+"""The bounds of the time for which an owner is not asked after it was slow or refused.
 
-A coordinator copes better with that, because it asks all owners and uses the fastest replies.
+The time doubles with each consecutive failure.
 """
+
+
+class _Rest(NamedTuple):
+    duration_s: float = 0.0
+    ends_at: float = -math.inf
+
+
+_NO_REST = _Rest()
 
 
 class DirectReads:
@@ -52,23 +67,26 @@ class DirectReads:
         """The request id of the direct read in progress, or None."""
         self._operation: Operation
         self._replies: dict[str, GetReply | None] = {}
+        self._gets = count()
         self._turns = count()
-        self._last_get_at = self._began_at = self._rests_until = -math.inf
+        self._began_at = -math.inf
+        self._rests: dict[str, _Rest] = {}
 
-    def begin(self, operation: Operation, now: float) -> bool:
-        """Try to start the client's only open operation as a direct read.
+    def begin(self, operation: Operation, unfinished: Collection[Operation], now: float) -> bool:
+        """Try to start `operation`, one of the client's `unfinished` operations, as a direct read.
 
         Returns False if the operation must go to a coordinator instead.
         """
         get = operation.request
         if type(get) is not Get or len(get.keys) > 1 or get.n or get.round or self.id:
             return False
-        # Leave occasional gets to a coordinator: they are in no hurry, and it repairs all N copies.
-        is_in_loop = now - self._last_get_at < MIN_WAIT_S
-        self._last_get_at = now
-        if not is_in_loop or now < self._rests_until:
+        # Bulk values may take so long that they would be fetched again through a coordinator.
+        if operation.traffic is Traffic.BULK or not _is_solitary(operation, unfinished):
             return False
-        owners = candidates_for(operation, self._nodes, forwards=False)
+        if next(self._gets) % COORDINATED_EVERY == 0:
+            return False
+        candidates = candidates_for(operation, self._nodes, forwards=False)
+        owners = [node for node in candidates if self._is_prompt(node, now)]
         r = get.r or self._nodes.r
         if not 2 <= r <= len(owners):
             return False
@@ -84,11 +102,18 @@ class DirectReads:
             self._nodes.links[node].send([operation.envelope(self._client_id, node, request)])
         return True
 
+    def _is_prompt(self, node: str, now: float) -> bool:
+        """Return whether `node` can be expected to answer before the read is given up."""
+        link = self._nodes.links[node]
+        is_resting = now < self._rests.get(node, _NO_REST).ends_at
+        return link.idle and link.round_trip_s < MIN_WAIT_S and not is_resting
+
     def on_reply(self, node: str, reply: Message | None, now: float) -> None:
         """Record an owner's reply, or None for a lost request. Finish when all have answered."""
         if not isinstance(reply, GetReply) or not reply.siblings:
-            self._give_up(now)
+            self._give_up([node], now)
             return
+        self._rests.pop(node, None)
         self._replies[node] = reply
         first, *others = self._replies.values()
         if first is None or None in others:
@@ -101,10 +126,27 @@ class DirectReads:
             self._hand_over([self._operation])
 
     def check(self, now: float) -> None:
+        """Give up the read in progress if an owner is slow."""
         if self.id and now - self._began_at > MIN_WAIT_S:
-            self._give_up(now)
+            silent = [node for node, reply in self._replies.items() if reply is None]
+            self._operation.tried.add(silent[0])  # so that another node coordinates the get
+            self._give_up(silent, now)
 
-    def _give_up(self, now: float) -> None:
+    def _give_up(self, failed_nodes: list[str], now: float) -> None:
         self.id = None
-        self._rests_until = now + REST_S
+        for node in failed_nodes:
+            doubled_s = 2 * self._rests.get(node, _NO_REST).duration_s
+            rest_s = min(max(doubled_s, MIN_REST_S), MAX_REST_S)
+            self._rests[node] = _Rest(rest_s, now + rest_s)
         self._hand_over([self._operation])
+
+
+def _is_solitary(get: Operation, unfinished: Collection[Operation]) -> bool:
+    """Return whether the client's other operations are at most a few puts of other keys.
+
+    A get after a `put_async` of the same key follows that put to its coordinator.
+    """
+    return len(unfinished) <= MAX_OPEN and all(
+        other is get or (type(other.request) is Put and other.key != get.key)
+        for other in unfinished
+    )

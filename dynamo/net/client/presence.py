@@ -22,6 +22,7 @@ from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.transport import tcp
 from dynamo.net.transport.connection import Connection, HandshakeFailed
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.net.transport.supervision import supervised
 
 WITNESSES = 3
 """How many nodes to stay connected to. A stopped process can't reconnect if a node restarts."""
@@ -88,7 +89,7 @@ class Presence:
         """When the connection to each address last failed."""
         self._keepers = Group()
         """A greenlet for each connection."""
-        self._greenlet = gevent.spawn(self._run)
+        self._greenlet = supervised(self._run)
 
     def keep(self, is_needed: Callable[[], bool]) -> None:
         """Connect in the background, and stay connected while `is_needed()` is true."""

@@ -10,6 +10,7 @@ the address at which that node answered, even if the ring lists another, so tunn
 
 import time
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from random import SystemRandom
 
 import gevent
@@ -22,6 +23,7 @@ from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.link import Link, OnLost, OnReplies, Prepare
 from dynamo.net.transport.probe import ask
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.net.transport.supervision import supervised
 from dynamo.protocol.messages import Envelope, GetRing, GetRingReply, Message
 from dynamo.values.ring import Ring
 
@@ -47,6 +49,7 @@ class RingRefresh:
 
     `on_replies`, `on_lost` and `prepare` are those of `Link`, for the client's own requests;
     `on_ring_change` is called after each change of the ring or of the members' addresses.
+    `on_error` receives each unexpected error, and the member whose link raised it, or None.
     """
 
     def __init__(
@@ -57,6 +60,7 @@ class RingRefresh:
         on_replies: OnReplies,
         on_lost: OnLost,
         on_ring_change: Callable[[], None],
+        on_error: Callable[[BaseException, str | None], None],
         prepare: Prepare,
         context: SocketContext,
         relay: str = "",
@@ -68,6 +72,7 @@ class RingRefresh:
         self._on_client_replies = on_replies
         self._on_client_lost = on_lost
         self._on_ring_change = on_ring_change
+        self._on_error = on_error
         self._prepare_for_client = prepare
         self._context = context
         self.r = 0
@@ -90,7 +95,7 @@ class RingRefresh:
         self._is_stale = gevent.event.Event()
         self.application_until = 0.0
         """The monotonic time until which the cluster is assumed to be serving an application."""
-        self._greenlet = gevent.spawn(self._run)
+        self._greenlet = supervised(self._run, self._on_own_error)
 
     @property
     def addresses(self) -> list[str]:
@@ -112,6 +117,13 @@ class RingRefresh:
             gevent.sleep(MIN_REFRESH_S if self.known else MIN_REFRESH_S / 5)
             self._is_stale.wait(wait_s)
 
+    def _on_own_error(self, error: BaseException) -> None:
+        if self.known is None:  # otherwise no call is waiting for the ring
+            self._on_error(error, None)
+
+    def _on_link_error(self, node: str, error: BaseException) -> None:
+        self._on_error(error, node)
+
     def _ask(self) -> None:
         """Ask a member for the ring over its link; if none is up, try all known addresses.
 
@@ -128,13 +140,14 @@ class RingRefresh:
         """Ask one address after the other, without waiting long for any, until one answers."""
         outcomes: list[Message | DynamoError] = []
         asking = Group()
+        greenlets = []
 
         def has_ring() -> bool:
             return any(isinstance(outcome, GetRingReply) for outcome in outcomes)
 
         try:
             for address in self.addresses:
-                asking.spawn(self._ask_at, address, outcomes.append)
+                greenlets.append(asking.spawn(self._ask_at, address, outcomes.append))
                 gevent.wait(list(asking), REACH_S, count=1)
                 if has_ring():
                     return
@@ -143,13 +156,13 @@ class RingRefresh:
         finally:
             asking.kill()
         if not has_ring():
+            gevent.joinall(greenlets, raise_error=True)
             refusals = [error for error in outcomes if isinstance(error, KeyRefused | Incompatible)]
             self.refused = refusals[-1] if refusals else None
 
     def _ask_at(self, address: str, note: Callable[[Message | DynamoError], None]) -> None:
         began_at = time.monotonic()
         reply = ask(address, GetRing(REQUEST_ID), ASK_S, self._context, self._relay, pin=True)
-        note(reply)
         if isinstance(reply, GetRingReply):
             in_ring = reply.addresses.get(reply.node, address)
             # The delay of a tunnel says nothing about the way to the other members.
@@ -161,6 +174,7 @@ class RingRefresh:
             if reply.has_application:
                 self._note_application()
             self._update(reply)
+        note(reply)
 
     def _note_application(self) -> None:
         """Remember that the cluster serves an application, until after the next ring refresh."""
@@ -221,6 +235,7 @@ class RingRefresh:
                 self._relay,
                 reach_s=self.reach_s,
                 peer=node,
+                on_error=partial(self._on_link_error, node),
             )
             self._preference.setdefault(node, _random.random())
         self.favourites = sorted(self.links, key=lambda n: (n != self._prefer, self._preference[n]))

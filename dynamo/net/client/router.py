@@ -24,7 +24,7 @@ import gevent
 import gevent.event
 import msgspec
 
-from dynamo.errors import DynamoError, NotPermitted, Overloaded, Unreachable
+from dynamo.errors import DynamoError, NotPermitted, Overloaded, RequestError, Unreachable
 from dynamo.host_names import problems
 from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome
@@ -39,6 +39,7 @@ from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.failures import closest
 from dynamo.net.transport.link import NotSent
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.net.transport.supervision import supervised
 from dynamo.protocol.messages import (
     ClientRequest,
     Envelope,
@@ -97,6 +98,7 @@ class Router:
             self._on_replies,
             self._on_lost,
             self._on_ring_change,
+            self._on_unexpected,
             self._prepare,
             context,
             relay,
@@ -120,12 +122,18 @@ class Router:
         self._work = gevent.event.Event()
         self._closed = ""
         """The reason why the router was closed, or "" while it is open."""
-        self._greenlets = [gevent.spawn(run) for run in (self._tick, self._run)]
+        self._greenlets = [supervised(run, self._on_unexpected) for run in (self._tick, self._run)]
 
     @property
     def known(self) -> tuple[Ring, int] | None:
         """The ring and the cluster's n; None until a node has returned them. Thread-safe."""
         return self._ring_refresh.known
+
+    @property
+    def round_trip_s(self) -> float:
+        """The round-trip time to the most distant node in use. Thread-safe."""
+        links = self._ring_refresh.links.copy()
+        return max([link.round_trip_s for link in links.values()], default=0.0)
 
     def has_application(self) -> bool:
         """Return whether a node recently reported application traffic. This is thread-safe."""
@@ -196,14 +204,29 @@ class Router:
         self.presence.close()
         self._ring_refresh.close()
 
+    def _on_unexpected(self, error: BaseException, node: str | None = None) -> None:
+        """Fail the calls that an unexpected error may have left half-handled.
+
+        If the link to `node` raised the error, calls that wait for other nodes are not affected.
+        """
+        for operation in list(self._open.values()):
+            asked = self._open.get(operation.sent_as, operation).asked
+            if node is None or asked.keys() <= {node}:
+                what = f"{operation.name} of {operation.key!r}"
+                failure = Unreachable(f"{what} met an unexpected error in this client: {error!r}")
+                failure.__cause__ = error
+                self._settle(operation.request.id, failure)
+
     def _run(self) -> None:
         while True:
             self._work.wait()
             self._work.clear()
             arrived = [op for op in self._arrived if op.request.id in self._open]
             self._arrived = []
-            is_alone = len(self._open) == len(arrived) == 1 and not self._may_wait(arrived[0])
-            if not (is_alone and self._direct.begin(arrived[0], time.monotonic())):
+            unfinished = self._open.values()
+            if len(arrived) != 1 or not self._direct.begin(
+                arrived[0], unfinished, time.monotonic()
+            ):
                 self._send(self._coalesced(self._window.admit(arrived)))
 
     def _coalesced(self, arrived: Iterable[Operation]) -> Iterable[Operation]:
@@ -335,9 +358,9 @@ class Router:
 
     def _timeout_outcome(self, operation: Operation) -> Message | DynamoError:
         """Return the error that best explains why an operation has reached its deadline."""
-        if operation.failed:
-            return operation.failed
         carrier = self._open.get(operation.sent_as, operation)
+        if failed := operation.failed or carrier.failed:
+            return failed
         if carrier.refusal and not carrier.asked:
             return carrier.refusal
         what = f"{operation.name} of {operation.key!r}"
@@ -495,6 +518,8 @@ class Router:
             if isinstance(error, Overloaded):
                 operation.refusal = ErrorReply(id, ErrorReason.OVERLOADED, str(error))
                 self._postpone(operation, RETRY_S)
+            elif isinstance(error, RequestError):
+                self._settle(id, error)
             elif not operation.round:
                 again.append(operation)
             elif isinstance(error, NotSent):

@@ -15,6 +15,10 @@ from contextlib import suppress
 from typing import Any, NoReturn
 from uuid import uuid4
 
+import gevent.events
+from gevent.hub import get_hub
+from gevent.monkey import is_module_patched
+
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.file_limit as file_limit
 from dynamo.errors import Unreachable
@@ -30,11 +34,8 @@ log = logging.getLogger("dynamo.client")
 
 KeyByPut = dict[Future[Any], str]
 
-_NO_THREADS_AT_EXIT = (3, 12) <= sys.version_info < (3, 12, 3)
-"""Whether this Python can't start threads in exit handlers.
-
-A client's first use may be in such a handler, so on these versions its thread starts early.
-"""
+_unused: "weakref.WeakSet[Session]" = weakref.WeakSet()
+"""The sessions that started when their client was created, and have not served a call yet."""
 
 
 class Session:
@@ -109,9 +110,9 @@ class _Lifeline:
 class Sessions:
     """The sessions of one client, one for each process that uses the client.
 
-    A forked child inherits neither the thread nor the sockets of its parent. A session starts at
-    the first use, because uWSGI forks without holding the GIL: if the client's thread held the GIL
-    at that moment, the child would hang.
+    The first session starts with the client, so that it learns of new nodes even while it is idle.
+    A forked child inherits neither the thread nor the sockets of its parent, and starts its own
+    session at its first call.
     """
 
     def __init__(self, connect: Callable[[], Session]) -> None:
@@ -125,12 +126,13 @@ class Sessions:
         """
         self._lifelines: list[_Lifeline] = []
         self._is_closed = False
-        file_limit.ensure_free_descriptors()
-        if _NO_THREADS_AT_EXIT and "uwsgi" not in sys.modules:
-            self.here()
+        self._first: Session | None = None
+        if _may_start_early():
+            self._first = self._start()
+            _unused.add(self._first)
 
     def __reduce__(self) -> NoReturn:
-        # The pickle of an unused client would contain the user's secret key.
+        # The pickle would contain the user's secret key.
         raise TypeError("cannot pickle a dynamo.Client: create one in each process")
 
     def here(self) -> Session:
@@ -144,28 +146,59 @@ class Sessions:
     def close(self) -> None:
         """Close this process's session. The sessions of other processes stay open."""
         self._is_closed = True
-        if session := self._by_process.get(os.getpid()):
+        if session := self._by_process.get(os.getpid(), self._first):
             session.hub.close()
 
     def _begin(self, pid: int) -> Session:
         if self._is_closed or sys.is_finalizing():
             raise Unreachable(CLOSED)
-        session = self._by_process[pid] = self._connect()
-        lifeline = _Lifeline()
-        self._lifelines.append(lifeline)
-        weakref.finalize(lifeline, _drop, self._by_process, pid).atexit = False
+        session = self._first if self._first and self._first.hub.is_usable else self._start()
+        self._by_process[pid] = session
+        _unused.discard(session)
         if self._is_closed:  # another thread closed the client while this one was connecting
             session.hub.stop()
         return session
 
+    def _start(self) -> Session:
+        session = self._connect()
+        lifeline = _Lifeline()
+        self._lifelines.append(lifeline)
+        weakref.finalize(lifeline, _drop, self._by_process, session).atexit = False
+        return session
 
-def _drop(by_process: dict[int, Session], pid: int) -> None:
+
+def _may_start_early() -> bool:
+    """Return whether a new client can start its session now, instead of at its first call."""
+    # uWSGI forks without holding the GIL. If the client's thread held it, the child would hang.
+    if "uwsgi" in sys.modules or sys.is_finalizing():
+        return False
+    # The session would be a greenlet, which stops running when a thread of gevent's pool is idle.
+    return not is_module_patched("threading") or bool(get_hub().main_hub)
+
+
+def _close_unused_before_patching(event: object) -> None:
+    """Close the unused sessions when gevent begins to patch. A client's first call replaces them.
+
+    Waiting for that call would be too late, because a real thread can't end cleanly once
+    `threading` is patched.
+    """
+    if isinstance(event, gevent.events.GeventWillPatchEvent):
+        for session in list(_unused):
+            if not session.hub.is_greenlet:
+                session.hub.close()
+
+
+gevent.events.subscribers.append(_close_unused_before_patching)
+
+
+def _drop(by_process: dict[int, Session], session: Session) -> None:
     """Stop and forget the session of a client that was garbage-collected.
 
     The finalizer of another object, such as an open file, may still use the client, and then
     starts a new session.
     """
-    by_process.pop(pid).hub.stop()
+    by_process.clear()
+    session.hub.stop()
 
 
 def _at_exit_of_multiprocessing_child(session: Session) -> None:

@@ -73,7 +73,7 @@ class HubThread:
         """The error message for calls after the hub has been closed, or "" while it is open."""
         self._may_finish = True
         self._polls = 0
-        self._started = threading.Event()
+        self._started: Future[None] = Future()
         self._ended = threading.Event()
         self._thread: threading.Thread | None = None
         """The hub's thread, or None if gevent has patched `threading` and a greenlet is used."""
@@ -82,7 +82,12 @@ class HubThread:
         else:
             self._thread = threading.Thread(target=self._main, name=name, daemon=True)
             self._thread.start()
-        self._started.wait()
+        self._started.result()
+
+    @property
+    def is_greenlet(self) -> bool:
+        """Whether the hub runs in the program's own event loop, instead of in a real thread."""
+        return self._thread is None
 
     @property
     def is_usable(self) -> bool:
@@ -187,14 +192,20 @@ class HubThread:
     # In the hub ----------------------------------------------------------------------------------
 
     def _main(self) -> None:
-        hub = get_hub()
         # Tag this greenlet and all that it spawns, so that `in_a_hub` recognizes them.
         gevent.getcurrent().spawn_tree_locals = {HubThread: True}
-        self._work = gevent.event.Event()
-        self._wake = hub.loop.async_()
-        self._wake.start(self._work.set)
+        try:
+            hub = get_hub()
+            self._work = gevent.event.Event()
+            self._wake = hub.loop.async_()
+            self._wake.start(self._work.set)
+        except BaseException as error:
+            if self._context:
+                self._context.close()
+            self._started.set_exception(Unreachable(f"a client's thread can't start: {error!r}"))
+            return
         _running.add(self)
-        self._started.set()
+        self._started.set_result(None)
         try:
             self._serve()
             self._finish()

@@ -22,6 +22,7 @@ import math
 import secrets
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from itertools import chain, islice
 
 import gevent
@@ -29,12 +30,13 @@ import gevent.event
 import zerorpc
 
 import dynamo.release as release
-from dynamo.errors import CorruptData, DynamoError, Overloaded, Unreachable
+from dynamo.errors import CorruptData, DynamoError, Overloaded, RequestError, Unreachable
 from dynamo.net import wire
 from dynamo.net.identity import Incompatible, other_node, refused
 from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolved
 from dynamo.net.transport.queue import EnvelopeQueue
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.net.transport.supervision import supervised
 from dynamo.protocol.messages import Envelope, Pong, Progress
 
 HOLD_S = 0.05
@@ -63,6 +65,8 @@ MAX_TIMEOUT_S = 10.0
 """Maximum of the adaptive timeout."""
 MEMBER_SILENCE_S = 1.0
 """Replaces `SILENCE_S` between nodes. It is shorter because a fallback node can step in."""
+
+_ENCODING_ERRORS = (TypeError, ValueError, OverflowError)
 
 Prepare = Callable[[Envelope], Envelope | None]
 OnReplies = Callable[[list[Envelope]], None]
@@ -112,7 +116,7 @@ class Patience:
 class Link:
     """Sends requests from `me` to the node at `address` ("host:port"), in one greenlet.
 
-    The three callbacks run in the gevent hub and must not block.
+    The callbacks run in the gevent hub and must not block.
 
     Args:
         on_replies: Receives the node's replies.
@@ -125,6 +129,8 @@ class Link:
         reach_s: If set, the node is considered down if its machine takes longer than this to
             accept the first connection.
         peer: If set, the node is considered down while a node with another name answers.
+        on_error: Receives an unexpected error of the link or of another callback. The link
+            then reports its pending requests as lost, and connects again.
     """
 
     def __init__(
@@ -140,7 +146,9 @@ class Link:
         reach_s: float = 0.0,
         protocols: tuple[str, ...] = release.CLIENT_TO_NODE,
         peer: str = "",
+        on_error: Callable[[BaseException], None] = lambda error: None,
     ) -> None:
+        self._on_error = on_error
         self._peer = peer
         self.address = address
         self._protocols = protocols
@@ -170,7 +178,13 @@ class Link:
         """The error message if the last exchange raised `Incompatible` or `Unresolved`, or ""."""
         self._is_back = gevent.event.Event()
         """Set when a node that was down calls this process."""
-        self._greenlet = gevent.spawn(self._run)
+        self.round_trip_s = 0.0
+        """An upper bound on the network's round-trip time, or 0.0 before the first answer.
+
+        This is the duration of the connection's handshake or fastest exchange. It hardly depends
+        on the node's load, because an exchange does not wait for slow requests.
+        """
+        self._greenlet = supervised(self._run, self._reset)
 
     @property
     def backlog(self) -> int:
@@ -233,6 +247,15 @@ class Link:
                 self._receive(answer)
                 if self._open and not answer.envelopes:
                     self._queue.wait(max(poll_at - time.monotonic(), 0.0))
+
+    def _reset(self, error: BaseException) -> None:
+        """Give up the connection and all pending requests after an unexpected error."""
+        self._disconnect()
+        self._open.update(self._waiting)
+        self._waiting.clear()
+        self._queue.clear()
+        self._on_error(error)
+        self._lose(Unreachable(f"the link to {self.address} has failed: {error!r}"))
 
     def _frame_bytes(self) -> int:
         carried = self._connection.pace.bytes_in(FRAME_S) if self._connection else math.inf
@@ -302,11 +325,10 @@ class Link:
 
     def _exchange(self, batch: list[Envelope]) -> wire.Frame:
         connection = self._connected()
-        frame = wire.Frame(self._me, len(self._open), batch, self._connection_id)
-        encoded = wire.encode(frame)
+        encoded = self._encode(batch)
         min_silence_s = SILENCE_S if self._silence_s is None else self._silence_s
         timeout_s = HOLD_S + max(min_silence_s, self._patience.expected_s)
-        self._heard_at = self._reported_at = time.monotonic()
+        began_at = self._heard_at = self._reported_at = time.monotonic()
         self._longest_silence_s = 0.0
         try:
             answer = connection("exchange", encoded, timeout_s=timeout_s, protocols=self._protocols)
@@ -319,7 +341,24 @@ class Link:
         if self._peer and frame.address != self._peer:
             raise refused(self.address, other_node(frame.address, self._peer))
         self.refusal = ""
+        fastest_s = self.round_trip_s or self._context.handshake_s.get(self.address, math.inf)
+        self.round_trip_s = min(fastest_s, self._heard_at - began_at)
         return frame
+
+    def _encode(self, batch: list[Envelope]) -> bytearray:
+        """Encode a frame. A request that can't be encoded is left out, and reported as lost."""
+        frame = wire.Frame(self._me, len(self._open), batch, self._connection_id)
+        with suppress(*_ENCODING_ERRORS):
+            return wire.encode(frame)
+        valid = []
+        for request in batch:
+            try:
+                wire.encode(wire.Frame(self._me, 0, [request]))
+                valid.append(request)
+            except _ENCODING_ERRORS as error:
+                self._open_bytes -= wire.estimated_bytes(self._open.pop(request.message.id))
+                self._on_lost([request], RequestError(f"the request can't be sent: {error}"))
+        return wire.encode(wire.Frame(self._me, len(self._open), valid, self._connection_id))
 
     def _end_silence(self) -> None:
         before = self._heard_at
@@ -366,6 +405,7 @@ class Link:
         if self._connection is not None:
             self._connection.close()
             self._connection = None
+            self.round_trip_s = 0.0
 
 
 class Links:

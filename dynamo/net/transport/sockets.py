@@ -104,7 +104,7 @@ class SocketContext(zerorpc.Context):  # type: ignore[misc]
     """A ZeroMQ context whose connections are authenticated with `key`.
 
     If the key file changes, new connections use its new contents. `may_be_stale` says that the
-    file may have changed since `key` was read, as for a client that connects at its first use.
+    file may have changed since `key` was read, as for a client that connects again after a fork.
     """
 
     # pyzmq permits only attributes that the class declares.

@@ -16,7 +16,6 @@ from dynamo.errors import ConfigError, DynamoError
 from dynamo.finalizers import in_a_thread
 from dynamo.net.client import Client
 from dynamo.net.transport.hub import in_a_hub
-from dynamo.store import start_threads
 from mapreduce.cluster.connection import Connection
 
 LocalPath = str | os.PathLike[str]
@@ -45,9 +44,6 @@ def kept(path: LocalPath | None) -> "Connections":
     connections, _ = _kept.get(cache_key, (None, None))
     if not (connections and connections.can_serve(config)):
         connections = Connections(config)  # the old ones close when their last result is gone
-        # A small job never uses the store. Connect to it in the background anyway, because on a
-        # slow link the next job's check would time out if it had to connect first.
-        start_threads(connections.store)
     _keep(cache_key, connections)
     return connections
 

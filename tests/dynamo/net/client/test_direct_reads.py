@@ -22,12 +22,14 @@ class Reader:
     def __init__(self, nodes=3):
         self.world = world = World(Plan(1, nodes=nodes, steady=True))
         self.owners, self.outcomes = world.owners(KEY), []
-        link = SimpleNamespace(up=True, send=lambda sent: world.network.send(*sent))
         self.nodes = SimpleNamespace(
             known=(world.cluster.ring_state.reading, 3),
             r=2,
             favourites=self.owners,
-            links=dict.fromkeys(world.machines, link),
+            links={
+                name: SimpleNamespace(up=True, idle=True, round_trip_s=0.0, send=self._send)
+                for name in world.machines
+            },
         )
         self.reads = DirectReads(
             "client",
@@ -39,6 +41,9 @@ class Reader:
         world.network.receivers.update(client=self._receive, writer=lambda envelope: True)
         world.clock.run(for_s=2.0)
 
+    def _send(self, envelopes):
+        self.world.network.send(*envelopes)
+
     def _receive(self, envelope):
         if envelope.message.id == self.reads.id:
             self.reads.on_reply(envelope.sender, envelope.message, self.world.clock.now)
@@ -49,10 +54,11 @@ class Reader:
         self.world.network.send(Envelope("writer", self.owners[0], put))
         self.world.clock.run(for_s=0.5)
 
-    def get(self, times):
+    def get(self, times, beside=()):
         clock, self.outcomes = self.world.clock, []
         for _ in range(times):
-            if not self.reads.begin(Operation("get", KEY, Get(0, (KEY,)), 1.0), clock.now):
+            get = Operation("get", KEY, Get(0, (KEY,)), 1.0)
+            if not self.reads.begin(get, [*beside, get], clock.now):
                 self.outcomes.append("not begun")
             while self.reads.id:
                 clock.run(for_s=0.01)
@@ -60,22 +66,51 @@ class Reader:
         return self.outcomes
 
 
-def test_gets_in_a_loop_read_each_copy_in_turn_and_leave_a_stale_one_to_a_coordinator():
+def test_gets_read_each_copy_in_turn_and_leave_a_stale_one_to_a_coordinator():
     reader = Reader()
     reader.put(b"old")
     assert reader.get(3) == ["not begun", (b"old",), (b"old",)]
     reader.world.network.block(both_ways(reader.owners[2:], reader.owners[:2]))
     reader.put(b"new")
-    assert reader.get(3) == ["not begun", (b"new",), "handed over"]
+    assert reader.get(2) == [(b"new",), "handed over"]
 
 
-def test_a_silent_owner_delays_one_get():
+def test_first_and_every_twentieth_spaced_get_go_to_a_coordinator():
     reader = Reader()
-    reader.world.machines[reader.owners[1]].pause()
-    assert reader.get(4) == ["not begun", "handed over", "not begun", "not begun"]
-    reader.world.machines[reader.owners[1]].resume()
-    reader.world.clock.run(for_s=direct_reads.REST_S)
-    assert reader.get(2) == ["not begun", ()]
+    outcomes = []
+    for _ in range(40):
+        outcomes += reader.get(1)
+        reader.world.clock.run(for_s=0.2)
+    assert outcomes == ["not begun", *[()] * 19] * 2
+
+
+def test_silent_owner_is_avoided_for_longer_each_time():
+    reader = Reader()
+    reader.world.machines[reader.owners[0]].pause()
+    assert reader.get(4) == ["not begun", "handed over", (), ()]
+    for outcome in "handed over", (), "handed over":
+        reader.world.clock.run(for_s=1.1 * direct_reads.MIN_REST_S)
+        assert reader.get(1) == [outcome]
+
+
+@pytest.mark.parametrize("state", [{"idle": False}, {"round_trip_s": 0.3}])
+def test_busy_or_distant_owner_is_not_asked(state):
+    reader = Reader()
+    first, second, _ = reader.owners
+    reader.world.machines[first].pause()
+    vars(reader.nodes.links[first]).update(state)
+    assert reader.get(3) == ["not begun", (), ()]
+    vars(reader.nodes.links[second]).update(state)
+    assert reader.get(1) == ["not begun"]
+
+
+def test_get_overtakes_only_puts_of_other_keys():
+    def put(key):
+        return Operation("put", key, Put(0, (Item(key, b""),), 1.0), 1.0)
+
+    reader = Reader()
+    assert reader.get(2, beside=[put("other")]) == ["not begun", ()]
+    assert reader.get(1, beside=[put(KEY)]) == ["not begun"]
 
 
 @pytest.mark.parametrize("mistake", ["ring", "quorum", "disk"])

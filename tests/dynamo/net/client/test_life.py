@@ -56,16 +56,50 @@ def test_mixed_use_loses_nothing_and_hangs_nowhere(cluster, client, patches, see
     assert [key for key, got in client.multi_get(accepted.split()).items() if not got.values] == []
 
 
-def test_an_unused_client_has_no_thread_and_refuses_pickling(nobody, monkeypatch):
-    monkeypatch.setattr("dynamo.net.client.session._NO_THREADS_AT_EXIT", False)
+def test_client_fetches_the_ring_before_its_first_call(cluster):
+    with Client(addresses(cluster)) as client:
+        wait_until(lambda: client._sessions._first.router.known, "the ring")
+        assert client._router is client._sessions._first.router
+
+
+def test_unused_client_refuses_pickling_and_closes_its_thread(nobody):
     before = set(hub._running)
-    with Client(nobody) as client:
-        assert client.person == ""
-        assert hub._running <= before
-        with pytest.raises(TypeError, match="create one in each process"):
-            pickle.dumps(client._sessions)
+    with Client(nobody) as client, pytest.raises(TypeError, match="create one in each process"):
+        pickle.dumps(client._sessions)
+    assert hub._running <= before
     with pytest.raises(Unreachable, match=hub.CLOSED):
         client.get("k")
+
+
+LATE_PATCH = "from gevent import monkey; monkey.patch_all(ssl=False)\n"
+IN_POOL = "import gevent; in_pool = gevent.get_hub().threadpool.apply\n"
+GET_IN_GREENLETS = """
+import gevent
+gevent.joinall([gevent.spawn(store.get, prefix) for _ in range(8)], raise_error=True)
+assert store._hub.is_greenlet
+"""
+CTRL_C_IN_A_LINK = """
+import contextlib, time
+def interrupt(future):
+    raise KeyboardInterrupt
+with contextlib.suppress(KeyboardInterrupt):
+    store.get_async(prefix).add_done_callback(interrupt)
+    time.sleep(3600)
+assert all(link._greenlet for link in store._router._ring_refresh.links.values())
+"""
+GEVENT_PROGRAMS = {
+    "patched after creation": BEGIN + LATE_PATCH,
+    "first used in a pool": PATCH + IN_POOL + BEGIN + "in_pool(store.put, (prefix, b''))",
+    "created in a pool": PATCH + IN_POOL + BEGIN + "store = in_pool(Client, (address,))",
+    "interrupted": PATCH + BEGIN + CTRL_C_IN_A_LINK,
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", GEVENT_PROGRAMS)
+def test_client_serves_greenlets(cluster, prefix, name):
+    program = GEVENT_PROGRAMS[name] + GET_IN_GREENLETS
+    assert run(program, addresses(cluster)[0], prefix) == (0, "", "")
 
 
 # Closing -----------------------------------------------------------------------------------------

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import gevent
 import pytest
 
-from dynamo.errors import Overloaded, Unreachable
+from dynamo.errors import Overloaded, QuorumFailed, Unreachable
 from dynamo.net.client import calls, router, second_requests, write_window
 from dynamo.net.client.batches import LARGE_BATCH, CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation
@@ -40,12 +40,18 @@ class Nodes:
         clock = SimpleNamespace(monotonic=lambda: self.now, time=lambda: self.now)
         self.links = {
             name: SimpleNamespace(
-                up=True, backlog=0, unanswered=0, send=self._send, has_queued=lambda id: False
+                up=True,
+                idle=False,
+                backlog=0,
+                unanswered=0,
+                send=self._send,
+                has_queued=lambda id: False,
             )
             for name in RING.members
         }
         self.refresh = SimpleNamespace(
             known=(RING, 3),
+            r=2,
             links=self.links,
             favourites=["n1", "n2", "n3"],
             refused=None,
@@ -115,6 +121,17 @@ def test_small_batches_go_to_the_favourite_and_large_ones_to_the_least_busy_owne
     for members, node in ((1, "n1"), (LARGE_BATCH - 1, "n1"), (LARGE_BATCH, "n3")):
         batch = CoalescedOperation(2, [put] * members)
         assert choose(batch, nodes.refresh, second_requests.HedgedRequests(), {}, nodes.now) == node
+
+
+def test_combined_gets_time_out_with_the_quorum_error_of_their_request(nodes):
+    gets = [Operation("get", KEY, Get(id, (KEY,)), 10.0) for id in (1, 2)]
+    call = Call(gets, list)
+    nodes.router.dispatch(call)
+    gevent.idle()
+    request = nodes.answer("n1", ErrorReply, ErrorReason.QUORUM, "", 2, ("n1",), ("n2", "n3"))
+    assert request.message.keys == (KEY, KEY)
+    nodes.wait(10.0)
+    assert [type(error) for error in call.future.result(0)] == [QuorumFailed] * 2
 
 
 # Second requests ---------------------------------------------------------------------------------

@@ -15,7 +15,8 @@ NO_QUORUM = QuorumFailed("put", "k", 2, ["a"], ["b", "c"], TIMEOUT_S)
 class Nodes:
     """Nodes that handle `keys_per_s`. `error_of` returns the error of a batch, or None."""
 
-    def __init__(self, keys_per_s, error_of=lambda batch: None, names="abc"):
+    def __init__(self, keys_per_s, error_of=lambda batch: None, names="abc", round_trip_s=0.0):
+        self.round_trip_s = round_trip_s
         self.keys_per_s = keys_per_s
         self.error_of = error_of
         self.names = names
@@ -31,10 +32,10 @@ class Nodes:
         for batch in window:
             if not (error := self.error_of(batch)):
                 self.idle_at = max(self.idle_at, self.now) + len(batch) / self.keys_per_s
-                if self.idle_at > self.now + TIMEOUT_S:
+                if self.idle_at + self.round_trip_s > self.now + TIMEOUT_S:
                     error = Unreachable("no answer")
                 else:
-                    answered_at = self.idle_at
+                    answered_at = self.idle_at + self.round_trip_s
             outcomes.append(error or PutReply(0, ()))
         has_failed = any(isinstance(outcome, DynamoError) for outcome in outcomes)
         ends_at = self.now + TIMEOUT_S if has_failed else answered_at
@@ -48,7 +49,9 @@ class Nodes:
 
     def failed_of(self, count, batch_keys=500):
         """Make a call with `count` keys, and return how many of them failed."""
-        sender = WindowSender(self.max_keys, lambda key: 0, TIMEOUT_S, self.names)
+        sender = WindowSender(
+            self.max_keys, lambda key: 0, TIMEOUT_S, self.names, lambda: self.round_trip_s
+        )
         batches = (range(start, start + batch_keys) for start in range(0, count, batch_keys))
         outcomes = list(sender.outcomes(batches, self.send))
         self.max_keys = sender.max_keys
@@ -70,6 +73,19 @@ def test_fast_nodes_soon_get_the_largest_windows():
     assert nodes.window_sizes[4:] == [MAX_KEYS] * 3
     nodes.keys_per_s = 200
     assert nodes.failed_of(20_000) == 0
+
+
+@pytest.mark.parametrize("round_trip_s", [0.5, 3.0])
+def test_windows_grow_despite_a_long_round_trip(round_trip_s):
+    nodes = Nodes(50_000, round_trip_s=round_trip_s)
+    assert nodes.failed_of(20_000) == 0
+    assert nodes.max_keys == MAX_KEYS
+
+
+def test_windows_shrink_for_distant_nodes_that_are_overloaded():
+    nodes = Nodes(80, round_trip_s=3.0)
+    assert nodes.failed_of(20_000, batch_keys=20) == 0
+    assert nodes.max_keys < FIRST_KEYS / 2
 
 
 def test_a_retry_succeeds_if_even_the_first_window_was_too_large():
