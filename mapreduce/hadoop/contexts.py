@@ -13,6 +13,7 @@ import greenlet
 from mapreduce.api import Context, Pair
 from mapreduce.data.batching import Batcher
 from mapreduce.data.once import Once
+from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.ordering import call_for
 from mapreduce.engine.usercode.executables.environment import properties
 from mapreduce.errors import JobError
@@ -286,10 +287,10 @@ class ReduceContext(TaskContext):
         self, groups: Iterable[tuple[Any, Iterable[Any]]], rank: Callable[[Any], Any]
     ) -> Iterator[Iterator[Any]]:
         """Yield each group's values, merging adjacent keys that compare equal under `rank`."""
-        for _, same in itertools.groupby(groups, lambda group: call_for(rank, group[0])):
+        for _, same in guarded(itertools.groupby(groups, lambda group: call_for(rank, group[0]))):
             key, values = next(same)
             self.current_key = self._read_key(key)
-            yield Once(self._read(values), self._others(same))  # noqa: B031
+            yield Once(self._read(values), self._others(same))
 
     def _others(self, same: Iterable[tuple[Any, Iterable[Any]]]) -> Iterator[Any]:
         """Yield the values of a merged group's remaining keys, keeping `current_key` up to date."""

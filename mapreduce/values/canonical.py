@@ -168,6 +168,15 @@ def _of_datetime(moment: datetime) -> datetime:
     return datetime.combine(moment, moment.time(), None if offset is None else timezone(offset))
 
 
+def with_fixed_offsets(item: Any) -> Any:
+    """Make only the datetimes in a dataclass or tuple canonical, so that no field changes type."""
+    if compares_fields(type(item)):
+        return _with_fields(with_fixed_offsets, item)
+    if type(item) is tuple:
+        return tuple(map(with_fixed_offsets, item))
+    return _of_datetime(item) if type(item) is datetime else item
+
+
 def _of_pandas_time(time: Any) -> Any:
     return _of_numpy_time(time.to_numpy(), None if getattr(time, "tz", None) is None else UTC)
 
@@ -250,6 +259,17 @@ def has_nan(key: Any) -> bool:
     if compares_fields(type(key)):
         return any(map(has_nan, compared_fields(key).values()))
     return _is_nan(canonical(key))
+
+
+def replace_nan(marker: Any, key: Any) -> Any:
+    """Return a key in which `marker` takes the place of each NaN."""
+    replace = functools.partial(replace_nan, marker)
+    for collection in (tuple, frozenset):
+        if isinstance(key, collection):
+            return collection(map(replace, key))
+    if compares_fields(type(key)):
+        return _with_fields(replace, key)
+    return marker if has_nan(key) else key
 
 
 def _is_nan(item: Any) -> bool:

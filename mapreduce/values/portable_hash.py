@@ -30,13 +30,16 @@ import msgspec
 
 from mapreduce.values.canonical import (
     CANONICAL,
+    ORDERED,
     ExactTime,
     canonical,
     comparable,
     compared_attributes,
     compared_fields,
     compares_fields,
+    with_fixed_offsets,
 )
+from mapreduce.values.ties import ByLessThan, ordering_class, sort_rank
 
 Order = tuple[Any, ...]
 Shape = frozenset[type] | tuple[Any, ...]
@@ -47,6 +50,7 @@ NAN_KEY = "nan can't be a key: it does not equal itself; use None for a missing 
 _BYTES = crc32(b"b")
 """The checksum of the prefix that `written` puts before bytes."""
 _NUMBERS = frozenset([int, bool, float])
+_BUILTIN = CANONICAL | {Decimal, datetime, time}
 _UNORDERED = vars(object)["__lt__"]
 _PLAIN = {frozenset([kind]) for kind in (str, bytes, Decimal, Fraction, date, timedelta, UUID)}
 
@@ -278,9 +282,15 @@ def is_canonical(shape: Shape) -> bool:
     return all(map(is_canonical, shape)) if isinstance(shape, tuple) else shape <= CANONICAL
 
 
-def order(key: Any) -> Order:
-    """Return a key's rank, which sorts keys of mixed types. Only equal keys have equal ranks.
+def is_builtin(shape: Shape) -> bool:
+    """Return True if keys of these types contain no objects with a custom `<`."""
+    return all(map(is_builtin, shape)) if isinstance(shape, tuple) else shape <= _BUILTIN
 
+
+def order(key: Any) -> Order:
+    """Return a key's rank, which sorts keys of mixed types.
+
+    Ranks are equal only if the keys are equal, or tie under their own `<` (see `ties.can_tie`).
     Raises TypeError if the key has no order. Any two ranks can be compared, unless they belong to
     objects of one class whose `<` fails.
     """
@@ -291,7 +301,9 @@ def order(key: Any) -> Order:
     if type(key) in _NUMBERS:
         return 1, comparable(key)
     if isinstance(key, tuple):
-        return 4, tuple(map(order, key))
+        if type(key) is tuple or type(key).__lt__ is tuple.__lt__:
+            return 4, tuple(map(order, key))
+        return _order_of_object(key)
     if isinstance(key, frozenset):
         return 5, tuple(sorted(map(order, key)))
     if compares_fields(type(key)):
@@ -307,17 +319,24 @@ def order(key: Any) -> Order:
 
 
 def _order_of_object(key: Any) -> Order:
-    """Return a rank that sorts objects by class name, then by their own `<` or their state."""
+    """Return a rank that sorts objects by class name, then by their own `<` or their state.
+
+    Classes that inherit the same `<` are sorted together.
+    """
     rounded = key.rounded if isinstance(key, ExactTime) else key
     kind = type(rounded)
     name = kind.__qualname__
     if isinstance(rounded, datetime | time) and rounded.utcoffset() is not None:
         return 6, f"{name} with time zone", key
+    if kind in ORDERED or kind is datetime:
+        return 6, name, key
     if _has_order(kind):
-        rank = comparable(key)
-        # Break ties by the canonical form. `comparable` leaves a dataclass with a custom `<`
-        # unchanged, and its `==` may treat different keys as equal.
-        return 6, name, rank, canonical(rank)
+        base = ordering_class(kind)
+        rank = sort_rank(key)
+        if type(rank) is ByLessThan and compares_fields(base):
+            # A custom `<` sees a tie between the two occurrences of a repeated hour.
+            rank = rank, ByLessThan(with_fixed_offsets(key))
+        return 6, base.__qualname__, rank
     if isinstance(key, Enum):
         return 6, name, order(key.value)
     if compares_fields(kind):

@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.data.formats.contract import shown
-from mapreduce.engine.shuffle.ordering import Descending
+from mapreduce.engine.shuffle.ordering import Descending, RanksKeys
 from mapreduce.errors import JobError
-from mapreduce.values.canonical import comparable
+from mapreduce.values.ties import sort_rank
 
 
 def options_for(key: object, reverse: object) -> dict[str, Any]:
@@ -30,7 +30,7 @@ def options_for(key: object, reverse: object) -> dict[str, Any]:
 
 
 @dataclass(frozen=True)
-class _Directed:
+class _Directed(RanksKeys):
     """A sort key function that reverses the order of selected elements of a tuple."""
 
     reverse: tuple[bool, ...]
@@ -41,5 +41,5 @@ class _Directed:
                 f"reverse has {len(self.reverse)} directions, so keys must be tuples of as many "
                 f"values, not {shown(key)}"
             )
-        parts = zip(key, self.reverse)
-        return tuple([Descending(comparable(part)) if down else part for part, down in parts])
+        parts = zip(map(sort_rank, key), self.reverse)
+        return tuple([Descending(part) if down else part for part, down in parts])

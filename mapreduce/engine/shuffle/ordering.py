@@ -13,11 +13,16 @@ from typing import Any, NamedTuple
 
 from mapreduce.errors import BadPair, raised_by
 from mapreduce.values import portable_hash
-from mapreduce.values.canonical import canonical, comparable
+from mapreduce.values.canonical import ORDERED, canonical
 from mapreduce.values.portable_hash import Shape, is_plain, order, shape_of, shown
+from mapreduce.values.ties import can_tie, sort_rank
 
 Rank = Any
 """An object that is compared in place of a key or value when sorting. Smaller ranks are first."""
+
+
+class RanksKeys:
+    """The base class of a `sort_key` that returns a complete rank, which needs no tie break."""
 
 
 class Ordering(NamedTuple):
@@ -73,18 +78,26 @@ class Ordering(NamedTuple):
         return self.rank
 
     def rank(self, key: Any) -> Rank:
-        """Return what a key of any type is sorted by. Only equal keys have equal ranks."""
+        """Return what a key of any type is sorted by. Only equal or tied keys have equal ranks."""
         if self.sort_key is None:
             rank: Rank = order(key)
+        elif isinstance(self.sort_key, RanksKeys):
+            rank = call_for(self.sort_key, key)
         else:
-            sort_by = comparable(call_for(self.sort_key, key))
+            sort_by = sort_rank(call_for(self.sort_key, key))
             rank = sort_by, isinstance(key, str), portable_hash.written(key), _tie_break(key)
-        return rank if self.group_key is None else (order(call_for(self.group_key, key)), rank)
+        return rank if self.group_key is None else (group_rank(call_for(self.group_key, key)), rank)
+
+    def can_tie(self, key: Any) -> bool:
+        """Return whether an unequal key may have the same rank as `key`."""
+        if self.sort_key is None:
+            return can_tie(order(key))
+        return isinstance(self.sort_key, RanksKeys) and can_tie(sort_rank(key))
 
     def value_rank(self, value: Any) -> Rank:
         """Return what a value is sorted by when `sort_values` is set."""
         if callable(self.sort_values):
-            return comparable(call_for(self.sort_values, value, "value"))
+            return sort_rank(call_for(self.sort_values, value, "value"))
         return order(value)
 
     def arrange(self, values: list[Any]) -> list[Any]:
@@ -97,7 +110,7 @@ class Ordering(NamedTuple):
             rank = order
         else:
             sort_by = call_for_each(self.sort_values, values, what="value")
-            rank = comparable
+            rank = sort_rank
         try:
             ranks = sort_by if is_plain(shape_of(sort_by)) else list(map(rank, sort_by))
             # `sorted` calls `key` once per value, in order, so `next` returns that value's rank.
@@ -153,6 +166,20 @@ def _tie_break(key: Any, other: Any) -> int:
     if canonical(key) == canonical(other):
         return 0
     return -1 if order(key) < order(other) else 1
+
+
+def group_rank(group: Any) -> Rank:
+    """Return what a result of `group_key` is sorted by. Only equal groups have equal ranks."""
+    rank = order(group)
+    return rank if type(group) in ORDERED or not can_tie(rank) else (*rank, _by_form(group))
+
+
+@functools.cmp_to_key
+def _by_form(key: Any, other: Any) -> int:
+    """Compare tied keys by their serialized forms."""
+    if canonical(key) == canonical(other):
+        return 0
+    return -1 if portable_hash.written(key) < portable_hash.written(other) else 1
 
 
 class Descending:

@@ -19,6 +19,7 @@ from typing import NamedTuple
 from mapreduce.api import Pair
 from mapreduce.data.formats.separators import alternates
 from mapreduce.engine.shuffle.columns import Columns, Repeated
+from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.pieces import Group, LineForm
 
 _KEY = operator.itemgetter(0)
@@ -100,7 +101,7 @@ class LineGroups(Iterator[Group]):
         self.form = form
         self._texts = texts
         self._failure: Exception | None = None
-        same = itertools.groupby(LinePairs(self._read(), form), _KEY)
+        same = guarded(itertools.groupby(LinePairs(self._read(), form), _KEY))
         self._groups = ((key, map(_VALUE, pairs)) for key, pairs in same)
 
     def __next__(self) -> Group:

@@ -23,6 +23,7 @@ from mapreduce.engine.shuffle.blocks import (
     unpacked,
 )
 from mapreduce.engine.shuffle.contract import GroupingOptions
+from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.ordering import call_for
 from mapreduce.engine.shuffle.pairs.core import MAX_HELD_BYTES
 from mapreduce.engine.shuffle.pairs.object_groups import ListedGroup
@@ -86,13 +87,11 @@ class ByteGroups(Runs):
                 yield zip(keys, lists)
                 continue
             yield zip(keys, lists[:-1])
-            rest: Iterable[tuple[bytes, int]] = iter(merge.take_rest, None)
+            rest = iter(merge.take_rest, None)
             # Without spills, keep the values readable after the reducer moves to the next key.
-            if not self._runs:
-                rest = list(rest)
-            yield [(keys[-1], itertools.chain(lists[-1:], itertools.starmap(_core.decoded, rest)))]
-            for _ in rest:  # skip the values that the reducer did not read
-                pass
+            last_group = guarded([(keys[-1], rest)]) if self._runs else [(keys[-1], iter([*rest]))]
+            for key, chunks in last_group:
+                yield [(key, itertools.chain(lists[-1:], itertools.starmap(_core.decoded, chunks)))]
 
     def _merge(self) -> _core.Merge:
         """Return a merge of the spilled runs and the buffer."""

@@ -17,12 +17,12 @@ import mapreduce.engine.shuffle.pairs.core as core
 from mapreduce.api import Pair
 from mapreduce.engine.shuffle.blocks import Columns, separate_columns_of
 from mapreduce.engine.shuffle.contract import GroupingOptions
-from mapreduce.engine.shuffle.ordering import call_for
+from mapreduce.engine.shuffle.dropped_values import guarded
+from mapreduce.engine.shuffle.ordering import call_for, group_rank
 from mapreduce.engine.shuffle.pairs.object_groups import ObjectGroups
 from mapreduce.engine.shuffle.pairs.sorted_values import SortedValues
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.engine.shuffle.runs import Runs
-from mapreduce.values.portable_hash import order
 
 if TYPE_CHECKING:
     from mapreduce.engine.shuffle.pairs.byte_groups import ByteGroups
@@ -128,7 +128,7 @@ def _checked(runs: SomeRuns) -> Iterator[SomeRuns]:
 def _by_group(groups: Iterator[Group], group_key: Callable[[Any], Any]) -> Iterator[Group]:
     """Merge the groups of all keys that have the same `group_key`."""
     named = ((call_for(group_key, key), values) for key, values in groups)
-    for _, same in itertools.groupby(named, lambda entry: order(entry[0])):
+    for _, same in guarded(itertools.groupby(named, lambda entry: group_rank(entry[0]))):
         yield _joined(same)
 
 

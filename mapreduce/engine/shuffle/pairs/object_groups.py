@@ -21,18 +21,29 @@ from mapreduce.engine.shuffle.blocks import (
     lists,
 )
 from mapreduce.engine.shuffle.contract import GroupingOptions
+from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.ordering import Descending, Rank
 from mapreduce.engine.shuffle.pairs.originals import Originals
+from mapreduce.engine.shuffle.pairs.tied_keys import Groups, group_tied, group_unsorted
 from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
 from mapreduce.engine.shuffle.sizes import LIST_BYTES, OBJECT_FACTOR, POINTER_BYTES, sampled_size
-from mapreduce.errors import BadPair
-from mapreduce.values.portable_hash import MIXED, Shape, common_shape, is_canonical, shape_of
+from mapreduce.errors import BadPair, ScratchFailed
+from mapreduce.values.portable_hash import (
+    MIXED,
+    Shape,
+    common_shape,
+    is_builtin,
+    is_canonical,
+    shape_of,
+)
+from mapreduce.values.ties import overrides_builtin_order
 
 ListedGroup = tuple[Any, list[Any] | Iterator[list[Any]]]
 """A key with a list of its values, or an iterator of lists if they may not fit into memory."""
 Ranked = tuple[Rank, Any, list[Any]]
 """An entry in a merge: what its key is sorted by, the key, and some of the key's values."""
 _FIRST = operator.itemgetter(0)
+_KEY_AND_VALUES = operator.itemgetter(1, 2)
 _VALUES = operator.itemgetter(2)
 
 
@@ -52,6 +63,10 @@ class ObjectGroups(Runs):
         self._block_bytes = block_bytes_for(options.memory_bytes // OBJECT_FACTOR)
         self._shape: Shape = MIXED
         """The types of the keys in all spilled runs, which determine how a merge compares them."""
+        self._can_merge = True
+        """False if equal keys may have different ranks, so that a merge would not join them."""
+        self._has_ties = False
+        """True if unequal keys in the spilled runs may have the same rank."""
         self._groups: defaultdict[Any, list[Any]] = defaultdict(list)
         self._originals = Originals()
         self._held_bytes = 0
@@ -83,10 +98,27 @@ class ObjectGroups(Runs):
             return zip(keys, map(self._groups.pop, self._originals.canonical(keys)))
         if self._groups:
             self._spill()
+        if not self._can_merge:
+            entries = (entry for run in self._runs for entry in self._read_ranked(run, None))
+            return self._recording(group_unsorted(map(_KEY_AND_VALUES, entries), self._options))
         self._merge_in_passes(self._merge_into_blocks)
-        return (
-            _join_entries(same) for _, same in itertools.groupby(self._merge(self._runs), _FIRST)
-        )
+        by_rank = itertools.groupby(self._merge(self._runs), _FIRST)
+        if not self._has_ties:
+            return (_join_entries(same) for _, same in guarded(by_rank))
+        tied = (group_tied(map(_KEY_AND_VALUES, same), self._options) for _, same in by_rank)
+        return self._recording(itertools.chain.from_iterable(tied))
+
+    def _recording(self, groups: Groups) -> Groups:
+        """Yield the groups, and record errors in reading their values, which a user may catch."""
+
+        def read(parts: Iterator[list[Any]]) -> Iterator[list[Any]]:
+            try:
+                yield from parts
+            except (ScratchFailed, BadPair) as error:
+                self.failure = error
+                raise
+
+        return ((key, read(parts)) for key, parts in groups)
 
     def pairs(self, counters: Counter[str]) -> Iterator[list[Pair]]:
         """Yield all pairs in sorted batches, and count the keys in `reduce_input_groups`."""
@@ -149,6 +181,9 @@ class ObjectGroups(Runs):
         keys = self._ordering.sorted(originals.of(groups))
         shape = shape_of(keys)
         self._shape = common_shape(self._shape, shape) if self._runs else shape
+        if not is_builtin(shape):
+            self._can_merge = self._can_merge and not any(map(overrides_builtin_order, keys))
+            self._has_ties = self._has_ties or any(map(self._ordering.can_tie, keys))
         self._runs.append(self._store_run(encoded(keys, values_of, self._block_bytes)))
         self._options.counters.update(spills=1, spilled_records=sum(map(len, groups.values())))
         self._groups, self._originals, self._held_bytes = defaultdict(list), Originals(), 0

@@ -9,9 +9,11 @@ from typing import Any
 
 from mapreduce.engine.shuffle.blocks import Block, decoded, encoded, encoded_entries
 from mapreduce.engine.shuffle.contract import GroupingOptions
+from mapreduce.engine.shuffle.dropped_values import raise_dropped
 from mapreduce.engine.shuffle.ordering import unsortable
 from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
 from mapreduce.engine.shuffle.sizes import OBJECT_FACTOR, POINTER_BYTES, sampled_size
+from mapreduce.errors import ScratchFailed
 
 _MEMORY_SHARE = 4
 """Values get 1/4 of the memory limit: the other keys and the ranks of values need memory too."""
@@ -50,7 +52,20 @@ class SortedValues(Runs):
         if held:
             self._spill(held)
         self._merge_in_passes(self._merged_run)
-        return ([value] for value in self._merge(self._runs))
+        return self._read(self._runs)
+
+    def close(self) -> None:
+        super().close()
+        self._runs = []
+
+    def _read(self, runs: list[Path]) -> Iterator[list[Any]]:
+        try:
+            for value in self._merge(runs):
+                yield [value]
+        except ScratchFailed:
+            if runs is not self._runs:  # the files were deleted on purpose
+                raise_dropped()
+            raise
 
     def _spill(self, values: list[Any]) -> None:
         values = self._options.ordering.arrange(values)

@@ -1,10 +1,12 @@
 """Jobs that hold more than their memory."""
 
+import itertools
 import random
 import zlib
+from dataclasses import dataclass
 from typing import Any
 
-from mapreduce import Job, Mapper, PartitionReducer
+from mapreduce import Job, Mapper, PartitionReducer, Reducer
 from tests.mapreduce.battery.jobs.common import SPILLING, Case, Digest
 from tests.mapreduce.battery.jobs.keys import PLAIN_KEYS, mirrored, numbers
 
@@ -53,6 +55,31 @@ class Told(PartitionReducer):
         yield "pieces", len(self.digests)
 
 
+@dataclass(frozen=True)
+class Tied:
+    """A key that ties with a fifth of all other keys."""
+
+    number: int
+
+    def __lt__(self, other):
+        return self.number % 5 < other.number % 5
+
+
+class TiedKeys(Expanded):
+    def map(self, key, value):
+        return ((Tied(number), record) for (_, number), record in super().map(key, value))
+
+
+class DigestsInThrees(Reducer):
+    """Takes several keys before it uses their values, and skips the last values of each."""
+
+    def reduce_all(self, groups):
+        kept = ((key, list(itertools.islice(values, 20))) for key, values in groups)
+        while batch := list(itertools.islice(kept, 3)):
+            for key, values in batch:
+                yield key.number, zlib.crc32(repr(values).encode())
+
+
 def first_of(key):
     return key[0]
 
@@ -72,6 +99,7 @@ SPILLS = [
     spilling("secondary sort", group_key=first_of, descending=True, sort_values=by_last),
     spilling("keys and values sorted", sort_key=mirrored, sort_values=True),
     spilling("mixed types", mapper=ExpandedNumbers, reducer=Digest),
+    spilling("tied keys", mapper=TiedKeys, reducer=DigestsInThrees, reducers=1),
     Case(
         "spills, whole pieces",
         Job(
