@@ -11,6 +11,7 @@ import itertools
 import math
 import operator
 from collections.abc import Callable, Iterable, Iterator
+from datetime import timedelta
 from decimal import Decimal
 from fractions import Fraction
 from typing import Any
@@ -102,7 +103,12 @@ def _mixed_total(values: Iterable[Any], start: int | None) -> Any:
                 yield value
             has_values = True
 
-    rest = sum(others())
+    terms = others()
+    first = next(terms, 0)
+    if isinstance(first, timedelta):  # a duration can't be added to the 0 with which `sum` starts
+        duration = sum(terms, first)
+        return add(duration, exact or None)
+    rest = sum(itertools.chain([first], terms))
     if not has_values:
         return None
     return exact + rest if type(exact) is int else add(exact, rest)

@@ -14,8 +14,10 @@ from typing import Any, NamedTuple
 
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError
-from mapreduce.values.canonical import CANONICAL, canonical, comparable, has_nan
+from mapreduce.values.canonical import CANONICAL, canonical, comparable, has_nan, replace_nan
 
+_NAN_MARKER = b"\0mapreduce nan"
+"""Replaces NaN inside a compound value, so that the value equals its copies."""
 _ROOT_BITS = 128
 """The extra bits of precision in `std`'s integer square root, for correct rounding to float."""
 
@@ -106,11 +108,11 @@ def partial_tally(values: Iterable[Any]) -> Tally:
                 counts = value.counts
         elif (same := canonical(value)) is None:
             continue
-        elif not isinstance(same, tuple) and has_nan(same):
+        elif (contains_nan := has_nan(same)) and isinstance(same, float | Decimal):
             nans += 1
         else:
             try:
-                counts[same] += 1
+                counts[replace_nan(_NAN_MARKER, same) if contains_nan else same] += 1
             except TypeError:
                 raise JobError(
                     f"values are counted like keys, and {shown(value)} can't be a key: give a "

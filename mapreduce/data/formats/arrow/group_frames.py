@@ -6,6 +6,7 @@ must not depend on its neighbours, so they can change from one group to the next
 
 import itertools
 from collections.abc import Iterator, Sequence
+from datetime import date
 from typing import Any
 
 import numpy
@@ -21,6 +22,9 @@ _EQUIVALENTS = {
     **dict.fromkeys([pandas.BooleanDtype, type(numpy.dtype(bool))], numpy.dtype(object)),
 }
 """Maps a dtype class to a dtype with which `pandas.concat` combines it without loss."""
+_MISSING = {type(None), type(pandas.NA), type(pandas.NaT)}
+_SELF_CONTAINED = {str, bool, date}
+"""Types whose Arrow type does not depend on the other values in a column."""
 
 
 def frames_of(table: Any, sizes: Sequence[int], *, in_pandas: bool) -> Iterator[Any]:
@@ -63,6 +67,16 @@ def _renumbered(frame: Any) -> Any:
 
 
 def kind_of(frame: Any) -> object:
-    """Return a key that is equal for frames that can be concatenated with no value changed."""
-    dtypes = [_EQUIVALENTS.get(type(dtype), dtype) for dtype in frame.dtypes.tolist()]
-    return frame.columns.tolist(), dtypes
+    """Return a key that is equal for frames that can be converted together with no value changed.
+
+    Arrow gives all objects in a column one type. So dicts would gain each other's fields, decimals
+    each other's digits, and integers would become floats. Such a frame has a unique key.
+    """
+    dtypes = frame.dtypes.tolist()
+    names = frame.columns.tolist()
+    for name, dtype in zip(names, dtypes):
+        if dtype == numpy.dtype(object):
+            kinds = set(map(type, frame[name].to_numpy()))
+            if not kinds - _MISSING <= _SELF_CONTAINED:
+                return object()
+    return names, [_EQUIVALENTS.get(type(dtype), dtype) for dtype in dtypes]
