@@ -24,6 +24,7 @@ from mapreduce.data import formats
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.data.inputs import InputSpec
 from mapreduce.data.locations import is_scan
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.options import JobOptions, StepOptions, names
 from mapreduce.engine.plan.specs import Code, JobSpec, StageHints, StepSpec
 from mapreduce.engine.usercode.shipping import loading, modules, sidefiles, source_check
@@ -56,12 +57,13 @@ def describe(
         return _stored_source_spec(name, source, inputs, output, flags), source.code
     code, defined = _read(source)
     if _is_complete(defined, flags):
-        code_spec = Code(filename=str(source), job=source_check.JOB)
+        pipeline: dict[str, Any] = {plan_version.KEY: str(plan_version.LATEST)}
+        code_spec = Code(filename=str(source), job=source_check.JOB, pipeline=pipeline)
         env = variables.resolved(flags.get("env", ()))
         with variables.applied(env), masked_output(env):
             job = _complete_job(code, code_spec, flags, env)
             if loading.is_pipeline(job):
-                pipeline = _for_pipeline(flags, output)
+                pipeline = pipeline | _for_pipeline(flags, output)
                 # Make uploaded inputs relative, or they would be looked up in the store.
                 measured = [os.path.relpath(path) if path in local else path for path in inputs]
                 # Choose the small sides of joins once and record them, because files may grow.

@@ -18,9 +18,11 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.base.records import Pairs, Values
 from mapreduce.dataset.plan import column_flow, gates, table_path
+from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
+from mapreduce.dataset.verbs.chance import SpreadKeys
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.inferred_types import Inferred
@@ -40,6 +42,8 @@ class Chain(OwnFactory):
 
     wanted_after = ALL
     """The output fields that later tasks need; set by `pruning`."""
+    key_fields: tuple[str, ...] = ()
+    """For a reducer, the input columns by which the shuffle has sorted or grouped the rows."""
 
     def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
         self.method = method
@@ -51,6 +55,7 @@ class Chain(OwnFactory):
         """Return a copy of this chain with operations added before and after its own."""
         chain = Chain(self.method, (*before, *self.operations, *after), self.__name__)
         chain.wanted_after = self.wanted_after
+        chain.key_fields = self.key_fields
         return chain
 
     def for_pairs(self) -> "Chain":
@@ -105,7 +110,7 @@ class _Method(OwnMethod):
     def _apply_operations(self, items: Items, begun: int) -> Items:
         """Apply all but the first `begun` operations, whose results are `items`."""
         context = self._task.context
-        types = context.input_types
+        types = key_kinds.checking_columns(context.input_types, self.__self__.key_fields, context)
         aliasing = Aliasing.NONE
         operations = [
             replace(operation, used=self.wanted) if isinstance(operation, Inferred) else operation
@@ -147,6 +152,11 @@ def portion_records(step: Step) -> int:
     mappers, reducer = chains_of(step)
     operations = (op for chain in ([reducer] if reducer else mappers) for op in chain.operations)
     return next((op.per_task for op in operations if isinstance(op, ToPortions)), 0)
+
+
+def is_second_pass(step: Step) -> bool:
+    """Return whether a step is the second of the two steps of `Dataset.shuffle`."""
+    return any(isinstance(operation, SpreadKeys) for operation in chains_of(step)[0][0].operations)
 
 
 def _run(

@@ -54,6 +54,11 @@ def keyed(sides: tuple[Node, Node], on: tuple[str, ...]) -> list[Node]:
     return [Apply((rows,), (_KeyedRows(on, mark),)) for rows, mark in zip(sides, (LEFT, RIGHT))]
 
 
+def is_keyed(side: Node) -> bool:
+    """Return whether a side of a join comes from `keyed`, so that its values contain its keys."""
+    return isinstance(side, Apply) and isinstance(side.operations[-1], _KeyedRows)
+
+
 def merged(joined: Node, sides: tuple[Node, Node], on: tuple[str, ...], how: str) -> Node:
     """Return a node that turns the joined pairs into rows, with None for an unmatched side."""
     if how in ("semi", "anti"):

@@ -107,8 +107,11 @@ class _Column(NamedTuple):
     def value(self, item: Any) -> Any:
         value = item if self.of is None else self.of(item)
         if self.fold == "count":
-            is_missing = value is None if type(value) in IMMUTABLE else tabular.is_missing(value)
-            return int(self.of is None or not is_missing)
+            if self.of is None:
+                return 1
+            if type(value) in IMMUTABLE:
+                return int(value is not None)
+            return int(not tabular.is_missing(value) and canonical(value) is not None)
         if self.fold in ("sum", "mean") and isinstance(value, str | bytes | dict | list | tuple):
             raise JobError(
                 f"{self.fold} needs numbers, not {shown(value)}: name a field, and convert the "
@@ -208,6 +211,11 @@ class PartialRows(MakesKeys):
     def compares(self) -> Wanted:
         compared = (col.of for col in self.columns if col.fold != "count")
         return functools.reduce(Wanted.plus, map(used_by, (*self.keys, *compared)), ONLY_NAMES)
+
+    @property
+    def key_fields(self) -> tuple[str, ...]:
+        """The key's columns among those that `columns_after` returns."""
+        return tuple(key.name for key in self.keys if type(key) is Field)
 
     @property
     def orders(self) -> tuple[str, ...]:

@@ -27,6 +27,7 @@ from mapreduce.dataset.base.operations import (
     not_a_pair,
 )
 from mapreduce.dataset.shuffles import key_kinds
+from mapreduce.dataset.shuffles.left_keys import RESTORABLE, SideTag, left_key
 from mapreduce.dataset.shuffles.table_joins import RangeJoin
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.shuffle.tables.key_ranges import portion_bytes
@@ -65,9 +66,11 @@ class InJoin(KeepsRows):
 
 @dataclass(frozen=True)
 class Tag(InJoin, MakesKeys):
-    """Marks each value with its side, for `MergeJoin`."""
+    """Marks each value with a `SideTag`, for `MergeJoin`."""
 
     is_left: bool
+    sends_keys: bool = False
+    """True for the left side of a join whose results need the left keys; see `left_keys`."""
     on_tables = OnTables.GAINS
 
     @property
@@ -76,18 +79,23 @@ class Tag(InJoin, MakesKeys):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         is_left = self.is_left
+        sends_keys = self.sends_keys
         for item in items:
             match item:
+                case key, value if type(key) in RESTORABLE:
+                    yield key, (is_left, value)
                 case key, value:
+                    tag = (key,) if sends_keys else is_left
                     if type(key) not in ORDERED and has_nan(key):
                         key = _Unmatched(is_left, pickle.dumps(key))
-                    yield key, (is_left, value)
+                    yield key, (tag, value)
                 case _:
                     raise not_a_pair("join", item)
 
     def of_table(self, table: ItemTable) -> ItemTable:
         key, value = table.pair()
-        return table.with_layout((key, (Same(self.is_left), value)))
+        tag = (key,) if self.sends_keys else Same(self.is_left)
+        return table.with_layout((key, (tag, value)))
 
 
 @dataclass(frozen=True)
@@ -98,6 +106,8 @@ class MergeJoin(InJoin):
     """
 
     how: How
+    has_left_keys: bool = False
+    """True if the left side's `Tag` sends keys. Otherwise results have their group's first key."""
     may_grow = True
     aliasing = Aliasing.SHARED
     on_tables = OnTables.GAINS
@@ -109,13 +119,13 @@ class MergeJoin(InJoin):
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         spilled = _SpilledBlocks(context)
         batcher = Batcher()
-        unmatched: tuple[list[Any], list[Any]] = [], []  # sample keys: (right only, left only)
-        has_match = False
+        key_of = left_key if self.has_left_keys else _group_key
+        matched, left_only, right_only = (key_kinds.KindCounter() for _ in range(3))
         for raw_key, values in items:
             key = pickle.loads(raw_key.pickled) if type(raw_key) is _Unmatched else raw_key
             rights: list[Any] = []
-            for is_left, value in values:
-                if is_left:
+            for tag, value in values:
+                if tag:
                     break
                 if not rights:
                     batcher.clear()
@@ -124,27 +134,31 @@ class MergeJoin(InJoin):
                     rights = []
                     batcher.clear()
                 rights.append(value)
-            if is_left and rights:
-                has_match = True
-            elif len(unmatched[is_left]) < key_kinds.SAMPLE_KEYS:
-                unmatched[is_left].append(key)
-            if not is_left:
+            counter = (matched if rights else left_only) if tag else right_only
+            counter.keys.append(key)
+            if len(counter.keys) == key_kinds.BATCH_KEYS:
+                counter.flush()
+            if not tag:
                 if self.how == "outer":
-                    yield from _product(key, _MISSING, itertools.chain(spilled, [rights]))
+                    yield from _product([(key, None)], itertools.chain(spilled, [rights]))
             elif spilled.count:
-                lefts = itertools.chain([value], (left for _, left in values))
+                tagged = itertools.chain([(tag, value)], values)
+                lefts = ((key_of(tag, key), left) for tag, left in tagged)
                 for block in batches(lefts, BLOCK_VALUES):
-                    yield from _product(key, block, itertools.chain(spilled, [rights]))
+                    yield from _product(block, itertools.chain(spilled, [rights]))
             elif rights or self.how != "inner":
                 matches = rights or _MISSING
+                # The usual tag, True, needs no call if it stands for the group's key itself.
+                usual_tag = type(key) in RESTORABLE or not self.has_left_keys
+                own_key = key if tag is usual_tag else key_of(tag, key)
                 for right in matches:
-                    yield key, (value, right)
-                for _, left in values:
+                    yield own_key, (value, right)
+                for tag, left in values:
+                    own_key = key if tag is usual_tag else key_of(tag, key)
                     for right in matches:
-                        yield key, (left, right)
+                        yield own_key, (left, right)
             spilled.count = 0
-        if not has_match:
-            key_kinds.compare(*unmatched, context)
+        key_kinds.compare_counts(matched.flush(), left_only.flush(), right_only.flush(), context)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):
@@ -153,9 +167,14 @@ class MergeJoin(InJoin):
         return items.flat_map(join, lambda rows: self.apply(rows, context))
 
 
-def _product(key: Any, lefts: Iterable[Any], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
+def _group_key(tag: SideTag, group_key: Any) -> Any:
+    return group_key
+
+
+def _product(lefts: list[Pair], blocks: Iterable[list[Any]]) -> Iterator[Pair]:
     for rights in blocks:
-        yield from zip(itertools.repeat(key), itertools.product(lefts, rights))
+        for key, left in lefts:
+            yield from zip(itertools.repeat(key), zip(itertools.repeat(left), rights))
 
 
 class _SpilledBlocks:
@@ -200,6 +219,8 @@ class LookupJoin(UsesSmallSide, InJoin):
     how: How
     small_is_left: bool
     may_spill: bool = False
+    has_left_keys: bool = False
+    """True if the small side's values are whole pairs, from `SmallLeftSide`."""
     may_grow = True
     aliasing = Aliasing.SHARED
     on_tables = OnTables.GAINS
@@ -221,11 +242,16 @@ class LookupJoin(UsesSmallSide, InJoin):
         small = self._small_side(context)
         find = small.get
         small_is_left = self.small_is_left
+        has_left_keys = self.has_left_keys
         missing = () if self.how == "inner" else _MISSING
         for item in key_kinds.watched(items, small, context):
             match item:
                 case key, value:
                     for other in find(key if type(key) in CANONICAL else canonical(key), missing):
+                        if has_left_keys:
+                            key, other = other
+                            if type(key) not in IMMUTABLE:
+                                key = snapshot(key)
                         if type(other) not in IMMUTABLE:  # copy: later tasks share the broadcast
                             other = snapshot(other)
                         yield key, (other, value) if small_is_left else (value, other)
@@ -246,6 +272,8 @@ class LookupJoin(UsesSmallSide, InJoin):
             if others is None:
                 return self._with_rows(small, table)
             matches = columnar.joins.look_up(table, others, self.how, budget_bytes)
+            if self.has_left_keys:
+                return map(_with_left_keys, matches)
             return map(Swap().of_table, matches) if self.small_is_left else matches
 
         # Each lookup regroups the small side's keys, so amortize that over at least as many rows.
@@ -266,6 +294,11 @@ class LookupJoin(UsesSmallSide, InJoin):
         return [table.with_layout((key, (value, Same(other)))) for other in matches]
 
 
+def _with_left_keys(matches: ItemTable) -> ItemTable:
+    _, (right, (key, left)) = matches.pair()
+    return matches.with_layout((key, (left, right)))
+
+
 class SmallSide(ExpectPairs, InJoin):
     """Prepares a join's small side for broadcast, dropping NaN keys, which can't match."""
 
@@ -280,6 +313,17 @@ class SmallSide(ExpectPairs, InJoin):
 
     def of_table(self, table: ItemTable) -> ItemTable:
         return table.with_layout(table.pair())  # no key in a table is NaN
+
+
+class SmallLeftSide(SmallSide):
+    """Repeats each key in its value, because a broadcast keeps only one of several equal keys."""
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        return ((key, (key, value)) for key, value in super().apply(items, context))
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key, value = table.pair()
+        return table.with_layout((key, (key, value)))
 
 
 class Swap(InJoin):

@@ -16,7 +16,7 @@ _NO_VALUES = ItemTable.of(Same(None), 0)
 
 @dataclass(frozen=True)
 class RangeJoin:
-    """Joins a key range's tables. Their values are (is_left, value), with the right side first."""
+    """Joins a key range's tables. Their values are (tag, value), with the right side first."""
 
     how: str
     block_values: int
@@ -61,7 +61,8 @@ class RangeJoin:
 
 
 def _is_left(pairs: ItemTable) -> bool:
-    return bool(pairs.values.pair()[0].value)
+    tag = pairs.values.pair()[0]
+    return type(tag) is tuple or bool(tag.value)
 
 
 def _keys(tables: Iterable[ItemTable]) -> ItemTable:
@@ -69,7 +70,7 @@ def _keys(tables: Iterable[ItemTable]) -> ItemTable:
 
 
 def _sides(tables: Iterable[ItemTable]) -> list[ItemTable]:
-    """Return a table of the right values and one of the left values, without `is_left` tags."""
+    """Return a table of the right values and one of the left values, without their tags."""
     sides: tuple[list[ItemTable], ...] = [], []
     for pairs in tables:
         sides[_is_left(pairs)].append(pairs.values.values)

@@ -51,6 +51,35 @@ class RandomKeys(KeepsRows):
         return ((draw(item), item) for item in items)
 
 
+class SpreadCopies(KeepsRows):
+    """Ends the first pass of `shuffle`: gives new random keys to all but one copy of an item.
+
+    Copies in different map tasks draw the same key, so they would remain side by side.
+    """
+
+    looks_at = ALL
+
+    @property
+    def label(self) -> str:
+        return "spread copies"
+
+    def apply(self, items: Items, context: Context) -> Iterator[Pair]:
+        draw = Draws("copies", "").of_value
+        for key, values in items:
+            first = next(values)
+            yield key, first
+            for place, item in enumerate(values):
+                is_copy = draw(item) == draw(first)  # different items share a key now and then
+                yield draw((key, place)) if is_copy else key, item
+
+
+class SpreadKeys(KeepsRows):
+    """Begins the second pass of `shuffle`, whose records are the pairs from `SpreadCopies`."""
+
+    def apply(self, items: Items, context: Context) -> Items:
+        return items
+
+
 @dataclass(frozen=True)
 class Part(KeepsRows):
     """One part of `Dataset.split`: the items whose hash lies between two adjacent `bounds`.

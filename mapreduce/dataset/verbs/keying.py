@@ -58,6 +58,11 @@ class KeyBy(KeepsRows, MakesKeys):
         return self.looks_at
 
     @property
+    def key_fields(self) -> tuple[str, ...]:
+        """The key's columns among those that `columns_after` returns."""
+        return tuple(names_in(self.key))
+
+    @property
     def orders(self) -> tuple[str, ...]:
         return names_in(self.key if self.method == "sort" else self.sorted_by)
 
@@ -96,6 +101,10 @@ class CountBy(KeyBy):
     @property
     def on_tables(self) -> OnTables:
         return OnTables.FOLDS.only_if(isinstance(self.key, Field))
+
+    @property
+    def key_fields(self) -> tuple[str, ...]:
+        return ("key",)
 
     def wanted(self, following: Wanted) -> Wanted:
         return self.looks_at

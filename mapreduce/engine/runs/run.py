@@ -123,7 +123,9 @@ class Run:
 
     def _add_step(self, step: int, tables: TaskTables) -> None:
         needs = [self._steps[need] for need in self.plan.needs(step)]
-        if self.spec.steps[step].total_order and self.spec.steps[step].reducers not in (0, 1):
+        if self.spec.steps[step].is_second_pass:
+            needs += [need for need in self._steps[step - 1].needs if need.sampling]
+        elif self.spec.steps[step].total_order and self.spec.steps[step].reducers not in (0, 1):
             sampling = Subjob(self.id, tables, step, needs, sampling=True)
             self.subjobs[sampling.name] = sampling
             needs = [sampling]

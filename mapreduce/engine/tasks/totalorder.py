@@ -163,7 +163,7 @@ def store_split_points(task: AttemptContext) -> None:
 
 def load_partitioner(task: AttemptContext) -> borders.RangePartitioner:
     """Read the split points from the store, and return a partitioner that uses them."""
-    key = store_keys.split_points(task.subjob.run, task.subjob.step)
+    key = store_keys.split_points(task.subjob.run, task.subjob.spec.first_pass(task.subjob.step))
     stored = task.environment.pieces.get(key).value
     if stored is None:
         raise JobError(f"the split points of the total order are not in the store (key {key!r})")

@@ -294,8 +294,8 @@ class Lookup:
         return tuple(code for code in older if code != own and code.maps.keys() == own.maps.keys())
 
     def _task_prints(self, subjob: Subjob, layout: Layout) -> TaskPrints:
-        is_ordered = any(need.sampling for need in subjob.needs)
-        points = effects.split_points(self._using, subjob.step) if is_ordered else b""
+        sampling = next((need for need in subjob.needs if need.sampling), None)
+        points = effects.split_points(self._using, sampling.step) if sampling else b""
         files = self._files[subjob.step]
         return TaskPrints(self._run, subjob, layout, self.recipes[subjob], files, points)
 

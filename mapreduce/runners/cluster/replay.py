@@ -70,9 +70,9 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
         task_code = resources.enter_context(contextlib.closing(TaskCode(spec, load)))
         pieces = PackStore(scratch / "pieces")
         (scratch / "pieces").mkdir()
-        key = store_keys.split_points(record.run, task.step)  # tasks read them from `pieces`
+        key = store_keys.split_points(record.run, spec.first_pass(task.step))
         if (split_points := store.get(key).value) is not None:
-            pieces.put(key, split_points)
+            pieces.put(key, split_points)  # tasks read them from `pieces`
         environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
         replayed = _Replay(spec, record.run, task, splits, task_code, environment)
         pairs = replayed.mapped() if task.kind == "map" else replayed.reduced()

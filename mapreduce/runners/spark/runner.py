@@ -203,9 +203,10 @@ class SparkDriver(Driver):
             now = time.time()
             done = [Ended(AttemptId(won.attempt.task, 1), won.result, now, {}) for won in reused]
             return SparkJob(spark, stages, lambda: done)
-        points_key = store_keys.split_points(self.run.id, subjob.step)
+        sampled_step = spec.first_pass(subjob.step)
+        points_key = store_keys.split_points(self.run.id, sampled_step)
         points = self._store.get(points_key).values
-        for_tasks = {store_keys.split_points(self._id, subjob.step): data for data in points}
+        for_tasks = {store_keys.split_points(self._id, sampled_step): data for data in points}
         subjob_spec = msgspec.structs.replace(
             self.run.subjob_spec(subjob),
             run=self._id,

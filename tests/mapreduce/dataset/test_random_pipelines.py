@@ -16,6 +16,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.dataset.base import retries
 from tests import lengths
+from tests.mapreduce.odd_keys import Book, Product, Version
 
 MOST_ITEMS = 400
 
@@ -254,6 +255,41 @@ def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
     collected = dataset.collect(**options)
     for count in draw.randint(0, 5), draw.randint(0, len(collected) + 1):
         assert dataset.take(count, **options) == collected[:count]
+
+
+# Spills and join methods -------------------------------------------------------------------------
+
+ODD_KEYS: list[Callable[[int], Any]] = [
+    lambda n: Product(n % 11, n % 11 % 2),
+    lambda n: ((Book if n % 2 else Product)(n % 3, 0), (float if n % 5 else int)(n % 4)),
+    lambda n: (float if n % 2 else int)(n % 11),
+    lambda n: (Version._make if n % 2 else tuple)([n % 5, n % 3]),
+]
+"""Functions that make keys which tie, or which are equal although their types differ."""
+
+
+@pytest.mark.parametrize("seed", lengths.first(range(16), quick=0, in_ci=4))
+def test_results_do_not_depend_on_spills_or_the_join_method(seed: int, tmp_path: Path) -> None:
+    draw = random.Random(seed)
+    key_of = ODD_KEYS[seed % len(ODD_KEYS)]
+    filler = Both(Dataset.range(100, per_task=20), list(range(100)))
+    dataset, numbers, _ = union(draw, pipeline(draw, tmp_path, OPERATIONS), filler)
+    left = dataset.persist(runner="inline").map(lambda n: (key_of(n), f"{n:30000}"))
+    rights = [(key_of(n), n) for n in draw.sample(range(100), 9)]
+    right = Dataset.from_items(rights, per_task=5)
+    sums = {key: sum(ns) for key, ns in grouped((key_of(n), n) for n in numbers).items()}
+    matches = [(key_of(n), (n, m)) for n in numbers for key, m in rights if key == key_of(n)]
+
+    for memory_bytes in 1 << 20, 1 << 28:
+        options: dict[str, Any] = {"runner": "inline", "memory_bytes": memory_bytes}
+        summed = left.map_groups(lambda key, texts: [(key, sum(map(int, texts)))], reducers=1)
+        result = summed.to_job(memory_bytes=memory_bytes).run(runner="inline")
+        assert bool(result.counters.get("spills")) == (memory_bytes == 1 << 20)
+        assert Counter(iter(result)) == Counter(sums.items())
+        for broadcast in True, False:
+            joined = left.join(right, broadcast=broadcast, reducers=1)
+            rows = joined.map_values(lambda both: (int(both[0]), both[1])).collect(**options)
+            assert sorted(map(repr, rows)) == sorted(map(repr, matches))
 
 
 # Functions that fail -----------------------------------------------------------------------------

@@ -239,7 +239,9 @@ def _described_step(spec: JobSpec, step: int) -> str:
 
     The reducer and other steps are omitted, so that changing them does not prevent map reuse.
     """
-    return re.sub(" at 0x[0-9a-f]+", "", f"{step} {spec.steps[step].mapper}")
+    step = spec.first_pass(step)
+    number = sum(not earlier.is_second_pass for earlier in spec.steps[:step])
+    return re.sub(" at 0x[0-9a-f]+", "", f"{number} {spec.steps[step].mapper}")
 
 
 def _seed(module: Any, text: str) -> None:

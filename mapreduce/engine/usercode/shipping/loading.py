@@ -13,7 +13,7 @@ from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
 from mapreduce.api import Input, Step
-from mapreduce.engine.plan import options
+from mapreduce.engine.plan import options, plan_version
 from mapreduce.engine.plan.graph import mappers_of
 from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
 from mapreduce.engine.usercode.executables import streaming
@@ -94,7 +94,8 @@ def load(spec: JobSpec, data: bytes, run: str, *, beside_program: bool = False) 
     try:
         if spec.code.kind == "pickle":
             return _unpickled(spec, data, _NewClasses if beside_program else _Unpickler)
-        return _loaded(spec, data, run)
+        with plan_version.recorded_in(spec.code.pipeline):
+            return _loaded(spec, data, run)
     except ImportError as error:
         error.add_note(NO_MODULE)
         raise
@@ -129,7 +130,8 @@ def job_in(module: ModuleType, code: Code, params: Mapping[str, str]) -> Any:
 
 def compiled(job: Any, code: Code, **options: Any) -> Any:
     """Compile a `Dataset` to a `Job`, or return a `Job` unchanged."""
-    return job.to_job(**code.pipeline, **options) if is_pipeline(job) else job
+    arguments = {name: value for name, value in code.pipeline.items() if name != plan_version.KEY}
+    return job.to_job(**arguments, **options) if is_pipeline(job) else job
 
 
 def is_pipeline(value: Any) -> bool:

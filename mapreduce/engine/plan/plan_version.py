@@ -1,0 +1,35 @@
+"""The version of the rules by which a `Dataset` is compiled to steps.
+
+Each task compiles its job file again, and finds its step by number. So a stored job must be
+compiled by the rules with which it was created, and `Code.pipeline` records their version.
+
+1. Releases up to 0.6.0, which recorded no version.
+2. `shuffle` has a second pass, and joins of pairs send the left keys along with their values.
+
+The version is a context variable because a job file may call `Dataset.to_job` itself.
+"""
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from contextvars import ContextVar
+from typing import Any
+
+KEY = "_plan_version"
+"""The version's key in `Code.pipeline`."""
+LATEST = 2
+_version = ContextVar("plan_version", default=LATEST)
+
+
+def current() -> int:
+    """Return the version by which datasets must be compiled now."""
+    return _version.get()
+
+
+@contextlib.contextmanager
+def recorded_in(pipeline: Mapping[str, Any]) -> Iterator[None]:
+    """Compile datasets by the version in a job's `Code.pipeline` during the block."""
+    token = _version.set(int(pipeline.get(KEY, 1)))
+    try:
+        yield
+    finally:
+        _version.reset(token)
