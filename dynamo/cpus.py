@@ -24,6 +24,27 @@ def usable_cpus() -> int:
 
 
 def usable_memory_bytes(process: Path = Path("/proc/self")) -> int:
+    """Return the memory by which to choose defaults, such as a number of processes.
+
+    This also respects `memory.high`, above which a cgroup is slowed down, and the limit of a
+    version 1 ancestor that a container can't see. Neither is a reason to refuse a job.
+    """
+    sizes = [granted_memory_bytes(process)]
+    with contextlib.suppress(OSError):  # not Linux
+        for kind, folder in _folders(process, "memory"):
+            with contextlib.suppress(OSError, ValueError, KeyError):  # no such limit
+                sizes.append(_further_memory_limit(kind, folder))
+    return min(sizes)
+
+
+def _further_memory_limit(kind: str, folder: Path) -> int:
+    if kind == "cgroup2":
+        return int((folder / "memory.high").read_text())
+    statistics = dict(line.split() for line in (folder / "memory.stat").read_text().splitlines())
+    return int(statistics["hierarchical_memory_limit"])
+
+
+def granted_memory_bytes(process: Path = Path("/proc/self")) -> int:
     """Return the amount of memory that both the kernel and Slurm allow this process."""
     allowed = allowed_memory_bytes(process)
     return min(allowed, slurm_memory_bytes() or allowed)

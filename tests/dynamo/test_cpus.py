@@ -55,3 +55,20 @@ def test_memory_is_the_lowest_limit_of_a_cgroup_and_its_ancestors(tmp_path):
     assert cpus.usable_memory_bytes(tmp_path) == psutil.virtual_memory().total
     (tmp_path / "fs/jobs/memory.max").write_text("4096000\n")
     assert cpus.usable_memory_bytes(tmp_path) == 4_096_000
+
+
+@pytest.mark.parametrize(
+    ("kind", "group", "name", "text"),
+    [
+        ("cgroup2", "0::/", "memory.high", "4096000"),
+        ("cgroup", "2:memory:/", "memory.stat", "rss 7\nhierarchical_memory_limit 4096000"),
+    ],
+)
+def test_further_limits_lower_the_usable_but_not_the_granted_memory(
+    kind, group, name, text, tmp_path
+):
+    (tmp_path / "cgroup").write_text(f"{group}\n")
+    (tmp_path / "mountinfo").write_text(f"1 0 0:1 / {tmp_path} rw - {kind} {kind} rw\n")
+    (tmp_path / name).write_text(f"{text}\n")
+    assert cpus.usable_memory_bytes(tmp_path) == 4_096_000
+    assert cpus.granted_memory_bytes(tmp_path) == psutil.virtual_memory().total

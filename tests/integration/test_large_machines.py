@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from dynamo.config import load
-from dynamo.cpus import usable_cpus, usable_memory_bytes
+from dynamo.cpus import granted_memory_bytes, usable_cpus
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.cli.store.growing import Growing
 from tests.integration.job_cluster import HeldJob, JobCluster
@@ -55,7 +55,7 @@ def check_shares(workers):
     assert sum(worker["slots"] for worker in workers) == max(usable_cpus(), 3)
     for worker in workers:
         assert worker["capacity"]["cpus"] == worker["slots"]
-        assert 0 <= usable_memory_bytes() / 3 - worker["capacity"]["memory_bytes"] < 1 << 20
+        assert 0 <= granted_memory_bytes() / 3 - worker["capacity"]["memory_bytes"] < 1 << 20
 
 
 @pytest.mark.long

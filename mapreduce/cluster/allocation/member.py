@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from dynamo import ending
-from dynamo.cpus import usable_cpus, usable_memory_bytes
+from dynamo.cpus import granted_memory_bytes, usable_cpus
 from dynamo.errors import NodeFailed, RequestError
 from mapreduce.cluster.allocation import leftovers, servers, signals, slurm
 from mapreduce.cluster.allocation.command import Command
@@ -120,7 +120,7 @@ class Member:
         return 0
 
     def _shares(self) -> list[Share]:
-        own_share = Share(socket.gethostname(), usable_cpus(), usable_memory_bytes())
+        own_share = Share(socket.gethostname(), usable_cpus(), granted_memory_bytes())
         self._meeting.post("hosts", self._step.rank, own_share.host)
         return [Share(*share) for share in self._gather("shares", own_share)]
 

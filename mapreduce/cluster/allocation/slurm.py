@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import psutil
 
-from dynamo.cpus import slurm_cpus, slurm_number, slurm_tasks_here, usable_memory_bytes
+from dynamo.cpus import granted_memory_bytes, slurm_cpus, slurm_number, slurm_tasks_here
 from dynamo.errors import RequestError
 from mapreduce.engine.processes import machine
 
@@ -68,7 +68,7 @@ def memory_variables(reserved_bytes: int) -> dict[str, str]:
 
     The worker receives the Slurm task's memory minus `reserved_bytes`, but at least half of it.
     """
-    own_bytes = usable_memory_bytes()
+    own_bytes = granted_memory_bytes()
     on_host_bytes = max(own_bytes // 2, own_bytes - reserved_bytes) * slurm_tasks_here()
     return {"SLURM_MEM_PER_NODE": str(on_host_bytes >> 20)} if slurm_cpus() else {}
 

@@ -5,7 +5,7 @@ import os
 import re
 from pathlib import Path
 
-from dynamo.cpus import allowed_cpus, allowed_memory_bytes, usable_cpus, usable_memory_bytes
+from dynamo.cpus import allowed_cpus, allowed_memory_bytes, granted_memory_bytes, usable_cpus
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.resources import Resources
 
@@ -69,7 +69,7 @@ def whole(processes: int = 0) -> WorkerLimits:
     If the user asks for more `processes` than there are CPUs, the CPU count is raised to match.
     """
     cpus = max(processes, usable_cpus())
-    memory_bytes = usable_memory_bytes()
+    memory_bytes = granted_memory_bytes()
     beyond = Resources()
     if _is_in_slurm_job():
         beyond = Resources(max(0, allowed_cpus() - cpus), allowed_memory_bytes() - memory_bytes)

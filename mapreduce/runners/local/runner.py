@@ -12,6 +12,7 @@ from queue import Empty, SimpleQueue
 
 import msgspec
 
+from dynamo.cpus import usable_memory_bytes
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
 from mapreduce.engine.plan.specs import JobSpec
@@ -61,7 +62,8 @@ def run(
     check_requests(spec, {"this machine": here.capacity}, "run the job on a cluster")
     for text in request_warnings(spec, {"this machine": here.capacity}):
         print(f"warning: {text}", file=sys.stderr)  # now, as Slurm may kill the run for it
-    max_processes = processes or process_count.default(spec, here.cpus, here.memory_bytes)
+    memory_bytes = usable_memory_bytes()
+    max_processes = processes or process_count.default(spec, here.cpus, memory_bytes)
     # A job may be run from inside another job's task, whose children are killed when it ends.
     is_in_task = killing.MARK in os.environ
     # Processes are not kept after a job with requirements: libraries can't be unloaded, so
@@ -83,7 +85,7 @@ def run(
         with Driver(spec, code, store, Path(folder), tables, progress=progress) as driver:
             slots = slots_that_fit(_usable_processes(max_processes, driver.run))
             if max_processes < _usable_processes(processes or here.cpus, driver.run):
-                warn_once(process_count.warning(spec, here.cpus, here.memory_bytes))
+                warn_once(process_count.warning(spec, here.cpus, memory_bytes))
             _warn_of_environment(spec, here, slots)
             with (
                 driver.keep_work_on_error(),

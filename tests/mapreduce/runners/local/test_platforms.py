@@ -15,7 +15,7 @@ from mapreduce.engine.plan.options import MIB
 from mapreduce.engine.processes import machine, process_tree, task_limits
 from mapreduce.errors import JobError
 from mapreduce.features.diagnostics import usage_watch
-from mapreduce.runners.local import process_count
+from mapreduce.runners.local import process_count, runner
 from mapreduce.runners.start_warnings import warn_once
 from tests.integration.job_cluster import OWN_MOUNTS, why_no_mounts
 from tests.mapreduce.specs import job_spec
@@ -59,7 +59,7 @@ def test_zero_and_numpy_integers_are_valid_numbers_of_processes(processes):
 
 @pytest.mark.slow
 def test_little_memory_limits_the_processes_unless_the_user_chooses(monkeypatch, capsys):
-    monkeypatch.setattr(machine, "usable_memory_bytes", lambda: 200 * MIB)
+    monkeypatch.setattr(runner, "usable_memory_bytes", lambda: 200 * MIB)
     assert processes_used(processes=2) == 2
     assert Dataset.range(1).map(abs).collect() == [0]  # one task loses nothing by the limit
     assert "warning" not in capsys.readouterr().err
@@ -68,9 +68,9 @@ def test_little_memory_limits_the_processes_unless_the_user_chooses(monkeypatch,
 
 
 @pytest.mark.slow
-def test_a_step_may_request_more_cpus_than_the_limited_processes(monkeypatch, capsys):
-    monkeypatch.setattr(machine, "usable_memory_bytes", lambda: 200 * MIB)
-    assert Dataset.range(2).map(abs, cpus=2).collect() == [0, 1]
+def test_a_step_may_request_more_cpus_and_memory_than_the_limited_processes(monkeypatch, capsys):
+    monkeypatch.setattr(runner, "usable_memory_bytes", lambda: 200 * MIB)
+    assert Dataset.range(2).map(abs, cpus=2, memory=300 * MIB).collect() == [0, 1]
     assert "using 1 of 2 processes" in capsys.readouterr().err
 
 
