@@ -40,6 +40,8 @@ KEPT_BYTES = 64 << 20
 LARGE_BYTES = 64 << 10
 """A pickle of this size takes about a millisecond to compare."""
 
+_IMMUTABLE_TYPE = 1 << 8
+"""`Py_TPFLAGS_IMMUTABLETYPE`, the flag of compiled classes whose attributes can't be assigned."""
 _SHARED_IF_NAMED = (
     *(type(threading.Lock()), type(threading.RLock()), threading.local),
     *(weakref.ref, weakref.WeakKeyDictionary, weakref.WeakValueDictionary, weakref.WeakSet),
@@ -261,7 +263,7 @@ class CodeState:
         match value:
             case FunctionType() if not is_mock(value):
                 self._follow_function(value)
-            case type() if is_own(value.__module__):
+            case type() if is_own(value.__module__) and not value.__flags__ & _IMMUTABLE_TYPE:
                 write = functools.partial(type.__setattr__, value)
                 remove = functools.partial(type.__delattr__, value)
                 names = self._names[id(value)] = Names(vars(value), write, remove)

@@ -5,11 +5,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+import msgpack
 import pytest
 
+from mapreduce import Dataset
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
-from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.isolation import codestate, randomness
 from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce, TaskCode
 from mapreduce.engine.usercode.shipping import loading
 from tests.mapreduce.bench import Bench
@@ -245,3 +247,16 @@ def test_another_parameter_or_seed_gives_others() -> None:
     found = [number for source in sources for pair in drawn(source)[:2] for number in pair]
     found += [number for pair in drawn(run="2")[:2] for number in pair]
     assert len(set(found)) == len(found) == 16
+
+
+def test_globals_are_restored_beside_a_compiled_class_of_the_user(monkeypatch):
+    is_own = codestate.is_own
+    monkeypatch.setattr(codestate, "is_own", lambda name: "msgpack" in name or is_own(name))
+    compiled_class = msgpack.Packer
+    seen = []
+
+    def count(number):
+        seen.append(compiled_class().pack(number))
+        return len(seen)
+
+    assert Dataset.range(3, per_task=1).map(count).collect(runner="inline") == [1, 1, 1]
