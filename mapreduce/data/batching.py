@@ -13,7 +13,10 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from datetime import date, datetime
 from decimal import Decimal
+from enum import Enum
+from logging import Logger
 from operator import length_hint
+from types import ModuleType
 from typing import Any
 
 BATCH_BYTES = 16 << 20
@@ -24,6 +27,8 @@ STRIDE = 61
 """The maximum number of items per size sample: a prime, to avoid periodic patterns in data."""
 
 _FLAT = frozenset([type(None), bool, int, float, str, bytes, bytearray, date, datetime, Decimal])
+_SHARED = type, ModuleType, Enum, Logger
+"""The types of objects that exist only once, however many items refer to them."""
 _VISITS = 1024
 
 Take = Callable[[Iterator[Any], int], list[Any]]
@@ -156,6 +161,8 @@ def _parts(value: Any) -> Collection[Any] | int:
         return value
     if isinstance(value, str | bytes):
         return len(value)
+    if isinstance(value, _SHARED):
+        return 0
     try:
         if hasattr(type(value), "nbytes"):  # arrays and tables
             return array_bytes(value)

@@ -2,8 +2,10 @@
 
 import dataclasses
 import itertools
+import logging
 import random
 import tracemalloc
+import uuid
 from collections import Counter, namedtuple
 from decimal import Decimal
 
@@ -216,3 +218,8 @@ def test_a_late_type_that_would_change_an_early_value_is_refused(tmp_path, monke
     with pytest.raises(BadRecord, match="an earlier value does not fit"):
         numbers.write(tmp_path / "out.parquet", **INLINE)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("value", [uuid.UUID(int=7), Counter, logging.getLogger(), random])
+def test_objects_that_items_share_are_not_measured(value):
+    assert 5000 < size_of([value, bytes(5000)]) < 6000
