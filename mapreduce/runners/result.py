@@ -23,6 +23,7 @@ from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
+from mapreduce.engine.usercode.current import RETRIES_COUNTER
 from mapreduce.errors import JobError
 from mapreduce.features.outcomes import RELOADS, HotLine
 from mapreduce.features.own_modules import OWN_MODULES
@@ -241,7 +242,7 @@ def warn_of_modules(result: RunResult) -> None:
 
 
 def warn(result: RunResult) -> None:
-    """Print an action's warnings, repeated loads, and numbers of skipped and rejected items.
+    """Print an action's warnings, repeated loads, and numbers of skips, rejects and retries.
 
     The warnings that `warn_of_modules` prints are not included.
     """
@@ -252,6 +253,8 @@ def warn(result: RunResult) -> None:
         _print_once([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
     if rejected := result.rejected:
         _print_once(["rejected: " + ", ".join(f"{why} {n:,}" for why, n in rejected.items())])
+    if count := result.counters.get(RETRIES_COUNTER):
+        _print_once([f"retried calls: {count:,}"])
 
 
 def _origins(skipped: Sequence[SkippedRecord]) -> str:

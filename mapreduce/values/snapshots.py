@@ -9,7 +9,7 @@ import itertools
 import operator
 import pickle
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -49,7 +49,7 @@ def snapshot(value: Any) -> Any:
         return value.copy()
     if kind is dict and are_plain(map(type, [*value, *value.values()])):
         return value.copy()
-    return value if _is_immutable(value) else _copied(value)
+    return value if _is_immutable(value) else copied(value, _pickled, copy.deepcopy)
 
 
 def taken(pairs: Iterator[Any], count: int) -> list[Any]:
@@ -104,17 +104,36 @@ def _is_immutable(value: Any) -> bool:
     return (kind is frozenset or is_named) and all(snapshot(part) is part for part in value)
 
 
-def _copied(value: Any) -> Any:
+def copied(value: Any, by_pickle: Callable[[Any], Any], by_deepcopy: Callable[[Any], Any]) -> Any:
     """Copy a value by pickling, as the shuffle does, or else with `deepcopy`.
 
     Returns the value itself if both fail.
     """
-    for copied in (_pickled, copy.deepcopy):
-        try:
-            return copied(value)
-        except Exception:  # whatever an object's own __reduce__ raises
-            continue
-    return value
+    try:
+        return by_pickle(value)
+    except (pickle.PicklingError, TypeError, AttributeError):  # pickle does not support the value
+        pass
+    except Exception as error:  # whatever an object's own __reduce__ raises
+        # An error that does not recur has changed the value. For example, a picture reports
+        # damaged data only when it is first decoded, and would then pass as good.
+        if _succeeds(by_pickle, value):
+            error.add_note(
+                f"while a {type(value).__name__} was copied, which made it load its data: load the "
+                'data in the function that opens it, where on_error="reject" can handle this error'
+            )
+            raise
+    try:
+        return by_deepcopy(value)
+    except Exception:
+        return value
+
+
+def _succeeds(function: Callable[[Any], Any], value: Any) -> bool:
+    try:
+        function(value)
+    except Exception:
+        return False
+    return True
 
 
 def _pickled(value: Any) -> Any:

@@ -24,7 +24,7 @@ class ResultCheck:
         """Check one call's result for lost index labels and NaNs, and return it."""
         if tabular.is_pandas(result):
             self._check_index(result.index, result, keeps_named=True)
-        elif isinstance(result, dict):
+        elif isinstance(result, Mapping):
             series = getattr(sys.modules.get("pandas"), "Series", ())
             for column in result.values():
                 if isinstance(column, series):

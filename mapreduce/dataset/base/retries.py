@@ -2,7 +2,7 @@
 
 import random
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal, NamedTuple, NoReturn, get_args
 
@@ -13,9 +13,11 @@ from mapreduce.dataset.base.batch_formats import row_tables
 from mapreduce.dataset.base.operations import Function, Items, Operation, fail
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
 from mapreduce.engine.plan.reject_limit import TooManyRejects
-from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode import awaiting, frames
+from mapreduce.engine.usercode.current import RETRIES_COUNTER
 from mapreduce.engine.usercode.returned import guarded
 from mapreduce.values.snapshots import snapshot
+from mapreduce.values.spare_copies import spare_copy
 
 OnError = Literal["fail", "reject"]
 Unit = Literal["item", "batch", "table"]
@@ -66,8 +68,8 @@ class Retryable(Operation):
         `call` passes an argument to the user's `function`. Its errors count as the function's.
         """
         assert self.policy is not None
-        outcomes = Retrier(self.policy, function, unit, context).call_each(call, arguments)
-        return self._successes(outcomes, context)
+        retrier = Retrier(self.policy, self.label, function, unit, context)
+        return self._successes(retrier.call_each(call, arguments), context)
 
     def _successes(
         self, outcomes: Iterator[Outcome], context: Context
@@ -84,6 +86,8 @@ class _Try(NamedTuple):
     argument: Any
     retries_left: int
     delay_s: float = 0.0
+    shares_stream: bool = False
+    """True if an earlier call has received an open file or socket that `argument` holds."""
 
 
 @dataclass(frozen=True)
@@ -94,6 +98,7 @@ class Retrier:
     """
 
     policy: ErrorPolicy
+    label: str
     function: object
     unit: Unit
     context: Context
@@ -101,11 +106,12 @@ class Retrier:
     def call_each(self, call: Function, arguments: Items) -> Iterator[Outcome]:
         """Yield the outcomes for all arguments, in the order of their items."""
         for argument in arguments:
-            original = self._copy(argument)
+            spare, shares_stream = self._copy(argument)
             try:
                 result = call(argument)
             except Exception as error:
-                steps = self._next_steps(_Try(original, self.policy.retries), error)
+                first = _Try(spare, self.policy.retries, shares_stream=shares_stream)
+                steps = self._next_steps(first, error)
             else:
                 yield argument, result
                 continue
@@ -119,7 +125,7 @@ class Retrier:
                 continue
             if step.delay_s:
                 time.sleep(_with_jitter(step.delay_s))
-            argument = self._copy(step.argument)
+            argument = self._begin_repeat(step)
             try:
                 result = call(argument)
             except Exception as error:
@@ -139,18 +145,18 @@ class Retrier:
         `finish` converts the argument and result of each successful call, before other calls can
         modify the result. Its errors are not retried.
         """
-        import asyncio  # slow to import
-
         outcomes: list[Outcome] = []
-        steps: list[_Try | Rejection] = [_Try(original, self.policy.retries)]
+        spare, shares_stream = self._copy(original)
+        first = _Try(spare, self.policy.retries, shares_stream=shares_stream)
+        steps: list[_Try | Rejection] = [first]
         while steps:
             step = steps.pop(0)
             if isinstance(step, Rejection):
                 outcomes.append(step)
                 continue
             if step.delay_s:
-                await asyncio.sleep(_with_jitter(step.delay_s))
-            argument = self._copy(step.argument)
+                await awaiting.wait_to_retry(_with_jitter(step.delay_s))
+            argument = original if step is first else self._begin_repeat(step)
             try:
                 result = await call(argument)
             except Exception as error:
@@ -167,19 +173,40 @@ class Retrier:
             self._fail(error, argument)
         if failed.retries_left:
             delay_s = min(2 * failed.delay_s or FIRST_DELAY_S, MAX_DELAY_S)
-            return [_Try(argument, failed.retries_left - 1, delay_s)]
+            return [failed._replace(retries_left=failed.retries_left - 1, delay_s=delay_s)]
         if not self.policy.rejects:
             self._fail(error, argument)
         if self.unit == "item" or len(argument) == 1:
             return [Rejection(self._first_item(argument), error)]
         middle = len(argument) // 2
         halves = argument[:middle], argument[middle:]
-        return [_Try(half, self.policy.retries if len(half) == 1 else 0) for half in halves]
+        return [
+            _Try(half, self.policy.retries if len(half) == 1 else 0, 0.0, failed.shares_stream)
+            for half in halves
+        ]
 
-    def _copy(self, argument: Any) -> Any:
+    def _begin_repeat(self, step: _Try) -> Any:
+        """Report a call that follows a failed call, and return its argument."""
+        if step.delay_s:  # the first call for half a batch is not a retry
+            self.context.count(RETRIES_COUNTER)
+        if step.shares_stream:
+            warning = (
+                f"{self.label} was called again for an item that holds an open file "
+                "or socket, which the failed call may have consumed already: make the path or URL "
+                "the item, and open it inside the function"
+            )
+            if warning not in self.context.warnings:
+                self.context.warnings.append(warning)
+        return self._copy(step.argument)[0]
+
+    def _copy(self, argument: Any) -> tuple[Any, bool]:
+        """Return a copy of an argument, and whether both share an open file or socket."""
         if self.unit == "item":
-            return snapshot(argument)
-        return argument if self.unit == "table" else list(map(snapshot, argument))
+            return spare_copy(argument)
+        if self.unit == "table":
+            return argument, False
+        items, shares_streams = zip(*map(spare_copy, argument))
+        return list(items), any(shares_streams)
 
     def _first_item(self, argument: Any) -> Any:
         if self.unit == "item":
@@ -200,7 +227,7 @@ def fail_at_table(function: object, error: Exception, table: Any, context: Conte
 
 def materialize(results: Any) -> Any:
     """Read a lazy result such as a generator into a list, so that a failed call yields nothing."""
-    is_complete = isinstance(results, (list, tuple, dict)) or tabular.is_table(results)
+    is_complete = isinstance(results, (list, tuple, Mapping)) or tabular.is_table(results)
     if is_complete or not isinstance(results, Iterable):
         return results
     return list(map(snapshot, guarded(results)))

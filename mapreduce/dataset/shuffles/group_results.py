@@ -1,6 +1,7 @@
 """Checks and normalizes the values that the function of `map_groups(by=)` returns."""
 
 import sys
+from collections.abc import Mapping
 from typing import Any
 
 from mapreduce.data.formats import tabular
@@ -22,8 +23,8 @@ def checked(result: Any) -> Any:
     """
     if tabular.is_pandas(result):
         return tabular.flat_frame(result).copy()
-    if isinstance(result, dict):
-        return _of_dict(result)
+    if isinstance(result, Mapping):
+        return _of_dict(dict(result))
     if result is None or tabular.is_table(result):
         return result
     is_series = _is_a(result, "pandas", "Series")

@@ -62,7 +62,7 @@ class Awaited(Retryable):
         requests = ((argument, context.input) for argument in taken)
         check = ResultCheck(self.label, context)
         if self.policy:
-            retrier = Retrier(self.policy, self.function, self._unit, context)
+            retrier = Retrier(self.policy, self.label, self.function, self._unit, context)
             retry = functools.partial(self._outcomes, retrier, check)
             outcomes = awaiting.mapped(retry, requests, self.concurrency, context.ending)
             # Rejects are recorded in the task's thread, so they are in the order of the input.

@@ -2,7 +2,7 @@
 
 import functools
 import itertools
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -56,7 +56,7 @@ def items_of(returned: Any) -> Any:
 
 
 def _table_in(returned: Any) -> Any:
-    is_table = isinstance(returned, dict) or tabular.is_table(returned)
+    is_table = isinstance(returned, Mapping) or tabular.is_table(returned)
     return row_tables().as_table(returned) if is_table else None
 
 

@@ -6,13 +6,17 @@ writes. asyncio is imported late, as that takes longer than a small task.
 """
 
 import contextlib
+import functools
 import inspect
 import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextvars import ContextVar
+from dataclasses import dataclass
 from types import FunctionType, MethodType
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
+from mapreduce.data.batching import size_of
 from mapreduce.engine.usercode.isolation.per_process import current_scope, per_process
 
 if TYPE_CHECKING:
@@ -28,6 +32,13 @@ AHEAD = 8
 Results are returned in order, so a call stalls the others once it is about this many times
 slower than they are.
 """
+RETRY_BUFFER_BYTES = 32 << 20
+"""While the oldest call is being retried, a task reads further ahead until its results take this
+much memory."""
+CALL_BYTES = 2 << 10
+"""The estimated memory of a finished call, without its result."""
+
+_announce_retry: ContextVar[Callable[[], None]] = ContextVar("announce_retry")
 
 
 def is_async(function: object) -> bool:
@@ -68,16 +79,30 @@ def mapped(
     ending.callback(calls.cancel)
     for item in items:
         calls.start(item)
-        while len(calls) >= AHEAD * concurrency or calls.has_result:
-            yield calls.take()
-    while calls:
-        yield calls.take()
+        yield from calls.take(until_empty=False)
+    yield from calls.take(until_empty=True)
+
+
+async def wait_to_retry(seconds: float) -> None:
+    """Sleep inside a call of `mapped`, which keeps its slot, and let later calls go on."""
+    import asyncio
+
+    _announce_retry.get()()
+    await asyncio.sleep(seconds)
+
+
+@dataclass(slots=True)
+class _CallState:
+    is_retried: bool = False
+    size_bytes: int = 0
+    """The size of the result. It is measured only if another call is being retried."""
 
 
 class _Calls(Generic[Item, T]):
     """A queue of async calls whose results have not been taken yet.
 
-    The public methods run in the task's thread, and the private methods in the event loop's.
+    `_call`, `_on_retry` and `_stop` run in the event loop's thread, and the other methods in the
+    task's. Each count is changed by only one of the threads, so the counts need no lock.
     """
 
     def __init__(self, function: Callable[[Item], Awaitable[T]], concurrency: int) -> None:
@@ -85,56 +110,95 @@ class _Calls(Generic[Item, T]):
 
         self._function = function
         self._loop = _event_loop()
-        self._results: deque[concurrent.futures.Future[T | None]] = deque()
+        self._queue: deque[tuple[concurrent.futures.Future[T | None], _CallState]] = deque()
+        self._window = AHEAD * concurrency
+        self._started = self._finished = self._retrying = 0
+        self._finished_bytes = self._taken_bytes = 0
+        self._changed = threading.Event()
+        """Set when the oldest call ends, or when `_can_start` may have become true."""
         self._slots = asyncio.Semaphore(concurrency)
         self._tasks: set[asyncio.Task[Any]] = set()
         self._is_stopped = False
         self._error: BaseException | None = None
 
-    def __len__(self) -> int:
-        return len(self._results)
-
-    @property
-    def has_result(self) -> bool:
-        return bool(self._results) and self._results[0].done()
-
     def start(self, item: Item) -> None:
         import asyncio
 
-        self._results.append(asyncio.run_coroutine_threadsafe(self._call(item), self._loop))
+        state = _CallState()
+        future = asyncio.run_coroutine_threadsafe(self._call(item, state), self._loop)
+        self._queue.append((future, state))
+        self._started += 1
 
-    def take(self) -> T:
-        """Wait for the oldest call and return its result. If any call failed, raise its error."""
-        result = self._results[0].result()
-        if self._error is not None:
-            self.cancel()
-            raise self._error
-        self._results.popleft()
-        return cast(T, result)
+    def take(self, *, until_empty: bool) -> Iterator[T]:
+        """Yield results in order, until another call can start or else until none is left.
+
+        If any call failed, raise its error.
+        """
+        while self._queue and (until_empty or self._wait_for_oldest()):
+            future, state = self._queue[0]
+            result = future.result()
+            if self._error is not None:
+                self.cancel()
+                raise self._error
+            self._queue.popleft()
+            self._taken_bytes += state.size_bytes
+            yield cast(T, result)
 
     def cancel(self) -> None:
         """Cancel all calls, and wait until they have cleaned up."""
-        if self._results:
+        if self._queue:
             self._loop.call_soon_threadsafe(self._stop)
-        while self._results:
-            self._results.popleft().result()
+        while self._queue:
+            future, _ = self._queue.popleft()
+            future.result()
 
-    async def _call(self, item: Item) -> T | None:
+    def _wait_for_oldest(self) -> bool:
+        """Return True when the oldest call has ended, or False when another call can start."""
+        future, state = self._queue[0]
+        while not future.done():
+            if self._can_start(state):
+                return False
+            future.add_done_callback(lambda _: self._changed.set())
+            self._changed.wait()
+            self._changed.clear()
+        return True
+
+    def _can_start(self, oldest: _CallState) -> bool:
+        return len(self._queue) < self._window or (
+            oldest.is_retried
+            and self._started - self._finished < self._window
+            and self._finished_bytes - self._taken_bytes < RETRY_BUFFER_BYTES
+        )
+
+    async def _call(self, item: Item, state: _CallState) -> T | None:
         import asyncio
 
         task = asyncio.current_task()
         assert task is not None
         self._tasks.add(task)
+        _announce_retry.set(functools.partial(self._on_retry, state))
+        result = None
         try:
             async with self._slots:
                 if not self._is_stopped:
-                    return await self._function(item)
+                    result = await self._function(item)
         except BaseException as error:  # An uncaught SystemExit would stop the event loop.
             self._tasks.remove(task)
             self._stop(error)
-        finally:
-            self._tasks.discard(task)
-        return None
+        self._tasks.discard(task)
+        self._retrying -= state.is_retried
+        self._finished += 1
+        if self._retrying:
+            state.size_bytes = CALL_BYTES + size_of(result)
+            self._finished_bytes += state.size_bytes
+            self._changed.set()
+        return result
+
+    def _on_retry(self, state: _CallState) -> None:
+        if not state.is_retried:
+            state.is_retried = True
+            self._retrying += 1
+            self._changed.set()
 
     def _stop(self, error: BaseException | None = None) -> None:
         if not self._is_stopped:

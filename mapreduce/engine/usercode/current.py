@@ -1,6 +1,7 @@
 """`mapreduce.context()`: how a plain function reaches the task that calls it."""
 
 import contextlib
+import os
 import threading
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -13,6 +14,7 @@ from mapreduce.errors import JobError
 
 REJECTED = "_rejected"
 """The named output for rejected items. Readers of the folder skip names that begin with _."""
+RETRIES_COUNTER = "retried_calls"
 FIRST_REJECT = "first reject of "
 """The prefix of each printed line of a rejected item's traceback. The operation's name follows."""
 
@@ -83,10 +85,10 @@ class FunctionContext:
         and in `flat_map` it yields nothing.
 
         With `Dataset.write(rejects=True)`, the reason and the item also go to the files
-        `_rejected-*.jsonl` of the output, which readers of the folder skip. An item that JSON can't
-        represent is written as its `repr`. Items that were rejected before a `persist` are only
-        counted, in the job that `persist` ran. In a `Job` or a command, the named output
-        `_rejected=jsonlines:keys=no` has the same effect.
+        `_rejected-*.jsonl` of the output, which readers of the folder skip. Paths become strings.
+        Any other item that JSON can't represent is written as its `repr`. Items that were rejected
+        before a `persist` are only counted, in the job that `persist` ran. In a `Job` or a command,
+        the named output `_rejected=jsonlines:keys=no` has the same effect.
 
         `Dataset.read("OUTPUT/_rejected-*.jsonl")` reads the rejected items back, as dicts with
         the fields "reason" and "item".
@@ -115,10 +117,18 @@ def _for_json(item: Any) -> Any:
     from mapreduce.data.formats.json import json_encoder  # few tasks need them
 
     try:
-        json_encoder.ENCODER.encode(plain := tabular.plain(item))
+        json_encoder.ENCODER.encode(plain := _with_path_strings(tabular.plain(item)))
     except Exception:  # an object's own methods may raise anything
         return ascii(item)
     return plain
+
+
+def _with_path_strings(value: Any) -> Any:
+    if isinstance(value, dict):
+        return dict(map(_with_path_strings, value.items()))
+    if type(value) in (list, tuple, set, frozenset):
+        return type(value)(map(_with_path_strings, value))
+    return os.fsdecode(value) if isinstance(value, os.PathLike) else value
 
 
 _running: list[FunctionContext] = []

@@ -1,6 +1,7 @@
 """Results of `map_groups` and `map_batches` that warn, and similar ones that don't."""
 
 import math
+from collections import UserDict
 
 import numpy
 import pandas
@@ -92,3 +93,17 @@ def test_an_index_warns_only_if_data_is_lost(function, warning, run):
 def test_frames_among_items_stay_and_warn(way, kind, run):
     items = run(way(lambda frame: kind([1, frame])), "counts as one item")
     assert list(map(type, items)) == [int, pandas.DataFrame] * 2
+
+
+def test_any_mapping_of_columns_becomes_rows():
+    def count(rows):
+        return UserDict(count=[len(rows)])
+
+    async def awaited(rows):
+        return count(rows)
+
+    rows = Dataset.from_items([{"shop": "a"}] * 2, per_task=2)
+    for function, retries in (count, 0), (count, 1), (awaited, 1):
+        counts = rows.map_batches(function, retries=retries)
+        assert counts.collect(runner="inline") == [{"count": 2}]
+    assert sorted(row["count"] for row in in_groups(count).collect(runner="inline")) == [1, 2]

@@ -1,8 +1,11 @@
 """`retries` repeats single calls, and `on_error="reject"` costs only the bad items."""
 
 import asyncio
+import contextlib
+import itertools
 import json
 import random
+import threading
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -11,7 +14,10 @@ import pytest
 
 from mapreduce import Dataset, per_process
 from mapreduce.dataset.base import retries
+from mapreduce.engine.usercode import awaiting
+from mapreduce.engine.usercode.isolation.per_process import new_scope
 from mapreduce.errors import JobError, JobFailed
+from tests.waiting import DEADLINE_S
 
 both_kinds = pytest.mark.parametrize("is_async", [False, True], ids=["sync", "async"])
 
@@ -250,3 +256,51 @@ def test_reuse_repeats_only_the_tasks_that_met_an_outage(
         assert items_rejects_calls() == ([1, 4, 5], [0, 2, 3], [0, 1, 2, 3, 4, 5])
     assert items_rejects_calls() == ([1, 2, 3, 4, 5], [0], [2, 3])
     assert items_rejects_calls() == ([1, 2, 3, 4, 5], [0], [])
+
+
+@both_kinds
+def test_retries_are_counted_and_shown(is_async, tmp_path, capsys):
+    inverses = numbers().map(of_kind(lambda n: 1 / (n % 2), is_async), retries=3, **REJECT)
+    assert inverses.write(tmp_path / "out", runner="inline").counters["retried_calls"] == 6
+    assert "rejected: ZeroDivisionError 2\nretried calls: 6\n" in capsys.readouterr().err
+
+
+def test_rejected_paths_are_saved_as_strings(tmp_path):
+    items = Dataset.from_items([1, Path("a"), {"pages": (Path("b"),), Path("c"): {Path("d")}}])
+    _, rejects = run(items.map(abs, **REJECT), tmp_path)
+    assert [record["item"] for record in rejects] == ["a", {"pages": ["b"], "c": ["d"]}]
+
+
+def test_other_async_calls_continue_during_a_retry():
+    called = set()
+
+    async def ask(number):
+        is_first_try = number not in called
+        called.add(number)
+        if number == 0 and is_first_try:
+            raise ConnectionError
+        async with asyncio.timeout(DEADLINE_S):
+            while number == 0 and len(called) < 100:
+                await asyncio.sleep(0)
+        return number
+
+    assert numbers(100).map(ask, retries=1, concurrency=2).collect(runner="inline") == [*range(100)]
+
+
+def test_results_that_wait_for_a_retry_are_limited_in_bytes():
+    answer = bytes(awaiting.RETRY_BUFFER_BYTES // 50)
+    is_full = threading.Event()
+
+    async def ask(number):
+        if number == 50:
+            is_full.set()
+        if number == 0:
+            await awaiting.wait_to_retry(0)
+            assert await asyncio.to_thread(is_full.wait, DEADLINE_S)
+            await awaiting.wait_to_retry(0.05)  # an unlimited buffer would grow meanwhile
+        return answer
+
+    items = itertools.count()
+    with new_scope(), contextlib.ExitStack() as ending:
+        next(awaiting.mapped(ask, items, 2, ending))
+    assert 50 < next(items) <= 51 + 2 * awaiting.AHEAD

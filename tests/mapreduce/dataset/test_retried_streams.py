@@ -1,0 +1,81 @@
+"""The spare copy for `retries` and `on_error` leaves the streams of an item alone."""
+
+import io
+import logging
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.values.spare_copies import spare_copy
+
+
+class LazyNumber:
+    """Reads its stream when it is first used or pickled, and reports bad data only that once."""
+
+    def __init__(self, stream):
+        self.stream = stream
+        self.number = 0
+
+    def load(self):
+        if self.stream and not self.stream.closed:
+            with self.stream:
+                self.number = int(self.stream.read())
+        return self.number
+
+    def __getstate__(self):
+        return {"number": self.load(), "stream": None}
+
+
+@pytest.fixture
+def paths(tmp_path):
+    for text in "7", "bad", "worse":
+        (tmp_path / text).write_text(text)
+    return Dataset.from_items(sorted(tmp_path.iterdir()), per_task=2)
+
+
+@pytest.mark.parametrize(
+    ("wrap", "unwrap"),
+    [
+        (lambda lazy: lazy, lambda item: item),
+        (lambda lazy: ("key", {"pages": [lazy]}), lambda item: item[1]["pages"][0]),
+        (lambda lazy: SimpleNamespace(check=lambda: 1, lazy=lazy), lambda item: item.lazy),
+    ],
+)
+def test_damaged_file_is_rejected(paths, wrap, unwrap, capsys):
+    opened = paths.map(lambda path: wrap(LazyNumber(path.open())))
+    loaded = opened.map(lambda item: unwrap(item).load(), on_error="reject")
+    assert loaded.collect(runner="inline") == [7]
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_retry_of_an_open_file_warns_once(paths, capsys, monkeypatch):
+    monkeypatch.setattr("mapreduce.dataset.base.retries.FIRST_DELAY_S", 1e-6)
+    opened = paths.map(lambda path: LazyNumber(path.open()))
+    opened.map(LazyNumber.load, retries=1).collect(runner="inline")
+    assert capsys.readouterr().err.count("may have consumed") == 1
+
+
+def test_each_retry_reads_an_in_memory_stream_afresh(paths, capsys, monkeypatch):
+    monkeypatch.setattr("mapreduce.dataset.base.retries.FIRST_DELAY_S", 1e-6)
+    opened = paths.map(lambda path: LazyNumber(io.BytesIO(path.read_bytes())))
+    assert opened.map(LazyNumber.load, retries=2, on_error="reject").collect(runner="inline") == [7]
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_damage_that_a_necessary_copy_finds_is_not_hidden(paths):
+    async def load(lazy):
+        return lazy.load()
+
+    with pytest.raises(ValueError, match="load the data in the function that opens it"):
+        paths.map(lambda path: LazyNumber(path.open())).map(load).collect(runner="inline")
+
+
+def test_only_the_holder_of_a_socket_is_shared():
+    with socket.socket() as connection:
+        item = [SimpleNamespace(connection=connection), SimpleNamespace(log=logging.getLogger())]
+        spare, shares_stream = spare_copy(item)
+    assert shares_stream
+    assert spare[0] is item[0]
+    assert spare[1] is not item[1]
