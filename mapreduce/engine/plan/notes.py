@@ -19,6 +19,8 @@ SHARED = "shared:"
 """The `Note.subject` prefix of the warnings from `Context.shared_warnings`."""
 ONCE_PER_PROGRAM = "once:"
 """The `Note.subject` prefix of warnings that a program prints only once per subject."""
+SEEN_IN = "; seen in "
+"""In the text of such a warning, this precedes the name of a file that is only an example."""
 OF_ALL_WRITERS = "output"
 """The subject of notes that are shown only if every task that writes the output reports one."""
 
@@ -65,5 +67,6 @@ def distinct(notes: Iterable[Note]) -> tuple[Note, ...]:
     # fields would otherwise repeat the same warning.
     unrepeated: dict[object, Note] = {}
     for key, note in first.items():
-        unrepeated.setdefault(note.text if note.subject.startswith(ONCE_PER_PROGRAM) else key, note)
+        text = note.text.partition(SEEN_IN)[0]
+        unrepeated.setdefault(text if note.subject.startswith(ONCE_PER_PROGRAM) else key, note)
     return tuple(unrepeated.values())[:NOTES_LIMIT]

@@ -2,15 +2,17 @@
 
 import itertools
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from mapreduce.data import formats
 from mapreduce.data.formats import Batch
+from mapreduce.data.formats.delimited import nearly_numeric
 from mapreduce.data.formats.delimited.batch_columns import FieldName, first_values
 from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS, FLOAT, INT
+from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.slices import NUMBERED
-from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
+from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, SEEN_IN, Note
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 
 MAX_ROWS = 200
@@ -19,24 +21,39 @@ MAX_FIELDS = 200
 SHOWN_FIELDS = 8
 
 
+class _Field(NamedTuple):
+    """The distinct values of a field so far, and the first file in which the field had a value."""
+
+    path: str
+    strings: set[str]
+    odd: set[str]
+
+    def add(self, strings: set[str]) -> None:
+        self.strings.update(strings)
+        self.odd.update(nearly_numeric.odd_values(strings))
+
+    @property
+    def holds_numbers(self) -> bool:
+        return nearly_numeric.is_tolerated(len(self.odd), len(self.strings))
+
+
 def watch(task: AttemptContext, batches: Iterator[Batch], wanted: Wanted) -> Iterator[Batch]:
     """Yield the same batches, and add a note to the task if a wanted field holds numbers."""
     input_format = formats.reading(task.input.format)
     subject = ONCE_PER_PROGRAM + task.input.path
-    holds_numbers: dict[FieldName, bool] = {}
+    fields: dict[FieldName, _Field] = {}
     reads_files = all(part.source not in NUMBERED for part in task.map_task.split.slices)
     remaining = MAX_ROWS if reads_files else 0
     for batch in batches:
         if remaining > 0 and isinstance(input_format.of_file(task.context.input), ReadRows):
             for name, strings in _strings_by_field(batch, min(remaining, batch.size), wanted):
-                holds_numbers[name] = holds_numbers.get(name, True) and all(
-                    map(_is_number, strings)
-                )
+                fields.setdefault(name, _Field(task.context.input, set(), set())).add(strings)
             remaining -= batch.size
             # The note is updated now, because the mapper may never ask for the next batch.
             task.notes[:] = [note for note in task.notes if note.subject != subject]
-            if names := list(filter(holds_numbers.get, holds_numbers)):
-                task.notes.append(Note(topic="warning", text=_warning(names), subject=subject))
+            if names := [name for name, field in fields.items() if field.holds_numbers]:
+                text = f"{_warning(names)}{SEEN_IN}{fields[names[0]].path!r}"
+                task.notes.append(Note(topic="warning", text=text, subject=subject))
         yield batch
 
 
@@ -50,10 +67,6 @@ def _strings_by_field(
         values = columns[name] if isinstance(columns[name], tuple) else columns[name].to_pylist()
         if strings := {value for value in values if type(value) is str} - {"", *DEFAULT_NULLS}:
             yield name, strings
-
-
-def _is_number(text: str) -> bool:
-    return FLOAT.accepts(text) or INT.accepts(text)
 
 
 def _warning(names: list[FieldName]) -> str:

@@ -48,7 +48,15 @@ def test_numbers_warn_once_per_program_and_input(path, warnings_of):
     assert re.search("in 'N', 'year' are .*infer_types=True", warning)
     assert not warnings_of(Dataset.read(path).select("N"))
     other = Dataset.read(path.rename(path.with_name("other.csv")))
+    warning = warning.replace("in.csv", "other.csv")
     assert warnings_of(other.map_batches(lambda table: table, format="arrow")) == [warning]
+
+
+@pytest.mark.parametrize(("numbers", "warns"), [(8, False), (9, True)])
+def test_nearly_numeric_field_warns_and_names_its_file(path, warnings_of, numbers, warns):
+    path.write_text("\n".join(["price", "#N/A", *map(str, range(numbers))]))
+    warnings = warnings_of(Dataset.read(path.parent))
+    assert ["'price'" in text and "in.csv" in text for text in warnings] == [True] * warns
 
 
 def test_take_warns_too(path, capsys):
