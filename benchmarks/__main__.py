@@ -47,6 +47,7 @@ BENCHMARKS = {
     "aggregate": "sums and counts by a field of 20 million Parquet rows, beside DuckDB",
     "questions": "questions to tables in Parquet and CSV, beside Dask, Polars and DuckDB",
     "tpch": "the 22 queries of TPC-H with decimals, beside DuckDB",
+    "databases": "copying a table in SQLite and PostgreSQL, beside pandas",
     "sort": "a million records in order, beside the same",
     "streaming": "executables in one map and one reduce task, beside cat | map | sort | reduce",
     "index": "an inverted index, beside the same",

@@ -81,6 +81,7 @@ USED_ONLY_IN = {
         "mapreduce.dataset.computable",  # only for annotations: see public/test_signatures.py
     ),
     "duckdb": ("mapreduce.data.sql.database",),
+    "psycopg": ("mapreduce.data.databases.postgres",),
     "pyinstrument": ("mapreduce.features.diagnostics.profiling",),
     "click": ("dynamo.cli",),
     "rich": ("dynamo.cli", "mapreduce.runners.bars"),

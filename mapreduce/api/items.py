@@ -53,10 +53,7 @@ class Items:
         """Internal: the classes and functions that the items need, as (module, name)."""
         starts = range(0, self.count, self.per_task)
         blocks = [self._pickled(listed[start : start + self.per_task]) for start in starts]
-        # An empty list still has one offset, which points to the end of the file.
-        first = OFFSET_BYTES * max(1, len(blocks))
-        offsets = itertools.accumulate(map(len, blocks[:-1]), initial=first)
-        self.content = b"".join([*(offset.to_bytes(OFFSET_BYTES) for offset in offsets), *blocks])
+        self.content = b"".join([block_index(list(map(len, blocks))), *blocks])
         """Internal: the bytes of the side file that carries the pickled items to the tasks."""
         self.digest = hashlib.sha256(self.content).hexdigest()[:32]
         """Internal: a hash of `content`, which identifies the side file."""
@@ -74,6 +71,14 @@ class Items:
                 "are defined at the top level of a module"
             ) from error
         return file.getvalue()
+
+
+def block_index(block_sizes: list[int]) -> bytes:
+    """Return the offsets that precede blocks of the given sizes in a side file."""
+    # An empty list still has one offset, which points to the end of the file.
+    first = OFFSET_BYTES * max(1, len(block_sizes))
+    offsets = itertools.accumulate(block_sizes[:-1], initial=first)
+    return b"".join(offset.to_bytes(OFFSET_BYTES) for offset in offsets)
 
 
 def seek_block(file: BinaryIO, index: int) -> None:

@@ -552,6 +552,57 @@ class Computable(Generic[T_co]):
         warn(result)
         return result
 
+    def write_database(
+        self,
+        connection: Any,
+        table: str,
+        *,
+        overwrite: bool = False,
+        append: bool = False,
+        runner: Runner | None = None,
+        cluster: str | os.PathLike[str] | Cluster | None = None,
+        processes: int | None = None,
+        reuse: bool = False,
+        **options: Unpack[ActionOptions],
+    ) -> int:
+        """Run the pipeline, load its rows into a PostgreSQL or SQLite table, and commit.
+
+        The commit includes your own uncommitted statements on the connection. After a refusal
+        or failure, the table is unchanged, and those statements are still pending. See
+        docs/guides/databases.md.
+
+        Args:
+            connection: An open connection of sqlite3 or psycopg 3. It is not sent to tasks.
+            table: An existing table, as "name" or "schema.name", without SQL quotes. The rows'
+                fields are matched with its columns by name.
+            overwrite: Replace the table's rows. This is refused if the deletion would cascade to
+                other tables, or if items were rejected or skipped and `max_rejects` is not given.
+            append: Add to the table's rows.
+            **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
+
+        Returns:
+            The number of rows written.
+
+        Raises:
+            JobError: The table is missing, it lacks a column, or it has rows and neither
+                `overwrite` nor `append` is set. The database's own errors are raised as the
+                driver's exceptions.
+
+        Examples:
+            >>> import sqlite3
+            >>> connection = sqlite3.connect(":memory:")
+            >>> _ = connection.execute("create table towns (name text)")
+            >>> Dataset.from_items([{"name": "Oslo"}]).write_database(connection, "towns")
+            1
+            >>> connection.close()
+        """
+        from mapreduce.dataset.running import databases  # lazy: few programs need it
+
+        settings = merge_options(runner, cluster, processes, reuse, options)
+        return databases.write(
+            self._node, connection, table, settings, overwrite=overwrite, append=append
+        )
+
     def explain(
         self,
         *,

@@ -264,6 +264,44 @@ class Dataset(Computable[T_co]):
         return Dataset(Source((), (blocks,), conversions=(batches.FromArrow(), batches.ToRows())))
 
     @staticmethod
+    def from_database(
+        connection: Any,
+        query: str,
+        values: Sequence[Any] | Mapping[str, Any] | None = None,
+        *,
+        per_task: int | None = None,
+        progress: bool | None = None,
+    ) -> Dataset[dict[str, Any]]:
+        """Create a dataset of dicts from the result of a PostgreSQL or SQLite query.
+
+        The query runs immediately, and only once. The rows need not fit into memory: see
+        docs/guides/databases.md.
+
+        Args:
+            connection: An open connection of sqlite3 or psycopg 3. It is not sent to tasks.
+            query: A SELECT statement whose columns have distinct names.
+            values: The values for the query's placeholders, as for the driver's `execute`.
+            per_task: Number of rows per task. By default a small result has about 32 tasks, and
+                a large result has a few MiB in each task.
+            progress: Whether to show the number of rows during a long read. By default only a
+                terminal or notebook shows it.
+
+        Raises:
+            JobError: The connection or the columns are unsuitable. The database's own errors
+                are raised as the driver's exceptions.
+
+        Examples:
+            >>> import sqlite3
+            >>> connection = sqlite3.connect(":memory:")
+            >>> Dataset.from_database(connection, "select ? as town", ["Oslo"]).collect()
+            [{'town': 'Oslo'}]
+            >>> connection.close()
+        """
+        from mapreduce.dataset.running import databases  # lazy: few programs need it
+
+        return Dataset(databases.read(connection, query, values, per_task, progress))
+
+    @staticmethod
     def range(count: int, *, per_task: int | None = None) -> Dataset[int]:
         """Create a dataset of the integers from 0 to `count` - 1.
 

@@ -109,6 +109,21 @@ def copy_bar(
 
 
 @contextmanager
+def labelled_bar() -> Iterator[Callable[[str, float], None]]:
+    """Show a bar, and yield a function that sets its label and completed fraction.
+
+    The bar pulses until the fraction is above 0.
+    """
+    from rich.progress import BarColumn, TextColumn
+
+    with _drawn(BarColumn(), TextColumn("{task.description}"), transient=True) as progress:
+        bar = progress.add_task("", total=None)
+        yield lambda label, done: progress.update(
+            bar, description=label, completed=done, total=1 if done else None
+        )
+
+
+@contextmanager
 def _drawn(
     *columns: "rich.progress.ProgressColumn", transient: bool
 ) -> "Iterator[rich.progress.Progress]":

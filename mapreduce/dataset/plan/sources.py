@@ -36,6 +36,7 @@ from mapreduce.dataset.base.records import (
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.inferred_types import Inferred, InferredTypes
+from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.runners.result import RunResult
 
 ITEM_BYTES = 100
@@ -194,6 +195,8 @@ def known_bytes(source: Source) -> float:
 def _known_bytes(origin: Origin) -> float:
     if isinstance(origin, EncodedTables):
         return len(origin.content)
+    if isinstance(origin, StagedItems):
+        return max(origin.size_bytes, origin.count * ITEM_BYTES)
     if isinstance(origin, Items):
         return origin.count * ITEM_BYTES
     return parsed(str(origin))[0] * ITEM_BYTES if _is_range(origin) else math.inf

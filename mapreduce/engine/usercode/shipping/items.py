@@ -16,6 +16,7 @@ from mapreduce.data.formats import Batch, ReadFormat, TableBatch
 from mapreduce.data.inputs import numbers
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.engine.plan.specs import ITEMS_FILE, SideFile
+from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 
 
 def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, str]:
@@ -33,8 +34,12 @@ def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, 
 
 
 def side_files(all_items: Iterable[Items]) -> Iterator[SideFile]:
-    for items in all_items:
-        yield SideFile(name=ITEMS_FILE + items.digest, path="", content=items.content)
+    """Yield one side file for each distinct content."""
+    for digest, items in {items.digest: items for items in all_items}.items():
+        if isinstance(items, StagedItems):
+            yield SideFile(name=ITEMS_FILE + digest, path=str(items.path))
+        else:
+            yield SideFile(name=ITEMS_FILE + digest, path="", content=items.content)
 
 
 class ReadItems(ReadFormat):

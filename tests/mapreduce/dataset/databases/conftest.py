@@ -1,0 +1,69 @@
+import contextlib
+import functools
+import sqlite3
+import sys
+
+import pytest
+
+from mapreduce.engine.usercode.shipping import staged_items
+from tests import postgres
+from tests.waiting import DEADLINE_S
+
+SQLITE_MODES = {"sqlite": {}, "sqlite-no-isolation": {"isolation_level": None}}
+if sys.version_info >= (3, 12):
+    SQLITE_MODES["sqlite-autocommit"] = {"autocommit": True}
+    SQLITE_MODES["sqlite-no-autocommit"] = {"autocommit": False}
+POSTGRES_MODES = {"postgres": {}, "postgres-autocommit": {"autocommit": True}}
+
+
+@pytest.fixture(scope="module")
+def postgres_address():
+    """A function that starts the module's server at its first call, and returns the address."""
+    with contextlib.ExitStack() as stack:
+        yield functools.cache(lambda: stack.enter_context(postgres.server()))
+
+
+@pytest.fixture
+def connect_postgres(postgres_address):
+    """A function that connects to a PostgreSQL database, which is empty at first."""
+    if not postgres.programs():
+        pytest.skip("needs PostgreSQL")
+    psycopg = pytest.importorskip("psycopg")
+    with psycopg.connect(postgres_address()) as connection:
+        connection.execute("drop schema public cascade; create schema public")
+    with contextlib.ExitStack() as stack:
+        yield lambda **options: stack.enter_context(
+            contextlib.closing(psycopg.connect(postgres_address(), **options))
+        )
+
+
+@pytest.fixture
+def connect_sqlite(tmp_path):
+    """A function that connects to an SQLite file, with foreign keys enforced."""
+
+    def connect(autocommit=None, timeout=DEADLINE_S, **options):
+        connection = sqlite3.connect(tmp_path / "test.db", timeout=timeout, **options)
+        stack.callback(connection.close)
+        connection.execute("pragma foreign_keys = on")  # ignored within a transaction
+        if autocommit is not None:
+            connection.autocommit = autocommit
+        return connection
+
+    with contextlib.ExitStack() as stack:
+        yield connect
+
+
+@pytest.fixture(
+    params=[*SQLITE_MODES, *(pytest.param(mode, marks=pytest.mark.slow) for mode in POSTGRES_MODES)]
+)
+def connect(request, postgres_address):
+    """A function that connects to either database, in each transaction mode of its driver."""
+    connect = request.getfixturevalue(f"connect_{request.param.partition('-')[0]}")
+    return lambda: connect(**(SQLITE_MODES | POSTGRES_MODES)[request.param])
+
+
+@pytest.fixture
+def staging_early(monkeypatch):
+    """Make a few hundred rows enough to be staged on disk."""
+    monkeypatch.setattr(staged_items, "MAX_HELD_BYTES", 20_000)
+    monkeypatch.setattr(staged_items, "TASK_BYTES", 20_000)

@@ -1,0 +1,158 @@
+"""The values, locks and schemas that are specific to PostgreSQL."""
+
+import datetime
+from concurrent.futures import ThreadPoolExecutor
+
+import numpy
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.errors import JobError
+from tests.mapreduce.dataset.databases.support import INLINE, begin, commit, numbers_in, rows
+from tests.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+LITERALS = [
+    "123456789012345678901234567890.1234567890::numeric",
+    "'NaN'::numeric",
+    "9223372036854775807",
+    "0.1::float4",
+    "'-Infinity'::float8",
+    "true",
+    r"E'Malmö\t\\N\n'",
+    r"'\x00ff5c'::bytea",
+    "'2026-10-25 02:30:00.000001+01'::timestamptz",  # in Oslo, the second 02:30 of that night
+    "'0001-01-01 00:00'::timestamp",
+    "'12:00+05:30'::timetz",
+    "'2026-03-01'::date",
+    "'3 days 00:00:00.5'::interval",
+    "gen_random_uuid()",
+    """'{"a": [1, null, 0.5, "é"], "b": 123456789012345678901234567890}'::jsonb""",
+    """'"7"'::json""",
+    "'[]'::jsonb",
+    """array['"7"', '{"a": 1}', '[2]', null]::jsonb[]""",
+    "array[[1, null], [3, 4]]",
+    "array['a,b', 'NULL', null, '']",
+    "'{}'::uuid[]",
+    "array[now()]",
+    "'10.0.0.0/8'::cidr",
+    "int4range(1, 5)",
+]
+
+
+@pytest.fixture
+def db(connect_postgres):
+    return commit(connect_postgres(), "create table t (n int)", "insert into t values (0)")
+
+
+def test_values_come_back_exactly(db):
+    columns = ", ".join(f"{literal} as c{index}" for index, literal in enumerate(LITERALS))
+    commit(
+        db,
+        "set time zone 'Europe/Oslo'",
+        f"create table source as select {columns}",
+        "insert into source default values",
+        "create table target (like source)",
+    )
+    Dataset.from_database(db, "table source").map(dict).write_database(db, "target")
+    source, target = (db.execute(f"select r::text from {name} r") for name in ("source", "target"))
+    assert target.fetchall() == source.fetchall()
+
+
+def test_numpy_values_fill_array_and_json_columns(db):
+    commit(db, "create table vectors (n int, vector real[], details jsonb)")
+    row = {"n": numpy.int8(1), "vector": numpy.ones(2), "details": {"best": numpy.float32(0.5)}}
+    Dataset.from_items([row]).write_database(db, "vectors", **INLINE)
+    assert db.execute("table vectors").fetchall() == [(1, [1.0, 1.0], {"best": 0.5})]
+
+
+@pytest.mark.parametrize(
+    ("column", "value"),
+    [
+        ("timestamp", datetime.datetime(2026, 3, 1, tzinfo=datetime.UTC)),
+        ("timestamptz", datetime.datetime(2026, 3, 1)),
+        ("timestamptz[]", [datetime.datetime(2026, 3, 1)]),
+        ("time", datetime.time(12, tzinfo=datetime.UTC)),
+    ],
+)
+def test_time_zone_is_neither_dropped_nor_assumed(db, column, value):
+    commit(db, f"create table times (n {column})")
+    with pytest.raises(JobError, match="time zone, unlike the value"):
+        rows(value).write_database(db, "times", **INLINE)
+
+
+def test_overwrite_of_a_qualified_table_keeps_its_index_and_grants(db):
+    commit(
+        db,
+        'create schema "Reports" create table t (n int) create index by_n on t (n)',
+        'grant select on "Reports".t to public',
+    )
+    for number in 1, 2:
+        rows(number).write_database(db, "Reports.t", overwrite=True, **INLINE)
+    assert (numbers_in(db, '"Reports".t'), numbers_in(db)) == ([2], [0])
+    assert db.execute("select 1 from pg_indexes where indexname = 'by_n'").fetchall()
+    grant = "select has_table_privilege('public', %s, 'select')"
+    assert db.execute(grant, ['"Reports".t']).fetchone() == (True,)
+
+
+@pytest.mark.parametrize(
+    "definitions",
+    [
+        "create table parent (n int); create table child () inherits (parent)",
+        "create table parent (n int primary key) partition by list (n);"
+        "create table part partition of parent default;"
+        "create table child (n int references part on delete cascade)",
+    ],
+)
+def test_cascade_through_inheritance_or_a_partition_is_refused(db, definitions):
+    commit(db, definitions, "insert into parent values (0)")
+    with pytest.raises(JobError, match="would cascade to child:"):
+        rows(1).write_database(db, "parent", overwrite=True, **INLINE)
+
+
+@pytest.mark.parametrize("isolation", ["read committed", "repeatable read"])
+def test_overwrite_waits_for_another_writer_and_replaces_its_rows(db, connect_postgres, isolation):
+    commit(db, f"set default_transaction_isolation = '{isolation}'")
+    other = connect_postgres()
+    begin(other, "insert into t values (5)")
+    with ThreadPoolExecutor() as threads:
+        writing = threads.submit(rows(1).write_database, db, "t", overwrite=True, **INLINE)
+        waiting = "select 1 from pg_locks where not granted"
+        wait_until(lambda: writing.done() or other.execute(waiting).fetchall(), "the overwrite")
+        other.commit()
+        writing.result()
+    assert numbers_in(db) == [1]
+
+
+def test_connection_that_is_lost_in_the_load_leaves_the_old_rows(db, connect_postgres):
+    commit(db, "alter table t add check (n < 2 or pg_terminate_backend(pg_backend_pid()))")
+    with pytest.raises(db.OperationalError):
+        rows(1, 2).write_database(db, "t", overwrite=True, **INLINE)
+    assert numbers_in(connect_postgres()) == [0]
+
+
+def test_load_in_a_transaction_block_is_committed_by_that_block(db, connect_postgres):
+    with db.transaction():
+        rows(1).write_database(db, "t", append=True, **INLINE)
+        assert numbers_in(connect_postgres()) == [0]
+    assert numbers_in(connect_postgres()) == [0, 1]
+
+
+def test_failed_transaction_is_refused_and_can_be_rolled_back(db):
+    with pytest.raises(db.DataError):
+        db.execute("select 1 / 0")
+    with pytest.raises(JobError, match="rollback"):
+        Dataset.from_database(db, "table t")
+    db.rollback()
+    assert numbers_in(db) == [0]
+
+
+def test_row_factory_and_prepared_statements_do_no_harm(db, connect_postgres):
+    from psycopg.rows import dict_row
+
+    custom = connect_postgres(row_factory=dict_row, prepare_threshold=0)
+    rows(1).write_database(custom, "t", overwrite=True, **INLINE)
+    commit(db, "alter table t add note text")
+    rows(2).write_database(custom, "t", overwrite=True, **INLINE)
+    assert Dataset.from_database(custom, "table t").collect(**INLINE) == [{"n": 2, "note": None}]
