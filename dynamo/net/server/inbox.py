@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 import gevent.event
 
 from dynamo.net.transport.queue import EnvelopeQueue
+from dynamo.net.transport.waiting import wait_for
 from dynamo.protocol.messages import Envelope, Get, ListKeys, Put
 
 SLICE_BYTES = 64 << 10
@@ -40,7 +41,7 @@ class Inbox:
     def put(self, requests: Sequence[Envelope]) -> list[Envelope]:
         """Add requests, and return those that were rejected because their queue is full."""
         self._filled.set()
-        parts = [(queue, group) for queue, group in self._sorted(requests) if group]
+        parts = self._sorted(requests)
         return [request for queue, group in parts if not queue.put(group) for request in group]
 
     def force(self, envelopes: Sequence[Envelope]) -> None:
@@ -83,7 +84,7 @@ class Inbox:
     def wait(self, timeout_s: float | None) -> None:
         """Return when there is an envelope, after `wake`, or after `timeout_s`."""
         if not self:
-            self._filled.wait(timeout_s)
+            wait_for(self._filled, timeout_s)
         self._filled.clear()
 
     def wake(self) -> None:
@@ -94,4 +95,5 @@ class Inbox:
         new: list[Envelope] = []
         for envelope in envelopes:
             (new if type(envelope.message) in _NEW_WORK else begun).append(envelope)
-        return [(self._begun, begun), (self._new, new)]
+        parts = (self._begun, begun), (self._new, new)
+        return [(queue, group) for queue, group in parts if group]

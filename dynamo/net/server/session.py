@@ -9,6 +9,7 @@ import gevent.event
 from dynamo.net import wire
 from dynamo.net.server.metrics import Begun, Metrics
 from dynamo.net.transport.queue import Budget, EnvelopeQueue
+from dynamo.net.transport.waiting import wait_for
 from dynamo.net.wire import NO_CONNECTION, ConnectionId
 from dynamo.protocol.messages import Envelope, ErrorReason, ErrorReply, Message, Progress
 
@@ -149,7 +150,7 @@ class Session:
         self._connection = connection
         is_application = self.heard_at < self._application_at + APPLICATION_S
         if self.in_progress > (len(self._bulk) if is_application else 0):
-            self._settled.wait(hold_s)
+            wait_for(self._settled, hold_s)
         if connection != self._connection:
             return []
         return self._ready.take(wire.FRAME_LIMIT_BYTES)

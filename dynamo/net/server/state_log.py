@@ -97,9 +97,12 @@ class StateLog:
             self._up = node.members.up
         if node.view.table is not self._ring_state:
             self._check_ring(node)
-        self._check_hints(node.hints.hint_counts.keys(), node.hints.delivered, now)
-        self._check_refusals(refused, now)
-        self._check_repairs(node.corruption.waiting, node.corruption.repaired, now)
+        if node.hints.hint_counts or self._hints:
+            self._check_hints(node.hints.hint_counts.keys(), node.hints.delivered, now)
+        if refused:
+            self._check_refusals(refused, now)
+        if node.corruption.waiting or node.corruption.repaired or self._corruption:
+            self._check_repairs(node.corruption.waiting, node.corruption.repaired, now)
         self._check_dropped(node.corruption.dropped)
         self._check_unknown(node.bootstrap)
 
@@ -120,8 +123,10 @@ class StateLog:
 
     def next_check(self) -> float | None:
         """Return when `check` must next run to log the end of an episode, or None."""
+        if not (self._hints or self._refusals or self._corruption):
+            return None
         episodes = [*self._hints.values(), *self._refusals.values(), *self._corruption.values()]
-        at = min((episode.over_at for episode in episodes), default=math.inf)
+        at = min(episode.over_at for episode in episodes)
         return None if at == math.inf else at
 
     def status(self, now: float) -> dict[str, Any]:

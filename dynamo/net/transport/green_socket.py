@@ -43,9 +43,11 @@ class GreenSocket(Socket):  # type: ignore[misc]
         self._signal.start(self._wake)
 
     def recv_multipart(self, flags: int = 0, copy: bool = True, track: bool = False) -> Any:
-        if self.get(EVENTS) & _IN:
+        has_message = self.get(EVENTS) & _IN
+        if has_message:
             gevent.sleep(0)  # yield, so that one busy socket can't starve other greenlets
-        if not self.get(EVENTS) & _IN:
+            has_message = self.get(EVENTS) & _IN
+        if not has_message:
             _wait(self._receivers)
         parts = [Backend.recv(self, _NOW, copy=False)]
         while parts[-1].more:
@@ -54,8 +56,14 @@ class GreenSocket(Socket):  # type: ignore[misc]
         return [part.bytes for part in parts] if copy else parts
 
     def send_multipart(
-        self, parts: Sequence[Any], flags: int = 0, copy: bool = True, track: bool = False
+        self,
+        parts: Sequence[Any],
+        flags: int = 0,
+        copy: bool = True,
+        track: bool = False,
+        timeout_s: float | None = None,
     ) -> None:
+        """Send a message. Raise `TimeoutError` if the send queue stays full for `timeout_s`."""
         first, *others = parts
         while True:
             try:
@@ -66,7 +74,8 @@ class GreenSocket(Socket):  # type: ignore[misc]
             except Again:
                 # The send queue is full, or the connection ended before the last frame. Either
                 # way nothing was sent, so retry the whole message.
-                _wait(self._senders)
+                with gevent.Timeout(timeout_s, TimeoutError):
+                    _wait(self._senders)
         self._check()
 
     def close(self, linger: int | None = None) -> None:

@@ -3,6 +3,7 @@
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from itertools import repeat
 
 import gevent.event
 
@@ -37,15 +38,14 @@ class EnvelopeQueue:
 
     def put(self, envelopes: Sequence[Envelope]) -> bool:
         """Add all `envelopes` and return True, or add none and return False if they don't fit."""
-        sizes = [wire.estimated_bytes(envelope) for envelope in envelopes]
+        sizes = list(map(wire.estimated_bytes, envelopes))
         added = sum(sizes)
         budget = self._budget
         if self._items and self.bytes + added > LIMIT_BYTES:
             return False
         if budget.used_bytes and budget.used_bytes + added > budget.limit_bytes:
             return False
-        now = time.monotonic()
-        self._items.extend([(size, now, envelope) for size, envelope in zip(sizes, envelopes)])
+        self._items.extend(zip(sizes, repeat(time.monotonic()), envelopes))
         self._count(added)
         return True
 
@@ -54,9 +54,8 @@ class EnvelopeQueue:
 
         Use this only for envelopes whose number is bounded elsewhere, such as replies.
         """
-        sizes = [wire.estimated_bytes(envelope) for envelope in envelopes]
-        now = time.monotonic()
-        items = [(size, now, envelope) for size, envelope in zip(sizes, envelopes)]
+        sizes = list(map(wire.estimated_bytes, envelopes))
+        items = list(zip(sizes, repeat(time.monotonic()), envelopes))
         self._items.extendleft(reversed(items))
         self._count(sum(sizes))
 

@@ -22,6 +22,7 @@ from dynamo.net.identity import ANY_CLUSTER
 from dynamo.net.transport import events, parts
 from dynamo.net.transport.events import Event
 from dynamo.net.transport.sockets import SocketContext, shared
+from dynamo.net.transport.waiting import wait_for
 from dynamo.net.transport.zero_copy import needs_copy
 
 ROUND_TRIPS = 5
@@ -100,14 +101,14 @@ class Client:
         began_at = time.monotonic()
         answer = self._answers[bytes(id)] = AsyncResult()
         try:
-            # Don't store the error in a variable: its traceback would form a reference cycle.
-            with gevent.Timeout(limit_s, zerorpc.TimeoutExpired(limit_s, f"calling {method}")):
-                self._send(id, message, part_bytes)
+            self._send(id, message, part_bytes, limit_s)
             while not answer.ready():
                 left_s = max(began_at, self._moved_at) + limit_s + self._delay_s - time.monotonic()
                 if left_s <= 0:
-                    raise zerorpc.TimeoutExpired(limit_s, f"calling {method}")
-                answer.wait(left_s)
+                    raise TimeoutError
+                wait_for(answer, left_s)
+        except TimeoutError:
+            raise zerorpc.TimeoutExpired(limit_s, f"calling {method}") from None
         finally:
             del self._answers[bytes(id)]
         event: Event = answer.get()
@@ -128,13 +129,17 @@ class Client:
         # A quick call corrects a latency that was overestimated because this process was busy.
         self._delay_s = min(self._delay_s, ROUND_TRIPS * took_s)
 
-    def _send(self, id: msgspec.Raw, message: bytes, part_bytes: int) -> None:
+    def _send(self, id: msgspec.Raw, message: bytes, part_bytes: int, timeout_s: float) -> None:
         if not parts.needs_parts(message, part_bytes):
-            self.socket.send_multipart([b"", message], copy=needs_copy(message))
+            self.socket.send_multipart(
+                [b"", message], copy=needs_copy(message), timeout_s=timeout_s
+            )
             return
         for part in parts.cut(message, part_bytes):
             encoded = events.encode({"message_id": id, "v": 3}, events.PART, part)
-            self.socket.send_multipart([b"", encoded], copy=needs_copy(encoded))
+            self.socket.send_multipart(
+                [b"", encoded], copy=needs_copy(encoded), timeout_s=timeout_s
+            )
 
     def _read(self) -> None:
         with events.until_closed(self.socket):
