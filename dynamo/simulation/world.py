@@ -29,6 +29,9 @@ PARTITIONS = 8
 NEIGHBOURS = 16
 """The number of candidates that `neighbour_of` tries to find a second key with the same owners."""
 
+BATCHED_SHARE = 0.25
+"""The share of requests that are treated as part of a larger frame, which always needs a step."""
+
 EPOCH_S = 1_000_000.0
 """Wall clock time when a world begins; large enough for a clock to be set back by hours."""
 
@@ -55,6 +58,7 @@ class Machine:
         self._world = world
         self._clock = world.clock
         self._random = world.plan.stream(f"machine {name}")
+        self._batching = world.plan.stream(f"batching {name}")
         self.node: Node | None = None
         """The running node, or None while the machine is down."""
         self._up: frozenset[str] = frozenset()
@@ -228,9 +232,23 @@ class Machine:
     def receive(self, envelope: Envelope) -> bool:
         if self.node is None:
             return False
-        self._accept(envelope)
-        self._step_in_time()
+        if not self._read_now(envelope):
+            self._accept(envelope)
+            self._step_in_time()
         return True
+
+    def _read_now(self, request: Envelope) -> bool:
+        """Try to answer `request` without a step, even during a commit. Return True on success."""
+        if self.node is None or self._paused or not self._world.plan.direct_reads:
+            return False
+        is_overdue = self._watch and self._watch.is_overdue(self._now)
+        if is_overdue or self._batching.random() < BATCHED_SHARE:
+            return False
+        reply = self.node.read_now(request, self._now, self._world.wall + self.wall_error_s)
+        if reply is not None:
+            self.node.on_answered(request, reply.message, self._work_s, self._now)
+            self.send([reply])
+        return reply is not None
 
     def _accept(self, envelope: Envelope) -> None:
         message = envelope.message
@@ -378,6 +396,7 @@ class Machine:
         self.disk.commit(step.writes, sync=step.sync, use_reserve=True)
         self.commits += 1
         if self.node is not None:
+            self.node.on_committed()
             self._world.wrong_trees.update(
                 tree_checks.check_commit(self.node, self.disk, step.writes)
             )

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from dynamo.protocol.messages import GetReply
+from dynamo.protocol.messages import FetchCopies, Get, GetReply
 from dynamo.protocol.replica.pages import Pages
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
@@ -31,6 +31,21 @@ def test_direct_reads_and_scans_return_values():
     assert not run.violations
     assert any(get.is_direct and get.siblings.values for get in run.history.of_kind("get"))
     assert any(any(scan.scanned.values()) for scan in run.history.of_kind("scan"))
+
+
+def test_nodes_read_immediately_also_between_a_step_and_its_commit():
+    outcomes = set()
+
+    class Recording(Machine):
+        def _read_now(self, request):
+            is_answered = super()._read_now(request)
+            if is_answered:
+                outcomes.add((type(request.message), self._committing is not None))
+            return is_answered
+
+    plan = Plan(seed=1, keys=12, operations=80, direct_reads=0.5)
+    assert not simulate(plan, machine_type=Recording).violations
+    assert outcomes == {(Get, False), (Get, True), (FetchCopies, False), (FetchCopies, True)}
 
 
 def test_direct_read_that_misses_a_write_is_detected():

@@ -4,7 +4,8 @@
 
 A commit runs in a thread. Meanwhile the gevent hub accepts calls, whose requests form the
 batch of the next step (group commit). If a commit is overdue, the driver declines the
-requests that other nodes can serve: see `dynamo.protocol.cluster.disk_watch`.
+requests that other nodes can serve: see `dynamo.protocol.cluster.disk_watch`. Most reads of a
+single local copy need no step, and are answered at once.
 
 If a commit fails, the node's memory is ahead of its disk, but none of the lost writes has
 been acknowledged. Without restarting the process, the driver loads a read-only `Node` from
@@ -38,6 +39,7 @@ from dynamo.errors import DynamoError, NodeFailed, Overloaded, ReadOnly, Unreach
 from dynamo.keyfiles import Role
 from dynamo.net import traffic, wire
 from dynamo.net.identity import Incompatible, other_node
+from dynamo.net.server.busy_period import BusyPeriod
 from dynamo.net.server.folder_guard import FolderGuard, needs_check
 from dynamo.net.server.inbox import Inbox
 from dynamo.net.server.metrics import Metrics
@@ -50,6 +52,7 @@ from dynamo.net.transport.failures import failure
 from dynamo.net.transport.link import HOLD_S, Links, PeerRestarted, PeerStopped
 from dynamo.net.transport.queue import Budget
 from dynamo.net.transport.sockets import shared
+from dynamo.net.transport.waiting import wait_for
 from dynamo.protocol.cluster.disk_watch import DiskWatch
 from dynamo.protocol.messages import (
     Envelope,
@@ -116,6 +119,7 @@ class NodeLoop:
         self._disk = disk
         self._watch = DiskWatch()
         self._inbox = Inbox()
+        self._busy = BusyPeriod()
         self._sessions: dict[str, Session] = {}
         self._guard = FolderGuard(self.read)
         self._unchecked: dict[int, Envelope] = {}
@@ -151,9 +155,25 @@ class NodeLoop:
         if address in self.node.view.members:
             self._state_log.heard(address, time.monotonic())
             self._links.heard(address)
+        is_only_request = decoded.unanswered == len(decoded.envelopes) == 1 and not refused
+        if is_only_request and (reply := self._read_now(decoded.envelopes[0])):
+            return wire.encode(wire.Frame(self.node.name, 0, [reply]))
         session = self._submit(address, decoded.envelopes, caller)
         ready = session.collect(HOLD_S, decoded.connection) + session.take_progress()
         return wire.encode(wire.Frame(self.node.name, session.undelivered, ready + refused))
+
+    def _read_now(self, request: Envelope) -> Envelope | None:
+        """Return the reply to `request` if the node can answer it without a step."""
+        now = time.monotonic()
+        if self._watch.is_overdue(now):  # reading a disk that hangs would block the whole server
+            return None
+        reply = self.node.read_now(request, now, time.time())
+        if reply is not None:
+            self.handled[type(request.message).__name__] += 1
+            for kind, _, keys in self.metrics.begun([request]).values():
+                self.metrics.answered((kind, now, keys))
+            self._on_answered(request, reply.message, self._busy.earliest_arrival(now))
+        return reply
 
     def ask(
         self,
@@ -258,8 +278,11 @@ class NodeLoop:
         if time.monotonic() >= self._poll_at:
             self._poll_disk()
         began = time.monotonic()
+        self._busy.begin(began)
         step = self.node.step(self._next_envelopes(), began, time.time())
-        self.node.admission.on_step(time.monotonic() - began, began)
+        ended = time.monotonic()
+        self._busy.end(ended)
+        self.node.admission.on_step(ended - began, began)
         self._send(step.before_commit)
         if self._committed(self._watch.with_probe(step, time.monotonic())):
             self._send(step.after_commit)
@@ -295,7 +318,9 @@ class NodeLoop:
             yield from self._with_remaining_timeouts(envelopes, waited_s)
             # Let other greenlets answer calls, or callers would consider this node down.
             if self._inbox:
+                self._busy.end(time.monotonic())
                 gevent.idle(get_hub().loop.MAXPRI)
+                self._busy.begin(time.monotonic())
 
     def _with_remaining_timeouts(
         self, envelopes: list[Envelope], waited_s: float
@@ -342,10 +367,11 @@ class NodeLoop:
         commit = partial(self._disk.commit, use_reserve=self.node.deletes_only)
         result = _start_in_thread(lambda: commit(step.writes, sync=step.sync))
         while not result.ready() and (left_s := self._watch.due_at - time.monotonic()) > 0:
-            result.wait(left_s)
+            wait_for(result, left_s)
         if not result.ready():
             self._give_back()
         _result_of(result)
+        self.node.on_committed()
         self._watch.end(time.monotonic())
         self.metrics.committed(len(step.writes), began)
         if self._disk.needs_rebuild:  # a node's first commit contains its bootstrap markers
@@ -372,6 +398,7 @@ class NodeLoop:
 
     def _poll_disk(self) -> None:
         """Replace the node if its disk accepts writes again, or at least deletes."""
+        self.node.is_recovering = True
         try:
             _in_thread(self._disk.recover)
         except ReadOnly as error:
@@ -387,6 +414,7 @@ class NodeLoop:
 
     def _recover_from(self, error: Unreadable) -> None:
         """Fail all unanswered requests, so that they are tried elsewhere, and replace the node."""
+        self.node.is_recovering = True
         detail = f"{self.node.name} {error}"
         self._state_log.unreadable(str(error), time.monotonic())
         while not self._stopping:
@@ -460,7 +488,7 @@ class NodeLoop:
     def _until_wake(self) -> float | None:
         """Return the seconds until the next timer is due, or None if no timer is set."""
         wakes = self.node.next_wake(), self._state_log.next_check(), self._poll_at
-        wake_at = min(at for at in (*wakes, self._watch.probe_at) if at is not None)
+        wake_at = min([at for at in (*wakes, self._watch.probe_at) if at is not None])
         return None if wake_at == math.inf else max(wake_at - time.monotonic(), 0.0)
 
     def _submit(self, address: str, envelopes: list[Envelope], caller: Caller = ANYONE) -> Session:

@@ -15,6 +15,7 @@ from dynamo.net.server import loop
 from dynamo.net.server.loop import NodeLoop
 from dynamo.net.server.session import Session
 from dynamo.net.transport import queue
+from dynamo.protocol.admission import monitor
 from dynamo.protocol.cluster import disk_watch
 from dynamo.protocol.messages import (
     Envelope,
@@ -203,6 +204,35 @@ def test_while_a_commit_hangs_requests_are_given_back_unless_they_have_no_other_
     yield_until(lambda: not bench.loop.status()["overdue_s"], "its recovery")
     assert bench.loop.handled["Put"] == 2
     assert "n1: its disk is slow" in caplog.text
+
+
+def test_direct_read_is_answered_and_measured_during_a_commit(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def hanging(writes: Sequence[Write], *, sync: bool, use_reserve: bool) -> None:
+        may_commit.wait(DEADLINE_S)
+        commit(writes, sync=sync)
+
+    bench.exchange(put(1))
+    may_commit = Event()
+    commit = bench.disk.commit
+    monkeypatch.setattr(bench.disk, "commit", hanging)
+    monkeypatch.setattr(monitor, "RECENT_S", FOREVER_S)
+    bench.loop.node.admission.target_s = 0.1
+    writing = gevent.spawn(bench.exchange, put(2), caller="writer")
+    yield_until(lambda: bench.loop.handled["Put"] == 2, "the step")
+    get = Envelope("client", "n1", Get(3, ("key 1",), asked=("n1",)), is_application=True)
+    try:
+        for _ in range(monitor.MIN_REQUESTS):
+            answer = wire.decode(bench.loop.exchange(wire.encode(wire.Frame("client", 1, [get]))))
+            assert answer.envelopes[0].message.siblings[0].values == (b"v",)
+    finally:
+        may_commit.set()
+        writing.get()
+    status = bench.loop.status()
+    assert status["handled"]["Get"] == monitor.MIN_REQUESTS
+    assert bench.loop.metrics._recent.total("get").total() == monitor.MIN_REQUESTS
+    assert status["bulk_work"]["application_p99_ms"] > 0
 
 
 def test_a_put_that_needs_no_fsync_costs_none_and_a_get_no_commit(bench: Bench) -> None:
