@@ -70,6 +70,11 @@ class Figures(NamedTuple):
     """The neighbour's time beside the application."""
     busy_cores: float
     fsync_p99_ms: float
+    get_median_ms: float
+    get_p99_ms: float
+    put_median_ms: float
+    put_p99_ms: float
+    """Like `put_median_ms`, this is 0 if the application only reads."""
     alone_s: float = 0.0
     unyielding_p99_ms: float = 0.0
     """With `latency_target_ms = 0`. Like `alone_s`, it is 0 if it was not measured."""
@@ -96,6 +101,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--missed", type=int, default=MISSED_KEYS, help="keys, for `return`")
     parser.add_argument("--seconds", type=float, default=20.0, help="for `alone` and `spin`")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--reads-only", action="store_true", help="the application sends no puts")
     parser.add_argument("--target-ms", help="latency_target_ms of cluster.ini")
     parser.add_argument("--folder", type=Path, help="keeps the filled store for the next run")
     parser.add_argument(
@@ -105,7 +111,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def report(rows: dict[str, Figures]) -> None:
-    """Print the application's latencies, and then what yielding gains and costs."""
+    """Print the application's latencies, also by kind, and then what yielding gains and costs."""
     print(
         "| beside | median, ms | 99%, ms | 99.9%, ms | 99% ÷ busy CPUs "
         "| CPU use, cores | bare fsync, 99%, ms |"
@@ -117,6 +123,12 @@ def report(rows: dict[str, Figures]) -> None:
             f"| {NEIGHBOURS[name]} | {row.median_ms:,.0f} | {row.p99_ms:,.0f} "
             f"| {row.p99_9_ms:,.0f} | {ratio} | {row.busy_cores:.1f} | {row.fsync_p99_ms:,.1f} |"
         )
+    print("\n| beside | gets: median, ms | gets: 99%, ms | puts: median, ms | puts: 99%, ms |")
+    print("|---|" + "---:|" * 4)
+    for name, row in rows.items():
+        figures = row.get_median_ms, row.get_p99_ms, row.put_median_ms, row.put_p99_ms
+        cells = " | ".join(f"{figure:,.1f}" if figure else "" for figure in figures)
+        print(f"| {NEIGHBOURS[name]} | {cells} |")
     if bulk_rows := {name: row for name, row in rows.items() if row.alone_s}:
         print(
             "\n| bulk work | 99% with yielding, ms | 99% without, ms "
@@ -135,13 +147,15 @@ def measure(folder: Path, name: str, options: argparse.Namespace) -> Figures:
     def served(target_ms: str | None) -> Figures:
         loads: list[machine.MachineLoad] = []
         with neighbour(folder, name, options, target_ms) as (client, work):
-            latencies, beside_s = serve(
+            gets, puts, beside_s = serve(
                 client,
                 int(KEYS * options.scale),
                 lambda: loads.append(machine.load_during(work, folder)),
+                options.reads_only,
             )
-        median, p99, p99_9 = (1000 * latencies[int(len(latencies) * q)] for q in (0.5, 0.99, 0.999))
-        return Figures(median, p99, p99_9, beside_s, *loads[0])
+        overall = quantiles_ms(gets + puts, 0.5, 0.99, 0.999)
+        by_kind = quantiles_ms(gets, 0.5, 0.99) + quantiles_ms(puts, 0.5, 0.99)
+        return Figures(*overall, beside_s, *loads[0], *by_kind)
 
     figures = served(options.target_ms)
     if name in CONTROLS or options.latency_only:
@@ -151,6 +165,11 @@ def measure(folder: Path, name: str, options: argparse.Namespace) -> Figures:
     return figures._replace(alone_s=alone_s, unyielding_p99_ms=served("0").p99_ms)
 
 
+def quantiles_ms(latencies: Latencies, *shares: float) -> list[float]:
+    ordered = sorted(latencies) or [0.0]
+    return [1000 * ordered[int(len(ordered) * share)] for share in shares]
+
+
 def timed(work: Callable[[], object], after_s: float = 0.0) -> float:
     time.sleep(after_s)
     began = time.monotonic()
@@ -158,28 +177,49 @@ def timed(work: Callable[[], object], after_s: float = 0.0) -> float:
     return time.monotonic() - began
 
 
-def serve(client: Client, keys: int, work: Callable[[], object]) -> tuple[Latencies, float]:
-    """`at_rate` for gets of stored keys, and puts of new ones."""
+def serve(
+    client: Client, keys: int, work: Callable[[], object], reads_only: bool
+) -> tuple[Latencies, Latencies, float]:
+    """Get stored keys and put new keys beside `work`.
+
+    Returns the latencies of the gets, those of the puts, and the seconds that `work` took.
+    """
+
+    def is_get(number: int) -> bool:
+        return reads_only or number % 2 == 1
 
     def begin(number: int) -> "Future[Any]":
-        if number % 2:
+        if is_get(number):
             return client.get_async(f"user:{random.randrange(keys)}")
         return client.put_async(f"cart:{number}", os.urandom(500))
 
-    return at_rate(begin, work)
+    latencies, work_s = _time_requests(begin, work)
+    gets = [took_s for number, took_s in latencies if is_get(number)]
+    puts = [took_s for number, took_s in latencies if not is_get(number)]
+    return gets, puts, work_s
 
 
 def at_rate(
     begin: Callable[[int], "Future[Any]"], work: Callable[[], object]
 ) -> tuple[Latencies, float]:
-    """The sorted latencies beside `work`, and its seconds. `begin` starts the request with a
-    number. Raises if a request fails."""
-    latencies: Latencies = []
+    """Return the sorted latencies of requests beside `work`, and the seconds that `work` took.
+
+    `begin` starts the request with the given number. Raises if a request fails.
+    """
+    latencies, work_s = _time_requests(begin, work)
+    return sorted(took_s for _, took_s in latencies), work_s
+
+
+def _time_requests(
+    begin: Callable[[int], "Future[Any]"], work: Callable[[], object]
+) -> tuple[list[tuple[int, float]], float]:
+    """Work like `at_rate`, but return a (number, latency) pair for each request."""
+    latencies: list[tuple[int, float]] = []
     requests: list[Future[Any]] = []
 
-    def note(due: float, request: "Future[Any]") -> None:
+    def note(number: int, due: float, request: "Future[Any]") -> None:
         if due >= began + LEAD_S:
-            latencies.append(time.monotonic() - due)
+            latencies.append((number, time.monotonic() - due))
 
     with ThreadPoolExecutor(1) as thread:
         began, working = time.monotonic(), thread.submit(timed, work, LEAD_S)
@@ -187,10 +227,10 @@ def at_rate(
             due = began + len(requests) / RATE
             time.sleep(max(due - time.monotonic(), 0.0))
             requests.append(begin(len(requests)))
-            requests[-1].add_done_callback(partial(note, due))
+            requests[-1].add_done_callback(partial(note, len(requests) - 1, due))
     for request in requests:
         request.result()
-    return sorted(latencies), working.result()
+    return latencies, working.result()
 
 
 # The cluster and the neighbours ------------------------------------------------------------------
