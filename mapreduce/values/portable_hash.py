@@ -335,7 +335,7 @@ def _order_of_object(key: Any) -> Order:
         rank = sort_rank(key)
         if type(rank) is ByLessThan and compares_fields(base):
             # A custom `<` sees a tie between the two occurrences of a repeated hour.
-            rank = rank, ByLessThan(with_fixed_offsets(key))
+            return 6, base.__qualname__, rank, ByLessThan(with_fixed_offsets(key))
         return 6, base.__qualname__, rank
     if isinstance(key, Enum):
         return 6, name, order(key.value)
