@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from itertools import islice
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, TypeVar
 
 from dynamo import files
 from dynamo.errors import DynamoError
@@ -24,6 +24,8 @@ log = logging.getLogger("dynamo.files")
 BUFFER_BYTES = 128 << 10
 MAX_CHUNKS_AHEAD = 1024
 """The maximum number of chunks in a read-ahead range. Only a few are in memory at a time."""
+
+_Result = TypeVar("_Result")
 
 
 class FileReader(io.BufferedReader):
@@ -41,6 +43,30 @@ class FileReader(io.BufferedReader):
         super().__init__(_ChunkReader(store, manifest), BUFFER_BYTES)
         self.size = manifest.size_bytes
         self.manifest = manifest
+
+    def read(self, size: int | None = -1, /) -> bytes:
+        return self._rewinding(super().read, size)
+
+    def readinto(self, buffer: Any, /) -> int:
+        return self._rewinding(super().readinto, buffer)
+
+    def readline(self, size: int | None = -1, /) -> bytes:
+        return self._rewinding(super().readline, size)
+
+    def readlines(self, hint: int = -1, /) -> list[bytes]:
+        return self._rewinding(super().readlines, hint)
+
+    def _rewinding(self, read: Callable[[Any], _Result], argument: Any) -> _Result:
+        """Call `read`, and restore the position if the call fails, so that it can be repeated.
+
+        After an error, `io.BufferedReader` discards the bytes that the call had already read.
+        """
+        position = self.tell()
+        try:
+            return read(argument)
+        except BaseException:
+            self.seek(position)
+            raise
 
 
 class _ChunkReader(io.RawIOBase):
@@ -85,9 +111,9 @@ class _ChunkReader(io.RawIOBase):
         return len(data)
 
     def readall(self) -> bytes:
-        start = self._position
-        self._position = max(self._position, self._size)
-        return b"".join(files.read_range(self._store, self._manifest, start, self._size))
+        data = b"".join(files.read_range(self._store, self._manifest, self._position, self._size))
+        self._position += len(data)
+        return data
 
     @property
     def _size(self) -> int:

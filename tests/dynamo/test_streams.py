@@ -125,3 +125,29 @@ def test_a_file_that_lacks_a_part_is_not_published(store: RecordingStore) -> Non
     with pytest.raises(ValueError, match="closed"):
         file.write(b"more")
     assert contents(store) == TEXT
+
+
+@pytest.mark.parametrize(
+    "read",
+    [
+        pytest.param(lambda file: file.read(), id="all"),
+        pytest.param(lambda file: file.read(500), id="some"),
+        pytest.param(lambda file: (file.readinto(buffer := bytearray(500)), buffer), id="into"),
+        pytest.param(lambda file: file.readlines(), id="lines"),
+        pytest.param(next, id="iteration"),
+    ],
+)
+def test_failed_read_can_be_repeated(
+    store: RecordingStore, read: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*arguments: Any, **options: Any) -> None:
+        raise QuorumFailed("get", "chunk", 2, ["n1"], ["n2"], 1.0)
+
+    data = TEXT.replace(b"\n", b" ", 50)
+    with FileReader(store, files.write(store, "/text", io.BytesIO(data))) as file:
+        file.read(3)
+        with monkeypatch.context() as patch:
+            patch.setattr(store, "multi_get", fail)
+            with pytest.raises(DynamoError):
+                read(file)
+        assert read(file) == read(io.BytesIO(data[3:]))
