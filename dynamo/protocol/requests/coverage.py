@@ -11,7 +11,7 @@ from dynamo.protocol.messages import (
     OutlineCopiesReply,
 )
 from dynamo.protocol.replica.pages import Pages
-from dynamo.protocol.requests.pending import PendingRequest, RequestContext
+from dynamo.protocol.requests.pending import PendingRequest, RequestContext, is_corrupt
 
 Answer = ListCopiesReply | OutlineCopiesReply
 
@@ -44,6 +44,8 @@ class PendingPage(PendingRequest):
         self._replicas = ctx.view.ring.replicas
         self._pages: dict[str, Answer] = {}
         """Each member's latest answer in this round. Bootstrapping members are asked again."""
+        self._damaged: set[str] = set()
+        """The members that can't answer, because the page would cross a corrupt block."""
 
     @property
     def is_outdated(self) -> bool:
@@ -62,6 +64,8 @@ class PendingPage(PendingRequest):
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         page = envelope.message
+        if is_corrupt(page):
+            self._damaged.add(envelope.sender)
         is_first_round = isinstance(self._question, ListCopies)
         is_answer = isinstance(page, ListCopiesReply) == is_first_round
         if isinstance(page, Answer) and is_answer and self._is_recent(page):
@@ -89,6 +93,8 @@ class PendingPage(PendingRequest):
         worst = min(covering, key=lambda partition: len(covering[partition]))
         missing = [o for o in ring.partition_owners(worst, self._n) if o not in covering[worst]]
         refusals = {owner: pages[owner].obstacle for owner in missing if owner in pages}
+        for owner in sorted(self._damaged.intersection(missing)):
+            refusals[owner] = f"the database of {owner} is damaged, see docs/operating/disks.md"
         short = sum(len(owners) < self._r for owners in covering.values())
         note = f"{short} of {len(covering)} partitions have too few replicas"
         if len(covering) == 1:
@@ -130,7 +136,9 @@ class PendingPage(PendingRequest):
         own = self._pages.get(me)
         if own is None or own.filling:
             own = self._own_page()
-        if own is not None:
+        if own is None:
+            self._damaged.add(me)
+        else:
             self._pages[me] = own
         return self._end_round(now) if self._covered else self._ask_silent(now)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from dynamo.protocol.messages import DropCorrupt, Envelope, Get, Item, Put, Rumour
+from dynamo.protocol.messages import DropCorrupt, Envelope, Get, Item, ListKeys, Put, Rumour
 from dynamo.protocol.node import Node
 from dynamo.values.cluster import Delta, RingVersion
 from tests.dynamo.disk.engines import ENGINES, engine_named
@@ -35,6 +35,12 @@ def sole_node(request, tmp_path):
     table.write_bytes(table.read_bytes().replace(b"<50>", b"<51>", 1))
     with closing(engine(tmp_path)) as disk:
         yield Bench(disk=disk, incarnation=2, **options)
+
+
+def test_listing_across_a_corrupt_block_names_the_damaged_database(sole_node):
+    sole_node.hears(ListKeys(1, "order:", "", 1000))
+    [failure] = sole_node.at(SETTINGS.timeout_s)
+    assert "the database of n1 is damaged" in failure.message.detail
 
 
 def test_giving_up_a_key_in_a_corrupt_block_is_refused_with_the_remedy(sole_node):
