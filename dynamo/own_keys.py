@@ -48,20 +48,27 @@ NOT_BROWSED = ("/", "access:", "file-meta:", "file:", "job:", "piece:")
 _JOB = r"[A-Za-z0-9][A-Za-z0-9._-]*"
 _RUN = rf"{_JOB}-[0-9a-f]{{8}}"
 _SUBJOB = rf"{_RUN}\.(\d+(\.sample)?|whole|errand-\d+-\d+)"
+_JOB_FIELD = rf"(status|replaced|(spec|code)(:[0-9a-f]{{8}})?|history:{_RUN}:.*)"
+_UPLOAD = r"([^{}]+/)?[0-9a-f]{32}"
+_CHUNK = rf"file:\{{{_UPLOAD}:[0-9]{{5,}}\}}:[0-9]{{5,}}"
 
 _TRANSIENT_FORMS = (
-    r"file-meta:(lease|beat|shared|deleted):.*",
+    r"file-meta:(lease|beat):[0-9a-f]{24}",
+    rf"file-meta:shared:{_UPLOAD}",
+    r"file-meta:deleted:/.*:[0-9a-f]{16}",
     r"job:\.workers",
-    r"job:[^:]+\.backup:.*",
+    rf"job:{_RUN}\.backup:(?!{_JOB_FIELD}\Z).*",  # a job may be named db-20240101.backup
     r"piece:\{[^:]+:\d{5,}\}:\d{5,}\.\d+\.\d+:\d{5,}",
-    r"piece:(deleting|dropping|cache:(entry|use|run)):.*",
+    r"piece:deleting:[0-9a-f]{16}",
+    r"piece:dropping:piece:\{.*",
+    rf"piece:cache:(entry:.*:[0-9a-f]{{64}}|use:{_RUN}:[0-9a-f]{{16}}|run:{_RUN})",
     PEOPLE,
     FOLDER_SIZES,
 )
 _OTHER_FORMS = (
     r"/.*",
-    r"file:\{[^{}]+:[0-9]{5,}\}:[0-9]{5,}",
-    rf"job:{_JOB}:(status|replaced|(spec|code)(:[0-9a-f]{{8}})?|history:{_RUN}:.*)",
+    _CHUNK,
+    rf"job:{_JOB}:{_JOB_FIELD}",
     rf"job:{_RUN}(:borders:\d+|\.(output|keys(:progress)?|(digests|listing|servers):.*))",
     rf"job:{_SUBJOB}:(result|(begun|plan|journal|log):.*)",
     FOLDER_RULES,
@@ -83,6 +90,11 @@ def is_own(key: str) -> bool:
 def is_transient(key: str) -> bool:
     """Return whether `key` matters only to the running cluster, so that backups skip it."""
     return _matches(_TRANSIENT, key)
+
+
+def is_chunk(key: str) -> bool:
+    """Return whether `key` has the exact form of a file's chunk."""
+    return _matches(_CHUNK, key)
 
 
 def is_own_prefix(prefix: str) -> bool:

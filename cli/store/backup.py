@@ -253,7 +253,8 @@ def _source(store: Store, config: ClusterConfig) -> saving.Source:
     cluster, asking = survey(config)
     with asking:
         settled = quorum.settle(asking.status)
-    return saving.Source(store, config.name, cluster.ring_state.cluster_id, settled)
+    state = cluster.ring_state
+    return saving.Source(store, config.name, state.cluster_id, settled, state.reading.replicas)
 
 
 def _dropped(numbers: Sequence[int]) -> list[str]:

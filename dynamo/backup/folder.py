@@ -18,7 +18,12 @@ LOCKS = "locks"
 PARTIAL = ".partial"
 """The suffix of a file that is being written."""
 
-_OURS = re.compile(rf"([0-9a-f]{{32,64}}|[0-9]{{6,}}\.json)(\.[0-9a-f]{{8}}\{PARTIAL})?")
+_OWN_NAMES = (
+    rf"{BACKUPS}/([0-9]{{6}}|[1-9][0-9]{{6,}})\.json",
+    rf"({SEGMENTS}|{EXTENTS})/[0-9a-f]{{64}}",
+    rf"{LOCKS}/[0-9a-f]{{32}}",
+)
+_OURS = re.compile(rf"({'|'.join(_OWN_NAMES)})(\.[0-9a-f]{{8}}\{PARTIAL})?")
 """Matches the names of the files that backups create. Other files are never read or deleted."""
 
 Result = TypeVar("Result")
@@ -132,8 +137,8 @@ class Folder:
                 paths = self._fs.ls(self._path(folder), detail=False)
         except FileNotFoundError:
             return []
-        names = (path.rpartition("/")[2] for path in paths)
-        return [f"{folder}/{name}" for name in names if _OURS.fullmatch(name)]
+        names = (f"{folder}/{path.rpartition('/')[2]}" for path in paths)
+        return list(filter(_OURS.fullmatch, names))
 
     def read(self, name: str) -> bytes:
         """Return the contents of a file. Raises `FileNotFoundError` if it is missing."""

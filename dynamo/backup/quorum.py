@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from dynamo.errors import Unreachable
+from dynamo.errors import BatchFailed, DynamoError, QuorumFailed, Unreachable
 
 HINTS_WAIT_S = 60.0
 POLL_S = 0.2
@@ -23,6 +23,18 @@ class Quorum(NamedTuple):
     warnings: tuple[str, ...]
     disks: tuple[str, ...]
     """The disk ids of the nodes that are up."""
+
+    def lowered(self, error: DynamoError, replicas: int) -> "Quorum | None":
+        """Return a quorum without the replica that made a read fail, as a corrupt block does.
+
+        Returns None if `error` has another cause, or if no majority of `replicas` would be left.
+        """
+        causes = error.failed.values() if isinstance(error, BatchFailed) else [error]
+        failure = next((cause for cause in causes if isinstance(cause, QuorumFailed)), None)
+        if failure is None or self.r is None or self.r - 1 <= replicas // 2:
+            return None
+        names = ", ".join(failure.silent) or f"a replica ({failure.reason})"
+        return self._replace(r=self.r - 1, warnings=(*self.warnings, _unread_warning(names)))
 
 
 def settle(ask: Callable[[], Mapping[str, Status | str]], wait_s: float = HINTS_WAIT_S) -> Quorum:
@@ -51,6 +63,10 @@ def _awaiting_hints(live: Mapping[str, Status], older_than_s: float) -> set[str]
     }
 
 
+def _unread_warning(names: str) -> str:
+    return f"{names} could not be read in full; writes that no other owner has are missing"
+
+
 def _quorum(live: Mapping[str, Status], behind: set[str]) -> Quorum:
     members = {member for status in live.values() for member in status["members"]}
     filling = {name for name, status in live.items() if status["anti_entropy"]["filling"]}
@@ -59,8 +75,6 @@ def _quorum(live: Mapping[str, Status], behind: set[str]) -> Quorum:
     r = replicas - len(unread)
     warnings: tuple[str, ...] = ()
     if names := ", ".join(sorted(unread | behind)):
-        warnings = (
-            f"{names} could not be read in full; writes that no other owner has are missing",
-        )
+        warnings = (_unread_warning(names),)
     disks = sorted({status["disk"]["id"] for status in live.values()})
     return Quorum(r if r > replicas // 2 else None, warnings, tuple(disks))

@@ -4,8 +4,8 @@ A backup is not a snapshot: each key is read at some moment after the backup beg
 keep related keys consistent:
 
 - Jobs are read before files, so the backup contains the output of each job that has succeeded.
-- Jobs and files are each listed a second time, to add new keys. Otherwise a file that was moved
-  to a part of the listing already read would be missed in both places.
+- Jobs and files are each listed a second time to add new keys, and replaced files are saved again.
+  Otherwise a file that was moved to a part of the listing already read would be missed.
 - If an output's `_SUCCESS` has changed in the meantime, the files are read again. If it keeps
   changing, the backup records the output as incomplete: see `outputs`.
 """
@@ -27,10 +27,9 @@ from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, SavedKey, Segment, V
 from dynamo.backup.inspection import SavedExtent
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.quorum import Quorum
-from dynamo.errors import CorruptData
+from dynamo.errors import BatchFailed, CorruptData, QuorumFailed
 from dynamo.files import publishing
 from dynamo.files.catalog import damage
-from dynamo.files.catalog import keys as catalog_keys
 from dynamo.files.chunks import Expected
 from dynamo.files.manifest import Manifest
 from dynamo.store import Store
@@ -57,6 +56,7 @@ class Source(NamedTuple):
     name: str
     id: str
     quorum: Quorum
+    replicas: int
 
 
 class Saved(NamedTuple):
@@ -73,7 +73,7 @@ def is_saved(key: str) -> bool:
 
     The cluster's transient keys are left out. So are chunks, which are saved with their files.
     """
-    return not (own_keys.is_transient(key) or catalog_keys.upload_of(key))
+    return not (own_keys.is_transient(key) or own_keys.is_chunk(key))
 
 
 def save(
@@ -90,11 +90,21 @@ def save(
     verified first, and rewritten if they are damaged.
     """
     began_at = time.time()
-    with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
-        saver = _Saver(source, folder, (reading, segments, extents), progress, repair)
-        saved = saver.jobs()
-        file_segments, incomplete = saver.files()
-        saved += file_segments + saver.other_keys()
+    written: dict[str, int] = {}
+    while True:
+        try:
+            with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
+                pipelines = reading, segments, extents
+                saver = _Saver(source, folder, pipelines, progress, repair, written)
+                saved = saver.jobs()
+                file_segments, incomplete = saver.files()
+                saved += file_segments + saver.other_keys()
+            break
+        except (QuorumFailed, BatchFailed) as error:
+            lowered = source.quorum.lowered(error, source.replicas)
+            if lowered is None:
+                raise
+            source = source._replace(quorum=lowered)
     backup = Backup(
         number=max(folder.numbers(), default=0) + 1,
         cluster=source.name,
@@ -109,7 +119,7 @@ def save(
     )
     confirm_lock()
     folder.add_backup(backup)
-    return Saved(backup, sum(saver.written.values()))
+    return Saved(backup, sum(written.values()))
 
 
 class _Saver:
@@ -120,6 +130,7 @@ class _Saver:
         pipelines: Sequence[Pipeline],
         progress: Progress,
         repair: bool,
+        written: dict[str, int],
     ) -> None:
         self._store = source.store
         self._r = source.quorum.r
@@ -129,7 +140,7 @@ class _Saver:
         self._present = {*folder.names(SEGMENTS), *folder.names(EXTENTS)}
         self._unverified = set(self._present) if repair else set()
         """The existing backup files that must be verified before they are reused."""
-        self.written: dict[str, int] = {}
+        self._written = written
         """The size of each segment and extent file that this backup has written, by name."""
         self._saved_markers: dict[str, bytes] = {}
         """The manifest of each `_SUCCESS` and `_PUBLISHING` file saved in the current pass."""
@@ -179,13 +190,28 @@ class _Saver:
 
     def _save_twice(self, prefix: str, may_be_late: Callable[[str], bool]) -> list[Segment]:
         """Save the keys with `prefix`, and then those that have appeared meanwhile."""
-        segments = []
-        with tempfile.TemporaryFile() as saved:
-            for segment, keys in self._save(self._list(prefix)):
-                segments.append(segment)
-                saved.write(msgspec.json.encode(keys) + b"\n")
-            new = _sorted_difference(self._list(prefix), _keys_in(saved))
+        with tempfile.TemporaryFile() as first_keys, tempfile.TemporaryFile() as final_keys:
+            segments = _spool_keys(self._save(self._list(prefix)), first_keys)
+            saved: Iterable[tuple[Segment, list[str]]] = zip(segments, _keys_in(first_keys))
+            if prefix == FILES:
+                saved = filter(None, self._segments.map(lambda pair: self._refresh(*pair), saved))
+            segments = _spool_keys(saved, final_keys)
+            new = _sorted_difference(self._list(prefix), chain.from_iterable(_keys_in(final_keys)))
             return segments + [segment for segment, _ in self._save(filter(may_be_late, new))]
+
+    def _refresh(self, segment: Segment, keys: list[str]) -> tuple[Segment, list[str]] | None:
+        """Save a segment again if any of its files has been replaced. Deleted files are kept."""
+        current = self._entries(keys)
+        if format.segment_name(current) == segment.name:
+            return segment, keys
+        entries = {entry.key: entry for entry in current}
+        with suppress(Damaged):
+            for entry in self._folder.segment(segment.name):
+                entries.setdefault(entry.key, msgspec.structs.replace(entry, chunks=()))
+        merged = [entries[key] for key in keys if key in entries]
+        if format.segment_name(merged) == segment.name:
+            return segment, keys
+        return self._save_segment(merged)
 
     def _list(self, prefix: str, after: str = "") -> Iterator[str]:
         return filter(is_saved, self._store.list(prefix, after=after, r=self._r))
@@ -308,7 +334,7 @@ class _Saver:
         self._folder.add_object(name, contents)
         self._present.add(name)
         self._unverified.discard(name)
-        self.written[name] = len(contents)
+        self._written[name] = len(contents)
 
 
 def entry_of(key: str, copy: versions.Siblings) -> SavedKey | None:
@@ -331,10 +357,18 @@ def _end_of(prefix: str) -> str:
     return prefix + chr(0x10FFFF)
 
 
-def _keys_in(file: IO[bytes]) -> Iterator[str]:
+def _spool_keys(saved: Iterable[tuple[Segment, list[str]]], file: IO[bytes]) -> list[Segment]:
+    """Write each segment's keys to `file`, and return the segments."""
+    segments = []
+    for segment, keys in saved:
+        segments.append(segment)
+        file.write(msgspec.json.encode(keys) + b"\n")
+    return segments
+
+
+def _keys_in(file: IO[bytes]) -> Iterator[list[str]]:
     file.seek(0)
-    for line in file:
-        yield from msgspec.json.decode(line)
+    return map(msgspec.json.decode, file)
 
 
 def _sorted_difference(keys: Iterable[str], known: Iterator[str]) -> Iterator[str]:

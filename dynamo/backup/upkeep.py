@@ -11,6 +11,9 @@ from dynamo.backup.inspection import Damage, Inspector, saved_extents, sections_
 from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.errors import DynamoError
 
+DELETE_BATCH = 64
+"""How many files are deleted between two checks of the lock, whose next holder may reuse them."""
+
 
 def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> dict[int, Damage]:
     """Read all files of these backups, each once. Returns the damage of each backup."""
@@ -123,6 +126,8 @@ def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], No
         # Delete the backup records first, so that an interruption leaves no backup without data.
         for kind in (BACKUPS, SEGMENTS, EXTENTS):
             unneeded = [name for name in folder.names(kind) if name not in needed]
-            confirm_lock()
-            pipeline.run(lambda name: folder.delete([name]), unneeded)
+            for start in range(0, len(unneeded), DELETE_BATCH):
+                confirm_lock()
+                batch = unneeded[start : start + DELETE_BATCH]
+                pipeline.run(lambda name: folder.delete([name]), batch)
             folder.sync(kind)

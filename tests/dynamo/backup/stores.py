@@ -60,10 +60,10 @@ def contents(store, prefix=""):
     return found
 
 
-def back_up(store, folder, cluster_id="one", progress=int, disks=("d1",), repair=False):
+def back_up(store, folder, cluster_id="one", progress=int, disks=("d1",), repair=False, r=None):
     folder.create()
     with locked(folder) as confirm:
-        source = saving.Source(store, "dynamo", cluster_id, Quorum(None, (), disks))
+        source = saving.Source(store, "dynamo", cluster_id, Quorum(r, (), disks), replicas=3)
         return saving.save(source, folder, confirm, progress, repair=repair)
 
 

@@ -17,7 +17,7 @@ from dynamo import files
 from dynamo.backup import format, lock, quorum, upkeep
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import SavedKey, Value
-from dynamo.errors import CorruptData, DynamoError, RequestError
+from dynamo.errors import CorruptData, DynamoError, QuorumFailed, RequestError
 from dynamo.files.catalog import moves
 from dynamo.files.catalog.collector import Collector
 from dynamo.store import MemoryStore
@@ -111,8 +111,14 @@ def test_a_restore_has_all_values_siblings_times_and_files(full, folder):
 
 def test_the_clusters_own_keys_are_not_saved(folder):
     store = MemoryStore()
-    pieces = store_keys.block("wc.1", 2, 3, 1, 0, 0), entries.ENTRIES, entries.USES, entries.RUNS
-    pending = store_keys.PENDING_DELETIONS, store_keys.PENDING_DROPS
+    run = "wc-0a1b2c3d"
+    cache = entries.entry_key("ann", "f" * 64), entries.new_use_key(run), entries.RUNS + run
+    pieces = store_keys.block("wc.1", 2, 3, 1, 0, 0), *cache
+    pending = (
+        store_keys.PENDING_DELETIONS + "f" * 16,
+        store_keys.PENDING_DROPS + store_keys.pieces(run),
+        f"job:{run}.backup:part-00000",
+    )
     store.multi_put(
         dict.fromkeys(["access:people", *pieces, *pending, "job:.workers", "kept"], b"x")
     )
@@ -125,6 +131,8 @@ def test_the_clusters_own_keys_are_not_saved(folder):
 
 def test_keys_that_only_begin_like_the_clusters_own_are_saved(folder):
     keys = ["piece:rook", "piece:{game:1}:rook", "piece:cache:7", "file-meta:a.jpg", "job:cook"]
+    keys += ["job:db.backup:owner", "job:db-20240101.backup:status", "file:{ann:12345}:00001"]
+    keys += ["file-meta:shared:a.jpg", "file-meta:deleted:7", "piece:dropping:rook"]
     store = MemoryStore()
     store.multi_put(dict.fromkeys(keys, b"x"))
     assert sum(one.keys for one in back_up(store, folder).backup.segments) == len(keys)
@@ -379,6 +387,58 @@ def test_a_file_that_is_moved_behind_the_listing_is_saved(folder):
     once(store, "after_list", lambda: moves.move(store, {"/a": "/z"}), lambda at: at == "/")
     back_up(store, folder)
     assert restored(folder) == {"/a": bytes(5000)}
+
+
+@pytest.mark.parametrize("size", [5, 5000, 300_000])
+def test_file_that_is_moved_onto_a_saved_file_is_saved(folder, size):
+    class MovingAfterTheTargetIsRead(MemoryStore):
+        def multi_get_versions(self, keys, **options):
+            if keys != ["/a", "/b", "/z"]:
+                return super().multi_get_versions(keys, **options)
+            copies = super().multi_get_versions(["/a", "/b"], **options)
+            moves.move(self, {"/a": "/z"})
+            return copies | super().multi_get_versions(["/z"], **options)
+
+    store = MovingAfterTheTargetIsRead()
+    for name in "abz":
+        write(store, f"/{name}", name.encode() * size)
+    back_up(store, folder)
+    assert restored(folder) == {"/a": b"z" * size, "/b": b"b" * size}
+
+
+@pytest.mark.parametrize("method", ["list", "multi_get_versions"])
+def test_backup_continues_with_a_warning_while_a_majority_is_readable(folder, method):
+    store = MemoryStore()
+    store.put("order", b"paid")
+    read = getattr(store, method)
+    nodes = ["n1", "n2", "n3"]
+    readable = 2
+
+    def read_intact_replicas(keys, r, **options):
+        if r > readable:
+            raise QuorumFailed("get", "order", r, nodes[:readable], nodes[readable:], 1.0)
+        return read(keys, **options)
+
+    setattr(store, method, read_intact_replicas)
+    [warning] = back_up(store, folder, r=3).backup.warnings
+    assert warning.startswith("n3 could not be read in full")
+    assert restored(folder) == {"order": (b"paid",)}
+    readable = 1
+    with pytest.raises(QuorumFailed):
+        back_up(store, folder, r=3)
+
+
+def test_backup_and_drop_keep_foreign_files(folder):
+    folder.create()
+    names = ["notes.txt", "backups/0000007.json", "segments/202401.json", "extents/" + "a" * 32]
+    foreign = {Path(folder.url, name) for name in (*names, "locks/" + "a" * 40)}
+    for path in foreign:
+        path.write_text("mine")
+    write(store := MemoryStore(), "/large", bytes(300_000))
+    back_up(store, folder, repair=True)
+    with lock.locked(folder) as confirm:
+        upkeep.drop(folder, [1], confirm)
+    assert set(filter(Path.is_file, Path(folder.url).rglob("*"))) == foreign
 
 
 @pytest.mark.parametrize("runs", [1, 100])
