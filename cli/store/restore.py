@@ -1,14 +1,15 @@
 """The command `dynamo restore`."""
 
+import posixpath
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from functools import partial
 
 import click
 import msgspec
 
-from dynamo import files, keyfiles
+from dynamo import keyfiles
 from dynamo.backup import space
 from dynamo.backup.comparing import Found
 from dynamo.backup.format import Backup, SavedKey, Value
@@ -18,7 +19,9 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_master, open_store
 from dynamo.cli.plain_options import json_option
 from dynamo.cli.store import backup as backups
+from dynamo.cli.store import restored_outputs
 from dynamo.cli.store.backup import counted, warn
+from dynamo.cli.store.restored_outputs import Conflict
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import NotPermitted, RequestError
@@ -28,7 +31,6 @@ from dynamo.net.client.client import count_as_task
 from dynamo.store import Store
 from mapreduce.cluster import restored_jobs
 from mapreduce.runners.bars import copy_bar
-from mapreduce.runners.cluster import transfers
 
 MAX_LISTED = 5
 """At most this many keys are named in an error."""
@@ -74,8 +76,9 @@ def restore(
     """Write a backup from URL into the running cluster, which may have any size and engine.
 
     It first reads and checks the backup. It writes nothing if that is damaged or does not fit, or
-    if the cluster has other contents at one of its keys. Other keys of the cluster stay. After an
-    interruption, the same command continues.
+    if the cluster has other contents at one of its keys. Other keys of the cluster stay, except
+    that --overwrite deletes the parts of a job output that it replaces. After an interruption, the
+    same command continues.
 
     \b
     Examples:
@@ -102,7 +105,10 @@ def restore(
                 "the backup is damaged, and nothing was written. --skip-damaged restores the rest; "
                 "--at chooses another backup"
             )
+        survey.compare_outputs(store, work, plan)
         survey.check(backup, plan, may_differ=overwrite or keep_existing or dry_run)
+        if overwrite:
+            _check_replaceable(survey.conflicts)
         needed_bytes, fits = _check_space(
             config, plan, overwrite, refuse=not (dry_run or ignore_space)
         )
@@ -176,13 +182,13 @@ class _Survey:
         self._differing: list[str] = []
         self._unmatched = set(prefixes)
         self._writes_jobs = False
-        self._prefixes = prefixes or ("",)
         self._writes_rules = False
         self.folders: set[str] = set()
         """The top-level folders in which the backup and the cluster differ."""
         self.jobs: dict[str, Found] = {}
-        self.other_outputs: list[str] = []
-        """Output folders, ending in "/", where the cluster and the backup hold different runs."""
+        self.conflicts: list[Conflict] = []
+        self._changed_folders: set[str] = set()
+        self._saved_outputs: set[str] = set()
 
     def note(self, key: str, found: Found) -> None:
         self._found[found] += 1
@@ -190,17 +196,28 @@ class _Survey:
             self._unmatched = {p for p in self._unmatched if not key.startswith(p)}
         if found is Found.OTHER and len(self._differing) < MAX_LISTED:
             self._differing.append(key)
-        if found is Found.OTHER and key.startswith("/") and key.endswith(SUCCESS):
-            folder = key.removesuffix(SUCCESS) + "/"
-            if folder != "/" and folder.startswith(self._prefixes):
-                self.other_outputs.append(folder)
+        if key.startswith("/") and key.endswith(SUCCESS) and key != SUCCESS:
+            self._saved_outputs.add(posixpath.dirname(key))
         self._writes_rules |= key == RULES and found is not Found.SAME
         if key.startswith("/") and found is not Found.SAME:
             self.folders.add(top_of(key))
+            self._changed_folders.add(posixpath.dirname(key))
         if name := restored_jobs.job_of(key):
             self._writes_jobs |= found is not Found.SAME
             if restored_jobs.is_record(key):
                 self.jobs[name] = found
+
+    def compare_outputs(self, store: Store, work: Restore, plan: Plan) -> None:
+        """Find the conflicting job outputs, after all keys have been noted."""
+        self.conflicts = restored_outputs.conflicts(
+            store, work, plan, self._changed_folders, self._saved_outputs
+        )
+        for conflict in self.conflicts:
+            # If the two runs' parts have different names, no key has been counted as differing.
+            if Found.OTHER not in conflict.incoming.values() and not conflict.is_damaged:
+                self._found[Found.NOTHING] -= len(conflict.incoming)
+                self._found[Found.OTHER] += len(conflict.incoming)
+                self._differing = [*self._differing, *sorted(conflict.incoming)][:MAX_LISTED]
 
     @property
     def counts(self) -> dict[str, int]:
@@ -241,6 +258,17 @@ class _Survey:
             )
 
 
+def _check_replaceable(conflicts: Sequence[Conflict]) -> None:
+    """Raise if --overwrite would replace only some of the parts that belong together."""
+    for conflict in conflicts:
+        if conflict.unselected and not conflict.is_damaged:
+            raise RequestError(
+                f"nothing was written, because {min(conflict.unselected)!r} may be from another "
+                "run than the files to restore, and --prefix excludes it. Restore the whole output "
+                f"with --prefix {conflict.folder}/, or move that file away first"
+            )
+
+
 def _write(
     work: Restore, plan: Plan, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
 ) -> Counter[str]:
@@ -251,32 +279,35 @@ def _write(
     check_rules(store, sorted(survey.folders), adding=False)
     other_jobs = {name for name, found in survey.jobs.items() if found is Found.OTHER}
     if overwrite and other_jobs and config.masters:
-        restored_jobs.check_removable(store, other_jobs)
+        removable = restored_jobs.removable(store, other_jobs)
         with closing(open_master(config)) as master:
-            restored_jobs.remove(master, sorted(other_jobs))
-    other_outputs = tuple(survey.other_outputs)
-    if overwrite:
-        for folder in other_outputs:
-            _remove_output(store, folder)
+            restored_jobs.remove(master, removable)
+    skipped: set[str] = set()
+    for conflict in survey.conflicts:
+        if overwrite and not conflict.is_damaged:
+            _remove_output(store, conflict)
+        else:
+            skipped.update(conflict.incoming)
 
     def is_wanted(key: str, found: Found) -> bool:
-        is_of_other_run = restored_jobs.job_of(key) in other_jobs or key.startswith(other_outputs)
-        return overwrite or (found is Found.NOTHING and not is_of_other_run)
+        is_new = found is Found.NOTHING and restored_jobs.job_of(key) not in other_jobs
+        return key not in skipped and (overwrite or is_new)
 
     with copy_bar("restore", work.size_bytes) as progress:
-        counts = work.write(plan, is_wanted, progress)
+        counts = work.write(plan, is_wanted, progress, extend_lifetimes=overwrite)
     if survey.jobs and config.masters:
         with closing(open_master(config)) as master:
             restored_jobs.announce(master, survey.jobs)
     return counts
 
 
-def _remove_output(store: Store, folder: str) -> None:
-    """Delete a job's output, `_SUCCESS` first so that a partial folder never looks complete."""
-    paths = list(store.list(folder))
-    for is_success in (True, False):
-        chosen = (path for path in paths if path.endswith(SUCCESS) == is_success)
-        transfers.for_each(lambda path: files.remove(store, path), chosen)
+def _remove_output(store: Store, conflict: Conflict) -> None:
+    restored_outputs.remove_outdated(store, conflict)
+    if conflict.foreign:
+        warn(
+            f"{conflict.folder} keeps {show.number_of(len(conflict.foreign), 'file')} that the "
+            f"backup lacks, such as {min(conflict.foreign)!r}, because only parts are deleted"
+        )
 
 
 def _adapted(backup: Backup, entry: SavedKey) -> SavedKey:

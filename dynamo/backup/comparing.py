@@ -5,6 +5,7 @@ for all files of one size that end with their own CRC-32. Even if the manifests 
 chunks in the store must be read, because they may be lost or corrupt.
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from functools import partial
@@ -22,6 +23,9 @@ from dynamo.files.catalog import damage
 from dynamo.files.chunks import expected_of
 from dynamo.files.manifest import Manifest, decompress_chunk, digest_of, of_extents
 from dynamo.store import Reading, Store
+
+EXPIRY_TOLERANCE_S = 1.0
+"""Expiry times that are this close are equal, because a restore can't reproduce them exactly."""
 
 
 class Found(Enum):
@@ -78,6 +82,18 @@ class Comparison:
             readings,
         )
 
+    def expiring_early(self, entries: Sequence[SavedKey]) -> Iterator[str]:
+        """Yield the plain keys with a value that expires earlier in the store than when saved."""
+        plain = {entry.key: entry for entry in entries if not entry.manifest}
+        for key, copy in self._store.multi_get_versions(plain).items():
+            saved = {value.data: value.expires_at or math.inf for value in plain[key].values}
+            if any(
+                0 < version.expires_at < saved.get(version.value, 0) - EXPIRY_TOLERANCE_S
+                for version in copy.versions
+                if version.value is not None
+            ):
+                yield key
+
     def _compare_entry(self, entry: SavedKey, reading: Reading) -> Found:
         if not reading.values:
             return Found.NOTHING
@@ -87,10 +103,13 @@ class Comparison:
                 return Found.OTHER
             return self._refuted.get((entry.key, reading.values[0]), Found.SAME)
         for form in (entry, self._adapt(entry)):
-            values = {value.data for value in form.values}
-            # If the store has only some of the siblings, an earlier restore was interrupted.
-            if values.issuperset(reading.values):
-                return Found.SAME if len(values) == len(reading.values) else Found.NOTHING
+            values = [value.data for value in form.values]
+            if set(values) == set(reading.values):
+                return Found.SAME
+            # An interrupted restore leaves the oldest siblings, because it writes those first.
+            oldest_first = list(dict.fromkeys(reversed(values)))
+            if set(oldest_first[: len(reading.values)]) == set(reading.values):
+                return Found.NOTHING
         return Found.OTHER
 
     def _may_be_equal(self, present: Manifest, saved: Manifest) -> bool:

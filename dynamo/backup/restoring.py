@@ -12,6 +12,7 @@ import hashlib
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import NamedTuple
@@ -20,7 +21,7 @@ import msgspec
 
 from dynamo.backup import format
 from dynamo.backup.comparing import Comparison, Found
-from dynamo.backup.folder import Folder
+from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import Damage, Inspector
 from dynamo.backup.pipeline import Pipeline, Progress
@@ -84,6 +85,7 @@ class Restore:
         self._prefixes = tuple(prefixes)
         self._adapt = adapt
         self._comparison = Comparison(store, folder, adapt)
+        self._segments = backup.segments
         self._left_out = frozenset(backup.left_out)
         successes = store.multi_get(path + SUCCESS for path in backup.incomplete)
         self._whole = tuple(_unit_of(key) for key, reading in successes.items() if reading.values)
@@ -121,6 +123,27 @@ class Restore:
             if key not in plan.held_back and not key.startswith(plan.spared):
                 seen(key, verdict)
         return plan
+
+    def selects(self, key: str) -> bool:
+        """Return whether `key` is within the restore's scope, be it in the backup or not."""
+        return key.startswith(self._prefixes) and not key.startswith(self._whole)
+
+    def compare_files(self, prefix: str, plan: Plan) -> dict[str, Found]:
+        """Compare the backup's files below `prefix` with the store, even if they aren't selected.
+
+        Damaged segments are skipped, and damaged files are reported as `Found.NOTHING`.
+        """
+        verdicts = {path: Found.NOTHING for path in plan.damage.files if path.startswith(prefix)}
+        for segment in (segment for segment in self._segments if segment.may_have([prefix])):
+            with suppress(Damaged):
+                entries = [
+                    entry
+                    for entry in self._folder.segment(segment.name)
+                    if entry.key.startswith(prefix) and entry.manifest
+                    if entry.key not in self._left_out and entry.key not in plan.damage.files
+                ]
+                verdicts |= self._comparison.by_manifests(entries).found
+        return verdicts
 
     def _check_all(self, damage: Damage, progress: Progress) -> Iterator[_Checked]:
         """Yield a result for each intact entry in order, and record the rest in `damage`."""
@@ -190,9 +213,16 @@ class Restore:
         return (key for key in takewhile(lambda key: key <= last, listed) if key >= first)
 
     def write(
-        self, plan: Plan, is_wanted: Callable[[str, Found], bool], progress: Progress = int
+        self,
+        plan: Plan,
+        is_wanted: Callable[[str, Found], bool],
+        progress: Progress = int,
+        *,
+        extend_lifetimes: bool = False,
     ) -> Counter[str]:
         """Write the intact entries that differ from the store and that `is_wanted` accepts.
+
+        With `extend_lifetimes`, an equal value also differs if it expires earlier in the store.
 
         Returns the numbers of "files" and other "keys" written, of entries that were already the
         "same", and of differing entries for which the store's value was "kept".
@@ -202,6 +232,9 @@ class Restore:
 
         def write(entries: Sequence[SavedKey]) -> Counter[str]:
             verdicts, readings = self._comparison.by_manifests(entries)
+            if extend_lifetimes:
+                equal = [entry for entry in entries if verdicts[entry.key] is Found.SAME]
+                verdicts |= dict.fromkeys(self._comparison.expiring_early(equal), Found.OTHER)
             differing = [entry for entry in entries if verdicts[entry.key] is not Found.SAME]
             wanted = [
                 self._adapt(entry)
@@ -282,8 +315,7 @@ class Restore:
         return [
             entry
             for entry in (_without_expired(saved, now) for saved in entries)
-            if entry.values and entry.key.startswith(self._prefixes)
-            if entry.key not in self._left_out and not entry.key.startswith(self._whole)
+            if entry.values and self.selects(entry.key) and entry.key not in self._left_out
         ]
 
 

@@ -52,13 +52,16 @@ def restored_record(values: Iterable[bytes], backed_up_at: float) -> bytes | Non
     return msgspec.json.encode(record)
 
 
-def check_removable(store: Store, names: Iterable[str]) -> None:
-    for name in names:
-        if (record := records.read(store, name)) and record.state is JobState.RUNNING:
+def removable(store: Store, names: Iterable[str]) -> list[str]:
+    """Return the `names` that have a job record. Raises `JobError` if such a job is running."""
+    jobs = {name: record for name in names if (record := records.read(store, name))}
+    for name, record in jobs.items():
+        if record.state is JobState.RUNNING:
             raise JobError(
                 f"the job {name!r} is running, and can't be overwritten; wait for its end, or "
                 f"`mapreduce kill_job {name}`"
             )
+    return sorted(jobs)
 
 
 def remove(master: Connection, names: Iterable[str]) -> None:

@@ -1,0 +1,168 @@
+"""Keeps `dynamo restore` from combining the parts of two runs in one job output.
+
+An *output* is a folder that contains `_SUCCESS`, in the backup or in the cluster. Subfolders with
+their own `_SUCCESS` are separate outputs. Other programs write empty markers, so the parts are
+compared too. An output is in *conflict* if one of its files differs, or if the backup and the
+cluster each contain a file that the other lacks.
+"""
+
+import posixpath
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from dynamo import files
+from dynamo.backup.comparing import Found
+from dynamo.backup.format import manifest_of
+from dynamo.backup.pipeline import Pipeline
+from dynamo.backup.restoring import Plan, Restore
+from dynamo.errors import CorruptData, FileMissing
+from dynamo.files import outputs
+from dynamo.files.catalog import calls
+from dynamo.files.paths import parents
+from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
+from dynamo.store import Reading, Store
+from mapreduce.data.locations import UPDATE
+from mapreduce.data.outputs import listed
+from mapreduce.data.outputs.parts import holds_output, is_part
+
+
+class Conflict(NamedTuple):
+    """An output of which the backup and the cluster contain different states."""
+
+    folder: str
+    incoming: Mapping[str, Found]
+    """The backup's files that the restore would write."""
+    outdated: Mapping[str, Reading]
+    """The cluster's files that must be deleted first."""
+    unselected: Collection[str]
+    """The cluster's parts that would have to be deleted too, but that --prefix excludes."""
+    foreign: Collection[str]
+    """The cluster's files that are neither in the backup nor parts. They are never deleted."""
+    is_damaged: bool
+    """Whether the backup has lost some of the output, so that it must replace nothing."""
+
+
+def conflicts(
+    store: Store, work: Restore, plan: Plan, changed: Collection[str], saved: Collection[str]
+) -> list[Conflict]:
+    """Return the outputs in which the restore would mix two states.
+
+    `changed` contains the folders in which files would be written, and `saved` the folders whose
+    `_SUCCESS` the restore has selected.
+    """
+    candidates = {*changed, *(parent for folder in changed for parent in parents(folder))}
+    folders = candidates.intersection(saved)
+    others = marked((f"{folder}/{SUCCESS}" for folder in candidates - folders), SUCCESS)
+    markers = [f"{folder}/{SUCCESS}" for folder in others]
+    folders |= marked(dict(calls.read_all(store, markers)), SUCCESS)
+    for marker in markers:
+        if not work.selects(marker) and marker in work.compare_files(marker, plan):
+            folders.add(posixpath.dirname(marker))
+    with Pipeline(8) as pipeline:
+        results = pipeline.map(partial(_conflict_in, store, work, plan), sorted(folders))
+        return list(filter(None, results))
+
+
+def remove_outdated(store: Store, conflict: Conflict) -> None:
+    """Delete exactly the file versions that were compared, `_SUCCESS` first.
+
+    `_FILES` is deleted last, because a repeated restore needs it to recognize the other files.
+    """
+    for is_list in (False, True):
+        readings = {
+            path: reading
+            for path, reading in conflict.outdated.items()
+            if path.endswith(f"/{listed.FILES}") == is_list
+        }
+        outputs.remove(store, readings)
+
+
+def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Conflict | None:
+    prefix = f"{folder}/"
+    present = set(store.list(prefix))
+    if not present or prefix.startswith(plan.spared):
+        return None
+    saved = work.compare_files(prefix, plan)
+    paths = _without_nested_outputs(folder, {*present, *saved})
+    selected = set(filter(work.selects, paths))
+    differing = {path for path in saved if saved[path] is Found.OTHER}
+    missing = saved.keys() - present
+    extra = present - saved.keys()
+    incoming = {path: saved[path] for path in selected & (differing | missing)}
+
+    parts = _parts_among(store, prefix, paths)
+    changes = incoming.keys() & {*parts, prefix + SUCCESS}
+    affected = parts & selected | _parts_beside(prefix, changes, parts)
+    outdated = affected & (differing | extra)
+    if not (changes and (outdated or changes & differing)):
+        return None
+
+    markers = {prefix + name for name in (SUCCESS, PUBLISHING, UPDATE)}
+    lost = {path for path in plan.damage.files if path.startswith(prefix)}
+    return Conflict(
+        folder,
+        incoming,
+        outdated=_read_files(store, (outdated | markers) & selected),
+        unselected=outdated - selected,
+        foreign=(extra & selected) - parts - markers,
+        is_damaged=bool(lost) or any(s.may_have([prefix]) for s in plan.damage.segments),
+    )
+
+
+def _without_nested_outputs(folder: str, paths: Collection[str]) -> set[str]:
+    nested = marked(paths, SUCCESS, PUBLISHING) - {folder}
+    return {path for path in paths if nested.isdisjoint(parents(path))}
+
+
+def _parts_among(store: Store, prefix: str, paths: Collection[str]) -> set[str]:
+    """Return the `paths` that a commit made, according to their names or to `_FILES`."""
+    listed_names = {listed.FILES}
+    if prefix + listed.FILES in paths:
+        with suppress(FileMissing, CorruptData):
+            content = b"".join(files.read(store, prefix + listed.FILES))
+            listed_names.update(listed.decoded(content) or ())
+    names = (path.removeprefix(prefix) for path in paths)
+    return {prefix + n for n in names if n in listed_names or is_part(n) or _is_main(n)}
+
+
+def _is_main(name: str) -> bool:
+    """Return whether a relative path names a part of the main output, from any program.
+
+    >>> _is_main("day=1/part-00000-1f0c-c000.json"), _is_main("notes/part-1.txt")
+    (True, False)
+    """
+    *folders, file = name.split("/")
+    is_named_so = file.startswith("part-") or (is_part(file) and holds_output(file))
+    return is_named_so and all("=" in folder for folder in folders)
+
+
+def _parts_beside(prefix: str, changes: Collection[str], parts: set[str]) -> set[str]:
+    """Return the `parts` that must be from the same commit as the files in `changes`.
+
+    A table's partitions can be replaced separately, provided that they have the same columns.
+    """
+    if not all(_is_main(path.removeprefix(prefix)) for path in changes):
+        return parts
+    folders = set(map(posixpath.dirname, changes))
+    columns = set(map(_partition_columns, changes))
+    return {
+        path
+        for path in parts
+        if posixpath.dirname(path) in folders
+        or (_is_main(path.removeprefix(prefix)) and _partition_columns(path) not in columns)
+    }
+
+
+def _partition_columns(path: str) -> tuple[str, ...]:
+    return tuple(name.partition("=")[0] for name in path.split("/")[:-1] if "=" in name)
+
+
+def _read_files(store: Store, paths: Iterable[str]) -> dict[str, Reading]:
+    """Read the manifests at `paths`, skipping plain keys that only look like files."""
+    return {
+        path: reading
+        for path, reading in calls.read_all(store, sorted(paths))
+        if all(manifest_of(path, value) for value in reading.values)
+    }
