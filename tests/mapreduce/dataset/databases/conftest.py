@@ -1,5 +1,4 @@
 import contextlib
-import functools
 import sqlite3
 import sys
 
@@ -18,22 +17,21 @@ POSTGRES_MODES = {"postgres": {}, "postgres-autocommit": {"autocommit": True}}
 
 @pytest.fixture(scope="module")
 def postgres_address():
-    """A function that starts the module's server at its first call, and returns the address."""
-    with contextlib.ExitStack() as stack:
-        yield functools.cache(lambda: stack.enter_context(postgres.server()))
+    if not postgres.programs():
+        pytest.skip("needs PostgreSQL")
+    with postgres.server() as address:
+        yield address
 
 
 @pytest.fixture
 def connect_postgres(postgres_address):
     """A function that connects to a PostgreSQL database, which is empty at first."""
-    if not postgres.programs():
-        pytest.skip("needs PostgreSQL")
     psycopg = pytest.importorskip("psycopg")
-    with psycopg.connect(postgres_address()) as connection:
+    with psycopg.connect(postgres_address) as connection:
         connection.execute("drop schema public cascade; create schema public")
     with contextlib.ExitStack() as stack:
         yield lambda **options: stack.enter_context(
-            contextlib.closing(psycopg.connect(postgres_address(), **options))
+            contextlib.closing(psycopg.connect(postgres_address, **options))
         )
 
 
@@ -54,12 +52,24 @@ def connect_sqlite(tmp_path):
 
 
 @pytest.fixture(
-    params=[*SQLITE_MODES, *(pytest.param(mode, marks=pytest.mark.slow) for mode in POSTGRES_MODES)]
+    scope="module",
+    params=[
+        *SQLITE_MODES,
+        *(pytest.param(mode, marks=pytest.mark.slow) for mode in POSTGRES_MODES),
+    ],
 )
-def connect(request, postgres_address):
+def driver_mode(request):
+    if request.param in POSTGRES_MODES:
+        # A server that started during a test would count as a process that the test has leaked.
+        request.getfixturevalue("postgres_address")
+    return request.param
+
+
+@pytest.fixture
+def connect(request, driver_mode):
     """A function that connects to either database, in each transaction mode of its driver."""
-    connect = request.getfixturevalue(f"connect_{request.param.partition('-')[0]}")
-    return lambda: connect(**(SQLITE_MODES | POSTGRES_MODES)[request.param])
+    connect = request.getfixturevalue(f"connect_{driver_mode.partition('-')[0]}")
+    return lambda: connect(**(SQLITE_MODES | POSTGRES_MODES)[driver_mode])
 
 
 @pytest.fixture
