@@ -12,7 +12,7 @@ import os
 import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Never, get_args
+from typing import TYPE_CHECKING, Any, Literal, Never, NewType, get_args
 
 import msgspec
 
@@ -58,6 +58,8 @@ from mapreduce.runners.result import Progress, RunResult, warn_of_modules
 
 if TYPE_CHECKING:
     from mapreduce.runners.cluster.client import Cluster
+else:
+    Cluster = NewType("Cluster", object)  # for `typing.get_type_hints`, without the slow import
 
 Runner = Literal["local", "inline", "cluster", "spark"]
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import functools
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, Unpack
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Any, Generic, Literal, NewType, TypeVar, Unpack
 
 from dynamo.store import Store
 from mapreduce.data.formats.contract import Batch, check_pyarrow
@@ -27,6 +28,11 @@ if TYPE_CHECKING:
     import pyarrow
 
     from mapreduce.runners.cluster.client import Cluster
+else:
+    # These stand-ins let `typing.get_type_hints` work without the slow imports.
+    Cluster = NewType("Cluster", object)
+    pandas = SimpleNamespace(DataFrame=NewType("DataFrame", object))
+    pyarrow = SimpleNamespace(Schema=NewType("Schema", object), Table=NewType("Table", object))
 
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
