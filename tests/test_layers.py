@@ -26,8 +26,8 @@ def named(package: str, names: str) -> tuple[str, ...]:
 STORE = named(
     "dynamo",
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
-    host_names own_keys keyfiles inifile config values disk protocol options store update people
-    arguments open_files files manifest fencing backup simulation net file_system s3""",
+    host_names own_keys keyfiles inifile config values disk protocol arguments options store
+    update people open_files files manifest fencing backup simulation net file_system s3""",
 )
 ENGINE = (
     *named("mapreduce", "old_names terminal durations errors values api data engine"),
