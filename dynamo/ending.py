@@ -71,6 +71,17 @@ def held_back(numbers: Iterable[int] = SIGNALS) -> Iterator[list[int]]:
             signal.raise_signal(number)
 
 
+def finalize_user_objects_at_exit() -> None:
+    """Make sure that the files which user code has left open so far are flushed in the end.
+
+    Commands otherwise skip garbage collection at exit (see `dynamo.cli`).
+    """
+    atexit.unregister(gc.freeze)
+    # The collector finalizes a new file before its buffer, whose data is then lost. Surviving one
+    # collection puts the two objects in the right order.
+    gc.collect(0)
+
+
 def prepare_server() -> None:
     """Set up signals and garbage collection for a long-running server.
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
+from dynamo import ending
 from mapreduce.api import Input, Step
 from mapreduce.engine.plan import options, plan_version
 from mapreduce.engine.plan.graph import mappers_of
@@ -62,7 +63,10 @@ def load_source(source: bytes, filename: str, name: str) -> ModuleType:
     module.__file__ = filename
     _show_lines(filename, importlib.util.decode_source(source))
     sys.modules[name] = module
-    exec(compile(source, filename, "exec", dont_inherit=True), module.__dict__)
+    try:
+        exec(compile(source, filename, "exec", dont_inherit=True), module.__dict__)
+    finally:
+        ending.finalize_user_objects_at_exit()
     return module
 
 
