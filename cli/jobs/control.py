@@ -343,6 +343,8 @@ def _delete_uploads(config: ClusterConfig, master: Connection) -> None:
     inputs = [path for record in map(of_reply, master.jobs()) for path in record.inputs]
     with open_store(config) as store:
         deleted = input_copies.delete_unused(store, inputs)
+        if path := input_copies.first_foreign(store):
+            click.echo(f"kept the files that `submit` did not upload, such as {path!r}", err=True)
     click.echo(f"deleted {show.number_of(deleted, 'uploaded file')} that no job uses")
 
 

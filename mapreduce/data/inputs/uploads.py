@@ -12,6 +12,7 @@ splits are planned as if it were complete, so tasks see the same records as in a
 """
 
 import hashlib
+import re
 from collections.abc import Mapping
 
 import msgspec
@@ -25,6 +26,7 @@ from mapreduce.errors import InputMissing
 FOLDER = "/uploads"
 LISTS = f"{FOLDER}/lists"
 DIGEST_DIGITS = 16
+_DIGEST = f"[0-9a-f]{{{DIGEST_DIGITS}}}"
 
 
 class ListedFile(msgspec.Struct, frozen=True, array_like=True):
@@ -50,7 +52,16 @@ def digest(data: bytes) -> str:
 
 
 def is_list(path: str) -> bool:
-    return path.startswith(f"{LISTS}/")
+    return bool(re.match(rf"{LISTS}/{_DIGEST}(/|\Z)", path))
+
+
+def is_own(path: str) -> bool:
+    """Return whether `path` has the form of an uploaded copy or list, unlike a user's file.
+
+    >>> is_own("/uploads/5f2d07c1a9b3e648/emma.txt"), is_own("/uploads/2026/contract.txt")
+    (True, False)
+    """
+    return is_list(path) or bool(re.match(f"{FOLDER}/{_DIGEST}/", path))
 
 
 def listed(store: Store, path: str) -> list[tuple[str, ListedFile, files.Manifest | None]]:

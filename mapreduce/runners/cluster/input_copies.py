@@ -136,7 +136,8 @@ def _unnamed_copies(
         versions = {file: _version(file) for group in local for file in group.files.values()}
         ranges = excerpts.missing_ranges((size for size, *_ in versions.values()), first_bytes)
         for (file, version), (start, stop) in zip(versions.items(), ranges, strict=True):
-            copy = Copy(file, "", version[0] - (stop - start), version, (start, stop))
+            # The current folder may change before the upload, as in `run_job --update`.
+            copy = Copy(file.absolute(), "", version[0] - (stop - start), version, (start, stop))
             real = real_path(file)
             copies[real] = max(copies.get(real, copy), copy, key=lambda c: c.size_bytes)
     return copies
@@ -232,11 +233,16 @@ def delete_unused(store: Store, inputs: Iterable[str]) -> int:
     others = set(inputs) - lists
     unused = [
         path
-        for path in files.paths_under(store, uploads.FOLDER)
+        for path in filter(uploads.is_own, files.paths_under(store, uploads.FOLDER))
         if path not in used and not any(may_read(other, _digest_folder(path)) for other in others)
     ]
     transfers.for_each(lambda path: files.remove(store, path, purge=True), unused)
     return sum(not uploads.is_list(path) for path in unused)
+
+
+def first_foreign(store: Store) -> str | None:
+    """Return the path of a file in the uploads folder that no submission has put there."""
+    return next((p for p in store.list(f"{uploads.FOLDER}/") if not uploads.is_own(p)), None)
 
 
 def _digest_folder(path: str) -> str:
