@@ -15,9 +15,13 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.files import Progress
 from mapreduce.data import formats, merging, outputs
+from mapreduce.data.outputs import snapshots
 from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.parts import tag_in
+from mapreduce.data.outputs.snapshots import ReadPart, Success
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.features.report.record import of_reply
+from mapreduce.engine.scheduling.events import JobState
+from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.bars import copy_bar
 from mapreduce.runners.cluster import output_changes
 from mapreduce.runners.output_decoder import OutputDecoder, decoder_for
@@ -46,7 +50,8 @@ def output(
     reducer, because this command does not run the job's code.
 
     The command fails if non-empty files of the main output were deleted or moved, and warns if
-    another job has written to the folder since.
+    another job has written to the folder since. If the output is replaced while the command runs,
+    the command prints the old output or fails.
 
     \b
     Examples:
@@ -60,32 +65,36 @@ def output(
     if to and to.is_dir():
         raise RequestError(f"{to} is a folder; name a file for the output")
     master = open_master(config)
-    listing = master.output(name)
     record = of_reply(master.job_status(name))
-    start = len(listing["path"]) + 1
-    sizes = {file["path"][start:]: file["size_bytes"] for file in listing["files"]}
-    if FILES in sizes and not named:
-        command = f"dynamo get -r {listing['path']} -o DIR"
-        raise RequestError(f"job {name} has written separate files: `{command}` downloads them")
-    chosen = _chosen(name, sizes, named)
-    if any("/" in part for part in chosen):
-        raise RequestError(
-            f"job {name} has columns in the names of its folders, which would be lost here: "
-            f"`dynamo get -r {listing['path']} -o DIR` downloads them"
-        )
+    if record.state is not JobState.SUCCEEDED or record.has_inline_output:
+        master.output(name)  # raises an error that says why there are no files
+        record = of_reply(master.job_status(name))  # the job has succeeded just now
     with open_store(config) as store:
-        folder = outputs.open_output("store", listing["path"], store)
-        blocks: Callable[[Progress], Iterator[bytes]] = partial(_plain, folder, chosen)
-        if merged:
-            from mapreduce.cluster.records import read_spec  # slow to import
+        folder = outputs.open_output("store", record.output, store)
 
-            spec, _ = read_spec(store, name)
+        def look(success: Success) -> tuple[Success, dict[str, int], ReadPart]:
+            sizes = folder.files()
+            return success, sizes, snapshots.pin(folder, store, sizes)
+
+        success, sizes, read = snapshots.committed(folder, look)
+        chosen = _chosen(name, sizes, named)
+        _check_printable(record, chosen, has_named_files=FILES in sizes and not named)
+        blocks: Callable[[Progress], Iterator[bytes]] = partial(_plain, read, chosen)
+        if merged:
+            from mapreduce.cluster.records import read_description  # slow to import
+
+            spec, _ = read_description(store, name, record.revision)
             check_mergeable(spec)
             decoder = decoder_for(store, record, keyfiles.person(), trust)
             decoder.check_names(chosen)
-            blocks = partial(_merged, folder, chosen, spec, decoder)
-        if warning := output_changes.later_writer(record, folder):
-            click.echo(f"warning: {safe_name(warning)}", err=True)
+            blocks = partial(_merged, read, chosen, spec, decoder)
+        elif sum(part.endswith(".parquet") for part in chosen) > 1:
+            _warn(
+                f"the output has {len(chosen):,} Parquet files, which are unreadable when "
+                f"concatenated: `dynamo get -r {record.output} -o DIR` downloads them separately"
+            )
+        if warning := output_changes.later_writer(record, success):
+            _warn(warning)
         elif not named and (loss := output_changes.missing_files(record, sizes)):
             raise RequestError(loss)
         if to is None:
@@ -95,6 +104,21 @@ def output(
         with appearing(to) as file, copy_bar(name, sum(chosen.values())) as moved:
             file.writelines(blocks(moved))
     click.echo(f"wrote the output of job {name} to {to}", err=True)
+
+
+def _warn(text: str) -> None:
+    click.echo(f"warning: {safe_name(text)}", err=True)
+
+
+def _check_printable(record: JobRecord, parts: Iterable[str], has_named_files: bool) -> None:
+    remedy = f"`dynamo get -r {record.output} -o DIR` downloads them"
+    if has_named_files:
+        raise RequestError(f"job {record.name} has written separate files: {remedy}")
+    if any("/" in part for part in parts):
+        raise RequestError(
+            f"job {record.name} has columns in the names of its folders, which would be lost here: "
+            f"{remedy}"
+        )
 
 
 def _chosen(name: str, files: Mapping[str, int], named: str) -> dict[str, int]:
@@ -110,13 +134,13 @@ def _chosen(name: str, files: Mapping[str, int], named: str) -> dict[str, int]:
     }
 
 
-def _plain(folder: Any, parts: Iterable[str], moved: Progress) -> Iterator[bytes]:
+def _plain(read: ReadPart, parts: Iterable[str], moved: Progress) -> Iterator[bytes]:
     for part in parts:
-        yield from _read(folder, part, moved)
+        yield from _read(read, part, moved)
 
 
-def _read(folder: Any, part: str, moved: Progress) -> Iterator[bytes]:
-    for block in folder.read(part):
+def _read(read: ReadPart, part: str, moved: Progress) -> Iterator[bytes]:
+    for block in read(part):
         yield block
         moved(len(block))
 
@@ -150,7 +174,7 @@ def check_mergeable(spec: JobSpec) -> None:
 
 
 def _merged(
-    folder: Any, parts: Mapping[str, int], spec: JobSpec, decoder: OutputDecoder, moved: Progress
+    read: ReadPart, parts: Mapping[str, int], spec: JobSpec, decoder: OutputDecoder, moved: Progress
 ) -> Iterator[bytes]:
     """Yield the pairs of all parts as blocks of text lines, sorted by key."""
 
@@ -158,10 +182,17 @@ def _merged(
         return [merging.Sorted(part, partial(pairs, part, moved)) for part in parts]
 
     def pairs(part: str, moved: Progress) -> Iterator[tuple[Any, Any]]:
-        return decoder.pairs(part, _read(folder, part, moved))
+        return decoder.pairs(part, _read(read, part, moved))
 
     step = spec.steps[-1]
-    if step.total_order or step.reducers == 1:
+    has_several_runs = len(set(map(tag_in, parts))) > 1
+    has_own_order = bool(step.sort_key or step.group_key)
+    if has_several_runs and has_own_order:
+        _warn(
+            f"{spec.output} has the files of several runs, which are printed one after another, "
+            f"because the sort_key or group_key of job {spec.name} does not run here"
+        )
+    if has_own_order or ((step.total_order or step.reducers == 1) and not has_several_runs):
         in_order: Iterator[tuple[Any, Any]] = (p for part in parts for p in pairs(part, moved))
     else:
         texts = spec.output_format.partition(":")[0] in merging.TEXTS

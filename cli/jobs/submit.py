@@ -6,36 +6,29 @@ import itertools
 import pdb
 import shlex
 import signal
-import tempfile
 from pathlib import Path
 from typing import Any
 
 import click
 
-from dynamo import ending, keyfiles
+from dynamo import keyfiles
 from dynamo.cli.errors import CommandError, with_notes
-from dynamo.cli.jobs import job_creation, stored_source
+from dynamo.cli.jobs import fetching, job_creation, stored_source
+from dynamo.cli.jobs.executable_description import PROGRAMS
 from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
 from dynamo.cli.jobs.waiting import Interrupted
 from dynamo.cli.options import config_option, open_cluster
 from dynamo.cli.plain_options import details_option, local_files
-from dynamo.cli.store import file_transfer
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster import records
-from mapreduce.data.locations import KEYS, SUCCESS, is_url
-from mapreduce.data.outputs.folder import FolderOutput
-from mapreduce.data.outputs.listed import FILES
-from mapreduce.engine.runs import named_files
 from mapreduce.engine.scheduling.tasknames import parse_task
-from mapreduce.errors import JobError
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.masked_output import data_output, masked_output
 from mapreduce.features.report.record import JobRecord, of_reply
-from mapreduce.runners.cluster import local_inputs, outages
-from mapreduce.runners.cluster.connections import Connections
+from mapreduce.runners.cluster import local_inputs, outages, polling
 from mapreduce.terminal import safe_text
 
 trust_option = click.option(
@@ -87,6 +80,9 @@ def new_job(
       mapreduce new_job pr examples/pagerank.py --input /links --output /out/pr --set rounds=10
       mapreduce new_job wc --mapper ./map.awk --reducer ./sum.awk --input /books --output /out/wc
     """
+    if source is None and name.endswith(".py") and not any(map(options.get, PROGRAMS)):
+        example = shlex.join(["mapreduce", "new_job", default_name(Path(name), options), name])
+        raise click.UsageError(f"the job's NAME is missing before the file, as in `{example} ...`")
     path = source_in([source] if source else [], options)
     if source and path is None:
         raise RequestError(
@@ -341,7 +337,7 @@ def submit(
     source = source_in(words, options)
     name = name or default_name(source, options)
     if fetch:
-        _check_fetch(output, fetch, replace)
+        fetching.check(output, fetch, replace)
     cluster = open_cluster(config)
     resolved = stored_source.local_or_stored(cluster.store, source)
     if dry_run and isinstance(resolved, stored_source.StoredSource):
@@ -361,47 +357,13 @@ def submit(
         _print_preview(job.preview())
         return
     try:
-        job_creation.run_and_wait(cluster, name, details, job.start)
+        record = job_creation.run_and_wait(cluster, name, details, job.start)
         if fetch:
-            _fetch(cluster, name, fetch)
-    except (Interrupted, CommandError, DynamoError, OSError) as error:
-        if fetch and not isinstance(error, JobError):  # a job that was refused will have no output
+            fetching.fetch(cluster, record, fetch, replace)
+    except (RequestError, polling.RunReplaced):
+        raise  # fetching later would not help
+    except (Interrupted, CommandError, DynamoError, OSError):
+        if fetch:
             command = shlex.join(["dynamo", "get", "-r", output, "-o", str(fetch)])
             click.echo(f"once job {name} has succeeded, `{command}` fetches its output", err=True)
         raise
-
-
-# The output --------------------------------------------------------------------------------------
-
-
-def _check_fetch(output: str, target: Path, replace: bool) -> None:
-    """Check that the output can be downloaded into a new folder, or can replace an older output."""
-    if is_url(output):
-        raise RequestError(f"--fetch downloads from the store, but the output is at {output}")
-    if output.startswith(KEYS):
-        raise RequestError(f"--fetch downloads files, but the output is {output}: leave it out")
-    if not (replace and (target / SUCCESS).is_file()):
-        FolderOutput(target).check_absent()
-
-
-def _fetch(cluster: Connections, name: str, target: Path) -> None:
-    record = of_reply(cluster.master.job_status(name))
-    target.mkdir(parents=True, exist_ok=True)
-    # Download into a temporary folder, so that a failed download leaves an older output intact.
-    with tempfile.TemporaryDirectory(prefix="_", dir=target) as new:
-        downloads = file_transfer.plan_downloads(cluster.store, record.output, Path(new))
-        file_transfer.download(cluster.store, downloads)
-        names = [download.target.relative_to(new) for download in downloads]
-        with ending.held_back():
-            local = FolderOutput(target)
-            if Path(FILES) in names:
-                named_files.check_folder(local, list(map(str, names)))
-            local.mark()
-            local.remove_files()
-            for file in sorted(
-                names, key=lambda file: (file == Path(SUCCESS), file != Path(FILES))
-            ):
-                (target / file).parent.mkdir(parents=True, exist_ok=True)
-                (new / file).replace(target / file)
-            local.unmark()
-    click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)

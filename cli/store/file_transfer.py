@@ -15,9 +15,10 @@ from dynamo.errors import FileMissing, RequestError
 from dynamo.files import Manifest, Progress
 from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
+from dynamo.files.publishing import Markers, marked, outputs_of
 from dynamo.store import Store
 from mapreduce.data.inputs import publishing
-from mapreduce.data.locations import PUBLISHING
+from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, transfer
 
 # Up ----------------------------------------------------------------------------------------------
@@ -87,9 +88,13 @@ def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
         raise FileMissing(folder)
     check_downloadable(paths)
     base = folder.rstrip("/")
+    parts = set() if paths == [base] else publishing.parts_among(paths)
+    markers = Markers(store, outputs_of(parts) | marked(paths, SUCCESS))
+    markers.check()
     manifests = files.stat_many(store, paths)
-    if paths != [base] and publishing.parts_among(paths):
+    if parts:
         publishing.check_same(folder, paths, _published_paths(store, folder))
+    markers.check_unchanged(store, ())  # a replaced output may have the same file names
     return [
         Download(path, manifest, target / (path[len(base) + 1 :] or Path(path).name))
         for path, manifest in manifests.items()

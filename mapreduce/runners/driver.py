@@ -5,6 +5,7 @@ runner executes the run's tasks.
 """
 
 import contextlib
+import functools
 import sys
 import time
 import uuid
@@ -20,6 +21,7 @@ from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part, turns
+from mapreduce.data.outputs.snapshots import Success
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note, distinct
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
@@ -50,6 +52,7 @@ from mapreduce.features.reuse.reuser import Reuser
 from mapreduce.runners.local.errands import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.result_files import ResultFiles
 from mapreduce.runners.start_warnings import warn_once
 from mapreduce.terminal import safe_name
 
@@ -216,6 +219,8 @@ class Driver:
         if late_notes:
             late = msgspec.to_builtins(distinct(late_notes))
             self._summary["notes"] = [*self._summary.get("notes", ()), *late]
+        is_own = functools.partial(_is_success_of, run.unique_id, self._summary)
+        own_files = ResultFiles(self._output, None, run.output_names(), is_own)
         return RunResult(
             spec.output,
             spec.output_format,
@@ -224,6 +229,7 @@ class Driver:
             self._output.read,
             sum(part.records for part in run.visible if outputs.is_main(part.name)),
             OutputDecoder(spec.output, spec.output_format, run.last.digests),
+            None if spec.updates_table else own_files,
         )
 
     def _answer(self, request: Request[Any]) -> lifecycle.Answer:
@@ -287,6 +293,13 @@ class Driver:
         # The remaining requests need no action here: no other leader will take over this run,
         # and an output folder undoes a failed commit itself.
         return None
+
+
+def _is_success_of(run: str, summary: dict[str, Any], success: Success) -> bool:
+    """Return whether a `_SUCCESS` file, which need not name its run, was written by `run`."""
+    if not success or success.get("run", run) != run:
+        return False
+    return all(success.get(field) == summary[field] for field in ("job", "seconds"))
 
 
 def _make_output_local(spec: JobSpec) -> tuple[JobSpec, list[Note]]:

@@ -20,7 +20,7 @@ from mapreduce.api import Pair
 from mapreduce.data.formats import FILES, Batch, hive
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE
-from mapreduce.engine.plan.notes import ONCE_PER_PROGRAM, Note
+from mapreduce.engine.plan.notes import DELETED, ONCE_PER_PROGRAM, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.current import RETRIES_COUNTER
@@ -29,6 +29,7 @@ from mapreduce.features.outcomes import RELOADS, HotLine
 from mapreduce.features.own_modules import OWN_MODULES
 from mapreduce.features.report.summary import SkippedRecord, Summary
 from mapreduce.runners.output_decoder import OutputDecoder
+from mapreduce.runners.result_files import ResultFiles, Snapshot
 from mapreduce.terminal import safe_name
 
 if TYPE_CHECKING:
@@ -77,6 +78,7 @@ class RunResult:
         read_part: Callable[[str], Iterable[bytes]],
         records: int | None = None,
         decoder: OutputDecoder | None = None,
+        files: ResultFiles | None = None,
     ) -> None:
         """Internal: runners create results."""  # noqa: D401
         self.output = output
@@ -89,6 +91,8 @@ class RunResult:
         self.output_format = output_format
         """The format of the output, with its options."""
         self._read_part = read_part
+        self._files = files
+        """The output's files, if another job could replace them."""
         self._decoder = decoder or OutputDecoder(output, output_format)
         self._records = records
         """The number of pairs, or None if they have to be counted."""
@@ -132,16 +136,23 @@ class RunResult:
         is_pickled = self.output_format.startswith("pickle")
         return unpacked(self._pairs()) if is_pickled else self._pairs()
 
+    def _snapshot(self) -> Snapshot:
+        if self._files is None or self._is_temporary:
+            return self.parts, self._read_part
+        return self._files.snapshot()
+
     def _pairs(self) -> Iterator[Pair]:
-        partition_columns = hive.types_in(() if self.output_format == FILES else self.parts)
-        for name in self.parts:
-            pairs = self._decoder.pairs(name, self._read_part(name))
+        parts, read_part = self._snapshot()
+        partition_columns = hive.types_in(() if self.output_format == FILES else parts)
+        for name in parts:
+            pairs = self._decoder.pairs(name, read_part(name))
             yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs
 
     def _frames(self) -> Iterator[Batch]:
         """Yield each frame of a pickled output as a batch, whose pairs may be an `ItemTable`."""
-        for name in self.parts:
-            yield from self._decoder.frames(name, self._read_part(name))
+        parts, read_part = self._snapshot()
+        for name in parts:
+            yield from self._decoder.frames(name, read_part(name))
 
     def __len__(self) -> int:
         if self._records is None:
@@ -249,6 +260,7 @@ def warn(result: RunResult) -> None:
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
     _print_once(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
     _print_once(str(note) for note in result.notes if note.subject == RELOADS)
+    _print_once(str(note) for note in result.notes if note.topic == DELETED)
     if count := result.counters.get("skipped_records"):
         _print_once([f"warning: skipped records: {count:,}{_origins(result._summary.skipped)}"])
     if rejected := result.rejected:

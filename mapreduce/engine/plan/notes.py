@@ -23,6 +23,8 @@ SEEN_IN = "; seen in "
 """In the text of such a warning, this precedes the name of a file that is only an example."""
 OF_ALL_WRITERS = "output"
 """The subject of notes that are shown only if every task that writes the output reports one."""
+DELETED = "deleted"
+"""The topic of the note that says how many keys `overwrite` has deleted."""
 
 
 class Note(msgspec.Struct, frozen=True, kw_only=True):

@@ -180,6 +180,13 @@ def of_summary(plain: Mapping[str, Any], output: str) -> JobRecord:
     )
 
 
+def has_written(record: JobRecord, success: Mapping[str, Any] | None) -> bool:
+    """Return whether the contents of a `_SUCCESS` file name the job, and no other run of it."""
+    if success is None:
+        return False
+    return (success.get("job"), success.get("run", record.run)) == (record.name, record.run)
+
+
 def current_steps(record: JobRecord) -> list[StepRecord]:
     """Return the first unfinished step, and the later steps that have started in parallel."""
     return [StepRecord(record.step, record.sampling, record.map, record.reduce), *record.parallel]

@@ -21,18 +21,20 @@ from mapreduce.cluster.records import JobRecord
 from mapreduce.data import outputs
 from mapreduce.data.formats import FILES
 from mapreduce.data.locations import KEYS, is_url
+from mapreduce.data.outputs import snapshots
 from mapreduce.data.outputs.parts import tag_for, tag_in
 from mapreduce.engine.runs import named_files
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.shipping import sidefiles
 from mapreduce.errors import JobFailed
-from mapreduce.features.report.record import as_status, as_summary, of_reply
+from mapreduce.features.report.record import as_status, as_summary, has_written, of_reply
 from mapreduce.runners.cluster import logs, notebook, output_changes, polling, transfers
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.logs import Log
 from mapreduce.runners.output_decoder import decoder_for
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.result_files import ResultFiles
 from mapreduce.terminal import safe_name
 
 
@@ -231,19 +233,23 @@ class JobHandle:
         if record.output.startswith("/") and not record.has_inline_output:
             # A user who can't access the output files can still read the result's counters.
             with contextlib.suppress(DynamoError):
-                self._warn_of_changes(record)
+                if self._warn_of_changes(record) and result._files:
+                    result._files.has_warned = True
         return result
 
-    def _warn_of_changes(self, record: JobRecord) -> None:
+    def _warn_of_changes(self, record: JobRecord) -> bool:
         folder = outputs.open_output("store", record.output, self._store)
         # Jobs that update a table share its folder but use distinct file names, so a later
         # writer is no reason for a warning.
-        change = "" if record.updates_table else output_changes.later_writer(record, folder)
+        change = (
+            "" if record.updates_table else output_changes.later_writer(record, folder.summary())
+        )
         # If the record lists the parts, reading a missing part raises, so no warning is needed.
         if not change and not record.output_parts:
             change = output_changes.missing_files(record, folder.files())
         if change:
             print(f"warning: {safe_name(change)}", file=sys.stderr)
+        return bool(change)
 
     def _results(self, record: JobRecord, trust: bool = False) -> RunResult:
         if record.state != JobState.SUCCEEDED:
@@ -251,14 +257,13 @@ class JobHandle:
         output = outputs.open_output("store", record.output, self._store)
         if record.has_inline_output:
             return self._inline_results(record, output, trust)
-        if record.output_format == FILES:
-            parts = record.output_parts or named_files.main_files(output)
-        else:
-            parts = record.output_parts or list(filter(outputs.holds_output, output.names()))
+        parts = record.output_parts or _listed_parts(record, output)
         if record.updates_table:
             parts = [name for name in parts if tag_in(name) == tag_for(record.run)]
         decoder = decoder_for(self._store, record, self._to.person, trust)
         decoder.check_names(parts)
+        is_own = functools.partial(has_written, record)
+        own_files = ResultFiles(output, self._store, parts, is_own, transfers.outlasting)
         return RunResult(
             record.output,
             record.output_format,
@@ -268,6 +273,7 @@ class JobHandle:
             # `output_records` includes named outputs, so then the result must count its own pairs.
             None if record.counters.get("named_output_records") else record.output_records,
             decoder,
+            None if record.updates_table else own_files,
         )
 
     def _inline_results(self, record: JobRecord, output: outputs.Output, trust: bool) -> RunResult:
@@ -347,6 +353,15 @@ class JobHandle:
 
     def _repr_html_(self) -> str:
         return notebook.job(of_reply(self.record()))
+
+
+def _listed_parts(record: JobRecord, folder: outputs.Output) -> list[str]:
+    def look(_: snapshots.Success = None) -> list[str]:
+        if record.output_format == FILES:
+            return named_files.main_files(folder)
+        return list(filter(outputs.holds_output, folder.names()))
+
+    return look() if record.updates_table else snapshots.committed(folder, look)
 
 
 def _read(to: Connections, folder: str, part: str) -> Iterator[bytes]:

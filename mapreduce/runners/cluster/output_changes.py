@@ -8,18 +8,20 @@ compared, except for pickles (`mapreduce.runners.output_decoder`).
 from collections.abc import Mapping
 
 from mapreduce.data.locations import SUCCESS
-from mapreduce.data.outputs import Output
-from mapreduce.features.report.record import JobRecord
+from mapreduce.data.outputs.snapshots import Success
+from mapreduce.features.report.record import JobRecord, has_written
 
 
-def later_writer(record: JobRecord, folder: Output) -> str:
-    """Return a message if another job has written to the output folder, and otherwise ""."""
-    writer = (folder.summary() or {}).get("job", record.name)
-    if writer == record.name:
+def later_writer(record: JobRecord, success: Success) -> str:
+    """Return a message if the output folder's `_SUCCESS` is not the job's, and otherwise ""."""
+    if success is None or has_written(record, success):
         return ""
+    writer = f"job {success['job']!s:.100}" if "job" in success else "another program"
+    if success.get("job") == record.name:
+        writer = "another run"
     return (
-        f"job {writer!s:.100} has written to {record.output} after job {record.name}, so the files "
-        "there may have the records of the later job"
+        f"{writer} has written to {record.output} after job {record.name}, so the files there may "
+        "have the records of the later job"
     )
 
 

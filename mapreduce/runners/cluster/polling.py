@@ -14,7 +14,7 @@ from mapreduce.runners.result import Progress
 
 
 class RunReplaced(DynamoError):
-    """The job's name now belongs to another run than the one that this program started."""
+    """The job's name or output no longer belongs to the run that this program started."""
 
 
 def check_run(record: JobRecord, run: str) -> None:

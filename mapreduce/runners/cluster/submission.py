@@ -161,9 +161,10 @@ def _noting_doubt(spec: JobSpec, *errors: type[Exception]) -> Iterator[None]:
     """Add a note that the job may exist, if Ctrl-C or one of `errors` ends the block."""
     try:
         yield
-    except (KeyboardInterrupt, *errors) as error:
-        remedy = f"see `mapreduce status {spec.name}` before you submit it again"
-        error.add_note(f"{_doubt(spec)}: {remedy}")
+    except BaseException as error:
+        if isinstance(error, (KeyboardInterrupt, *errors)):
+            remedy = f"see `mapreduce status {spec.name}` before you submit it again"
+            error.add_note(f"{_doubt(spec)}: {remedy}")
         raise
 
 

@@ -63,7 +63,7 @@ def test_keys_of_several_fields_are_merged_as_such(
         (tmp_path / name).write_bytes(content)
     step = StepSpec(reducers=2)
     spec = msgspec.structs.replace(job_spec(output_format=output_format), steps=(step,))
-    folder = FolderOutput(tmp_path)
+    read = FolderOutput(tmp_path).read
     decoder = OutputDecoder(spec.output, spec.output_format)
-    lines = b"".join(_merged(folder, dict.fromkeys(names, 1), spec, decoder, lambda moved: None))
+    lines = b"".join(_merged(read, dict.fromkeys(names, 1), spec, decoder, lambda moved: None))
     assert lines == b"a\t" + first + b"\t1\na\t8\t1\na\t9\t1\na\t10\t1\na\t11\t1\n"

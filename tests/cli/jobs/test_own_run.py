@@ -2,6 +2,8 @@
 
 import pytest
 
+from dynamo.cli.jobs import job_creation
+from dynamo.cli.store import file_transfer
 from dynamo.errors import DynamoError
 from examples import wordcount
 from mapreduce import Cluster, Items, Job
@@ -48,6 +50,18 @@ def test_refused_submission_replaces_nothing(mapreduce, cluster, mistake):
     assert "question\t50" in done(mapreduce("output", "kept")).stdout
 
 
+def test_update_uploads_changed_inputs_from_the_jobs_folder(mapreduce, monkeypatch, tmp_path):
+    source = "from mapreduce import Dataset\njob = Dataset.read('in.txt').map(str.upper)"
+    (tmp_path / "upper.py").write_text(source)
+    (tmp_path / "in.txt").write_text("one")
+    monkeypatch.chdir(tmp_path)
+    done(mapreduce("submit", "upper.py", "-o", "/out/upper"))
+    (tmp_path / "in.txt").write_text("two")
+    monkeypatch.chdir(tmp_path.parent)
+    done(mapreduce("run_job", "upper", "--update", "--wait"))
+    assert done(mapreduce("output", "upper")).stdout == "TWO\n"
+
+
 def test_submit_fails_if_its_job_was_replaced(mapreduce, cluster, monkeypatch, tmp_path):
     def replace():
         cluster.job("shared").wait(DEADLINE_S)
@@ -56,6 +70,28 @@ def test_submit_fails_if_its_job_was_replaced(mapreduce, cluster, monkeypatch, t
     after_first_call(monkeypatch, Submission, "start", replace)
     failed(submit(mapreduce, "shared", "--fetch", tmp_path), 1, "job shared was replaced")
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("name", ["fetcher", "other"])
+def test_fetch_refuses_the_output_of_a_later_run(mapreduce, monkeypatch, tmp_path, name):
+    options = "--replace", "--overwrite", "-o", "/out/contested"
+
+    def overwrite():
+        done(submit(mapreduce, name, *options))
+
+    after_first_call(monkeypatch, job_creation, "run_and_wait", overwrite)
+    failed(submit(mapreduce, "fetcher", *options, "--fetch", tmp_path), 1, "nothing was fetched")
+    assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(("name", "exit_code"), [("part-00099", 2), ("notes.txt", 0)])
+def test_fetch_keeps_a_file_that_appears_meanwhile(
+    mapreduce, monkeypatch, tmp_path, name, exit_code
+):
+    after_first_call(monkeypatch, file_transfer, "download", (tmp_path / name).touch)
+    assert submit(mapreduce, name, "--fetch", tmp_path).exit_code == exit_code
+    assert (tmp_path / name).exists()
+    assert (tmp_path / "_SUCCESS").exists() == (exit_code == 0)
 
 
 @pytest.mark.parametrize("error", [DynamoError, KeyboardInterrupt])

@@ -7,7 +7,6 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 from click.testing import CliRunner
@@ -24,6 +23,7 @@ from mapreduce.runners.cluster import input_copies
 from mapreduce.runners.cluster.submission import Submission
 from tests.cli.conftest import Call, done, failed
 from tests.cli.jobs.test_jobs import SLOW
+from tests.interleaving import after_first_call
 from tests.waiting import DEADLINE_S, wait_until
 
 CARELESS = """\
@@ -143,14 +143,11 @@ def test_an_invalid_submission_changes_nothing(
 def test_a_job_whose_input_is_deleted_while_it_starts_fails(
     folder: Path, mapreduce: Call, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    create = Submission._send
-
-    def send(*arguments: Any, **options: Any) -> None:
-        create(*arguments, **options)
+    def delete_uploads() -> None:
         done(CliRunner().invoke(dynamo_main, ["delete", "-r", "/uploads"]))
 
     Path("first.py").write_text(SLOW)
-    monkeypatch.setattr(Submission, "_send", send)
+    after_first_call(monkeypatch, Submission, "_send", delete_uploads)
     result = mapreduce("submit", "first.py", "one.txt", "-o", "/out/first")
     failed(result, 2, "inputs of job first were deleted while it started; submit it again with")
     wait_until(lambda: "killed" in done(mapreduce("status", "first")).stdout, "the kill")

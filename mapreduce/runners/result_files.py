@@ -1,0 +1,62 @@
+"""The files behind a `RunResult`, whose folder other jobs may change while the result exists."""
+
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from operator import call
+
+from dynamo.files.downloads import Retry
+from dynamo.store import Store
+from mapreduce.data.outputs import Output, holds_output, snapshots
+from mapreduce.data.outputs.parts import tag_in
+from mapreduce.data.outputs.snapshots import ReadPart, Success
+from mapreduce.engine.runs import named_files
+from mapreduce.terminal import safe_name
+
+Snapshot = tuple[Sequence[str], ReadPart]
+"""The names of an output's files, and the function that reads them."""
+
+
+@dataclass
+class ResultFiles:
+    """The main output of a run that has written a whole folder.
+
+    An update of a table does not need this class, because no other run reuses its file names.
+    """
+
+    folder: Output
+    store: Store | None
+    """The cluster's store, or None for a run without a cluster."""
+    parts: Sequence[str]
+    is_own: Callable[[Success], bool]
+    """A predicate that recognizes the run's own `_SUCCESS`."""
+    retry: Retry = call
+    has_warned: bool = False
+
+    def snapshot(self) -> Snapshot:
+        """Pin the files for one pass over the output. Warn if they are those of a later run."""
+        pinned: Snapshot = self.retry(lambda: snapshots.committed(self.folder, self._pin))
+        return pinned
+
+    def _pin(self, success: Success) -> Snapshot:
+        names = self.parts
+        if success is not None and not self.is_own(success):
+            self._warn()
+            # Reading only the original names would return a fraction of a larger output.
+            if set(names) < set(current := self._current_parts()):
+                names = current
+        return names, snapshots.pin(self.folder, self.store, names, self.retry)
+
+    def _current_parts(self) -> list[str]:
+        """Return the names of the main output's files, without those that were appended."""
+        parts = filter(holds_output, self.folder.names())
+        return named_files.main_files(self.folder) or [name for name in parts if not tag_in(name)]
+
+    def _warn(self) -> None:
+        if not self.has_warned:
+            self.has_warned = True
+            print(
+                f"warning: another run has written to {safe_name(str(self.folder))}, so this "
+                "result may have the records of the later run",
+                file=sys.stderr,
+            )
