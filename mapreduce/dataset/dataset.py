@@ -57,6 +57,7 @@ from mapreduce.dataset.verbs import (
 )
 from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.keying import ExpectPairs
+from mapreduce.dataset.verbs.schema_types import Schema
 from mapreduce.engine.plan.options import CONCURRENCY, check_range
 from mapreduce.engine.usercode.awaiting import is_async
 from mapreduce.errors import JobError
@@ -66,6 +67,8 @@ if TYPE_CHECKING:
     import pandas  # type: ignore[import-untyped]
 
     from mapreduce.runners.cluster.client import Cluster
+else:
+    from mapreduce.dataset.computable import Cluster, pandas
 
 K = TypeVar("K")
 U = TypeVar("U")
@@ -119,7 +122,7 @@ class Dataset(Computable[T_co]):
     def read(
         *paths: str | os.PathLike[str] | Result,
         format: str | None = None,
-        types: field_types.Types | None = None,
+        types: field_types.Types | Schema | None = None,
         infer_types: bool | None = None,
         nulls: Collection[str] | None = None,
         on_error: Literal["fail", "reject"] = "fail",
@@ -144,7 +147,7 @@ class Dataset(Computable[T_co]):
                 `float`, `bool`, `Decimal`, `date`, `datetime`, `time` (in ISO 8601), `str`, or
                 any function of the string. Without a header, name the fields by their index. An
                 empty field becomes None, except for `str`. `int` also reads "3.0". A string that
-                can't be converted is an error.
+                can't be converted is an error. You can also pass the result of `schema`.
             infer_types: True infers the types of the other CSV and TSV fields from a sample of
                 the files: see docs/reference/dataset-methods.md#csv-types. By default these
                 fields are strings, with a warning if they contain numbers. False keeps the
@@ -186,7 +189,7 @@ class Dataset(Computable[T_co]):
         selected = rows.of_columns(columns)
         names = selected[0].names if selected else ()
         nulls = field_types.checked_nulls(nulls, has_types=types is not None or bool(infer_types))
-        typed = [] if types is None else [field_types.Typed(types, nulls or (), rejects, names)]
+        typed = [] if types is None else [field_types.typed(types, nulls, rejects, names)]
         chosen = () if partitions is None else hive.partitions_of(partitions)
         return Dataset(
             Source(

@@ -44,11 +44,15 @@ class SampledRows(NamedTuple):
     separator: str
     columns: dict[FieldName, Any]
     """The values of each field, as a tuple or an Arrow array."""
+    is_partial: bool
+    """True if the sample omits the rest of this file, or omits other files."""
 
 
 def sample(files: Sequence[ListedFile], store: Store) -> Iterator[SampledRows]:
     """Read the sample. Files in other formats are ignored."""
-    chosen = _spread([file for file in files if _may_contain_csv(file)])
+    candidates = [file for file in files if _may_contain_csv(file)]
+    chosen = _spread(candidates)
+    omits_files = len(chosen) < len(candidates)
     # Small files come first, so that larger files can use what they leave of their shares.
     chosen.sort(key=lambda file: file.part.size_bytes)
     is_large = sum(file.part.size_bytes for file in chosen) >= MIN_TABLE_BYTES
@@ -63,7 +67,8 @@ def sample(files: Sequence[ListedFile], store: Store) -> Iterator[SampledRows]:
             if not isinstance(file_format, ReadRows):
                 continue
             metered = _MeteredReader(member_reader, share_bytes)
-            yield from _first_rows(member, file_format, metered, as_tables=as_tables)
+            for rows in _first_rows(member, file_format, metered, as_tables=as_tables):
+                yield rows._replace(is_partial=rows.is_partial or omits_files)
             used_bytes = min(metered.position, share_bytes)
             remaining_bytes -= used_bytes
             share_bytes -= used_bytes
@@ -120,6 +125,8 @@ def _first_rows(
             positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
             count = sum(position < reader.limit_bytes for position in positions)
         columns = first_values(batch, min(count + 1, batch.size))
-        yield SampledRows(part.path, file_format, separator, columns)
+        yield SampledRows(
+            part.path, file_format, separator, columns, reader.position > reader.limit_bytes
+        )
         if count < batch.size:
             return

@@ -8,33 +8,36 @@ compile the pipeline again.
 import itertools
 import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from dynamo.store import MemoryStore, Store
 from mapreduce.api import JOB_INPUTS, Input
 from mapreduce.data import columnar, formats, inputs
 from mapreduce.data.formats import hive
-from mapreduce.data.formats.delimited import strict_types
+from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.delimited import nearly_numeric, strict_types
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS, StrictType
+from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS, FLOAT, StrictType
 from mapreduce.data.inputs import Slice, csv_sample
 from mapreduce.data.locations import is_open_file, is_scan
 from mapreduce.dataset.plan import sources
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
-from mapreduce.dataset.verbs.inferred_types import InferredTypes
+from mapreduce.dataset.verbs.inferred_types import DECLARED, InferredTypes
 from mapreduce.dataset.verbs.rows import SelectOrNone
 from mapreduce.errors import JobError
+from mapreduce.runners.start_warnings import warn_once
 
 OPTION = "_inferred_types"
 """The internal option of `to_job` that contains the result of `infer`."""
 NO_TYPES = "{}"
 """A value for the `_inferred_types` option that leaves all fields as strings."""
+SHOWN_FIELDS = 8
 
-_USE_TYPES = "print the schema() of a dataset that reads sample files, and pass its types in types="
+_USE_TYPES = "take the schema() of a dataset that reads sample files, and pass it as types="
 
 
 def infer(
@@ -82,10 +85,10 @@ def _csv_inputs(source: Source, input_format: str) -> Iterator[Input]:
 def _infer_source(
     source: Source, store: Store | None, input_format: str, job_inputs: Sequence[str]
 ) -> list[tuple[FieldName, str]] | None:
-    """Return the fields that are not strings, with their types, or None without CSV files."""
+    """Return the entries of the source's `InferredTypes`, or None without CSV files."""
     if JOB_INPUTS in source.origins:
         source = replace(source, origins=tuple(job_inputs))
-    samples = _sample_fields(_csv_inputs(source, input_format), store)
+    samples, is_partial = _sample_fields(_csv_inputs(source, input_format), store)
     if not samples:
         return None
     nulls = ("", *(DEFAULT_NULLS if source.nulls is None else source.nulls))
@@ -94,8 +97,42 @@ def _infer_source(
         if isinstance(operation, SelectOrNone):
             names &= set(operation.names)
     # The order is fixed, so that a new file changes the job's fingerprint only by its types.
-    types = ((name, samples[name].infer(nulls)) for name in sorted(names, key=str))
-    return [(name, kind.name) for name, kind in types if kind is not None]
+    fields = {name: samples[name].without(nulls) for name in sorted(names, key=str)}
+    types = {name: values.infer() for name, values in fields.items()}
+    strings = {name: fields[name] for name, kind in types.items() if kind is None}
+    _warn_of_odd_values(strings, nulls)
+    if is_partial:
+        _warn_of_empty_fields(strings)
+    declared = [(name, DECLARED) for name in sources.declared_fields(source) if name in samples]
+    return [(name, kind.name) for name, kind in types.items() if kind is not None] + declared
+
+
+def _warn_of_odd_values(fields: Mapping[FieldName, "_FieldValues"], nulls: Sequence[str]) -> None:
+    """Warn about the string fields that would be numeric without a few of their values."""
+    odd = {name: values for name, sample in fields.items() if (values := sample.odd_values())}
+    if not odd:
+        return
+    names = list(odd)[:SHOWN_FIELDS]
+    listed = ", ".join(f"{name!r} contains {' and '.join(map(shown, odd[name]))}" for name in names)
+    advised = dict.fromkeys(itertools.chain(filter(None, nulls), *(odd[name] for name in names)))
+    warn_once(
+        f"numbers in {fields[names[0]].path!r} stay strings, so '9' is above '10', because "
+        f"{listed}{_others(odd)}: give read nulls=[{', '.join(map(shown, advised))}] if these "
+        "stand for a missing value in every field, or declare a type such as float or str in types="
+    )
+
+
+def _warn_of_empty_fields(fields: Mapping[FieldName, "_FieldValues"]) -> None:
+    if names := [name for name, sample in fields.items() if sample.is_empty]:
+        warn_once(
+            f"the sample of {fields[names[0]].path!r} has no value for "
+            f"{', '.join(map(repr, names[:SHOWN_FIELDS]))}{_others(names)}, so any later values "
+            f"are strings: declare the type, as in types={{{names[0]!r}: float}}"
+        )
+
+
+def _others(names: Sized) -> str:
+    return f" (and {len(names) - SHOWN_FIELDS:,} more fields)" if len(names) > SHOWN_FIELDS else ""
 
 
 @dataclass
@@ -106,36 +143,70 @@ class _FieldSample:
     arrays: list[Any] = field(default_factory=list)
     """The values that pyarrow has parsed."""
     has_semicolons: bool = False
+    path: str = ""
+    """The first sampled file that has the field."""
 
-    def add(self, values: Any, separator: str = "") -> None:
+    def add(self, path: str, values: Any, separator: str = "") -> None:
+        self.path = self.path or path
         if isinstance(values, tuple):
             self.strings.update(values)
         else:
             self.arrays.append(values)
         self.has_semicolons |= separator == ";"
 
-    def infer(self, nulls: Sequence[str]) -> StrictType | None:
-        """Return the narrowest type that accepts all values, or None for a string field."""
-        strings = self.strings - {None, *nulls}
+    def without(self, nulls: Sequence[str]) -> "_FieldValues":
         array = columnar.parsing.present_values(self.arrays, nulls) if self.arrays else ()
-        if not strings and not len(array):
+        return _FieldValues(self.strings - {None, *nulls}, array, self.has_semicolons, self.path)
+
+
+class _FieldValues(NamedTuple):
+    """A complete `_FieldSample` without its missing values."""
+
+    strings: set[str]
+    array: Any
+    has_semicolons: bool
+    path: str
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.strings and not len(self.array)
+
+    def infer(self) -> StrictType | None:
+        """Return the narrowest type that accepts all values, or None for a string field."""
+        if self.is_empty:
             return None
+        array = self.array
         for kind in strict_types.candidates(has_semicolons=self.has_semicolons):
             unchecked = columnar.parsing.to_check(array, kind.parse, kind.grammar) if array else ()
-            if all(map(kind.accepts, itertools.chain(strings, unchecked))):
+            if all(map(kind.accepts, itertools.chain(self.strings, unchecked))):
                 return kind
         return None
+
+    def odd_values(self) -> list[str]:
+        """Return the values that are not numbers if the field is nearly numeric, otherwise []."""
+        enough = nearly_numeric.ENOUGH_VALUES
+        # The first values rule out most string fields, which saves a pass over the whole array.
+        strings = self.strings.union(map(str, self.array[:enough]))
+        odd = nearly_numeric.odd_values(strings)
+        if self.array and len(odd) <= nearly_numeric.MAX_ODD_VALUES:
+            distinct = self.array.unique()
+            strings.update(map(str, distinct[:enough]))
+            unchecked = columnar.parsing.to_check(distinct, FLOAT.parse, FLOAT.grammar)
+            odd |= nearly_numeric.odd_values(unchecked)
+        return sorted(odd) if nearly_numeric.is_tolerated(len(odd), len(strings)) else []
 
 
 def _sample_fields(
     job_inputs: Iterable[Input], store: Store | None
-) -> dict[FieldName, _FieldSample]:
+) -> tuple[dict[FieldName, _FieldSample], bool]:
+    """Return the sample of each field, and whether the sample omits a part of the input."""
+    is_partial = False
     samples: dict[FieldName, _FieldSample] = defaultdict(_FieldSample)
 
     def add_partition_columns(path: str, file_format: formats.ReadFormat) -> None:
         if isinstance(file_format, ReadRows) and file_format.hive:
             for name, (value, _) in hive.values(Slice(path, 0, 0)).items():
-                samples[name].add((value,))
+                samples[name].add(path, (value,))
 
     files: list[csv_sample.ListedFile] = []
     for job_input in job_inputs:
@@ -149,8 +220,9 @@ def _sample_fields(
     for rows in csv_sample.sample(files, MemoryStore() if store is None else store):
         add_partition_columns(rows.path, rows.file_format)  # an archive has folders too
         for name, values in rows.columns.items():
-            samples[name].add(values, rows.separator)
-    return samples
+            samples[name].add(rows.path, values, rows.separator)
+        is_partial |= rows.is_partial
+    return samples, is_partial
 
 
 def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[Slice]]:

@@ -16,7 +16,6 @@ from mapreduce.data.formats.delimited import item_tables
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
 from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
@@ -35,7 +34,7 @@ from mapreduce.dataset.base.records import (
 )
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.verbs.field_types import Typed
-from mapreduce.dataset.verbs.inferred_types import Inferred, InferredTypes
+from mapreduce.dataset.verbs.inferred_types import DECLARED, Inferred, InferredTypes
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.runners.result import RunResult
 
@@ -129,13 +128,15 @@ def conversions_of(
 def _with_inferred(
     source: Source, types: InferredTypes, input_format: str
 ) -> tuple[Operation, ...]:
+    sampled = tuple(name for name, kind in types.items() if kind == DECLARED)
+    types = {name: kind for name, kind in types.items() if kind != DECLARED}
     inferred = Inferred(types, declared_fields(source), source.nulls, input_format)
     match source.conversions:
         case [Typed() as typed, *rest]:
             # Declared fields have the same missing values as inferred fields. They are converted
             # first, so that a rejected row is kept as it was read.
-            defaults = DEFAULT_NULLS if source.nulls is None else ()
-            typed = replace(typed, nulls=("", *typed.nulls), non_string_nulls=defaults)
+            typed = typed.with_inferred_nulls(source.nulls)
+            typed = replace(typed, optional=() if typed.rejects else sampled)
             return typed, inferred, *rest
     return inferred, *source.conversions
 

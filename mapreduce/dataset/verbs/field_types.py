@@ -3,16 +3,17 @@
 import functools
 import re
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date, datetime, time
 from decimal import Decimal, InvalidOperation
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, Columns
+from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, OTHERS, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
+from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.fields import near_miss, warn_of_near_misses
@@ -23,6 +24,7 @@ from mapreduce.dataset.base.operations import (
     label_of,
     shown_as_read,
 )
+from mapreduce.dataset.verbs.schema_types import is_schema, python_type
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
@@ -86,6 +88,8 @@ class Typed(Operation):
     """The `columns` argument of `read`. A row may lack these fields without an error."""
     non_string_nulls: tuple[str, ...] = ()
     """Further strings that stand for None, unless the type is `str` or a user's function."""
+    optional: tuple[Any, ...] = ()
+    """Further fields that a row may lack, because type inference has found them in some file."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -98,6 +102,11 @@ class Typed(Operation):
     def label(self) -> str:
         return label_of("types", *self.types)
 
+    def with_inferred_nulls(self, nulls: tuple[str, ...] | None) -> "Typed":
+        """Return a copy with the missing values of `read(infer_types=True, nulls=nulls)`."""
+        defaults = DEFAULT_NULLS if nulls is None else ()
+        return replace(self, nulls=("", *(nulls or ())), non_string_nulls=defaults)
+
     def wanted(self, following: Wanted) -> Wanted:
         # Typed fields are validated even if unused later, and a rejected row is saved whole.
         if self.rejects and not self.columns:
@@ -105,7 +114,8 @@ class Typed(Operation):
         return following.plus(Wanted(tuple(self.types)))
 
     def columns_after(self, columns: Columns) -> Columns:
-        named = (name for name in self.types if isinstance(name, str))
+        absent = () if OTHERS in columns else {*self.optional} - {*columns, *self.columns}
+        named = (name for name in self.types if isinstance(name, str) and name not in absent)
         return {**columns, **{name: _COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
 
     def apply(self, items: Items, context: Context) -> Items:
@@ -122,7 +132,7 @@ class Typed(Operation):
                 try:
                     value = row[name]
                 except (LookupError, TypeError):
-                    if name in self.columns:
+                    if self._may_lack(name):
                         continue
                     self._refuse_lacking(original, name, context, is_first=name not in lacking)
                     lacking.add(name)
@@ -142,6 +152,9 @@ class Typed(Operation):
                     ) from error
             else:
                 yield row
+
+    def _may_lack(self, name: Any) -> bool:
+        return name in self.columns or name in self.optional
 
     def _nulls_for(self, kind: Callable[[str], Any]) -> tuple[str, ...]:
         is_non_string = kind is not str and kind in _COLUMN_TYPES
@@ -167,7 +180,7 @@ class Typed(Operation):
         )
 
     def of_table(self, table: ItemTable) -> ItemTable:
-        row = dict(table.row(name for name in self.types if name not in self.columns))
+        row = dict(table.row(name for name in self.types if not self._may_lack(name)))
         unfit: dict[int, str] = {}
         for name in filter(row.__contains__, self.types):
             row[name], places = self._convert_column(name, row[name])
@@ -197,6 +210,18 @@ class Typed(Operation):
         """Convert one value. `apply` inlines the same logic for speed."""
         is_empty = value is None or (value == "" and parse is not str)
         return None if is_empty or (text := str(value)) in nulls else parse(text)
+
+
+def typed(
+    types: Any, nulls: tuple[str, ...] | None, rejects: bool, columns: tuple[str, ...]
+) -> Typed:
+    """Return the operation for the arguments of `Dataset.read`, or raise `JobError`."""
+    if is_schema(types):
+        known = {name: kind for name, kind in zip(types.names, types.types) if str(kind) != NO_TYPE}
+        return typed(known, nulls, rejects, columns).with_inferred_nulls(nulls)
+    if isinstance(types, Mapping):
+        types = {name: python_type(name, kind) for name, kind in types.items()}
+    return Typed(types, nulls or (), rejects, columns)
 
 
 def _reject(row: Any, name: Any) -> None:

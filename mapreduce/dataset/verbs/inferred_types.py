@@ -27,7 +27,9 @@ from mapreduce.dataset.verbs.field_types import MAX_COLUMNS
 from mapreduce.errors import JobError
 
 InferredTypes = Mapping[FieldName, str]
-"""The name of the `StrictType` for each field that is not a string."""
+"""The name of the `StrictType` for each field that is not a string, or `DECLARED`."""
+DECLARED = "declared"
+"""Marks a field that `types=` names and the sample contains, so its name is not misspelled."""
 
 
 class _Conversion(NamedTuple):

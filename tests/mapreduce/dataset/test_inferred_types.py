@@ -22,6 +22,7 @@ from mapreduce.data.columnar.tables import NeedsRows
 from mapreduce.data.formats.delimited import item_tables, strict_types
 from mapreduce.data.inputs import csv_sample
 from mapreduce.errors import JobError
+from mapreduce.runners.start_warnings import warn_once
 
 HERE = {"runner": "inline"}
 DAY = datetime.date(2024, 2, 29)
@@ -31,6 +32,7 @@ NOON = datetime.datetime(2024, 2, 29, 12)
 @pytest.fixture(autouse=True)
 def in_empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+    warn_once.cache_clear()
 
 
 @pytest.fixture(params=["rows", "tables"])
@@ -251,3 +253,55 @@ def test_arrow_accepts_and_converts_exactly_what_python_does(kind):
             continue
         expected = (kind.parse(text), []) if kind.accepts(text) else (None, [1])
         assert (column[1].as_py(), refused) == expected
+
+
+@pytest.mark.parametrize(("numbers", "odd"), [(9, ["#N/A"]), (27, ["-", "?", "nan"]), (99, ["-"])])
+def test_nearly_numeric_field_warns_with_nulls_that_work(both_paths, capsys, numbers, odd):
+    write("in.csv", "\n".join(["price", "NA", *map(str, range(numbers)), *odd, *odd]))
+    assert columns(read("in.csv"))["price"][1] == "0"
+    [warning] = capsys.readouterr().err.splitlines()
+    assert f"'price' contains '{odd[0]}'" in warning
+    nulls = eval(re.search(r"nulls=(\[.*?\])", warning)[1])
+    assert read("in.csv", nulls=nulls).max("price", **HERE) == numbers - 1
+    columns(read("in.csv", types={"price": str}))
+    assert not capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("numbers", "odd"), [(8, "a"), (26, "abc"), (99, "abcd")])
+def test_field_with_more_words_does_not_warn(both_paths, capsys, numbers, odd):
+    write("in.csv", "\n".join(["code", *[*map(str, range(numbers)), *odd] * 2]))
+    columns(read("in.csv"))
+    assert not capsys.readouterr().err
+
+
+def test_empty_field_warns_only_if_the_sample_is_partial(both_paths, monkeypatch, capsys):
+    write("in.csv", "id,fee\n" + "1,\n" * 100)
+    columns(read("in.csv"))
+    assert not capsys.readouterr().err
+    monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 100)
+    columns(read("in.csv"))
+    assert "no value for 'fee'" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("task_per_file", [False, True])
+def test_file_may_lack_a_declared_field_that_the_sample_has(both_paths, task_per_file):
+    write("in/1.csv", "id\n1\n")
+    write("in/2.csv", "id,fee\n2,0.5\n")
+    options = {"task_per_file": task_per_file, **HERE}
+    declared = read("in", types={"fee": float})
+    assert declared.collect(**options) == read("in").collect(**options)
+    assert declared.to_arrow(**options).to_pydict() == {"id": [1, 2], "fee": [None, 0.5]}
+    assert declared.filter("fee is null").sum("id", **options) == 1
+    with pytest.raises(JobError, match="types names the field 'fees'"):
+        columns(read("in", types={"fees": float}))
+
+
+def test_schema_as_types_gives_the_inferred_rows(both_paths):
+    values = "1,2.5,true,2024-02-29,2024-02-29 12:00,2024-02-29T12:00+01:00,007,"
+    write("in.csv", f"a,b,c,d,e,f,g,h\n{values}\n{'NA,' * 7}\n{',' * 7}\n")
+    schema = read("in.csv").schema(**HERE)
+    declared = Dataset.read("in.csv", types=schema)
+    assert repr(declared.collect(**HERE)) == repr(read("in.csv").collect(**HERE))
+    assert declared.schema(**HERE) == schema
+    with pytest.raises(JobError, match=r"can't convert strings to list.*field 'a'"):
+        Dataset.read("in.csv", types={"a": pyarrow.list_(pyarrow.int8())})

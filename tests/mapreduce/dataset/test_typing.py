@@ -1,10 +1,14 @@
 """A type checker knows the items of each dataset, and finds functions that don't fit them."""
 
+import inspect
 import subprocess
 import sys
+import typing
 from pathlib import Path
 
 import pytest
+
+from mapreduce import Dataset, Job
 
 ROOT = Path(__file__).parents[3]
 PROGRAM = """
@@ -66,3 +70,9 @@ def test_mypy_follows_the_items_through_a_pipeline(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "mypy", str(tmp_path / "program.py")]
     checked = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
+def test_type_hints_of_public_methods_resolve_at_run_time():
+    methods = inspect.getmembers(Dataset, inspect.isfunction)
+    for method in Job.run, *(method for name, method in methods if not name.startswith("_")):
+        assert "return" in typing.get_type_hints(method)
