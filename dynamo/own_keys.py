@@ -70,7 +70,7 @@ _OTHER_FORMS = (
     _CHUNK,
     rf"job:{_JOB}:{_JOB_FIELD}",
     rf"job:{_RUN}(:borders:\d+|\.(output|keys(:progress)?|(digests|listing|servers):.*))",
-    rf"job:{_SUBJOB}:(result|(begun|plan|journal|log):.*)",
+    rf"job:{_SUBJOB}:(result|unsupplied|(begun|plan|journal|log):.*)",
     FOLDER_RULES,
 )
 # These patterns are not compiled at import, because most programs never use them.

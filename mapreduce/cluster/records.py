@@ -15,20 +15,21 @@ from typing import TypeVar
 import msgspec
 
 from dynamo import files
-from dynamo.errors import CorruptData
+from dynamo.errors import CorruptData, DynamoError
 from dynamo.keyfiles import Role
 from dynamo.own_keys import is_own
 from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.data import inputs, outputs
 from mapreduce.data.inputs.publishing import between_commits, check_listing
-from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE
+from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE, is_url
 from mapreduce.data.outputs import turns
 from mapreduce.data.parallel import in_parallel
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.runs import piece_deletion, tables
+from mapreduce.engine.runs.run import End
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import AttemptStatus, JobStatus, StageStatus
 from mapreduce.engine.usercode.shipping import sidefiles, source_check
@@ -107,11 +108,15 @@ def with_reuse(spec: JobSpec, options: Iterable[str]) -> JobSpec:
     return msgspec.structs.replace(spec, **added)
 
 
-def unrecoverable(record: JobRecord, reason: str) -> JobRecord:
-    """Return the record marked as failed, for a run that no master can continue."""
+def unrecoverable(record: JobRecord, reason: str, decided: End | None = None) -> JobRecord:
+    """Return the final record of a run that no master can continue.
+
+    The run has failed, unless the masters have already `decided` how it ends.
+    """
     remedy = f"`mapreduce run_job {record.name}` starts it again"
-    error = f"the state of the run was lost; {remedy}. The cause: {reason}"
-    return msgspec.structs.replace(record, state=JobState.FAILED, error=error, ended_at=time.time())
+    lost = End(JobState.FAILED, f"the state of the run was lost; {remedy}. The cause: {reason}")
+    state, error = decided or lost
+    return msgspec.structs.replace(record, state=state, error=error, ended_at=time.time())
 
 
 def storable(record: JobRecord) -> JobRecord:
@@ -193,10 +198,13 @@ def recover_output(store: Store, record: JobRecord) -> None:
     if record.replaces_output and record.run:
         # Ignore errors, because an output URL may be gone for good. The old output's backup is
         # inside that folder, so it is not lost with the job.
-        with contextlib.suppress(JobError, OSError):
+        with contextlib.suppress(DynamoError if is_url(record.output) else JobError, OSError):
             update = record.run if record.updates_table else ""
             output = outputs.open_output("store", record.output, store, update=update)
-            turns.recover(output, record.run)
+            if record.state is JobState.SUCCEEDED:
+                turns.finish(output, record.run)
+            else:
+                turns.recover(output, record.run)
 
 
 def may_read(path: str, folder: str) -> bool:
@@ -350,7 +358,7 @@ def forget_steps(store: Store, run: str) -> None:
 
 def journal_keys(store: Store, run: str) -> list[str]:
     """Return the keys of a run's progress, which a new leader needs to continue the run."""
-    kinds = (":journal:", ":begun:", ":result")
+    kinds = (":journal:", ":begun:", ":result", ":unsupplied")
     return [
         key for key in store.list(store_keys.run_keys(run)) if any(kind in key for kind in kinds)
     ]
@@ -391,6 +399,10 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
             f"the table {record.output} may have rows of other jobs too, so it is not deleted with "
             "the job: remove the job without its output, and the table with `dynamo delete -r`"
         )
+    # Free space first, because restoring an old output needs puts.
+    eviction.forget_job(store, record.name, ended=[record.run])
+    if record.run:
+        forget_steps(store, record.run)
     recover_output(store, record)
     has_published = record.state is JobState.SUCCEEDED and not record.has_inline_output
     if with_output and (has_published or has_output(store, record)):
@@ -400,7 +412,6 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
             output.retract()
     with contextlib.suppress(CorruptData):
         sidefiles.remove(store, read_spec(store, record.name)[0])
-    eviction.forget_job(store, record.name)
     forget_latest_run(store, record.run)
     status = store_keys.status(record.name)
     store.multi_delete([key for key in keys_of(store, record.name) if key != status])

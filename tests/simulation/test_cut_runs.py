@@ -8,7 +8,7 @@ from itertools import chain, count
 import pytest
 
 from mapreduce.engine.runs import journal_entries, requests
-from mapreduce.engine.runs.lifecycle import Lifecycle
+from mapreduce.engine.runs.cleanup import Cleaner
 from mapreduce.engine.runs.run import Run as JobRun
 from tests import lengths
 from tests.simulation.jobs.plan import Plan, diamond
@@ -123,6 +123,7 @@ FAULTS = {
     "no decision": without(requests.Decide, lambda request: request.proposal),
     "a decision without the last entries": without(requests.LastEntries, lambda request: ()),
     "no decision to retract": without(requests.DecideRetraction),
+    "no conclusion": without(requests.Conclude),
     "no retraction": without(requests.Retract),
     "no publishing": without(requests.Publish),
     "no stored layout": without(requests.SaveLayout),
@@ -130,7 +131,7 @@ FAULTS = {
     "no stored takeover": without(requests.SaveTakeover),
     "no confirmed term": without(requests.ConfirmTerm),
     "no final record": without(requests.SaveEnd),
-    "deleting before the decision": (Lifecycle, "_delete_unused", deletes_at_once),
+    "deleting before the decision": (Cleaner, "_delete_unused", deletes_at_once),
     "a join that waits for one step": (JobRun, "ready", begins_too_early),
     "deleting after the first reader": (JobRun, "unread", forgets_a_reader),
     "an ignored journal": (journal_entries, "replay", lambda *_, **__: ((), ())),

@@ -63,7 +63,7 @@ def masters(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.queries.POLL_S", 0.002)
     monkeypatch.setattr("mapreduce.cluster.master.stored.journal.LINGER_S", 0.002)
     monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
-    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.CLEANUP_RETRY_S", 0)
+    monkeypatch.setattr("mapreduce.engine.runs.cleanup.CLEANUP_RETRY_S", 0)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 

@@ -188,7 +188,7 @@ def remove(
     refused = folders.refusals(store, readings, adding=False)
     files = {p: manifests_in(p, reading) for p, reading in readings.items() if p not in refused}
     records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at, folder)
-    failed = refused | {path: error for path, error in unkept.items() if not _is_full(error)}
+    failed = refused | {path: error for path, error in unkept.items() if not is_full(error)}
     written, errors = calls.delete_read(
         store, {path: reading for path, reading in readings.items() if path not in failed}
     )
@@ -202,6 +202,7 @@ def remove(
     return purged, failed | errors
 
 
-def _is_full(error: DynamoError) -> bool:
+def is_full(error: DynamoError) -> bool:
+    """Return whether the put of one key was refused for lack of space."""
     reason = error.reason if isinstance(error, QuorumFailed) else ""
     return isinstance(error, ReadOnly) or "read-only" in reason or "is full" in reason

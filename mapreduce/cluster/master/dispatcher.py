@@ -11,6 +11,7 @@ need that, because their keys contain the term.
 """
 
 import contextlib
+import functools
 import logging
 import time
 from collections.abc import Callable, Iterator
@@ -107,7 +108,9 @@ class Dispatcher:
         self.vault = Vault(self.decisions)
         self.master_log = MasterLog(name, term, self.scheduler, store, self.threads)
         self.tracker = Tracker(self.scheduler, self._observe, Reuser, FullReporter())
-        self.cache_keeper = CacheKeeper(self.store, self.threads, cache_limits or Limits())
+        self.cache_keeper = CacheKeeper(
+            self.store, self.threads, cache_limits or Limits(), self._ended_runs
+        )
         self.silences = abandoned.Silences()
         self.errands = Errands(self)
         self.fingerprinter = Fingerprinter(self.errands, self.vault)
@@ -195,12 +198,30 @@ class Dispatcher:
         return self.mailboxes[worker]
 
     def save(self, name: str) -> bool:
-        """Save the current record of a job. Returns False if the job was removed."""
+        """Save the current record of a running job. Returns False if the job was removed."""
         with self._saving:
             if record := self.records.get(name):
+                if record.state.ended:  # `save_end` stores this record after the cleanup
+                    return True
                 record = msgspec.structs.replace(record, term=self.term)
                 return self.threads.call(records.save, self.store, record)
         return False
+
+    def save_end(self, record: JobRecord, write: Callable[[], object]) -> None:
+        """Call `write` in a thread to store the end of a run, unless its job was removed.
+
+        On a full store the job can be removed between two such calls, but not during a call.
+        """
+        while record.name in self.reserved:
+            gevent.sleep(RETRY_S)
+        current = self.records.get(record.name)
+        if current and current.run == record.run:
+            with self.reserving(record.name):
+                self._saving.wait()  # an older record may still be on its way to the store
+                self.threads.call(write)
+
+    def _ended_runs(self) -> list[str]:
+        return [run.id for run in self.tracker.runs() if run.end]
 
     def begin(self, run: Run) -> None:
         """Start a run that is planned and stored."""
@@ -214,11 +235,11 @@ class Dispatcher:
         run.person = records.person(record)
         self._drivers[run.id] = RunDriver(self, run)
         self._unsettled.add(run.id)
-        if run.update and isinstance(self.decisions.of(run)[0].get(run.last.name), Commit):
-            self.table_turns.resume(run)
         if record.is_attached:
             self.silences.begin(run.id)
         self.handle(RunEvent(run, first))
+        if run.update and isinstance(self.decisions.of(run)[0].get(run.last.name), Commit):
+            self.table_turns.resume(run)
 
     def settle(self, run: Run, unneeded: list[str]) -> None:
         """Schedule the deletion of a run's decisions and `unneeded` keys once its end is stored."""
@@ -310,9 +331,16 @@ class Dispatcher:
                 del self.records[record.name]  # so that `find` tries it again
                 raise
             log.warning("run %s can't be continued: %s", record.run, error)
-            self.records[record.name] = records.unrecoverable(record, str(error))
-            self.save(record.name)
-            self._unsettled.discard(record.run)
+            decided = self.decisions.end_of(record.run, record.steps)
+            record = records.unrecoverable(self.records[record.name], str(error), decided)
+            self.records[record.name] = record
+            self._unsettled.add(record.run)
+            self.spawn(self._save_unrecoverable, record)
+
+    def _save_unrecoverable(self, record: JobRecord) -> None:
+        write = functools.partial(records.save, self.store, record)
+        retry(lambda: self.save_end(record, write), is_outage, RESTART_S)
+        self._unsettled.discard(record.run)
 
     # Driving the tracker -------------------------------------------------------------------------
 

@@ -149,13 +149,9 @@ class Leadership:
             self._is_handing_over = False
 
     def _is_quiet(self, term: Term) -> bool:
-        """Return whether no call is in progress and every ended run has stored its final record.
-
-        Without that record, the next leader would briefly report a job as running although its
-        client has already seen it end.
-        """
+        """Return whether no call is in progress, and no cleanup that a successor would repeat."""
         runs = term.dispatcher.tracker.runs()
-        return not self._calls and not any(run.end and not run.is_closed for run in runs)
+        return not self._calls and not any(run.is_cleaning_up for run in runs)
 
     @property
     def is_behind(self) -> bool:

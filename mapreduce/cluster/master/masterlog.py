@@ -93,7 +93,7 @@ def _line(message: events.Event | events.Action, term: int) -> tuple[str, str] |
             return job, "user killed the run"
         case events.JobPaused(job=job):
             return job, "user paused the run"
-        case events.JobResumed(job=job):
+        case events.JobResumed(job=job, by_user=True):
             return job, "user resumed the run"
         case events.TaskKilled(task=task):
             return task.job, f"user killed the running attempts of {name(task)}"

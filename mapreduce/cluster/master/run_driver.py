@@ -4,6 +4,7 @@ Each request runs in its own greenlet, and its calls to the store run in threads
 idempotent, because a new leader repeats them. So they can also be retried during a store outage.
 """
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
@@ -34,7 +35,10 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, SubjobResult
 from mapreduce.engine.runs.tracker import Tracker
 from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.engine.store_outages import is_full
 from mapreduce.errors import JobError
+from mapreduce.features.reuse.cluster.entries import has_cached
 from mapreduce.features.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.features.reuse.cluster.keeper import CacheKeeper
 from mapreduce.features.reuse.cluster.store_cache import StoreCache
@@ -50,11 +54,18 @@ OUTAGE_S = 3600.0
 that is gone for good."""
 RETRY_S = 1.0
 
-_OPTIONAL = (UseCache, requests.Delete, requests.DeletePieces, requests.SweepAgain)
+_OPTIONAL = (
+    UseCache,
+    requests.SaveUnsupplied,
+    requests.Delete,
+    requests.DeletePieces,
+    requests.SweepAgain,
+)
 """Requests that are not retried during an outage, because a run can continue without them."""
-_ENDING = (requests.Retract, requests.SaveHistory, requests.Sweep, requests.SaveEnd)
-"""The only requests that are retried during an outage once a run is ending. Skipping them would
-leave a partial output behind, or a job that is recorded as running."""
+_ENDING = (requests.Retract, requests.Sweep)
+"""Requests that are retried even if the run is ending, because they remove what it leaves."""
+_FINAL = (requests.SaveHistory, requests.SaveEnd)
+"""Requests that are retried without a limit, so that no ended job stays recorded as running."""
 
 
 class Leader(Protocol):
@@ -63,6 +74,7 @@ class Leader(Protocol):
     store: Store
     term: int
     threads: Threads
+    scheduler: Scheduler
     tracker: Tracker
     journal: Journal
     decisions: Decisions
@@ -75,6 +87,8 @@ class Leader(Protocol):
     sandboxed: bool
 
     def save(self, name: str) -> bool: ...
+
+    def save_end(self, record: JobRecord, write: Callable[[], object]) -> None: ...
 
     def settle(self, run: Run, unneeded: list[str]) -> None: ...
 
@@ -89,17 +103,22 @@ class RunDriver:
         self._name = run.spec.name
         self._cache = StoreCache(leader.store, run, leader.cache_keeper.limits)
         self._key_writer: KeyWriter | None = None
+        self._rewritten = b""
+        """The manifest of the list of rewritten parts, if there is such a list."""
+        self._final_record: JobRecord | None = None
+        """The job's record once the run has ended. The job may be removed before it is stored."""
         self._history: dict[str, bytes] = {}
         """The history entries and last log lines to store when the run has ended, by key."""
 
     def perform(self, request: Request[T]) -> T:
         """Carry out a request and return its result, retrying during a store outage."""
-        deadline = time.monotonic() + OUTAGE_S
+        began_at = time.monotonic()
         reason = ""
 
         def should_retry(error: DynamoError) -> bool:
             nonlocal reason
-            if waits := is_outage(error) and self._retries_during_outage(request, deadline):
+            waited_s = time.monotonic() - began_at
+            if waits := is_outage(error) and waited_s < self._patience_s(request, error):
                 reason = self._run.commit_waits_for = f"the store: {in_one_line(str(error))}"
             return waits
 
@@ -110,17 +129,28 @@ class RunDriver:
             if reason:
                 self._run.commit_waits_for = ""
 
-    def _retries_during_outage(self, request: Request[Any], deadline: float) -> bool:
-        """Return whether to retry a request that failed because of a store outage.
-
-        Dry runs and takeovers don't retry, because a user or all other jobs are waiting for them.
-        """
+    def _patience_s(self, request: Request[Any], error: DynamoError) -> float:
+        """Return for how long to retry a request that fails because of a store outage."""
         run = self._run
-        if self._is_dry or self._leader.tracker.is_loading(run) or time.monotonic() >= deadline:
-            return False
+        if self._is_dry or self._leader.tracker.is_loading(run):
+            return 0.0  # a user or all other jobs are waiting
+        if isinstance(request, _FINAL):
+            return math.inf
         if run.kill_wanted or run.ending:
-            return isinstance(request, _ENDING)
-        return not isinstance(request, _OPTIONAL)
+            return OUTAGE_S if isinstance(request, _ENDING) else 0.0
+        if isinstance(request, requests.SaveTakeover):
+            return self._takeover_patience_s(error)
+        return 0.0 if isinstance(request, _OPTIONAL) else OUTAGE_S
+
+    def _takeover_patience_s(self, error: DynamoError) -> float:
+        """Return the limit for tasks if the takeover delays any, and else the limit for commits."""
+        run = self._run
+        if run.paused:
+            return math.inf
+        if all(subjob.status().committing for subjob in run.running()):
+            return OUTAGE_S
+        policy = self._leader.scheduler.policy
+        return policy.full_store_wait_s if is_full(error) else policy.outage_wait_s
 
     def _perform(self, request: Request[Any]) -> Any:
         leader = self._leader
@@ -130,8 +160,8 @@ class RunDriver:
                 return self._call(effects.plan_splits, subjob)
             case requests.SaveLayout(subjob):
                 return self._call(saved_subjobs.save_layout, subjob, leader.term)
-            case requests.FlushJournal():
-                return leader.journal.flush()
+            case requests.FlushJournal(unless_ended):
+                return leader.journal.flush(lambda: unless_ended and run.end)
             case requests.LastEntries(subjob):
                 return leader.journal.last_entries(subjob.name)
             case requests.ConfirmTerm():
@@ -140,6 +170,8 @@ class RunDriver:
                 return self._decide(subjob, proposal)
             case requests.DecideRetraction(end):
                 return leader.decisions.retract(run.last.name, end)
+            case requests.Conclude(conclusion):
+                return leader.decisions.conclude(run.id, conclusion)
             case requests.AwaitTurn():
                 return leader.table_turns.take(run)
             case requests.FindDropped(parts):
@@ -149,6 +181,7 @@ class RunDriver:
             case requests.UnifySchemas(parts):
                 return self._unify_schemas(parts)
             case requests.ReadRewritten(rewritten):
+                self._rewritten = rewritten
                 return leader.threads.call(rewritten_parts.read, leader.store, rewritten)
             case requests.Publish(subjob, parts) if subjob is run.last and self._is_inline(parts):
                 return None
@@ -164,7 +197,8 @@ class RunDriver:
             case requests.SaveResult(subjob, result):
                 return self._save_result(subjob, result)
             case requests.Load():
-                return self._call(takeover.load, *leader.decisions.of(run))
+                concluded = leader.decisions.conclusion(run.id)
+                return self._call(takeover.load, *leader.decisions.of(run), concluded)
             case requests.SaveTakeover():
                 leader.records[self._name] = replace(self._record, takeovers=run.takeovers)
                 return leader.save(self._name)
@@ -222,6 +256,8 @@ class RunDriver:
                 return in_own_thread(effect, Resources(self._cache, leader.store, run, began_ns))
             case requests.SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
+            case requests.SaveUnsupplied(subjob):
+                return leader.threads.call(saved_subjobs.save_unsupplied, leader.store, subjob.name)
         return self._clean_up(request)
 
     def _gives_up(self) -> Callable[[], bool]:
@@ -241,31 +277,31 @@ class RunDriver:
             case requests.DeleteFiles(subjob):
                 return self._call(effects.delete_files, subjob)
             case requests.SaveHistory():
-                return leader.threads.call(leader.store.multi_put, self._history)
+                leader.save_end(self._record, lambda: leader.store.multi_put(self._history))
             case requests.Sweep(has_pieces):
-                return self._call(runs.sweep, self._record, has_pieces)
+                self._call(runs.sweep, self._record, has_pieces)
+                if has_pieces and leader.threads.call(has_cached, leader.store, self._run.id):
+                    leader.cache_keeper.evict_soon()
             case requests.SaveEnd():
-                self._save_end()
+                leader.save_end(self._record, self._write_end)
             case requests.Forget():
                 leader.settle(self._run, self._call(runs.unneeded_keys, leader.journal))
                 self._history = {}
-                if self._cache.has_written or self._run.spec.reuses:
-                    leader.cache_keeper.evict_soon()
             case requests.SweepAgain():
-                self._call(runs.sweep_again)
+                # Until the final record is stored, a new leader needs the list of rewritten parts.
+                self._call(runs.sweep_again, b"" if self._run.is_closed else self._rewritten)
             case requests.Wait(seconds):
                 gevent.sleep(seconds)
             case _:
                 raise TypeError(request)
         return None
 
-    def _save_end(self) -> None:
-        leader = self._leader
-        run = self._run
+    def _write_end(self) -> None:
+        store = self._leader.store
         if self._record.has_inline_output:
-            leader.threads.call(inline_output.save, leader.store, run.id, run.visible)
-        if not leader.save(self._name):  # another master has removed the job
-            leader.threads.call(leader.store.multi_delete, self._history)
+            inline_output.save(store, self._run.id, self._run.visible)
+        if not records.save(store, self._record):  # another master has removed the job
+            store.multi_delete(self._history)
 
     def ended(self) -> None:
         """Build the job's final record and history entries in memory, once the run has ended."""
@@ -279,6 +315,9 @@ class RunDriver:
             state=run.end.state,
             error=run.end.error,
             ended_at=time.time(),
+            term=self._leader.term,
+            takeovers=run.takeovers,
+            commit_waits_for="",
             committing=False,
             paused=False,
             kill_wanted=False,
@@ -288,17 +327,19 @@ class RunDriver:
             tasks=(),
         )
         record = self._leader.records[self._name] = records.storable(record)
+        self._final_record = record
         master_log.ended(run.last.name, *run.end)
         self._history = history.final_items(record, tasks) | master_log.close(run.id)
 
     @property
     def _record(self) -> JobRecord:
-        return self._leader.records[self._name]
+        return self._final_record or self._leader.records[self._name]
 
     def _note_tasks(self, subjob: Subjob) -> list[PastTask]:
         """Return an ended subjob's tasks, and add the slowest of them to the job's record."""
         tasks = history.of_subjob(subjob.name, self._run.id, subjob.tasks())
-        self._leader.records[self._name] = history.with_slowest(self._record, tasks)
+        if not self._final_record:
+            self._leader.records[self._name] = history.with_slowest(self._record, tasks)
         return tasks
 
     def _save_result(self, subjob: Subjob, result: SubjobResult) -> None:

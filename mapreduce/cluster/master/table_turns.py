@@ -8,6 +8,7 @@ if its commit is decided and its record still says that it is running.
 import gevent
 
 from mapreduce.engine.runs.run import Run
+from mapreduce.errors import JobError
 
 POLL_S = 0.02
 
@@ -28,8 +29,13 @@ class TableTurns:
         self._is_open = True
 
     def take(self, run: Run) -> None:
-        """Wait until no other run is committing to the run's table, then take the turn."""
+        """Wait until no other run is committing to the run's table, then take the turn.
+
+        Raises `JobError` if the run is killed meanwhile.
+        """
         while (holder := self._holder(run)) or not self._is_open:
+            if run.kill_wanted:
+                raise JobError("the job was killed")
             run.commit_waits_for = (
                 f"job {holder.spec.name}, which updates the table" if holder else ""
             )

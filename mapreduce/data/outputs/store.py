@@ -207,15 +207,15 @@ class StorePartWriter:
             self._writer.abort()
 
 
-def sweep(store: Store, run: str, visible: Iterable[Part] | None) -> None:
-    """Delete all chunks written for `run`, except those of the `visible` parts, if any.
+def sweep(store: Store, run: str, kept: Iterable[Manifest]) -> None:
+    """Delete all chunks written for `run`, except those of the files `kept`.
 
     Call it after the end of the run. It finds parts of killed workers, which were never
     reported. Parts that somebody has copied or moved are left to the collector.
     """
     unused = set(files.chunks_of(store, run))
-    if unused and visible is not None:
-        unused.difference_update(contents.chunk_keys(store, map(manifest_of, visible)))
+    if unused:
+        unused.difference_update(contents.chunk_keys(store, kept))
     files.free(store, unused)
 
 

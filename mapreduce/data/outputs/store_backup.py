@@ -10,7 +10,7 @@ import functools
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from dynamo import files
-from dynamo.files.catalog import sharing, trash
+from dynamo.files.catalog import naming, sharing, trash
 from dynamo.files.catalog.calls import raise_failed
 from dynamo.files.manifest import manifests_among
 from dynamo.store import Reading, Store
@@ -67,7 +67,10 @@ class StoreBackup:
             self._store.put(self._folder + SUCCESS, saved)
 
     def drop(self) -> None:
-        """Delete the backup, moving the files that were not restored to the trash."""
+        """Delete the backup, moving the files that were not restored to the trash.
+
+        On a full store these files are deleted permanently, as with `dynamo delete`.
+        """
         saved = self._saved()
         visible = self._read(self._folder, saved)
         back = {name for name, r in visible.items() if saved[name].value in r.values}
@@ -84,7 +87,7 @@ class StoreBackup:
         # Use the commit's time as the deletion time, so every leader writes the same records.
         new = manifests_among(visible[SUCCESS].values) if SUCCESS in visible.keys() - back else []
         records, failed = trash.keep(self._store, old, new[0].modified_at if new else 0.0)
-        raise_failed("delete", old, failed)
+        raise_failed("delete", old, {p: e for p, e in failed.items() if not naming.is_full(e)})
         self._store.delete(self._prefix)
         self._store.multi_delete(self._prefix + name for name in saved)
         trash.settle(self._store, records, old)

@@ -121,5 +121,20 @@ def recover(folder: Output, run: str, late: Iterable[str] = ()) -> None:
                 folder.drop_backup(run)
 
 
+def finish(folder: Output, run: str) -> None:
+    """Delete what is left of `run`'s successful commit.
+
+    Unlike `recover`, this never restores the old output, even if the new output is gone by now.
+    """
+    if folder.update and not folder.exists(UPDATE):
+        return
+    with folder.locked():
+        if folder.has_backup(run) and folder.is_replaced_by(run):
+            folder.unmark()
+        folder.drop_backup(run)
+        if (begun := begun_in(folder)) and begun.writer == run:
+            folder.unmark(UPDATE)
+
+
 def _is_half(folder: Output) -> bool:
     return not folder.exists(SUCCESS) and bool(folder.made())

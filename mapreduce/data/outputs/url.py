@@ -133,7 +133,8 @@ class UrlOutput(TreeOutput):
 
     def exists(self, name: str) -> bool:
         self._fs.invalidate_cache()
-        return bool(self._fs.exists(self._path(name)))
+        with remote.job_errors(self._url, "looked up"):
+            return bool(self._fs.exists(self._path(name)))
 
     def move(self, name: str, to: str) -> None:
         with remote.job_errors(self._url, "written to"):

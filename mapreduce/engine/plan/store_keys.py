@@ -22,6 +22,7 @@
                                      `mapreduce.cluster.master.stored.saved_subjobs`
     job:RUN.whole:begun:TERM, job:RUN.whole:journal:TERM:SEQ
                                      the results of the subjobs that are reused as a whole
+    job:SUBJOB:unsupplied            marks a subjob for which the hooks have supplied no task
     job:SUBJOB:result                its `SubjobResult` as msgpack, once it has finished
     job:SUBJOB:plan:TERM:SEQ         the splits of its map tasks as msgpack, in parts; the highest
                                      term is valid
@@ -187,6 +188,11 @@ def subjob_state(subjob: str, *term: int) -> str:
     ('job:wc-1a2b.1:begun:0000000007', 'job:wc-1a2b.1:begun:')
     """
     return f"{JOBS}{subjob}:begun:{_padded(term)}"
+
+
+def unsupplied(subjob: str) -> str:
+    """Return the key that records that the run's hooks have supplied none of a subjob's tasks."""
+    return f"{JOBS}{subjob}:unsupplied"
 
 
 def subjob_result(subjob: str) -> str:

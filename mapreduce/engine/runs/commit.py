@@ -2,7 +2,9 @@
 
 Attempts write parts without a name. When all tasks are done, the masters *decide* which attempts
 have won, and the leader *publishes* their parts. A later leader finds the decision, and publishes
-the same parts. If that fails, the leader *retracts* what has become visible.
+the same parts. If that fails, the leader *retracts* what has become visible. Either way, the
+masters *conclude* the commit before users learn of the run's end. Other jobs may then change the
+folder, so no later leader publishes or retracts again.
 
 These are procedures of a run's `Lifecycle`, so each `yield from requests...` is one piece of I/O.
 `mapreduce.data.outputs` changes the files.
@@ -18,7 +20,7 @@ from mapreduce.data.outputs import Part, is_main
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs import requests, schemas
 from mapreduce.engine.runs.procedures import Procedure, Steps
-from mapreduce.engine.runs.requests import Commit, Decision
+from mapreduce.engine.runs.requests import Commit, Conclusion, Decision
 from mapreduce.engine.runs.run import End, Run, digests_of
 from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.engine.scheduling.events import JobState
@@ -35,15 +37,23 @@ class Committer:
     def __init__(
         self, run: Run, summarize: Callable[[], Mapping[str, Any]], end_run: Callable[[End], None]
     ) -> None:
-        self.decided: Mapping[str, Decision] = {}
-        """What earlier leaders have decided, by subjob."""
+        self.decided: dict[str, Decision] = {}
+        """What this leader and earlier leaders have decided about commits, by subjob."""
+        self.is_concluded = False
+        """True if an earlier leader has concluded the commit of the job's output."""
         self._run = run
         self._summarize = summarize
         self._end_run = end_run
 
+    @property
+    def is_output_decided(self) -> bool:
+        """True once the masters have decided to commit the job's output."""
+        return isinstance(self.decided.get(self._run.last.name), Commit)
+
     def commit(self, subjob: Subjob) -> Procedure:
         """Publish the output of a subjob whose tasks are done, for users or for later steps."""
         decision = self.decided.get(subjob.name) or (yield from self._decide(subjob))
+        self.decided[subjob.name] = decision
         if not isinstance(decision, Commit):
             raise DynamoError("an earlier master has ended the job")
         if subjob is self._run.last and self._run.spec.output.startswith(KEYS):
@@ -54,6 +64,33 @@ class Committer:
             parts = [part for part in subjob.parts() if is_main(part.name)]
             subjob.digests = digests_of(parts, "")
             yield from requests.Publish(subjob, parts, decision.summary)
+
+    def conclude(self, end: End) -> Procedure:
+        """Make the run's end final, if the decision to commit its output has left that open."""
+        if self.is_output_decided and not self.is_concluded:
+            run = self._run
+            yield from requests.Conclude(Conclusion(end, run.keep_parts, tuple(run.driver_notes)))
+
+    def restore_conclusion(self, conclusion: Conclusion) -> Procedure:
+        """Load what an earlier leader knew when it concluded the commit."""
+        run = self._run
+        self.is_concluded = True
+        run.keep_parts = conclusion.keep_parts
+        run.driver_notes = list(conclusion.notes)
+        commit = self.decided[run.last.name]
+        if conclusion.end.state is JobState.SUCCEEDED and isinstance(commit, Commit):
+            # A former leader's late journal entry can name a winner that was not published. So
+            # only the collector can tell for certain which chunks the output's files use.
+            run.keep_parts = not run.spec.output.startswith(KEYS)
+            yield from self._read_rewritten(commit)
+
+    def restore_output(self) -> None:
+        """Describe the output that an earlier leader has published, without accessing it."""
+        run = self._run
+        run.visible = tuple(run.output_parts())
+        if run.spec.output.startswith(KEYS):
+            count = sum(part.records for part in run.visible)
+            run.written_keys = count, count
 
     def _decide(self, subjob: Subjob) -> Steps[Decision]:
         """Propose the commit to the masters and return their decision."""
@@ -103,16 +140,22 @@ class Committer:
                 self._end_run(End(JobState.KILLED))
             raise
 
+    def _read_rewritten(self, commit: Commit) -> Procedure:
+        if commit.rewritten:
+            self._run.rewritten = yield from requests.ReadRewritten(commit.rewritten)
+
     def _publish_output(self, commit: Commit) -> Procedure:
         run = self._run
         try:
-            if commit.rewritten:
-                run.rewritten = yield from requests.ReadRewritten(commit.rewritten)
+            yield from self._read_rewritten(commit)
             run.visible = tuple(run.output_parts())
             run.last.digests = digests_of(run.visible, run.merged_name)
             yield from requests.Publish(run.last, run.visible, commit.summary, run.merged_name)
         except OutputExists:
-            raise  # don't retract, because the files in the folder belong to another job
+            # Don't retract, because the folder belongs to another job. That job's output may
+            # include files that an earlier try of this commit has published.
+            run.keep_parts = True
+            raise
         except Exception as error:
             yield from requests.DecideRetraction()
             raise DynamoError((yield from self.retract(str(error)))) from error

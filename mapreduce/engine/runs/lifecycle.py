@@ -4,12 +4,13 @@ It reads no clock and does no I/O. The master, the runners on one machine, Spark
 all drive it, through `mapreduce.engine.runs.tracker`.
 
 Another master may already lead while this one still works, and this one may die after any action.
-So four rules hold:
+So five rules hold:
 
 - A subjob's tasks start only when every later leader would find its layout (its splits).
 - An output is published only after the masters have decided its commit. The decision and the
   journal name the winning attempts, so every leader publishes the same parts.
 - Data is not deleted while a later leader might publish it, or rerun a task that reads it.
+- Users learn of the end only after the masters have agreed on it. Later leaders then only clean up.
 - The final record is stored after the cleanup, so a new leader repeats an interrupted cleanup.
 """
 
@@ -19,19 +20,19 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from mapreduce.data.locations import KEYS
+from dynamo.errors import CorruptData
 from mapreduce.engine.plan.reject_limit import RejectLimit
-from mapreduce.engine.plan.specs import TaskResult
 from mapreduce.engine.runs import journal_entries, portion_limit, requests
+from mapreduce.engine.runs.cleanup import Cleaner
 from mapreduce.engine.runs.commit import Committer
 from mapreduce.engine.runs.hooks import Hooks, Reporter, as_won
 from mapreduce.engine.runs.journal_entries import Entry, JournalState
-from mapreduce.engine.runs.procedures import Procedure, Procedures, Request, Steps
+from mapreduce.engine.runs.procedures import Procedure, Procedures, Request
 from mapreduce.engine.runs.requests import Commit, StoredRun
 from mapreduce.engine.runs.run import End, Run
 from mapreduce.engine.runs.subjob import Subjob, WholeSubjob
 from mapreduce.engine.scheduling import events
-from mapreduce.engine.scheduling.events import AttemptId, JobState
+from mapreduce.engine.scheduling.events import JobState
 
 ATTEMPTS_EACH = 1_000_000
 """The size of each leader's range of attempt numbers, so that no two leaders use the same number.
@@ -39,10 +40,6 @@ ATTEMPTS_EACH = 1_000_000
 The range is large because a reduce may be lost once per map task, and because nothing limits
 how often a task is preempted or killed by users.
 """
-CLEANUP_TRIES = 10
-CLEANUP_RETRY_S = 1.0
-LATE_CLEANUP_S = 3.0
-"""The delay before a run's second cleanup, because killed attempts may still write pieces."""
 
 
 class Begin(NamedTuple):
@@ -120,7 +117,11 @@ class Lifecycle:
         )
         self._kill_reason = ""
         self._rejects = RejectLimit(run.spec)
-        self._unused: list[tuple[AttemptId, TaskResult]] = []
+        self._cleaner = Cleaner(run, self._procedures)
+        self._committing: set[Subjob] = set()
+        """The subjobs whose commit this leader has begun."""
+        self._is_held = False
+        """True while no attempt may start, because this leader's takeover is not stored."""
 
     @property
     def is_idle(self) -> bool:
@@ -152,7 +153,7 @@ class Lifecycle:
                 self._kill_if_wanted()
             case Pause(paused):
                 self.run.paused = paused
-                for subjob in self.run.running():
+                for subjob in () if self._is_held else self.run.running():
                     self._emit((events.JobPaused if paused else events.JobResumed)(subjob.name))
             case Answer(request, result, error):
                 self._procedures.answer(request, result, error)
@@ -187,11 +188,15 @@ class Lifecycle:
             case events.DiscardResult(attempt=attempt, result=result, winner=winner):
                 if winner:
                     self._emit(winner)
-                self._discard(attempt, result)
-            case events.KillAttempt() if self.run.is_closed:
+                self._cleaner.discard(attempt, result)
+            case events.KillAttempt() if self.run.is_swept:
                 # The attempt's worker was paused, so it may have written data after the cleanup.
-                self._procedures.start(self._sweep_later())
+                self._procedures.start(self._cleaner.sweep_later())
+            case events.CommitJob(job=job) if self._committer.is_concluded:
+                self._committer.restore_output()
+                self._emit(events.JobCommitted(job))
             case events.CommitJob(job=job):
+                self._committing.add(subjobs[job])
                 self._procedures.start(self._commit(subjobs[job]))
             case events.JobEnded(job=job, state=state, error=error):
                 self._on_subjob_ended(subjobs[job], End(state, error))
@@ -218,7 +223,7 @@ class Lifecycle:
     def _advance(self) -> None:
         """Begin all subjobs whose inputs are ready."""
         self._kill_if_wanted()
-        if not (self.run.ending or self.run.kill_wanted or self._whole is None):
+        if not (self.run.ending or self._is_being_killed or self._whole is None):
             for subjob in self.run.ready():
                 subjob.is_begun = True
                 if whole := self._whole.get(subjob.name):
@@ -248,6 +253,10 @@ class Lifecycle:
 
     def _begin(self, subjob: Subjob) -> Procedure:
         """Plan the subjob's splits, store them, and give its tasks to the scheduler."""
+        if self._is_held:
+            yield lambda: not self._is_held or self.run.ending
+        if self.run.ending:
+            return
         if not subjob.layout.splits:
             try:
                 subjob.layout = yield from requests.PlanSplits(subjob)
@@ -258,6 +267,9 @@ class Lifecycle:
                 return
             yield from requests.ConfirmTerm()
         done = yield from self.hooks.subjob_begins(subjob, self._spare_attempt, self._now)
+        if self.hooks.supplies and not (done or self.run.ending):
+            with contextlib.suppress(Exception):  # then a later leader starts the subjob anew
+                yield from requests.SaveUnsupplied(subjob)
         if not self.run.ending:
             self._actions += done
             started = replace(self.run.started(subjob), done=tuple(done))
@@ -276,7 +288,9 @@ class Lifecycle:
         subjob.parts_won = sum(len(won.result.parts) for won in started.done)
         for won in started.done:
             self._count_rejects(won)
-        self._emit(started)
+        self._emit(replace(started, paused=True) if self._is_held else started)
+
+    # Taking over ---------------------------------------------------------------------------------
 
     def _take_over(self, workers: tuple[str, ...]) -> Procedure:
         """Continue the subjobs that have begun, or end the run as an earlier leader has decided."""
@@ -284,28 +298,66 @@ class Lifecycle:
         self.is_loading = True
         stored = yield from requests.Load()
         run.takeovers += 1
-        yield from requests.SaveTakeover()
-        yield from requests.ConfirmTerm()  # otherwise two leaders might share attempt numbers
         journals = self._restore(stored)
         decided = stored.decisions.get(run.last.name)
-        winners = [won for done, _ in journals.values() for won in done]
-        if stored.is_retracted:
+        if stored.conclusion:
+            yield from self._committer.restore_conclusion(stored.conclusion)
+            decided = stored.conclusion.end
+        elif not (stored.is_retracted or isinstance(decided, End)):
+            try:
+                yield from requests.SaveTakeover()
+            except Exception:  # the store may be full, so try again in the background
+                self._is_held = True
+        yield from requests.ConfirmTerm()  # otherwise two leaders might share attempt numbers
+        self.is_loading = False
+        if decided == End(JobState.SUCCEEDED):
+            self._restore_success(self._last_winners(stored, journals))
+            return
+        if stored.is_retracted and not stored.conclusion:
             named = (part for result in stored.results.values() for part in result.named_parts)
-            own = (part for won in winners for part in won.result.parts)
+            own = (p for won in self._last_winners(stored, journals) for p in won.result.parts)
             run.visible = tuple(run.published((*own, *named)))
             reason = yield from self._committer.retract("the output could not be committed")
             decided = End(JobState.FAILED, reason)
-        self.is_loading = False
         if isinstance(decided, End):
             self._end(decided, is_decided=True)
-            for winner in winners:
-                self._discard(winner.attempt, winner.result)
-            return
+            for winner in (won for done, _ in journals.values() for won in done):
+                self._cleaner.discard(winner.attempt, winner.result)
+        else:
+            self._resume(stored, journals, workers)
+
+    def _last_winners(
+        self, stored: StoredRun, journals: Mapping[Subjob, JournalState]
+    ) -> tuple[events.AttemptWon, ...]:
+        """Return the winning attempts of the last subjob, and restore the matching layout."""
+        last = self.run.last
+        if whole := (stored.whole or {}).get(last.name):
+            last.is_begun = True
+            last.layout = whole.layout
+            return as_won(whole.by_task(last.name), 0)
+        return journals[last].done if last in journals else ()
+
+    def _restore_success(self, winners: tuple[events.AttemptWon, ...]) -> None:
+        """Give the finished last subjob to the scheduler, whose tables the final record needs.
+
+        No I/O follows before the run ends, so users never see it running again.
+        """
+        last = self.run.last
+        if not last.is_begun or len(winners) != len(last.layout.splits) + last.reducers:
+            raise CorruptData(f"the journal of {last} is incomplete")
+        self._schedule(last, replace(self.run.started(last), resumed=True, done=winners))
+
+    def _resume(
+        self, stored: StoredRun, journals: Mapping[Subjob, JournalState], workers: tuple[str, ...]
+    ) -> None:
+        run = self.run
+        if self._is_held:
+            self._procedures.start(self._release())
         for subjob, (done, failed) in journals.items():
             if subjob.maps_vary and subjob.name not in stored.decisions:
                 done = self._without_reduces(done)
-            if self.hooks.supplies and not done:  # the hooks may not have been asked yet
-                subjob.is_begun = False
+            if self.hooks.supplies and not (done or subjob.name in stored.unsupplied):
+                subjob.is_begun = False  # the hooks may not have been asked yet
                 continue
             first_attempt = self._spare_attempt + 1
             self.hooks.subjob_continues(subjob, self._spare_attempt, done)
@@ -317,8 +369,23 @@ class Lifecycle:
             self._procedures.start(self._settle_whole())
         # The previous leader may have died while deleting the data of finished subjobs.
         finished = (subjob for subjob in run.subjobs.values() if subjob.result)
-        self._procedures.start(self._free(dict.fromkeys(finished)))
+        self._procedures.start(self._cleaner.free(dict.fromkeys(finished)))
         self._advance()
+
+    def _release(self) -> Procedure:
+        """Wait until the store accepts the takeover, and then let attempts start."""
+        try:
+            yield from requests.SaveTakeover()
+        except Exception as error:
+            # A commit needs no attempts, and must not be cut short.
+            yield lambda: self._committing.isdisjoint(self.run.running())
+            if not self.run.kill_wanted:
+                self._end(End(JobState.FAILED, f"a new leader could not continue the job: {error}"))
+            return
+        yield from requests.ConfirmTerm()
+        self._is_held = False
+        for subjob in () if self.run.paused else self.run.running():
+            self._emit(events.JobResumed(subjob.name, by_user=False))
 
     def _without_reduces(self, done: Sequence[events.AttemptWon]) -> tuple[events.AttemptWon, ...]:
         """Discard the finished reduces, and return only the finished maps.
@@ -332,13 +399,13 @@ class Lifecycle:
         self._actions += maps
         for won in done:
             if won.attempt.task.kind == "reduce":
-                self._discard(won.attempt, won.result)
+                self._cleaner.discard(won.attempt, won.result)
         return maps
 
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
         """Bring the run to the stored state. Returns the subjobs that have to continue."""
         self.run.replaces_output |= stored.replaces_output
-        self._committer.decided = stored.decisions
+        self._committer.decided = dict(stored.decisions)
         journals = {}
         for name, subjob in self.run.subjobs.items():
             subjob.result = stored.results.get(name)
@@ -388,30 +455,22 @@ class Lifecycle:
         else:
             map_results = subjob.map_results()
             subjob.finish(result)
-            self._procedures.start(self._free({subjob: map_results}))
+            self._procedures.start(self._cleaner.free({subjob: map_results}))
             self._advance()
 
-    def _free(self, finished: Mapping[Subjob, Sequence[TaskResult] | None]) -> Procedure:
-        """Delete the pieces of finished subjobs, and intermediate files that no step still needs.
-
-        This stops if the run is ending, because a failed run may keep its work for reuse.
-        """
-        for subjob, map_results in finished.items():
-            if not self.run.ending:
-                yield from _delete_pieces(subjob, map_results)
-        while not self.run.ending and (unread := self.run.unread()):
-            unread[0].has_files = False
-            with contextlib.suppress(Exception):  # the final cleanup deletes what is left
-                yield from requests.DeleteFiles(unread[0])
-
     # Ending --------------------------------------------------------------------------------------
+
+    @property
+    def _is_being_killed(self) -> bool:
+        """True if a kill can end the run directly. A decided output may be partly visible."""
+        return self.run.kill_wanted and not self._committer.is_output_decided
 
     def _kill_if_wanted(self) -> None:
         """Have the scheduler end a killed run's subjobs, unless they are being committed."""
         if self.run.kill_wanted and not (self.is_loading or self.run.ending):
             for subjob in self.run.running():
                 self._emit(events.JobKilled(subjob.name))
-            if not self.run.running():
+            if self._is_being_killed and not self.run.running():
                 self._end(End(JobState.KILLED))
 
     def _end(self, end: End, is_decided: bool = False) -> None:
@@ -431,82 +490,7 @@ class Lifecycle:
             if run.kept and end.error:
                 end = End(end.state, f"{end.error.rstrip()}\n{run.kept}")
             yield from requests.Decide(run.last, end)
+        yield from self._committer.conclude(end)
         run.end = end
         self._emit(Ended(end))
-        # Wait until this is the run's only procedure and all subjobs have stopped.
-        yield lambda: len(self._procedures) == 1 and not run.running()
-        is_clean = False
-        if _is_traceable(run) and not self.hooks.supplies:
-            is_clean = yield from _delete_pieces(run.last, run.last.map_results())
-        yield from _ask_with_retries(
-            requests.SaveHistory(),
-            requests.Sweep(has_pieces=not is_clean),
-            requests.SaveEnd(),
-            requests.FlushJournal(),  # entries written after `Forget` would never be deleted
-            requests.Forget(),
-        )
-        run.is_closed = True
-        if not is_clean:
-            yield from self._sweep_later()
-
-    def _sweep_later(self) -> Procedure:
-        yield from requests.Wait(LATE_CLEANUP_S)
-        yield from _ask_with_retries(requests.SweepAgain())
-
-    def _discard(self, attempt: AttemptId, result: TaskResult) -> None:
-        self._unused.append((attempt, result))
-        if len(self._unused) == 1:
-            self._procedures.start(self._delete_unused())
-
-    def _delete_unused(self) -> Procedure:
-        """Delete the output of discarded attempts, once no later leader can publish it.
-
-        That is the case when the stored journal names other winners, or when the masters have
-        decided that the run ends.
-        """
-        while count := len(self._unused):
-            yield from requests.FlushJournal()
-            yield from requests.ConfirmTerm()
-            yield lambda: self.run.end or not self.run.ending
-            with contextlib.suppress(Exception):  # the final cleanup deletes what is left
-                yield from requests.Delete(self._unused[:count])
-            del self._unused[:count]
-
-
-def _delete_pieces(subjob: Subjob, map_results: Sequence[TaskResult] | None) -> Steps[bool]:
-    """Delete a subjob's pieces. On failure, return False and leave them to the final cleanup."""
-    subjob.has_pieces = False
-    try:
-        yield from requests.DeletePieces(subjob, map_results)
-    except Exception:
-        return False
-    return True
-
-
-def _ask_with_retries(*cleanup: Request[None]) -> Procedure:
-    """Issue the requests in order, starting over after a failure, up to `CLEANUP_TRIES` times."""
-    for _ in range(CLEANUP_TRIES):
-        try:
-            for request in cleanup:
-                yield from request
-            return
-        except Exception:  # no error may prevent the run from closing
-            yield from requests.Wait(CLEANUP_RETRY_S)
-
-
-def _is_traceable(run: Run) -> bool:
-    """Return whether the task results list all that the run stored, so no search is needed.
-
-    That holds if the run had one subjob and one leader, and every attempt succeeded in a
-    single process. A `keys:PREFIX` output always needs the second cleanup, because a later
-    leader may read its parts until the final record is stored.
-    """
-    return (
-        run.end == End(JobState.SUCCEEDED)
-        and len(run.subjobs) == 1
-        and not run.spec.output.startswith(KEYS)
-        and not (run.takeovers or run.rewritten or run.spec.attempts_outlive_processes)
-        and all(
-            attempt.state == "succeeded" for task in run.last.tasks() for attempt in task.attempts
-        )
-    )
+        yield from self._cleaner.close(has_supplied_results=self.hooks.supplies)

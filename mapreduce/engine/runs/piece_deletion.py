@@ -15,10 +15,11 @@ import secrets
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 
-from dynamo.errors import DynamoError, ReadOnly
+from dynamo.errors import DynamoError
 from dynamo.store import Dropped, Store, drop_ephemeral
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S
+from mapreduce.engine.store_outages import is_full
 
 SLICE_KEYS = 1024
 """The number of keys deleted per call, so that other jobs' requests are served in between."""
@@ -56,8 +57,11 @@ def drop(store: Store, prefix: str, known_keys: Iterable[str] = ()) -> None:
     elif dropped != NOTHING_LEFT:
         # Record the drop as pending. A full disk refuses this put, which is ignored. If the drop
         # is unconfirmed, other errors are raised so that the caller tries again.
-        with contextlib.suppress(DynamoError if dropped.is_confirmed else ReadOnly):
+        try:
             store.put(store_keys.PENDING_DROPS + prefix, OPEN, ttl_s=KEPT_PIECE_TTL_S)
+        except DynamoError as error:
+            if not (dropped.is_confirmed or is_full(error)):
+                raise
 
 
 def _repeat_drops(store: Store) -> None:

@@ -4,7 +4,7 @@ A master carries out every request. No one takes over from a runner on one machi
 runner answers the requests about journals, decisions and takeovers without doing anything.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -44,11 +44,22 @@ class SaveLayout(Request[None]):
     subjob: Subjob
 
 
+@dataclass(eq=False)
+class SaveUnsupplied(Request[None]):
+    """Store that the hooks have supplied none of the subjob's tasks, so that all have to run."""
+
+    subjob: Subjob
+
+
 # The journal and the decisions -------------------------------------------------------------------
 
 
+@dataclass(eq=False)
 class FlushJournal(Request[None]):
     """Wait until all earlier journal entries are in the store."""
+
+    unless_ended: bool = False
+    """Whether to stop waiting when the run has ended."""
 
 
 @dataclass(eq=False)
@@ -97,14 +108,30 @@ class DecideRetraction(Request[None]):
     decision to commit."""
 
 
+class Conclusion(NamedTuple):
+    """How a run has ended after the decision to commit its output."""
+
+    end: End
+    keep_parts: bool = False
+    """The value of `Run.keep_parts`."""
+    notes: Sequence[Note] = ()
+    """The value of `Run.driver_notes`, which includes the commit's warnings."""
+
+
+@dataclass(eq=False)
+class Conclude(Request[None]):
+    """Record the final decision that the commit is over, so that no later leader repeats it."""
+
+    conclusion: Conclusion
+
+
 # Committing --------------------------------------------------------------------------------------
 
 
 class AwaitTurn(Request[None]):
     """Wait until no other run of this driver is updating the same table.
 
-    The run holds its turn until its final record is stored, so that a new leader never repeats
-    this commit after another run's commit.
+    The run holds its turn until its final record is stored. Fails if the run is killed first.
     """
 
 
@@ -200,6 +227,9 @@ class StoredRun(NamedTuple):
     replaces_output: bool = False
     whole: Mapping[str, WholeSubjob[Any]] | None = None
     """The fully reused subjobs from `SaveWhole`, or None if no leader has stored them."""
+    unsupplied: Collection[str] = ()
+    """The subjobs from `SaveUnsupplied`."""
+    conclusion: Conclusion | None = None
 
 
 class Load(Request[StoredRun]):

@@ -109,15 +109,17 @@ class Run:
         self.written_keys = 0, 0
         """The progress of a `keys:PREFIX` commit, set by the committing thread for `JobStatus`."""
         self.commit_waits_for = ""
-        """Why the commit is waiting, for the user. The committing thread sets it."""
+        """Why the commit or another request is waiting, for the user. The driver sets it."""
         self.verified_bytes = 0, 0
         """The progress of verifying cached data, set by the reading threads for `JobStatus`."""
         self.keep_parts = False
-        """True if parts of a failed commit may still be visible. Then none may be deleted."""
+        """True if it is unknown which parts are visible. Then all are left to the collector."""
         self.ending: End | None = None
         """How this leader wants the run to end. Once this is set, no further subjob begins."""
         self.end: End | None = None
         """How the run ended. Set only once every later leader would agree."""
+        self.is_swept = False
+        """True once the run has ended, and has deleted its temporary data."""
         self.is_closed = False
         """True once the run has ended, is cleaned up, and its final record is stored."""
 
@@ -275,6 +277,12 @@ class Run:
         return all(self.plan.input_steps(step)[part.input] is None for part in split.slices[:1])
 
     # Progress ------------------------------------------------------------------------------------
+
+    @property
+    def is_cleaning_up(self) -> bool:
+        """True from the run's end until it is closed, or merely waits to store its final record."""
+        only_waits = self.is_swept and self.commit_waits_for
+        return bool(self.end and not (self.is_closed or only_waits))
 
     def status(self) -> JobStatus | None:
         """Return the run's status, or None if this leader has scheduled no subjob yet.

@@ -142,9 +142,11 @@ class JobPaused(Event, frozen=True):
 
 
 class JobResumed(Event, frozen=True):
-    """The user resumed a paused job."""
+    """A paused job may start tasks again."""
 
     job: str
+    by_user: bool = True
+    """False if the job was waiting for its takeover to be stored."""
 
 
 class BackupsForbidden(Event, frozen=True):

@@ -26,7 +26,7 @@ from dynamo.files import smallfiles
 from dynamo.files.catalog import keys, leases, moves, trash
 from dynamo.files.catalog.collector import Collector
 from dynamo.files.manifest import manifests_among
-from mapreduce.data.outputs.store import StoreOutput, sweep
+from mapreduce.data.outputs.store import StoreOutput, manifest_of, sweep
 from mapreduce.engine.plan import store_keys
 from tests.simulation.files.processes import CHUNK_BYTES, Process, current, virtual
 from tests.simulation.files.stores import Nodes, OneCopy
@@ -284,7 +284,7 @@ class Run:
             current().sleep(self.random.uniform(0, 3))
         self._insist(lambda: output.recover(run))
         record("succeeded" if succeeds else "failed")
-        self._command(lambda: sweep(store, run, parts if succeeds else None))
+        self._command(lambda: sweep(store, run, map(manifest_of, parts) if succeeds else ()))
 
     # Checks --------------------------------------------------------------------------------------
 

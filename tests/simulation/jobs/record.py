@@ -26,7 +26,13 @@ from tests.simulation.jobs.work import COUNTERS, evaluate, writer_of
 if TYPE_CHECKING:
     from tests.simulation.jobs.world import World
 
-ONLY_LEADERS = requests.ConfirmTerm | requests.Decide | requests.DecideRetraction | requests.Forget
+ONLY_LEADERS = (
+    requests.ConfirmTerm
+    | requests.Decide
+    | requests.DecideRetraction
+    | requests.Conclude
+    | requests.Forget
+)
 """The requests that need a majority of the masters."""
 
 
@@ -48,6 +54,7 @@ class Record:
         self._world = world
         self._decisions: dict[str, requests.Decision] = {}
         self._is_retracted = False
+        self._conclusion: requests.Conclusion | None = None
         self._has_failed = False
         """True once no leader can let the run succeed."""
 
@@ -79,14 +86,22 @@ class Record:
                 return decision
             case requests.DecideRetraction():
                 self._is_retracted = self._has_failed = True
+            case requests.Conclude(conclusion):
+                self._conclusion = self._conclusion or conclusion
+            case requests.SaveUnsupplied(subjob):
+                saved_subjobs.save_unsupplied(keys, subjob.name)
             case requests.Publish():
+                is_late = request.subjob is run.last and self.announced and term == self._world.term
+                check(not is_late, f"{run.id} is published after its end was announced")
                 self._publish(request, run)
             case requests.Retract():
                 self.published.pop(run.last.name, None)
             case requests.Load() if self.state.ended and term != self._world.term:
                 raise TermOver(term)  # its journals may be gone
             case requests.Load():
-                return takeover.load(keys, run, dict(self._decisions), self._is_retracted)
+                return takeover.load(
+                    keys, run, dict(self._decisions), self._is_retracted, self._conclusion
+                )
             case requests.SaveTakeover():
                 self._save(JobState.RUNNING, term)
                 self.takeovers = run.takeovers

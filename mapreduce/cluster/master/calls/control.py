@@ -2,6 +2,7 @@
 
 import msgspec
 
+from dynamo.errors import DynamoError
 from dynamo.files.catalog import folders
 from dynamo.keyfiles import Role
 from dynamo.net.transport.access import caller
@@ -15,6 +16,7 @@ from mapreduce.engine.runs.tracker import RunEvent
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import JobState, TaskId
 from mapreduce.engine.scheduling.tasknames import parse_task
+from mapreduce.engine.store_outages import is_full
 from mapreduce.errors import JobError
 from mapreduce.features.reuse.cluster.eviction import Cleared
 
@@ -56,8 +58,16 @@ class Control(queries.Queries):
             if run.ending:
                 self._await_decision(run)
             else:  # the run is committing, so only store the kill request
-                self._dispatcher.save(name)
+                self._save_kill(name)
         return self.record(name)
+
+    def _save_kill(self, name: str) -> None:
+        try:
+            self._dispatcher.save(name)
+        except DynamoError as error:
+            # On a full store the commit gives up at its next put, and the masters record that.
+            if not is_full(error):
+                raise
 
     def kill_task(self, name: str, task: str) -> JobRecord:
         """Stop a task's running attempts. The task starts again, and no failure is counted.
@@ -105,7 +115,8 @@ class Control(queries.Queries):
 
         This deletes its record, specification, code, side files, plans, logs and history.
         """
-        self._await_idle(name)
+        while name in self._reserved or ((run := self._run_of(name)) and run.is_cleaning_up):
+            self._wait_a_moment()
         record = self._owned_record(name)
         if record.state is JobState.RUNNING:
             raise JobError(f"job {name!r} is running; `mapreduce kill_job {name}` ends it")
@@ -163,8 +174,11 @@ class Control(queries.Queries):
             self._wait_a_moment()
 
     def _is_closing(self, name: str) -> bool:
-        run = self._tracker.run(self._records[name].run) if name in self._records else None
+        run = self._run_of(name)
         return bool(run and run.end and not run.is_closed)
+
+    def _run_of(self, name: str) -> Run | None:
+        return self._tracker.run(self._records[name].run) if name in self._records else None
 
     def _await_decision(self, run: Run) -> None:
         """If this leader is ending the run, wait until the masters have agreed on that."""

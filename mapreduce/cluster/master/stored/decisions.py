@@ -5,11 +5,14 @@
                     of `rewritten_parts`
     retract:SUBJOB  its commit was abandoned. "yes": output that has become visible is removed
                     again. "failed ERROR" or "killed MESSAGE": the written keys of keys:PREFIX stay
+    concluded:RUN   the commit of the run's output is over, successfully or not: a `Conclusion` as
+                    JSON. No master publishes or retracts that output any more
 
 So a subjob ends in the same way under every leader. After "commit" its output is that of the
 winners in its journal and in the decision, and every later leader writes the same bytes. After
 "failed" or "killed" no master commits, and any master may delete the output of its attempts. A run
-fails or is killed by a decision about its last subjob. SUMMARY is JSON.
+fails or is killed by a decision about its last subjob. SUMMARY is JSON. The decisions are kept
+until the run's final record is in the store.
 
 `mapreduce.cluster.master.vault` has further keys.
 """
@@ -27,7 +30,7 @@ from mapreduce.cluster.master.outages import retry
 from mapreduce.cluster.master.stored import journal
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.engine.plan import store_keys
-from mapreduce.engine.runs.requests import Commit, Decision
+from mapreduce.engine.runs.requests import Commit, Conclusion, Decision
 from mapreduce.engine.runs.run import End, Run
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
@@ -59,6 +62,23 @@ class Decisions:
         """Decide that the commit of a subjob is abandoned."""
         self.set_once(f"retract:{subjob}", _encoded(end) if end else "yes")
 
+    def conclude(self, run: str, conclusion: Conclusion) -> None:
+        """Decide how a run ends after the commit of its output."""
+        state, error = conclusion.end
+        shortened = conclusion._replace(end=End(state, error[:ERROR_CHARACTERS]))
+        self.set_once(f"concluded:{run}", json.dumps(msgspec.to_builtins(shortened)))
+
+    def conclusion(self, run: str) -> Conclusion | None:
+        value = self.get(f"concluded:{run}")
+        return msgspec.convert(json.loads(value), Conclusion) if value else None
+
+    def end_of(self, run: str, steps: int) -> End | None:
+        """Return how a run with this many steps has ended, or None if that is not decided."""
+        if conclusion := self.conclusion(run):
+            return conclusion.end
+        value = self.get(f"end:{store_keys.subjob(run, steps - 1)}")
+        return decision if value and isinstance(decision := _decoded(value), End) else None
+
     def of(self, run: Run) -> tuple[dict[str, Decision], bool]:
         """Return a run's decisions by subjob name, and whether its output must be removed."""
         decided = self._election.decided
@@ -76,8 +96,10 @@ class Decisions:
 
     def forget(self, is_over: Callable[[str], bool]) -> None:
         """Drop the decisions of each run for which `is_over` says that its end is stored."""
-        keys = self.keys("end:", "retract:")
-        self.drop(key for key in keys if is_over(store_keys.run_of(key.partition(":")[2])))
+        runs = {key: key.partition(":")[2] for key in self.keys("concluded:")}
+        for key in self.keys("end:", "retract:"):
+            runs[key] = store_keys.run_of(key.partition(":")[2])
+        self.drop(key for key, run in runs.items() if is_over(run))
 
     def keys(self, *prefixes: str) -> list[str]:
         return [key for key in self._election.decided if key.startswith(prefixes)]

@@ -33,6 +33,7 @@ from mapreduce.cluster.master.threads import Threads
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs.journal_entries import Entry
 from mapreduce.engine.scheduling.events import AttemptWon, FailureCounted, JournalFailed, OutputLost
+from mapreduce.engine.store_outages import is_full
 from mapreduce.errors import JobError
 from mapreduce.features.outcomes import FullResult, too_large
 
@@ -123,7 +124,8 @@ class Journal:
     ) -> None:
         """Start the background writer.
 
-        `resign` is called after each failed put once the store has been down for `RESIGN_S`.
+        `resign` is called after each failed put once the store has been down for `RESIGN_S`,
+        unless the store is full, which it would be for any other master too.
         `on_failure` is called when a subjob's entries are dropped, before any `flush` that waits
         for those entries returns.
         """
@@ -141,6 +143,8 @@ class Journal:
         self._added = Event()
         self._flushing = Event()
         self._progress = Event()
+        self._outage: DynamoError | None = None
+        """The error of the last put, while that put is being repeated."""
         self.noted = 0
         """How many entries were appended."""
         self.kept = 0
@@ -158,22 +162,28 @@ class Journal:
         self.noted += 1
         self._added.set()
 
-    def flush(self) -> None:
-        """Wait until all entries appended before this call are stored or dropped."""
+    def flush(self, gives_up: Callable[[], object] = lambda: False) -> bool:
+        """Wait until all entries appended before this call are stored or dropped.
+
+        Returns False if `gives_up()` is true first. It is called again after each failed put.
+        """
         noted = self.noted
-        while self.kept < noted:
+        while self.kept < noted and not gives_up():
             self._flushing.set()
             self._progress.wait()
+        return self.kept >= noted
 
     def last_entries(self, subjob: str) -> list[Entry]:
         """Return a subjob's entries that are not in the store yet.
 
         If they exceed `DECIDED_BYTES`, flush them and return []. Raises `JobError` if the store
-        has refused any entry of the subjob.
+        has refused any entry of the subjob, and the store's error if an outage delays the flush.
         """
         entries = [data for name, data in (*self._writing, *self._waiting) if name == subjob]
         if sum(map(len, entries)) > DECIDED_BYTES:
-            self.flush()
+            if not self.flush(lambda: self._outage):
+                assert self._outage
+                raise self._outage
             entries = []
         if subjob in self._failed:
             raise JobError(self._failed[subjob])
@@ -198,8 +208,12 @@ class Journal:
                 self._on_failure(JournalFailed(subjob, reason))
             self.kept += len(self._writing)
             self._writing = []
-            self._progress.set()
-            self._progress.clear()
+            self._note_put(None)
+
+    def _note_put(self, outage: DynamoError | None) -> None:
+        self._outage = outage
+        self._progress.set()
+        self._progress.clear()
 
     def _keys(self, entries: list[tuple[str, bytes]]) -> dict[str, dict[str, bytes]]:
         by_subjob: dict[str, list[bytes]] = {}
@@ -218,7 +232,8 @@ class Journal:
 
         def should_retry(error: DynamoError) -> bool:
             log.warning("can't write the journal, retrying: %s", error)
-            if time.monotonic() - began_at > RESIGN_S:
+            self._note_put(error)
+            if time.monotonic() - began_at > RESIGN_S and not is_full(error):
                 self._resign()
             return True
 

@@ -5,18 +5,24 @@ Everything here blocks on the store, so the master calls it in threads.
 """
 
 import contextlib
+import itertools
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+import msgspec
 from msgspec.structs import replace
 
 from dynamo.errors import DynamoError
+from dynamo.files import Manifest
+from dynamo.files.catalog import calls
+from dynamo.files.manifest import manifests_among
 from dynamo.store import Store
 from mapreduce.cluster import inline_output, records
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs import turns
+from mapreduce.data.outputs.store import manifest_of
 from mapreduce.data.outputs.store import sweep as sweep_store
 from mapreduce.data.parallel import in_parallel
 from mapreduce.engine.plan import store_keys
@@ -27,6 +33,7 @@ from mapreduce.engine.runs.requests import Publish
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, TaskTables
 from mapreduce.engine.scheduling.events import AttemptId, JobState
+from mapreduce.engine.store_outages import is_full
 from mapreduce.errors import InputChanged, JobFailed, OutputExists, TermOver
 from mapreduce.features.report.key_inputs import rewrite_warnings
 from mapreduce.features.reuse.cluster import eviction
@@ -190,6 +197,8 @@ def _restore(store: Store, run: Run, reason: str) -> None:
         turns.recover(output, run.id, _published_names(run))
         is_replaced = output.is_replaced_by(run.id)
     except (DynamoError, OSError) as error:
+        if is_full(error):
+            _free_space_to_restore(store, run)
         raise JobFailed(
             run.spec.name,
             "could not be committed",
@@ -207,13 +216,26 @@ def _restore(store: Store, run: Run, reason: str) -> None:
         )
 
 
+def _free_space_to_restore(store: Store, run: Run) -> None:
+    """Delete the pieces and parts of a retracted run, because restoring the old output needs puts.
+
+    No part is visible at this point, because a restore deletes the new files before any put.
+    """
+    with contextlib.suppress(DynamoError, OSError):
+        records.clean_up(store, run.id)
+        output = run.open_output(store)
+        if not output.is_replaced_by(run.id):
+            for part in run.visible:
+                output.discard(part)
+
+
 # The cleanup -------------------------------------------------------------------------------------
 
 
 def delete(store: Store, run: Run, results: Sequence[tuple[AttemptId, TaskResult]]) -> None:
     """Delete what discarded attempts wrote. Cached parts survive, as markers protect them."""
     # The final cleanup drops all pieces by prefix, which is much cheaper than deleting by key.
-    is_swept_soon = run.end and not run.is_closed
+    is_swept_soon = run.end and not run.is_swept
     if is_swept_soon or has_cached(store, run.id):
         results = [(attempt, replace(result, pieces=())) for attempt, result in results]
     effects.delete(store, run, results)
@@ -230,15 +252,24 @@ def delete_pieces(
 
 
 def sweep(store: Store, run: Run, record: records.JobRecord, has_pieces: bool = True) -> None:
-    """Delete the temporary data of a run that has ended."""
+    """Delete the temporary data of a run that has ended. This works on a full store."""
     if has_pieces:
         records.clean_up(store, run.id)
     if record.state is JobState.KILLED and not run.is_interrupted:
         eviction.forget_job(store, record.name, only_unasked=True)
-    records.recover_output(store, record)
-    _delete_leftovers(store, run)
-    if len(run.subjobs) > 1 and record.state is not JobState.FAILED:
+    if record.state is JobState.FAILED:
+        # Finished steps keep their files for `mapreduce replay`, but a step may be half published.
+        for subjob in run.subjobs.values():
+            if subjob.is_begun and not (subjob.result or subjob.sampling or subjob is run.last):
+                effects.delete_files(store, run, subjob)
+    elif len(run.subjobs) > 1:
         records.forget_steps(store, run.id)
+    try:
+        records.recover_output(store, record)
+    except DynamoError as error:
+        if not is_full(error):  # otherwise the job's next run or its removal tries again
+            raise
+    _delete_leftovers(store, run)
 
 
 def unneeded_keys(store: Store, run: Run, written: journal.Journal) -> list[str]:
@@ -255,10 +286,15 @@ def unneeded_keys(store: Store, run: Run, written: journal.Journal) -> list[str]
     return keys
 
 
-def sweep_again(store: Store, run: Run) -> None:
-    """Delete what killed attempts have written after `sweep`, and parts never reported."""
+def sweep_again(store: Store, run: Run, kept_manifest: bytes = b"") -> None:
+    """Delete what killed attempts have written after `sweep`, and parts never reported.
+
+    The chunks of the file with the encoded manifest `kept_manifest` are not deleted.
+    """
     records.clean_up(store, run.id)
-    _sweep_parts(store, run)
+    if not run.keep_parts:
+        kept = [msgspec.msgpack.decode(kept_manifest, type=Manifest)] if kept_manifest else []
+        sweep_store(store, run.id, itertools.chain(kept, _published_files(store, run)))
     _delete_leftovers(store, run)
 
 
@@ -268,15 +304,18 @@ def _delete_leftovers(store: Store, run: Run) -> None:
         run.open_output(store).abandon()
 
 
-def _sweep_parts(store: Store, run: Run) -> None:
-    """Delete the chunks of an ended run's unpublished parts.
+def _published_files(store: Store, run: Run) -> Iterator[Manifest]:
+    """Yield the files that an ended run leaves in the store: its output or intermediate files.
 
-    The published parts are taken from `run.visible`, because a listing might not show all of them
-    yet. A failed run of several steps is skipped, so that it keeps its intermediate files.
+    The files are not listed, because a listing might not show all of them yet.
     """
     assert run.end
-    if run.keep_parts or (run.end.state is JobState.FAILED and len(run.subjobs) > 1):
-        return
-    has_no_chunks = is_url(run.spec.output) or run.spec.output.startswith(KEYS)
-    visible = () if has_no_chunks else run.visible
-    sweep_store(store, run.id, visible if run.end.state is JobState.SUCCEEDED else None)
+    is_in_store = not (is_url(run.spec.output) or run.spec.output.startswith(KEYS))
+    if run.end.state is JobState.SUCCEEDED and is_in_store:
+        yield from map(manifest_of, run.visible)
+    elif run.end.state is JobState.FAILED:
+        for subjob in run.subjobs.values():
+            names = subjob.result.sizes if subjob.result else ()
+            paths = (f"{run.folder(subjob.step)}/{name}" for name in names)
+            for _, reading in calls.read_all(store, paths, calls.majority(store)):
+                yield from manifests_among(reading.values)

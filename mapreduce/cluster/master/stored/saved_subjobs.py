@@ -93,6 +93,15 @@ def find_splits(store: Store, subjob: str) -> list[Split]:
     return read_splits(store, [key for key in keys if key.startswith(newest)])
 
 
+def save_unsupplied(store: Store, subjob: str) -> None:
+    store.put(store_keys.unsupplied(subjob), b"")
+
+
+def read_unsupplied(store: Store, subjobs: Iterable[str]) -> list[str]:
+    """Return those of `subjobs` for which a leader has found no task in the reuse cache."""
+    return [name for name in subjobs if store.get(store_keys.unsupplied(name)).values]
+
+
 def save_whole(
     store: Store, run: Run, subjobs: Mapping[str, WholeSubjob[FullResult]], term: int
 ) -> None:

@@ -11,12 +11,16 @@ from dynamo.errors import CorruptData
 from dynamo.store import Store
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.engine.runs import effects
-from mapreduce.engine.runs.requests import Decision, StoredRun, StoredSubjob
+from mapreduce.engine.runs.requests import Conclusion, Decision, StoredRun, StoredSubjob
 from mapreduce.engine.runs.run import Run
 
 
 def load(
-    store: Store, run: Run, decisions: Mapping[str, Decision], is_retracted: bool
+    store: Store,
+    run: Run,
+    decisions: Mapping[str, Decision],
+    is_retracted: bool,
+    conclusion: Conclusion | None = None,
 ) -> StoredRun:
     """Read the run's state as an earlier leader left it. Raise `CorruptData` if it is missing."""
     results = saved_subjobs.read_results(store, run)
@@ -39,4 +43,14 @@ def load(
         elif not subjob.needs:
             raise CorruptData(f"the start of {name} is not in the store")
     assert flags
-    return StoredRun(results, begun, decisions, is_retracted, flags.replaces_output, whole)
+    unsupplied = saved_subjobs.read_unsupplied(store, begun) if run.spec.reuses else ()
+    return StoredRun(
+        results,
+        begun,
+        decisions,
+        is_retracted,
+        flags.replaces_output,
+        whole,
+        unsupplied,
+        conclusion,
+    )

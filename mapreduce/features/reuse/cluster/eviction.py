@@ -2,9 +2,12 @@
 
 An entry is not removed while a run that saved or restored it is running. Eviction is safe on
 any master at any time, even on a former leader: see `StoreCache._use`.
+
+The argument `ended` names runs that have ended although their stored records may not say so yet,
+because a full store accepts no final record.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -65,16 +68,20 @@ def usage(store: Store) -> list[Usage]:
     return sorted(listed, key=lambda job: -job.used_at)
 
 
-def clear(store: Store, chosen: Callable[[CacheEntry], bool]) -> Cleared:
+def clear(
+    store: Store, chosen: Callable[[CacheEntry], bool], ended: Collection[str] = ()
+) -> Cleared:
     """Remove the `chosen` entries, unless they are in use."""
-    contents = _read(store)
+    contents = _read(store, ended)
     matching = {key: entry for key, entry in contents.entries.items() if chosen(entry)}
     removed = {key: entry for key, entry in matching.items() if key not in contents.in_use}
-    _remove(store, [*removed, *contents.garbage])
+    _remove(store, [*removed, *contents.garbage], ended)
     return Cleared(len(removed), _size_bytes(removed.values()), len(matching) - len(removed))
 
 
-def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
+def forget_job(
+    store: Store, job: str, *, only_unasked: bool = False, ended: Collection[str] = ()
+) -> None:
     """Remove a job's cache entries.
 
     With `only_unasked`, remove only the entries that failed runs without reuse have saved.
@@ -84,12 +91,12 @@ def forget_job(store: Store, job: str, *, only_unasked: bool = False) -> None:
         return entries.job_of(entry.run) == job and (entry.ttl_s is not None or not only_unasked)
 
     if any(store.list(f"{RUNS}{job}-", limit=1)):
-        clear(store, is_chosen)
+        clear(store, is_chosen, ended)
 
 
-def evict(store: Store, limits: Limits, now: float) -> None:
+def evict(store: Store, limits: Limits, now: float, ended: Collection[str] = ()) -> None:
     """Remove expired entries, then the least recently used, until the cache fits its limit."""
-    contents = _read(store)
+    contents = _read(store, ended)
     excess_bytes = _size_bytes(contents.entries.values()) - limits.size_bytes
     unused = [(key, entry) for key, entry in contents.entries.items() if key not in contents.in_use]
     unused.sort(key=lambda item: (not item[1].is_expired(limits, now), item[1].used_at))
@@ -99,14 +106,15 @@ def evict(store: Store, limits: Limits, now: float) -> None:
             break
         evicted.append(key)
         excess_bytes -= entry.size_bytes
-    _remove(store, [*evicted, *contents.garbage])
+    _remove(store, [*evicted, *contents.garbage], ended)
 
 
-def _read(store: Store) -> _Contents:
+def _read(store: Store, ended: Collection[str] = ()) -> _Contents:
     keys = list(store.list(ENTRIES))
     heads = _heads(store, keys)
     uses = _uses(store)
-    running = _running(store, {e.run for e in heads.values()} | {u.run for u in uses.values()})
+    runs = {entry.run for entry in heads.values()} | {use.run for use in uses.values()}
+    running = _running(store, runs.difference(ended))
     in_use = {key for key, entry in heads.items() if entry.run in running}
     in_use.update(key for use in uses.values() if use.run in running for key in use.keys)
     garbage = [key for key in keys if key not in heads]
@@ -114,7 +122,7 @@ def _read(store: Store) -> _Contents:
     return _Contents(heads, in_use, garbage)
 
 
-def _remove(store: Store, keys: Iterable[str]) -> None:
+def _remove(store: Store, keys: Iterable[str], ended: Collection[str]) -> None:
     """Delete entries and `Use` pins, and then the unreferenced pieces of ended runs.
 
     The reference to a piece passes from its run to an entry, and from there to a `Use`.
@@ -122,12 +130,12 @@ def _remove(store: Store, keys: Iterable[str]) -> None:
     """
     _delete(store, keys)
     runs = {key.removeprefix(RUNS) for key in store.list(RUNS)}
-    ended = runs - _running(store, runs)
+    running = _running(store, runs.difference(ended))
     kept = _heads(store, store.list(ENTRIES))
     referenced = {entry.origin for entry in kept.values()}
     referenced.update(origin for use in _uses(store).values() for origin in use.origins)
     with_entries = {entry.run for entry in kept.values()}
-    for run in sorted(ended):
+    for run in sorted(runs - running):
         blocks = list(store.list(store_keys.pieces(run)))
         unreferenced = (key for key in blocks if store_keys.origin_of(key) not in referenced)
         piece_deletion.delete(store, unreferenced)

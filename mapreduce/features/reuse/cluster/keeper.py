@@ -36,13 +36,21 @@ class Threads(Protocol):
 class CacheKeeper:
     """Evicts cache entries periodically, and after each run that has used the cache.
 
-    Use it only in the master's gevent thread.
+    `ended_runs` returns the runs that have ended, but whose final records may not be stored yet.
+    Use the keeper only in the master's gevent thread.
     """
 
-    def __init__(self, store: Store, threads: Threads, limits: Limits) -> None:
+    def __init__(
+        self,
+        store: Store,
+        threads: Threads,
+        limits: Limits,
+        ended_runs: Callable[[], Sequence[str]],
+    ) -> None:
         self.limits = limits
         self._store = store
         self._threads = threads
+        self._ended_runs = ended_runs
         self._is_due = Event()
 
     def evict_soon(self) -> None:
@@ -62,20 +70,20 @@ class CacheKeeper:
             matches = any(fnmatchcase(job_of(entry.run), pattern) for pattern in patterns)
             return matches and owner in (None, entry.owner)
 
-        return self._threads.call(eviction.clear, self._store, is_chosen)
+        return self._threads.call(eviction.clear, self._store, is_chosen, self._ended_runs())
 
     def run(self) -> None:
         self._is_due.wait(FIRST_ROUND_S)
         while True:
             self._is_due.clear()
             began_at = time.monotonic()
-            self._threads.call(self._evict)
+            self._threads.call(self._evict, self._ended_runs())
             gevent.sleep(min(ROUND_S, (time.monotonic() - began_at) / TIME_SHARE))
             self._is_due.wait(ROUND_S)
 
-    def _evict(self) -> None:
+    def _evict(self, ended: Sequence[str]) -> None:
         try:
             if any(self._store.list(RUNS, limit=1)):
-                eviction.evict(self._store, self.limits, time.time())
+                eviction.evict(self._store, self.limits, time.time(), ended)
         except (DynamoError, OSError) as error:
             log.warning("can't evict from the cache, retrying later: %s", error)

@@ -67,17 +67,21 @@ class Succession:
 
     def __init__(self, store: Store, election: Election) -> None:
         self.store = store
-        self._election = election
+        self.election = election
         self.terms: list[Term] = []
 
-    def lead(self, store: Store | None = None) -> Term:
-        """The next master begins to lead. With a `store`, it and its successors use that one."""
+    def lead(self, store: Store | None = None, election: Election | None = None) -> Term:
+        """Let the next master lead.
+
+        That master and its successors use `store`. Only that master uses `election`.
+        """
         self.store = store or self.store
         if self.terms:
-            self._election.raise_above(self._election.leader_info.term)
+            self.election.raise_above(self.election.leader_info.term)
         number = self.terms[-1].dispatcher.term if self.terms else 0
-        yield_until(lambda: self._election.leader_info.term > number, "a new term")
-        dispatcher = Dispatcher(self.store, self._election, self._election.leader_info.term, POLICY)
+        yield_until(lambda: self.election.leader_info.term > number, "a new term")
+        election = election or self.election
+        dispatcher = Dispatcher(self.store, election, election.leader_info.term, POLICY)
         dispatcher.start()
         self.terms.append(Term(dispatcher, ClientService(dispatcher), WorkerService(dispatcher)))
         return self.terms[-1]

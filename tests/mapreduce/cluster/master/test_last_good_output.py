@@ -24,7 +24,7 @@ OLD, NEW = b"old\n" * 500, b"new\n" * 500
 def masters(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
-    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.CLEANUP_RETRY_S", 0)
+    monkeypatch.setattr("mapreduce.engine.runs.cleanup.CLEANUP_RETRY_S", 0)
     with succession(MemoryStore(), tmp_path) as masters:
         yield masters
 

@@ -2,7 +2,7 @@
 
 from mapreduce.data.inputs import Split
 from mapreduce.engine.plan.specs import StepSpec
-from mapreduce.engine.runs import journal_entries, lifecycle, tracker
+from mapreduce.engine.runs import cleanup, journal_entries, lifecycle, tracker
 from mapreduce.engine.runs.run import End, Run
 from mapreduce.engine.runs.subjob import Layout
 from mapreduce.engine.runs.tracker import RunEvent, Tracker
@@ -36,19 +36,21 @@ def transcript(steps: int, **errors: Exception) -> tuple[list[str], Run]:
 
 
 STEP = ["Assign", "AttemptWon", "LastEntries", "Decide", "Publish"]
-CLOSE = ["SaveHistory", "Sweep", "SaveEnd", "FlushJournal", "Forget"]
+CLOSE = ["SaveEnd", "FlushJournal", "Forget"]
+END = ["Conclude", "RunEnded", "SaveHistory"]
 
 
 def test_users_hear_of_a_success_before_the_cleanup():
     lines, run = transcript(1)
-    assert lines == [*STEP, "RunEnded", "DeletePieces", *CLOSE]
+    assert lines == [*STEP, *END, "DeletePieces", "Sweep", *CLOSE]
     assert run.end == End(JobState.SUCCEEDED)
 
 
 def test_a_later_step_starts_when_every_leader_would_find_it():
     lines, _ = transcript(2)
     between = ["SaveResult", "DeletePieces", "PlanSplits", "SaveLayout", "ConfirmTerm"]
-    assert lines == [*STEP, *between, *STEP, "RunEnded", *CLOSE, "Wait", "SweepAgain"]
+    closing = ["Sweep", "Wait", "SaveEnd", "SweepAgain", "FlushJournal", "Forget"]
+    assert lines == [*STEP, *between, *STEP, *END, *closing]
 
 
 def test_the_files_of_a_step_go_when_the_result_of_their_reader_is_stored():
@@ -72,9 +74,14 @@ def test_a_step_that_can_not_be_planned_fails_the_run():
 
 def test_a_run_is_closed_even_if_its_cleanup_keeps_failing():
     lines, run = transcript(1, Sweep=OSError("no permission"))
-    assert lines.count("Sweep") == lifecycle.CLEANUP_TRIES
-    assert "SaveEnd" not in lines
+    assert lines.count("Sweep") == cleanup.CLEANUP_TRIES
+    assert "SaveEnd" in lines
     assert run.is_closed
+
+
+def test_decisions_are_kept_if_the_final_record_is_not_stored():
+    lines, _ = transcript(1, SaveEnd=OSError("no permission"))
+    assert "Forget" not in lines
 
 
 def test_a_late_entry_of_an_earlier_leader_undoes_no_task_of_a_decided_commit():

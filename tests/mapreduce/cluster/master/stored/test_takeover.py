@@ -270,7 +270,7 @@ def test_lost_output_is_not_taken_for_done(masters, store):
 def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
     masters, store, monkeypatch
 ):
-    monkeypatch.setattr("mapreduce.engine.runs.lifecycle.LATE_CLEANUP_S", 0.05)
+    monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.05)
     worker = TaskServer()
     term, orders = begin(masters, worker)
     chunks = set(store.list("file:"))

@@ -1,0 +1,180 @@
+"""A cluster in memory whose leader can be interrupted at any call to the store or to Raft.
+
+The masters and their election are real. The worker runs no user code: each of its tasks writes
+pieces, or a part with a fixed text.
+"""
+
+import hashlib
+import threading
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from dynamo.errors import NotPermitted, ReadOnly
+from dynamo.files.manifest import SMALL_BYTES
+from dynamo.store import MemoryStore, Store
+from mapreduce.cluster.master.leadership import Term
+from mapreduce.data import outputs
+from mapreduce.data.locations import KEYS
+from mapreduce.data.outputs import keys
+from mapreduce.engine.plan.specs import SubjobSpec, Task
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks.piece_store import PieceSink
+from mapreduce.errors import TermOver
+from mapreduce.features.outcomes import CodePrint, FullResult, Outcome, StepPrints
+from mapreduce.features.reuse.code.messages import FingerprintTask
+from tests.mapreduce.cluster.master.succession import TaskServer
+
+STORE_CALLS = ("_read", "_read_many", "_write", "_list", "_drop_ephemeral")
+RAFT_CALLS = ("decide", "confirm", "forget")
+"""`confirm_write` is left out, because the moment before each write is a moment after that call."""
+
+
+class FillableStore(MemoryStore):
+    """A store that accepts only reads and deletes while `is_full` is set."""
+
+    is_full = False
+    failing_run = ""
+    """A run whose commit fails, because the manifest of its second part is always refused."""
+
+    def _write(self, key, value, options):
+        if value is not None and self.is_full:
+            raise ReadOnly("the disk of node memory is full")
+        is_of_failing_run = value and self.failing_run and self.failing_run.encode() in value
+        if is_of_failing_run and key.endswith("/part-00001"):
+            raise NotPermitted("this key may not write there")
+        return super()._write(key, value, options)
+
+
+class Tripwire:
+    """Counts the moments before and after a leader's calls, and interrupts the leader at one."""
+
+    def __init__(self) -> None:
+        self.moments = 0
+        self.tripped_at = ""
+        """A description of the interrupted call, or "" before the interruption."""
+        self.death = threading.Event()
+        """Once this is set, no further call of the leader takes effect or returns."""
+        self._chosen = None
+        self._interrupt = lambda: None
+        self._lock = threading.Lock()
+
+    def arm(self, moment: int | None, interrupt: Callable[[], object]) -> None:
+        """Count from zero, and call `interrupt` in the thread that reaches `moment`."""
+        with self._lock:
+            self.moments = 0
+            self._chosen = moment
+            self._interrupt = interrupt
+
+    def call(self, function, *args):
+        self._pass(f"before {function.__name__}({args[0]})")
+        result = function(*args)
+        self._pass(f"after {function.__name__}({args[0]})")
+        return result
+
+    def _pass(self, description: str) -> None:
+        with self._lock:
+            is_chosen = self.moments == self._chosen
+            self.moments += 1
+        if is_chosen:
+            self.tripped_at = description
+            self._interrupt()
+        if self.death.is_set():
+            raise TermOver(0)
+
+
+class WiredStore(Store):
+    """A leader's view of the store, in which each call passes a tripwire."""
+
+    def __init__(self, store: Store, tripwire: Tripwire) -> None:
+        self.locate = store.locate
+        for name in STORE_CALLS:
+            setattr(self, name, partial(tripwire.call, getattr(store, name)))
+
+
+class WiredElection:
+    """A leader's view of the election, in which each call to Raft passes a tripwire."""
+
+    def __init__(self, election, tripwire: Tripwire) -> None:
+        self._election = election
+        self._tripwire = tripwire
+
+    def __getattr__(self, name):
+        member = getattr(self._election, name)
+        return partial(self._tripwire.call, member) if name in RAFT_CALLS else member
+
+
+class Worker:
+    """Runs tasks when they are assigned, and resends all its results to each new leader.
+
+    The job's parameter `text` is the content of its parts. The parameter `last_task` can make the
+    last reduce task "fail" or "hang", after that task has written a part.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self.is_stuck = False
+        """True if a task hangs, or waits for space in the store."""
+        self.assigned = []
+        self._store = store
+        self._server = TaskServer(slots=4)
+        self._tasks = {}
+        self._outcomes = []
+        self._reported = {}
+        """The number of outcomes that each term's leader has received."""
+
+    def step(self, term: Term) -> None:
+        """Report to the leader once, and run the assigned tasks."""
+        number = term.dispatcher.term
+        reply = self._server.report(term, *self._outcomes[self._reported.get(number, 0) :])
+        self._reported[number] = len(self._outcomes)
+        subjobs = {subjob.name: subjob for subjob in reply.phases}
+        for task in reply.run:
+            assert task.attempt not in self.assigned, "an attempt number was used twice"
+            self.assigned.append(task.attempt)
+            self._tasks[task.attempt] = subjobs[task.attempt.task.job], task
+        for attempt in set(reply.kill).intersection(self._server.running):
+            self._server.running.remove(attempt)
+            self._tasks.pop(attempt, None)
+        for attempt, (subjob, task) in list(self._tasks.items()):
+            try:
+                self._run(subjob, task)
+                del self._tasks[attempt]
+            except ReadOnly:
+                self.is_stuck = True
+
+    def _run(self, subjob: SubjobSpec, task: Task) -> None:
+        result = self._result(subjob, task)
+        is_last_step = subjob.step == len(subjob.spec.steps) - 1
+        is_last = is_last_step and str(task.attempt.task) == "reduce-00001"
+        match is_last and subjob.spec.params.get("last_task"):
+            case "fail":
+                self._outcomes.append(Outcome(attempt=task.attempt, error="a bad record"))
+            case "hang":
+                self.is_stuck = True
+            case _:
+                self._outcomes.append(Outcome(attempt=task.attempt, result=result))
+
+    def _result(self, subjob: SubjobSpec, task: Task) -> FullResult:
+        attempt = task.attempt
+        if isinstance(task, FingerprintTask):
+            code = CodePrint({"code": "unchanged"})
+            return FullResult(code_prints=(StepPrints({0: code}, code),) * len(subjob.spec.steps))
+        if attempt.task.kind == "reduce":
+            return FullResult(parts=(self._part(subjob, attempt.task.index),))
+        sink = PieceSink(self._store, attempt)
+        pieces = []
+        for partition in range(subjob.partitions):
+            sink.put(partition, 0, 0, b"pairs")
+            pieces.append(Piece(attempt.task.index, attempt.number, partition, 0, 1, 1, 5))
+        return FullResult(pieces=sink.finish(tuple(pieces), 0))
+
+    def _part(self, subjob: SubjobSpec, index: int) -> outputs.Part:
+        data = subjob.spec.params["text"].encode()
+        if not subjob.spec.accepts_inline_output:
+            data = data.ljust(SMALL_BYTES + 1)  # so that the part has a chunk
+        if subjob.output.startswith(KEYS):
+            data = keys.encoder(subjob.output).add([(index, data)])
+        folder = outputs.open_output("store", subjob.output, self._store, subjob.run)
+        part = folder.write(outputs.part_name(index), "", [(data, 1)])
+        return replace(part, digests=hashlib.sha256(data).digest())

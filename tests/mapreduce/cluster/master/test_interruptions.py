@@ -1,0 +1,322 @@
+"""A job is interrupted before and after each call of its leader to the store and to Raft.
+
+Whatever the interruption, and whatever users do once they have seen the job end:
+
+- the announced end is final, and the output is that of the jobs that have succeeded;
+- no file, even in the trash, loses a chunk;
+- on a full store, the job can be killed and removed, and it frees its space.
+"""
+
+import random
+from typing import NamedTuple
+
+import gevent
+import pytest
+
+from dynamo import files
+from dynamo.files.catalog import keys, sharing, trash
+from dynamo.files.catalog.scan import Scan
+from mapreduce.cluster import inline_output, records
+from mapreduce.data.outputs.store import StoreOutput
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import StepSpec
+from mapreduce.engine.scheduling.events import JobState
+from tests import lengths
+from tests.mapreduce.cluster.master.interruptions import (
+    FillableStore,
+    Tripwire,
+    WiredElection,
+    WiredStore,
+    Worker,
+)
+from tests.mapreduce.cluster.master.succession import SOURCE, parts, succession, with_texts
+from tests.mapreduce.specs import job_spec
+from tests.waiting import DEADLINE_S, FOREVER_S, yield_until
+
+FOLDER = "/out/wc"
+STEP = StepSpec(reducers=2)
+SAMPLED_MOMENTS = 3
+
+
+class Job(NamedTuple):
+    """The job to interrupt, how it ends if left alone, and a job that runs before it."""
+
+    options: dict
+    state: JobState = JobState.SUCCEEDED
+    earlier: dict | None = None
+    commit_fails: bool = False
+
+
+class Fault(NamedTuple):
+    kills_leader: bool
+    fills_store: bool
+
+
+JOBS = {
+    "one step": Job({}),
+    "two steps": Job({"steps": (STEP, STEP)}),
+    "overwrite": Job({"overwrite": True}, earlier={}),
+    "append": Job({"append": True}, earlier={"append": True}),
+    "keys": Job({"output": "keys:n:"}),
+    "collect": Job({"is_attached": True, "accepts_inline_output": True}),
+    "reuse": Job({"reuse": True}),
+    "all reused": Job({"reuse": True}, earlier={"reuse": True, "output": "/other", "text": "job"}),
+    "failed task": Job({"steps": (STEP, STEP), "last_task": "fail"}, JobState.FAILED),
+    "failed commit": Job({}, JobState.FAILED, commit_fails=True),
+    "failed overwrite": Job({"overwrite": True}, JobState.FAILED, earlier={}, commit_fails=True),
+    "kill": Job({"last_task": "hang"}, JobState.KILLED),
+}
+FAULTS = {
+    "takeover": Fault(kills_leader=True, fills_store=False),
+    "full store": Fault(kills_leader=False, fills_store=True),
+    "both": Fault(kills_leader=True, fills_store=True),
+}
+SEQUELS = ["nothing", "overwrite", "append", "rm"]
+
+
+@pytest.fixture
+def masters(tmp_path, monkeypatch):
+    with succession(FillableStore(), tmp_path) as masters, monkeypatch.context() as patch:
+        for name, value in {
+            "cluster.master.calls.worker_service.HOLD_S": 0.001,
+            "cluster.master.calls.queries.POLL_S": 0.001,
+            "cluster.master.masterlog.SAVE_S": FOREVER_S,
+            "cluster.master.run_driver.OUTAGE_S": FOREVER_S,
+            "cluster.master.run_driver.RETRY_S": 0.01,
+            "cluster.master.stored.journal.LINGER_S": 0.002,
+            "cluster.master.stored.journal.RETRY_S": 0.01,
+            "cluster.master.stored.runs.COMMIT_TRIES": 1,
+            "engine.runs.cleanup.LATE_CLEANUP_S": 0.0,
+        }.items():
+            patch.setattr(f"mapreduce.{name}", value)
+        yield masters
+
+
+class Trial:
+    """One run of a job with one interruption, in a store of its own."""
+
+    def __init__(self, masters, job: Job, fault: Fault, sequel: str) -> None:
+        self.masters = masters
+        self.job = job
+        self.fault = fault
+        self.sequel = sequel
+        self.output = job.options.get("output", FOLDER)
+        self.store = with_texts(FillableStore())
+        self.worker = Worker(self.store)
+        self.tripwire = Tripwire()
+        self.term = masters.lead(
+            WiredStore(self.store, self.tripwire), WiredElection(masters.election, self.tripwire)
+        )
+        self.announced = None
+        """The job's record when a user first saw that the job had ended."""
+        self.has_sequel_begun = False
+
+    def run(self, moment: int | None) -> int:
+        """Interrupt the job at `moment`, check the rules, and return the number of moments."""
+        try:
+            self.start(moment)
+            self.work_until(lambda: self.tripwire.tripped_at or self.is_stored(), "the moment")
+            moments = self.tripwire.moments
+            self.tripwire.arm(None, lambda: None)
+            self.store.is_full = self.fault.fills_store
+            if self.fault.kills_leader:
+                self.take_over()
+            if self.fault.fills_store:
+                self.free_space()
+            self.work_until(lambda: self.announced, "the end of the job")
+            self.begin_sequel()
+            self.work_until(self.is_stored, "the final records")
+            self.check_record()
+            self.check_output()
+            self.check_chunks()
+        except Exception as error:
+            error.add_note(f"interrupted at moment {moment}: {self.tripwire.tripped_at}")
+            raise
+        finally:
+            self.term.dispatcher.stop()
+            self.tripwire.death.set()
+        return moments
+
+    # What happens --------------------------------------------------------------------------------
+
+    def start(self, moment: int | None) -> None:
+        self.worker.step(self.term)
+        if self.job.earlier is not None:
+            self.submit("earlier", **self.job.earlier)
+            self.work_until(self.is_stored, "the earlier job")
+        self.run_id = self.submit("job", **self.job.options).run
+        if self.job.commit_fails:
+            self.store.failing_run = self.run_id
+        self.tripwire.arm(moment, self.interrupt)
+
+    def submit(self, name, text="", last_task="", **options):
+        options = {"output": self.output, "steps": (STEP,), "max_attempts": 1, **options}
+        params = {"text": text or name, "last_task": last_task}
+        spec = job_spec(name, params=params, slow_start=1.0, backups=False, **options)
+        return self.term.requests.submit_job(spec, SOURCE)
+
+    def interrupt(self) -> None:
+        self.store.is_full = self.fault.fills_store
+        if self.fault.kills_leader:  # the call hangs, so that users can act before the leader dies
+            assert self.tripwire.death.wait(DEADLINE_S)
+
+    def take_over(self) -> None:
+        if self.announced and not self.store.is_full and self.sequel in ("overwrite", "append"):
+            self.begin_sequel()
+            self.work_until(lambda: self.has_ended_or_waits("later"), "the later job")
+        self.watch()
+        self.term.dispatcher.stop()
+        self.tripwire.death.set()
+        self.term.dispatcher.threads._pool.join()
+        self.term = self.masters.lead(self.store)
+        self.watch()
+
+    def free_space(self) -> None:
+        """End the job on the full store, and accept puts once the job has freed its space."""
+        self.work_until(lambda: self.has_ended_or_waits("job"), "the job to end or wait")
+        if not self.announced:
+            self.term.requests.kill_job("job")
+        # Restoring an old output needs puts, so such a job may end only when there is space.
+        if not self.record().replaces_output:
+            self.work_until(lambda: self.announced, "the end of the job on a full store")
+        if self.announced and self.sequel == "rm":
+            self.begin_sequel()
+            assert files.paths_under(self.store, records.work_folder(self.run_id)) == []
+        elif self.job.options.get("reuse"):
+            self.term.requests.clear_cache(["*"], False)
+        self.work_until(lambda: not self.garbage(), "the job to free its space")
+        self.store.is_full = False
+        self.worker.is_stuck = False
+
+    def begin_sequel(self) -> None:
+        if self.has_sequel_begun:
+            return
+        self.has_sequel_begun = True
+        if self.sequel == "rm":
+            with gevent.Timeout(DEADLINE_S):
+                self.term.requests.remove_job("job", self.removes_output)
+        elif self.sequel != "nothing":
+            self.submit("later", **({self.sequel: True} if self.output == FOLDER else {}))
+
+    def work_until(self, condition, what: str) -> None:
+        def step():
+            self.worker.step(self.term)
+            if self.worker.is_stuck:  # in the background, because the kill may be interrupted
+                self.term.dispatcher.spawn(self.kill)
+            self.watch()
+            return condition()
+
+        yield_until(step, what)
+
+    def kill(self) -> None:
+        if (record := self.record()) and not (record.state.ended or record.kill_wanted):
+            self.term.requests.kill_job("job")
+
+    # What users see ------------------------------------------------------------------------------
+
+    @property
+    def removes_output(self) -> bool:
+        return self.sequel == "rm" and self.output == FOLDER and "append" not in self.job.options
+
+    def record(self, name="job"):
+        is_known = name in self.term.dispatcher.records
+        return self.term.requests.await_job(name, 0.0) if is_known else None
+
+    def has_ended_or_waits(self, name: str) -> bool:
+        record = self.record(name)
+        return bool(record.state.ended or record.commit_waits_for)
+
+    def is_stored(self) -> bool:
+        """Return whether all jobs have ended, and their cleanup is over."""
+        lives = self.term.dispatcher.tracker._lives.values()
+        return all(life.run.is_closed and life.is_idle for life in lives)
+
+    def garbage(self) -> list[str]:
+        """Return the run's pieces, and its uploads that nothing else refers to.
+
+        Uploads that the collector would delete are left out, if no leader has taken over the run.
+        """
+        found = Scan(self.store).run()
+        unused = found.chunks.keys() - found.of_files - found.of_deleted - found.marks.keys()
+        if not self.term.dispatcher.tracker.run(self.run_id):
+            unused -= found.unnamed  # the leader died after it had stored the final record
+        uploads = [upload for upload in unused if keys.owner_of(upload) == self.run_id]
+        return [*self.store.list(store_keys.pieces(self.run_id)), *uploads]
+
+    # The rules -----------------------------------------------------------------------------------
+
+    def watch(self) -> None:
+        record = self.record()
+        if record and self.announced:
+            assert outcome(record) == outcome(self.announced)
+        elif record and record.state.ended:
+            self.announced = record
+
+    def check_record(self) -> None:
+        was_killed = self.fault.fills_store and self.announced.state is JobState.KILLED
+        assert was_killed or self.announced.state is self.job.state, self.announced.error
+        stored = records.read(self.store, "job")
+        if self.sequel == "rm":
+            assert stored is None
+            assert records.keys_of(self.store, "job") == []
+            return
+        assert outcome(stored) == outcome(self.announced)
+        if stored.has_inline_output:
+            read = StoreOutput(self.store, FOLDER).read_part
+            inline = inline_output.read(self.store, stored)
+            assert [b"".join(read(part)) for part in inline] == [b"job"] * 2
+
+    def check_output(self) -> None:
+        has_succeeded = self.announced.state is JobState.SUCCEEDED
+        writers = [b"earlier"] if self.announced.replaces_output else []
+        if has_succeeded and not self.announced.has_inline_output:
+            writers = [*writers, b"job"] if self.announced.updates_table else [b"job"]
+        if has_succeeded and self.removes_output:
+            writers = []
+        elif self.sequel == "append" and self.output == FOLDER:
+            writers.append(b"later")
+        elif self.sequel in ("overwrite", "append"):
+            writers = [b"later"]
+        if self.output == FOLDER:
+            assert sorted(map(bytes.strip, parts(self.store))) == sorted(writers * 2)
+            assert StoreOutput(self.store, FOLDER).exists("_SUCCESS") == bool(writers)
+        elif writers:  # a killed job may have written some of its keys
+            assert [self.store.get(f"n:{n}").value.strip() for n in range(2)] == writers * 2
+
+    def check_chunks(self) -> None:
+        assert Scan(self.store).run().incomplete == []
+        deleted = (record.manifest for _, record in trash.records_under(self.store))
+        assert sharing.missing_chunks(self.store, deleted) == set()
+
+
+def outcome(record) -> tuple:
+    """Return the fields of a job's record on which all leaders must agree."""
+    if record.state is not JobState.SUCCEEDED:
+        return record.state, record.error
+    return (
+        record.state,
+        record.output_parts,
+        record.output_bytes,
+        record.written_keys,
+        record.has_inline_output,
+    )
+
+
+@pytest.mark.slow
+@lengths.pairs(job=JOBS, fault=FAULTS, sequel=SEQUELS)
+def test_rules_hold_at_sampled_moments(masters, job, fault, sequel, request):
+    moments = Trial(masters, job, fault, sequel).run(None)
+    # Users can see the end only in the last moments, so the sample favours those.
+    dice = random.Random(request.node.name)
+    for _ in range(SAMPLED_MOMENTS):
+        Trial(masters, job, fault, sequel).run(int(dice.triangular(0, moments, moments)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("sequel", SEQUELS)
+@pytest.mark.parametrize("fault", FAULTS)
+@pytest.mark.parametrize("job", JOBS)
+def test_rules_hold_at_every_moment(masters, job, fault, sequel):
+    arguments = masters, JOBS[job], FAULTS[fault], sequel
+    for moment in range(Trial(*arguments).run(None)):
+        Trial(*arguments).run(moment)
