@@ -1,13 +1,14 @@
 """The state of a client's unfinished calls. A `Call` has one `Operation` for each request."""
 
+import logging
 import math
 import random
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgspec
+from gevent import GreenletExit
 
 from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
 from dynamo.interrupts import RemoteResult
@@ -30,6 +31,8 @@ from dynamo.protocol.messages import (
 )
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import MAX_REQUEST_S
+
+log = logging.getLogger("dynamo.client")
 
 
 class PartlyWritten(NamedTuple):
@@ -305,11 +308,20 @@ class Call(Generic[Result]):
         # take half of the client's CPU time.
         for operation in self.operations:
             del operation.call
-        with suppress(SystemExit):  # a callback's sys.exit() must not end the client's thread
-            try:
-                result = self._finish(outcomes)
-            except Exception as error:
-                self.future.set_exception(error)
-            else:
-                self.future.set_result(result)
+        try:
+            self._set_future(outcomes)
+        except (KeyboardInterrupt, GreenletExit):
+            raise
+        except SystemExit:  # a callback's sys.exit() must not end the client's thread
+            pass
+        except BaseException:  # a future catches only `Exception`, so not asyncio's CancelledError
+            log.exception("a callback of a future has failed")
         self._client = None
+
+    def _set_future(self, outcomes: Sequence[Outcome]) -> None:
+        try:
+            result = self._finish(outcomes)
+        except Exception as error:
+            self.future.set_exception(error)
+        else:
+            self.future.set_result(result)

@@ -160,14 +160,15 @@ def test_unexpected_error_fails_calls_that_wait_for_the_ring(monkeypatch, owner,
         assert "ZeroDivisionError" in str(client.get_async("any").exception(DEADLINE_S))
 
 
-def test_link_survives_a_base_exception_in_a_callback(store):
+def test_base_exception_in_a_callback_harms_no_other_call(store):
     def cancel(future):
         raise asyncio.CancelledError
 
     with sent_together(store):
-        future = store.get_async("plain key")
-        future.add_done_callback(cancel)
-    future.result(DEADLINE_S)
+        futures = [store.get_async("plain key") for _ in range(3)]
+        for future in futures:
+            future.add_done_callback(cancel)
+    assert [future.result(DEADLINE_S).value for future in futures] == [b"value"] * 3
     assert_get_succeeds(store)
     assert all(link._greenlet for link in store._router._ring_refresh.links.values())
 
