@@ -1,5 +1,6 @@
 """The command `dynamo`: runs a store node, and reads and writes keys and files."""
 
+import contextlib
 import logging
 import os
 import shlex
@@ -26,7 +27,7 @@ from dynamo.cli.store.dashed_values import DashedValues, value_of
 from dynamo.cli.store.request_options import refuse_for_files, request_options
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
-from dynamo.errors import BatchFailed, CorruptData, RequestError
+from dynamo.errors import BatchFailed, CorruptData, DynamoError, RequestError
 from dynamo.store import Reading, Store
 
 MAX_LISTED = 100
@@ -109,6 +110,12 @@ def put(
     elif last.startswith("/"):
         refuse_for_files(request)
         _put_files(config, sources, last, recursive)
+    elif not recursive and not all(map(os.path.lexists, sources)):
+        command = shlex.join(["dynamo", "put", sources[0], " ".join(arguments[1:])])
+        raise click.UsageError(
+            f"a VALUE with spaces needs quotes, as in `{command}`. {last!r} can't name files in "
+            "the store: it must begin with /"
+        )
     else:
         raise click.UsageError(f"{last!r} can't name files in the store: it must begin with /")
 
@@ -306,15 +313,20 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
     value = value_of(text)
     with open_store(config) as store:
         store.put(key, value, **request)
-    if text != "-" and not text.startswith("@") and os.path.lexists(key):
+    if text == "-" or text.startswith("@"):
+        return
+    if os.path.lexists(key) and ("/" in text or text in (Path(key).name, ".")):
         _explain_upload(key, text)
+    elif os.path.isfile(text):  # noqa: PTH113 - Path.is_file raises for a long value
+        command = shlex.join(["dynamo", "put", key, f"@{text}"])
+        click.echo(
+            f"hint: stored the name {text!r}. To store the file's contents: `{command}`", err=True
+        )
 
 
 def _explain_upload(local_path: str, value: str) -> None:
     """Say how to upload a local file or folder whose name was just used as a key."""
     name = Path(local_path).name
-    if "/" not in value and value not in (name, "."):
-        return
     flags = ["-r"] if Path(local_path).is_dir() else []
     target = "/" + (name if value == "." else value.removeprefix("./"))
     command = shlex.join(["dynamo", "put", *flags, local_path, target])
@@ -363,7 +375,7 @@ def _get_value(
 ) -> None:
     reading = store.get(key, **request)
     if reading.value is None:
-        raise RequestError(f"nothing is stored under {key!r}; `dynamo ls ''` lists all keys")
+        raise RequestError(f"nothing is stored under {key!r}; {_advice_for_missing(store, key)}")
     if all_siblings:
         data = b"".join(value + b"\n" for value in reading.values)
     else:
@@ -377,6 +389,14 @@ def _get_value(
     if sys.stdout.isatty() and not data.endswith(b"\n"):
         sys.stdout.buffer.write(b"\n")
     sys.stdout.buffer.flush()
+
+
+def _advice_for_missing(store: Store, key: str) -> str:
+    path = "/" + key.removeprefix("./")
+    with contextlib.suppress(DynamoError):  # for example, the path is too long for a key
+        if store.get(path).values:
+            return f"the paths of files begin with /: `{shlex.join(['dynamo', 'get', path])}`"
+    return "`dynamo ls ''` lists all keys"
 
 
 def _warn_of_siblings(key: str, reading: Reading) -> None:

@@ -16,7 +16,7 @@ from dynamo import addresses, ending, host_names, keyfiles
 from dynamo.cli.plain_options import local_files
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
-from dynamo.config.from_key import load_for_client
+from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, Unreachable
 from dynamo.store import Store
 from mapreduce.cluster.launch import worker_counts
@@ -31,7 +31,12 @@ def load_config(ctx: click.Context, path: str, *, needs_file: bool = False) -> C
 
     Unless `needs_file` is true, the addresses in a key file can replace a missing cluster.ini.
     """
-    config = worker_counts.applied(load(path) if needs_file else load_for_client(path))
+    try:
+        config = worker_counts.applied(load(path) if needs_file else load_for_client(path))
+    except ConfigError:
+        if os.environ.get(CONFIG) == path:
+            check_environment_path()
+        raise
     use_key(ctx, config)
     return config
 

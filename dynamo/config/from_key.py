@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from dynamo import keyfiles
-from dynamo.config import keys
+from dynamo.config import ENVIRONMENT, keys
 from dynamo.config.loading import defaults, load
 from dynamo.config.model import ClusterConfig, MasterConfig, NodeConfig
 from dynamo.errors import ConfigError
@@ -36,6 +36,15 @@ def load_for_client(
     is_default = Path(path).absolute() == Path("cluster.ini").absolute()
     key_file = keyfiles.chosen(key) if is_default and not os.path.lexists(path) else None
     return _config_of(key_file) if key_file else load(path)
+
+
+def check_environment_path() -> None:
+    """Raise `ConfigError` if DYNAMO_CONFIG names a file that does not exist."""
+    if (path := os.environ.get(ENVIRONMENT)) and not os.path.lexists(path):
+        raise ConfigError(
+            f"{path}: no such file; this path comes from the environment variable {ENVIRONMENT}: "
+            "correct or unset the variable"
+        ) from None
 
 
 def _places(servers: Iterable[NodeConfig | MasterConfig]) -> tuple[Place, ...]:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from dynamo import keyfiles, people
 from dynamo.config import ENVIRONMENT, ClusterConfig
-from dynamo.config.from_key import load_for_client
+from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, DynamoError
 from dynamo.finalizers import in_a_thread
 from dynamo.net.client import Client
@@ -82,6 +82,7 @@ def _default_configuration(key: LocalPath | None) -> ClusterConfig:
     except ConfigError:
         if not named or os.path.lexists(DEFAULT_FILE):
             raise
+        check_environment_path()
         return _loaded(named, key)
     with contextlib.suppress(ConfigError):
         if named and _loaded(named, key).master_addresses != config.master_addresses:
