@@ -150,7 +150,7 @@ def _check_keys(spec: JobSpec) -> None:
             f"{spec.output.removeprefix(KEYS)}s:1: end the prefix with a separator, as in "
             f"{spec.output}:"
         )
-    if spec.overwrite and (paths := overlapping_key_inputs(spec)):
+    if spec.overwrite and (paths := overlapping_key_inputs(spec, before_persist=False)):
         raise JobError(
             f"overwrite could delete keys of the input {paths[0]}, which overlaps the output "
             f"{spec.output}: write to another prefix, or change the keys in place as in "
@@ -158,12 +158,16 @@ def _check_keys(spec: JobSpec) -> None:
         )
 
 
-def overlapping_key_inputs(spec: JobSpec) -> list[str]:
-    """Return the `keys:` and `scan:` inputs that can share keys with a `keys:` output."""
+def overlapping_key_inputs(spec: JobSpec, *, before_persist: bool = True) -> list[str]:
+    """Return the `keys:` and `scan:` inputs that can share keys with a `keys:` output.
+
+    `before_persist` includes the inputs of the jobs that persisted this job's inputs.
+    """
     if not spec.output.startswith(KEYS):
         return []
     written = spec.output.removeprefix(KEYS)
-    paths = (each.path for each in spec.inputs if each.path.startswith((KEYS, SCAN)))
+    paths = [each.path for each in spec.inputs if each.path.startswith((KEYS, SCAN))]
+    paths += spec.earlier_key_inputs if before_persist else ()
     prefixes = {path: path.partition(":")[2] for path in paths}
     return [
         path

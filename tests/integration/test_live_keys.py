@@ -62,6 +62,28 @@ def test_overwrite_keeps_keys_if_items_were_lost_before_persist(cluster, prefix,
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("source", ["scan:{}", "keys:{}a"])
+def test_overwrite_keeps_keys_that_were_read_before_persist(cluster, prefix, capsys, source):
+    store = cluster.store
+    store.multi_put({f"{prefix}ann": b"TEA", f"{prefix}bo": b"milk"})
+    carts = Dataset.read(source.format(prefix)).persist(cluster=cluster)
+    corrected = carts.map(lambda _: ("ann", "tea"))
+    corrected.persist().write(f"keys:{prefix}", overwrite=True)
+    assert [store.get(key).value for key in store.list(prefix)] == [b"tea", b"milk"]
+    warnings = capsys.readouterr().err
+    assert "has deleted no key" in warnings
+    assert "loses its time to live" in warnings
+
+
+@pytest.mark.slow
+def test_overwrite_reports_the_number_of_deleted_keys(cluster, prefix, capsys):
+    cluster.store.multi_put({prefix + name: b"old" for name in ("jam", "milk", "tea")})
+    for count in (2, 0):
+        Dataset.from_items([("tea", 3)]).write(f"keys:{prefix}", overwrite=True, cluster=cluster)
+        assert f"deleted: {count} of the keys in keys:{prefix}" in capsys.readouterr().err
+
+
+@pytest.mark.slow
 def test_refused_options_are_explained(cluster, prefix):
     pairs = Dataset.read(f"scan:{prefix}")
     with pytest.raises(JobError, match=r"rejects=True .* is for files"):

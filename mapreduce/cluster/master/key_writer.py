@@ -3,9 +3,10 @@
 from dynamo.store import Store
 from mapreduce.data.outputs.keys import prefix_of
 from mapreduce.data.outputs.keys_commit import KeysCommit
-from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.runs.run import Run
+from mapreduce.features.checks import overlapping_key_inputs
 
 
 class KeyWriter:
@@ -31,6 +32,12 @@ class KeyWriter:
             self._run.written_keys = progress.written + progress.kept_newer, self._total
             return False
         self._run.written_keys = self._total, self._total
+        if self._deletes_stale:
+            # An earlier leader may have died before it stored the count of its last page.
+            at_least = "at least " if self._run.takeovers else ""
+            count = f"{at_least}{progress.deleted:,}"
+            text = f"{count} of the keys in {self._run.spec.output}, which were not in the result"
+            self._run.driver_notes.append(Note(topic=DELETED, text=text))
         if progress.kept_newer:
             self._warn(
                 f"about {progress.kept_newer:,} of the keys in {self._run.spec.output} kept a "
@@ -43,6 +50,8 @@ class KeyWriter:
         """Return a message that says what an abandoned commit leaves in the store."""
         at_least = "at least " if self._commit.has_doubtful_frame else ""
         stale = ", and deletes the remaining stale keys" if self._deletes_stale else ""
+        if deleted := self._commit.progress.deleted:
+            stale += f" (at least {deleted:,} were deleted)"
         return (
             f"the job wrote {at_least}{self._commit.progress.written:,} of {self._total:,} keys to "
             f"{self._run.spec.output}, which stay; running it again writes all{stale}"
@@ -50,6 +59,8 @@ class KeyWriter:
 
     def _reason_to_keep_stale(self) -> str:
         """Return why a key without a result may still be wanted, or "" if it is certainly stale."""
+        if paths := overlapping_key_inputs(self._run.spec):
+            return f"it overlaps the input {paths[0]}, which the pipeline read before persist"
         counters = self._run.counters()
         if any(count for name, count in counters.items() if name.startswith(REJECTED_COUNTER)):
             return "the job rejected some items"

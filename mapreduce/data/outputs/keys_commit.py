@@ -43,6 +43,7 @@ class Progress(msgspec.Struct):
     """
     deleted_up_to: str = ""
     """The last key that the search for stale keys has passed."""
+    deleted: int = 0
 
 
 class _Frame(msgspec.Struct):
@@ -175,6 +176,8 @@ class KeysCommit:
         if not page:
             return False
         stale = dict.fromkeys(key for key in page if key not in self._result_keys)
-        write_at(self._store, stale, self.progress.base_time).raise_failed("delete")
+        result = write_at(self._store, stale, self.progress.base_time)
+        self.progress.deleted += len(stale) - len(result.newer_times) - len(result.failed)
+        result.raise_failed("delete")
         self.progress.deleted_up_to = page[-1]
         return True

@@ -3,12 +3,13 @@
 import importlib.util
 import inspect
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any
 
 from dynamo.store import Store
 from mapreduce.api import JOB_INPUTS, Step
 from mapreduce.data.formats import FILES, by_ending
-from mapreduce.data.locations import KEYS
+from mapreduce.data.locations import KEYS, SCAN
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.operations import (
     Operation,
@@ -122,6 +123,7 @@ def job_of(
         None if has_objects else for_objects, steps=steps, output_format=written, **options
     )
     job.earlier_rejects = earlier_rejects(last)
+    job.earlier_key_inputs = _earlier_key_inputs(last)
     return job
 
 
@@ -130,6 +132,17 @@ def earlier_rejects(last: Node) -> tuple[Mapping[str, int], ...]:
     persisted = (node for node in in_order(last) if isinstance(node, Source))
     by_job = {id(rejects): rejects for node in persisted for rejects in node.earlier_rejects}
     return tuple(by_job.values())
+
+
+def _earlier_key_inputs(last: Node) -> tuple[str, ...]:
+    persisted = (node for node in in_order(last) if isinstance(node, Source))
+    return tuple(dict.fromkeys(path for node in persisted for path in node.earlier_key_inputs))
+
+
+def _key_inputs(last: Node) -> list[str]:
+    origins = (path for node in in_order(last) if isinstance(node, Source) for path in node.origins)
+    paths = (str(origin) for origin in origins if isinstance(origin, str | Path))
+    return [path for path in paths if path.startswith((KEYS, SCAN))]
 
 
 def compute(
@@ -166,6 +179,7 @@ def persisted(last: Node, options: Options) -> Source:
         modules=modules,
         earlier_depth=last.depth,
         earlier_rejects=(*job.earlier_rejects, rejects) if rejects else job.earlier_rejects,
+        earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
     )
 
 

@@ -203,7 +203,7 @@ def test_the_job_warns_of_keys_that_kept_a_newer_value(store, tmp_path):
         store.multi_put({"n:b": b"app", "n:d": b"app"})
         store.delete("n:c")
         store.open()
-        [note] = final_record(term).notes
+        [note] = [note for note in final_record(term).notes if note.topic == "warning"]
     assert note.text.startswith("about 2 of the keys in keys:n: kept a newer value")
     assert written(store) == {"n:a": (b"1",), "n:b": (b"app",), "n:d": (b"app",)}
 
