@@ -73,8 +73,8 @@ def json_group() -> None:
 def master(port: int, heartbeat_s: float, missed: int) -> None:
     """Run a master that listens at PORT, and at PORT - 1 for heartbeats, on this machine.
 
-    It deletes and recreates the folder `var` in the current folder. It runs until `mapreduce json
-    shutdown`, Ctrl-C or SIGTERM.
+    It deletes and recreates the folder `var` in the current folder, but refuses to start if `var`
+    contains a cluster's data. It runs until `mapreduce json shutdown`, Ctrl-C or SIGTERM.
 
     \b
     Example:

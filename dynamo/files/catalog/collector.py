@@ -11,6 +11,7 @@ from typing import NamedTuple
 from dynamo.errors import Unreachable
 from dynamo.files.catalog import calls, keys, leases, parts, trash
 from dynamo.files.catalog.scan import Findings, Scan
+from dynamo.own_keys import is_own
 from dynamo.store import Reading, Sightings, Store
 
 
@@ -157,5 +158,5 @@ class Collector:
 
     def _records(self, prefix: str) -> dict[str, Reading]:
         r = calls.replicas(self._store)
-        readings = calls.read_all(self._store, self._store.list(prefix, r=r), r)
+        readings = calls.read_all(self._store, filter(is_own, self._store.list(prefix, r=r)), r)
         return {key.removeprefix(prefix): reading for key, reading in readings}

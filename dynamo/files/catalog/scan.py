@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from dynamo.files.catalog import calls, contents, jobs, keys, parts, sharing, trash
 from dynamo.files.manifest import Manifest, manifests_among
+from dynamo.own_keys import is_own
 from dynamo.store import Store, proposed_values
 
 
@@ -73,9 +74,8 @@ class Scan:
         return self._findings
 
     def _list_chunks(self) -> None:
-        for key in self._list(keys.CHUNKS):
-            if upload := keys.upload_of(key):
-                self._findings.chunks.setdefault(upload, set()).add(key)
+        for key in filter(is_own, self._list(keys.CHUNKS)):
+            self._findings.chunks.setdefault(keys.upload_of(key), set()).add(key)
 
     def _read_marks(self) -> None:
         self._findings.marks = self._marks()
@@ -138,7 +138,7 @@ class Scan:
         }
 
     def _marks(self) -> dict[str, tuple[bytes, ...]]:
-        readings = calls.read_all(self._store, self._list(keys.SHARED), self._r)
+        readings = calls.read_all(self._store, filter(is_own, self._list(keys.SHARED)), self._r)
         return {key.removeprefix(keys.SHARED): reading.values for key, reading in readings}
 
     def _manifests(self, names: Iterable[str]) -> Iterator[tuple[str, list[Manifest]]]:

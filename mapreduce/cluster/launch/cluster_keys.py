@@ -31,7 +31,10 @@ def create(folder: Path, cluster: str, rolling: bool = False) -> None:
     from dynamo.net.transport.sockets import new_key  # slow to import
 
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (folder / ".gitignore").write_text("*\n")
+    ignored = folder / ".gitignore"
+    rules = ignored.read_bytes().splitlines() if ignored.exists() else []
+    if rules[-1:] != [b"*"]:
+        ignored.write_bytes(b"\n".join([*rules, b"*\n"]))
     if (folder / keyfiles.SERVER_KEY).exists():
         keyfiles.read(folder / keyfiles.SERVER_KEY)
     else:

@@ -16,6 +16,7 @@ import contextlib
 import json
 import os
 import posixpath
+import re
 import uuid
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -33,6 +34,8 @@ MOVES_AT_ONCE = 16
 """The number of parallel moves. At a URL each takes several requests."""
 _NAMES = "_names"
 _COMPLETE = "_complete"
+_UNFINISHED_FILE = re.compile(r".+-[0-9a-f]{8}|[0-9a-f]{32}")
+"""The names of our files in `_temporary`. Hadoop and Spark use a folder of that name too."""
 
 
 class TreeOutput(Output):
@@ -227,7 +230,7 @@ class TreeOutput(Output):
     def _clear_temporary(self, *, with_unclaimed: bool) -> None:
         """Delete this run's temporary files.
 
-        Files outside any run's subfolder are deleted too, because release 0.3.0 may have begun
+        Our files outside any run's subfolder are deleted too, because release 0.3.0 may have begun
         the run. `with_unclaimed`, which only a commit sets, also deletes the folders of other
         runs that have no lock file.
         """
@@ -235,8 +238,9 @@ class TreeOutput(Output):
         with contextlib.suppress(Exception):  # remote file systems raise many kinds of errors
             names = self.names_in(self.temporary)
             for name in (entry for entry in names if not entry.endswith(claims.SUFFIX)):
-                is_own = name == self.tag or not claims.TAG.fullmatch(name)
-                if is_own or (with_unclaimed and name + claims.SUFFIX not in names):
+                is_own = name == self.tag or _UNFINISHED_FILE.fullmatch(name)
+                is_unclaimed = claims.TAG.fullmatch(name) and name + claims.SUFFIX not in names
+                if is_own or (with_unclaimed and is_unclaimed):
                     self.remove_folder(f"{self.temporary}/{name}")
             self.remove_if_empty(self.temporary)
 

@@ -1,6 +1,7 @@
 """The JSON master's file operations: creating `var`, listing input, grouping, copying output."""
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterable, Iterator
@@ -13,17 +14,38 @@ from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sor
 from mapreduce.runners.jsonwire.wire import Receiver
 
 VAR = Path("var")
+_SERVER_FILE = re.compile(r"MANIFEST-\d{6,}|\d{6,}\.(ldb|sst)|raft\.(journal|dump)|server\.key")
+"""The names that reveal a node's database, a master's Raft log or a cluster's key."""
 
 
 def make_var() -> None:
-    """Create an empty folder `var` in the current folder. Deletes an existing one."""
+    """Create an empty folder `var` in the current folder. Deletes an existing one.
+
+    Raises `JobError` if it contains a cluster's data, whose default folder has the same name.
+    """
     if VAR.absolute() == Path("/var"):
         raise JobError("the master would delete the system folder /var: start it elsewhere")
+    if file := _find_server_file(VAR):
+        raise JobError(
+            f"the master would delete the folder {VAR.absolute()}, but {file.parent} contains a "
+            "cluster's data: start the master in another folder"
+        )
     if VAR.is_symlink() or VAR.is_file():
         VAR.unlink()
     elif VAR.exists():
         shutil.rmtree(VAR)
     VAR.mkdir()
+
+
+def _find_server_file(top: Path) -> Path | None:
+    for folder, subfolders, names in os.walk(top):
+        paths = [Path(folder, name) for name in names]
+        # A server whose folder is a link to another disk would start empty without that link.
+        for link in filter(Path.is_symlink, (Path(folder, name) for name in subfolders)):
+            paths += link.glob("*")
+        if file := next((path for path in paths if _SERVER_FILE.fullmatch(path.name)), None):
+            return file
+    return None
 
 
 def work_on(

@@ -264,8 +264,9 @@ def test_the_longest_path_can_be_deleted_and_restored(store):
 
 def test_the_keys_of_users_are_left_alone(store):
     theirs = ["/plain", "file:1", "file:{mine}:1", "job:x.backup:y"]
+    theirs += ["file:{ann:12345}:00001", "file-meta:beat:drum", "file-meta:shared:ann"]
     store.multi_put(dict.fromkeys(theirs, b"text"))
-    assert list(collected(store).list("")) == theirs
+    assert list(collected(store).list("")) == sorted(theirs)
 
 
 @pytest.mark.parametrize("end", [state for state in JobState if state.ended])

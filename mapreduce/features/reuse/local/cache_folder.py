@@ -11,6 +11,7 @@ Nothing is synced to disk, because a file damaged by a power loss is treated as 
 
 import contextlib
 import os
+import re
 import shutil
 import struct
 import tempfile
@@ -26,6 +27,8 @@ from mapreduce.errors import JobError
 
 _HEAD = struct.Struct(">II")
 _WRITING = "writing-"
+_OWN_NAME = re.compile(rf"[0-9a-f]{{64}}|{_WRITING}\w{{8}}")
+"""The names of cache files, which are digests, and of unfinished files. Others are left alone."""
 _DAY_S = 24 * 3600.0
 _SPARED_BYTES = 1 << 30
 """The disk space that the cache leaves free, or a twentieth of the disk if that is less."""
@@ -156,7 +159,8 @@ class CacheFolder:
 
     def _files(self) -> Iterator[tuple[str, os.stat_result]]:
         """Yield each cache file's name and status, removing expired and abandoned files."""
-        for name in os.listdir(self.path) if self.path.is_dir() else ():  # noqa: PTH208 - faster
+        names = os.listdir(self.path) if self.path.is_dir() else []  # noqa: PTH208 - faster
+        for name in filter(_OWN_NAME.fullmatch, names):
             with contextlib.suppress(FileNotFoundError):
                 status = (self.path / name).stat()
                 if name.startswith(_WRITING):

@@ -13,6 +13,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from mapreduce import Job
+from mapreduce.features.reuse.ingredients import digest
 from mapreduce.features.reuse.local.cache_folder import CacheFolder, Limits
 from tests.mapreduce.features.reuse.here import Here
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, NONE, Failed, Project
@@ -72,21 +73,29 @@ def test_an_entry_under_another_name_is_not_believed(cache: Path) -> None:
 
 def test_the_size_is_limited_and_what_a_run_uses_stays(cache: Path) -> None:
     def written(folder: CacheFolder, name: str) -> bool:
-        return folder.write(name, "job", [bytes(1000)], 1000, None)
+        return folder.write(name * 64, "job", [bytes(1000)], 1000, None)
 
     limits = Limits(size_bytes=3500)
     assert all(written(CacheFolder(cache, limits), name) for name in "abc")
     folder = CacheFolder(cache, limits)
-    folder.touch("a")
+    folder.touch("a" * 64)
     assert [written(folder, name) for name in "def"] == [True, True, False]
-    assert sorted(file.name for file in cache.iterdir()) == ["a", "d", "e"]
+    assert sorted(file.name[0] for file in cache.iterdir()) == ["a", "d", "e"]
+
+
+def test_trimming_and_clearing_keep_foreign_files(project: Project, cache: Path) -> None:
+    cache.mkdir(parents=True, exist_ok=True)
+    (cache / "CACHEDIR.TAG").touch()
+    project.run()
+    assert CacheFolder(cache, Limits()).clear()
+    assert [file.name for file in cache.iterdir()] == ["CACHEDIR.TAG"]
 
 
 def test_files_expire(cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     folder, now = CacheFolder(cache, Limits(age_s=1000)), time.time()
     for name, ttl_s in (("kept", 100), ("restored", 100), ("saved", None)):
-        folder.write(name, name, [b"data"], 4, ttl_s)
-    folder.touch("restored")
+        folder.write(digest(name), name, [b"data"], 4, ttl_s)
+    folder.touch(digest("restored"))
     for later_s, left in ((50, 3), (500, 2), (5000, 0)):
         monkeypatch.setattr(time, "time", lambda later_s=later_s: now + later_s)
         assert len(folder.usage()) == len(list(cache.iterdir())) == left
@@ -94,9 +103,9 @@ def test_files_expire(cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_file_that_is_being_read_outlives_its_removal(cache: Path) -> None:
     folder = CacheFolder(cache, Limits())
-    folder.write("a", "one", [bytes(1 << 20), b"end"], 1 << 20, None)
-    folder.write("b", "other", [b"data"], 4, None)
-    frames = folder.read("a")
+    folder.write(digest("a"), "one", [bytes(1 << 20), b"end"], 1 << 20, None)
+    folder.write(digest("b"), "other", [b"data"], 4, None)
+    frames = folder.read(digest("a"))
     assert folder.clear("one") > 1 << 20
     assert list(frames)[-1] == b"end"
     assert [usage.job for usage in folder.usage()] == ["other"]

@@ -1,0 +1,103 @@
+"""Cleanups delete only the data that the product has written, not a user's data beside it."""
+
+import io
+import os
+from pathlib import Path
+
+import pytest
+
+from dynamo import files
+from dynamo.disk.engines import default_engine, open_disk
+from dynamo.files.catalog import parts
+from mapreduce import Items, Job
+from mapreduce.cluster.launch import cluster_keys
+from mapreduce.engine.processes import scratch
+from mapreduce.errors import JobError
+from mapreduce.features.environments import installations
+from mapreduce.runners.cluster import input_copies
+from mapreduce.runners.jsonwire.files import make_var
+
+
+@pytest.fixture(autouse=True)
+def in_temporary_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def create(*paths):
+    for path in map(Path, paths):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("mine\n")
+
+
+def local_files():
+    return sorted(str(path) for path in Path().rglob("*") if path.is_file())
+
+
+def put(store, *paths):
+    for path in paths:
+        files.write(store, path, io.BytesIO(b"mine\n"))
+
+
+@pytest.mark.parametrize(
+    ("folder", "link"), [("var/n1", ""), ("var/a/b/n1", ""), ("disk/n1", "var"), ("disk", "var/n1")]
+)
+def test_json_master_refuses_a_folder_with_a_node(folder, link):
+    Path(folder).mkdir(parents=True)
+    open_disk(Path(folder), default_engine(), node="n1", fsync=False, reserve_bytes=0).close()
+    if link:
+        Path(link).parent.mkdir(exist_ok=True)
+        Path(link).symlink_to(Path("disk").absolute())
+    before = local_files()
+    with pytest.raises(JobError, match="contains a cluster's data"):
+        make_var()
+    assert local_files() == before
+
+
+def test_json_master_refuses_a_raft_log_but_deletes_other_contents():
+    create("var/job-0/000001.log", "var/log/CURRENT", "var/m1/raft.journal")
+    with pytest.raises(JobError, match="var/m1 contains a cluster's data"):
+        make_var()
+    Path("var/m1/raft.journal").unlink()
+    make_var()
+    assert local_files() == []
+
+
+def test_deleting_uploads_keeps_other_files(store):
+    foreign = ["/uploads/0123456789abcdef", "/uploads/2026/a.txt", "/uploads/lists/guests.txt"]
+    put(store, *foreign)
+    create("books/emma.txt")
+    input_copies.upload(store, input_copies.find(store, ["books", "books/*"]))
+    assert input_copies.delete_unused(store, []) == 1
+    assert files.paths_under(store, "/uploads") == foreign
+    assert input_copies.first_foreign(store) == foreign[0]
+
+
+def test_commit_keeps_the_temporary_files_of_hadoop():
+    create("out/_temporary/0/attempt_1/part-00000", "out/_temporary/map-00000.1-0a1b2c3d")
+    job = Job("copy", mapper=lambda word: [(word, 1)], overwrite=True)
+    job.run(Items(["a"]), output="out", runner="inline")
+    assert [path.name for path in Path("out/_temporary").iterdir()] == ["0"]
+
+
+def test_scratch_and_library_cleanups_keep_other_folders():
+    abandoned, lock = scratch.create(".")
+    os.close(lock)
+    create(f"{abandoned}/spill", "mapreduce-scratch-notes/a", "old/library.py", "old.used")
+    for path in Path().iterdir():
+        os.utime(path, (0, 0))
+    installations.trim(Path())
+    assert local_files() == ["mapreduce-scratch-notes/a"]
+
+
+def test_dropping_a_multipart_upload_keeps_other_files(store):
+    folder = f"/bucket/{parts.FOLDER}/{parts.new_id()}/"
+    put(store, *(folder + name for name in (parts.RECORD, "00001", "notes")))
+    parts.drop(store, folder)
+    assert files.paths_under(store, "/bucket") == [folder + "notes"]
+
+
+def test_creating_keys_keeps_the_rules_in_gitignore():
+    create("keys/.gitignore")
+    for _ in range(2):
+        cluster_keys.create(Path("keys"), "dynamo")
+    assert Path("keys/.gitignore").read_text() == "mine\n*\n"
