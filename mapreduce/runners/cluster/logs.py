@@ -10,7 +10,7 @@ from typing import NamedTuple
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.engine.plan import store_keys
-from mapreduce.features.report.record import JobRecord, current_steps
+from mapreduce.features.report.record import TASKS_LIMIT, JobRecord, current_steps
 from mapreduce.runners.printed import Printed, news
 
 READ_AT_ONCE = 50
@@ -77,10 +77,12 @@ class _ChangingLogs:
         now_running = {task.attempt for task in record.tasks}
         running = now_running | self._running
         self._running = now_running
+        # A full list omits attempts, and a new leader's list is empty until workers report.
+        knows_all_running = 0 < len(record.tasks) < TASKS_LIMIT
         keys = [key for key in keys if key not in self._complete]
         for key, log in zip(keys, read_keys(self._store, run, keys), strict=True):
             before = self._texts.get(key, "")
-            if log.attempt not in running and before == log.text:
+            if knows_all_running and log.attempt not in running and before == log.text:
                 # A log is stored shortly after its attempt ends, so it is considered complete
                 # only once it has stopped changing.
                 self._complete.add(key)

@@ -7,7 +7,7 @@ import pytest
 from dynamo.store import MemoryStore
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
-from mapreduce.features.report.record import JobRecord
+from mapreduce.features.report.record import TASKS_LIMIT, JobRecord
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
 from tests.mapreduce.features.report.records import record
@@ -71,3 +71,17 @@ def test_who_follows_gets_each_line_once_up_to_the_last(monkeypatch):
 )
 def test_of_a_log_that_has_lost_its_beginning_the_new_lines_are_told(before, now, new):
     assert logs.news(before, now) == new
+
+
+@pytest.mark.parametrize("listed", [0, TASKS_LIMIT])
+def test_follow_shows_late_lines_of_an_attempt_that_the_record_omits(monkeypatch, listed):
+    monkeypatch.setattr(logs, "POLL_S", 0)
+    store = MemoryStore()
+
+    def steps() -> Iterator[JobRecord]:
+        store.put(key("map", 500), b"first\n")
+        yield from [record("running", *(f"map-{index:05d}.1" for index in range(listed)))] * 5
+        store.put(key("map", 500), b"first\nlast\n")
+        yield from [record("succeeded")] * 2
+
+    assert [log.text for log in logs.follow(store, steps().__next__)] == ["first\n", "last\n"]
