@@ -29,6 +29,7 @@ BENCHMARKS = {
     "scheduler": "the scheduler alone: events a second, and memory, up to 100,000 tasks",
     "tasks": "10,000 empty tasks on a warm cluster, and what each process does for them",
     "dashboard": "its pages with 100 nodes and 100,000 tasks, and what they cost the master",
+    "many_jobs": "commands, the dashboard and a takeover with 100 and with 100,000 kept jobs",
     "tiny": "a tiny job on a warm cluster, beside PySpark, Dask and Ray",
     "actions": "a trivial local action after the first, beside inline and Dask",
     "processes": "the CPU time of a cold command, and of actions with libraries",

@@ -1,6 +1,5 @@
 """The `mapreduce` commands that show, pause, kill and remove jobs, and drain workers."""
 
-import fnmatch
 import heapq
 import itertools
 import re
@@ -17,7 +16,7 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from mapreduce.cluster.connection import Connection
 from mapreduce.features.report.record import of_reply
-from mapreduce.runners.cluster import job_filter, unnamed
+from mapreduce.runners.cluster import job_filter
 from mapreduce.terminal import safe_text
 
 POLL_S = 0.2
@@ -93,14 +92,11 @@ def jobs(
       mapreduce jobs --label team=search
       mapreduce jobs --name 'wc-*' --limit 10 --json
     """
-    matches = job_filter.matcher(pattern, states, [_wanted_label(text) for text in labels])
-    replies = {reply["name"]: reply for reply in reversed(open_master(config).jobs())}
-    matching = list(filter(matches, map(of_reply, replies.values())))
+    conditions = job_filter.conditions(pattern, states, [_wanted_label(text) for text in labels])
     hides = not (everything or as_json or labels) and pattern == "*"
-    listed = [record for record in matching if not (hides and unnamed.is_hidden(record))]
-    shown = listed[:limit]
-    show.answer(as_json, [replies[record.name] for record in shown], [job_view.table(shown)])
-    if hidden := len(matching) - len(listed):
+    listing = open_master(config).list_jobs(limit, hide_actions=hides, **conditions)
+    show.answer(as_json, listing["jobs"], [job_view.table(list(map(of_reply, listing["jobs"])))])
+    if hidden := listing["counts"]["hidden"]:
         click.echo(f"and {show.number_of(hidden, 'finished action')}: see --all", err=True)
 
 
@@ -318,7 +314,7 @@ def rm(
 
 
 def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bool) -> None:
-    matching = _matching(names, [record.name for record in map(of_reply, master.jobs())])
+    matching = _matching(master, names)
     if not matching:
         click.echo("no job has a name like that", err=True)
         return
@@ -348,14 +344,12 @@ def _delete_uploads(config: ClusterConfig, master: Connection) -> None:
     click.echo(f"deleted {show.number_of(deleted, 'uploaded file')} that no job uses")
 
 
-def _matching(patterns: Iterable[str], names: Sequence[str]) -> list[str]:
-    """Expand `patterns` against `names`. A pattern without wildcards is returned as it is.
-
-    >>> _matching(["a*", "b"], ["a1", "a2"])
-    ['a1', 'a2', 'b']
-    """
+def _matching(master: Connection, patterns: Iterable[str]) -> list[str]:
+    """Expand `patterns` to job names. A pattern without wildcards is returned as it is."""
     matches = [
-        fnmatch.filter(names, pattern) if set(pattern) & set("*?[") else [pattern]
+        [job["name"] for job in master.jobs(name=pattern)]
+        if set(pattern) & set("*?[")
+        else [pattern]
         for pattern in patterns
     ]
     return list(dict.fromkeys(itertools.chain(*matches)))

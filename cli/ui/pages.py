@@ -20,17 +20,14 @@ from starlette.staticfiles import StaticFiles
 from dynamo import keyfiles
 from dynamo.cli.cluster import scoreboard
 from dynamo.cli.ui import browsing, cluster_page, job_page, step_graph, timeline
-from dynamo.cli.ui.questions import Answer, Questions, ask_in_parallel
+from dynamo.cli.ui.questions import Answer, JobList, Questions, ask_in_parallel
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role
 from mapreduce.engine.scheduling.events import JobState
-from mapreduce.features.report.record import shown_state
-from mapreduce.runners.cluster import unnamed
 
 HERE = Path(__file__).parent
 FORM_BYTES = 10_000
-JOBS_SHOWN = 200
 ACTIONS = {"kill": "kill_job", "pause": "pause_job", "resume": "resume_job", "run": "run_job"}
 """The master's method for each job action that the dashboard offers."""
 STATES = ("running", "paused", "new", "succeeded", "failed", "killed")
@@ -97,25 +94,19 @@ class Pages:
 
     def jobs(self, request: Request) -> Response:
         """Render the job list, newest first, filtered by name and state."""
-        answer = self._ask.jobs()
         text = request.query_params.get("name", "")
         state = request.query_params.get("state", "")
-        matching = [
-            record
-            for record in answer.value or ()
-            if text in record.name and state in ("", shown_state(record))
-        ]
-        actions = 0 if text else sum(map(unnamed.is_hidden, matching))
-        matching = [record for record in matching if text or not unnamed.is_hidden(record)]
-        jobs = [job_page.describe(record) for record in matching[:JOBS_SHOWN]]
+        answer = self._ask.jobs(text, state)
+        listing = answer.value or JobList()
+        jobs = [job_page.describe(record) for record in listing.records]
         return self._page(
             request,
             "jobs.html",
             answer=answer,
             jobs=jobs,
             owned=any(job["owner"] for job in jobs),
-            more=max(0, len(matching) - JOBS_SHOWN),
-            actions=actions,
+            more=listing.older,
+            actions=listing.hidden_actions,
             name=text,
             state=state,
             states=STATES,

@@ -1,5 +1,6 @@
 """Cached queries ("questions") to the cluster's servers, shared by all the dashboard's viewers."""
 
+import glob
 import heapq
 import itertools
 import math
@@ -46,6 +47,7 @@ OLD_S = 60.0
 
 MAX_CACHED = 200
 """How many queries are cached. The least recently used is evicted first."""
+JOBS_SHOWN = 200
 TASKS_LIMIT = 1000
 """The timeline of a past run shows at most this many tasks, those that ended last."""
 LOGS_LIMIT = 50
@@ -58,6 +60,8 @@ SELDOM_S = 10.0
 JOB_S = 40e-6
 TASK_S = 12e-6
 """The estimated time that the master spends per job, and per task, when listing them."""
+SEARCH_S = 1e-6
+"""The estimated time that the master spends per kept job on a search by name."""
 NODES_PER_S = 10
 """The maximum rate of node status queries, since each costs the dashboard about 1 ms."""
 
@@ -72,6 +76,16 @@ class Answer(NamedTuple, Generic[Value]):
     age_s: float = 0.0
     is_missing: bool = False
     """True if the master knows no such job."""
+
+
+class JobList(NamedTuple):
+    """The newest jobs that match a search, and the numbers of those that are not shown."""
+
+    records: Sequence[JobRecord] = ()
+    older: int = 0
+    hidden_actions: int = 0
+    cost_s: float = 0.0
+    """The estimated time that the master has spent on the list."""
 
 
 def ask_in_parallel(*answers: Callable[[], Answer[Any]]) -> list[Answer[Any]]:
@@ -183,12 +197,11 @@ class Questions:
 
     # Jobs ----------------------------------------------------------------------------------------
 
-    def jobs(self) -> Answer[Sequence[JobRecord]]:
-        """Return the records of all jobs, newest first."""
+    def jobs(self, text: str = "", state: str = "") -> Answer[JobList]:
         return self._answer(
-            "jobs",
-            lambda: list(map(of_reply, reversed(self.master.jobs()))),
-            lambda jobs: pause_s(JOB_S * len(jobs)),
+            ("jobs", text, state),
+            lambda: search_jobs(self.master, text, state),
+            lambda jobs: pause_s(jobs.cost_s),
         )
 
     def job(self, name: str) -> Answer[JobRecord]:
@@ -204,10 +217,14 @@ class Questions:
         )
 
     def changed(self, name: str) -> None:
-        """Invalidate a job's cached record and the job list, after the job was changed."""
+        """Invalidate a job's cached record and the job lists, after the job was changed."""
         with self._lock:
-            outdated = [self._questions.get(question) for question in (("job", name), "jobs")]
-        for question in filter(None, outdated):
+            outdated = [
+                question
+                for key, question in self._questions.items()
+                if key == ("job", name) or (isinstance(key, tuple) and key[0] == "jobs")
+            ]
+        for question in outdated:
             question.ask_again()
 
     def tasks(self, record: JobRecord) -> Answer[list[PastTask]]:
@@ -317,6 +334,21 @@ class Questions:
     def ring(self) -> Answer[dict[str, Any]]:
         """Return the ring and any membership change, as `dynamo ring --json` prints them."""
         return self._answer("ring", partial(ring_commands.look, self.config), self._nodes_seldom_s)
+
+
+def search_jobs(master: Connection, text: str, state: str) -> JobList:
+    """Return the newest jobs whose names contain `text`. `state` may also be "paused" or ""."""
+    listing = master.list_jobs(
+        JOBS_SHOWN,
+        name=f"*{glob.escape(text)}*" if text else "*",
+        states=[] if state in ("", "paused") else [state],
+        paused=state == "paused" if state else None,
+        hide_actions=not text,
+    )
+    records = list(map(of_reply, listing["jobs"]))
+    counts = listing["counts"]
+    cost_s = JOB_S * len(records) + (SEARCH_S * counts["kept"] if text else 0.0)
+    return JobList(records, counts["listed"] - len(records), counts["hidden"], cost_s)
 
 
 def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:

@@ -213,7 +213,7 @@ def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:
     leader = info["leader"]
     trouble = info.get("trouble")
     if leader == name:
-        role = "elected"
+        role = "elected, loading the jobs" if info.get("is_loading") else "elected"
     else:
         role = f"standby of {leader}" if leader else "standby"
     return (*up, f"{role}; {trouble}" if trouble else role)

@@ -59,7 +59,7 @@ LEADER_TIMEOUT_S = 1.0
 """The timeout for asking a master whether it is the leader."""
 READ_ONLY_CALLS = (
     "job_status", "await_job", "jobs", "await_workers", "scoreboard", "output", "history",
-    "latest_tasks",
+    "latest_tasks", "list_jobs",
 )  # fmt: skip
 RETRY_S = 0.1
 
@@ -80,7 +80,8 @@ class Connection:
 
     Args:
         addresses: The "host:port" of one or several masters.
-        timeout_s: How long a call looks for a leader before it raises `Unreachable`.
+        timeout_s: How long a call looks for a leader before it raises `Unreachable`. The
+            time in which an elected master loads the jobs is added, up to `PATIENCE_S`.
         key: The path of a key file, as for `dynamo.net.client.Client`.
         cluster: The cluster's name, as for `dynamo.net.client.Client`.
 
@@ -176,9 +177,23 @@ class Connection:
         tasks: list[Record] = self._call("latest_tasks", name)
         return tasks
 
-    def jobs(self) -> list[Record]:
-        records: list[Record] = self._call("jobs")
+    def jobs(self, **conditions: Any) -> list[Record]:
+        """Return the records of all jobs that meet the conditions of a `JobQuery`, oldest first.
+
+        This order doesn't miss a job that is replaced during the listing, which makes it newer.
+        """
+        records: list[Record] = self.list_jobs(oldest_first=True, **conditions)["jobs"]
         return records
+
+    def list_jobs(self, limit: int | None = None, **query: Any) -> Record:
+        """Fetch the pages of a `JobQuery` up to `limit` jobs, and return "jobs" and "counts"."""
+        first = page = self._record("list_jobs", {**query, "limit": limit})
+        jobs = {job["name"]: job for job in page["jobs"]}
+        while page["after"] and len(jobs) != limit:
+            left = None if limit is None else limit - len(jobs)
+            page = self._record("list_jobs", {**query, "limit": left, "after": page["after"]})
+            jobs.update((job["name"], job) for job in page["jobs"])
+        return {"jobs": list(jobs.values()), "counts": first["counts"]}
 
     def workers(self, expected: Sequence[str] = ()) -> list[dict[str, Any]]:
         """Return the live workers. A new leader first waits briefly for the `expected` names."""
@@ -224,7 +239,8 @@ class Connection:
     @OneLineInterrupt()
     def _call(self, method: str, *args: object) -> Any:
         """Call the leader, trying all routes in rounds until one works or the timeout passes."""
-        deadline = time.monotonic() + self._timeout_s
+        began_at = time.monotonic()
+        deadline = began_at + self._timeout_s
         failure = Unreachable
         while True:
             any_listens = False
@@ -257,6 +273,9 @@ class Connection:
                     refusal or f"no master answers at {', '.join(self.addresses)} ({remedy})"
                 )
             self._hub.call(MasterSockets.close)  # reconnect, in case a host name has a new address
+            is_late = deadline - self._timeout_s / 2 < time.monotonic() < began_at + PATIENCE_S
+            if standbys and is_late and self._is_leader_loading():
+                deadline = time.monotonic() + self._timeout_s
             if time.monotonic() > deadline:
                 raise failure(
                     f"none of the masters at {', '.join(self.addresses)} became leader within "
@@ -264,6 +283,9 @@ class Connection:
                     "`mapreduce status`"
                 )
             time.sleep(RETRY_S)
+
+    def _is_leader_loading(self) -> bool:
+        return any(info.get("is_loading") for info in self.leader_infos().values())
 
     def _routes(self, standbys: set[str]) -> Iterator["_Route"]:
         """Yield the routes to try in one round of looking for the leader.

@@ -5,11 +5,12 @@ Everything here blocks on the store, so the master calls it in threads.
 """
 
 import contextlib
+import itertools
 import logging
 import re
 import time
 import uuid
-from collections.abc import Iterable
+from collections.abc import Container, Iterable, Iterator
 from typing import TypeVar
 
 import msgspec
@@ -44,6 +45,7 @@ log = logging.getLogger("mapreduce.master")
 Status = TypeVar("Status", JobStatus, StageStatus, AttemptStatus)
 
 REUSE_OPTIONS = ("reuse", "reuse_despite_changes", "reuse_check")
+LOAD_BATCH_KEYS = 1000
 
 
 # Making records ----------------------------------------------------------------------------------
@@ -321,9 +323,23 @@ def read(store: Store, name: str) -> JobRecord | None:
     return _newest(store.get(store_keys.status(name)).values)
 
 
-def load(store: Store) -> dict[str, JobRecord]:
-    """Return the records of all jobs, by name."""
-    keys = [key for key in store.list(store_keys.JOBS) if key.endswith(":status")]
+def load(store: Store, known: Container[str] = ()) -> dict[str, JobRecord]:
+    """Return the records of all jobs whose names are not `known`, by name."""
+    return {name: job for batch in load_batches(store, known) for name, job in batch.items()}
+
+
+def load_batches(store: Store, known: Container[str] = ()) -> Iterator[dict[str, JobRecord]]:
+    """Yield the result of `load` in small batches, some of which may be empty."""
+    # The delimiter skips the logs of past runs. The listing still includes the names of runs and
+    # subjobs, which differ from job names only by having no record.
+    prefixes = store.list(store_keys.JOBS, delimiter=":")
+    names = filter(store_keys.is_job_name, (prefix.split(":")[1] for prefix in prefixes))
+    keys = (store_keys.status(name) for name in names if name not in known)
+    while batch := set(itertools.islice(keys, LOAD_BATCH_KEYS)):
+        yield _read_records(store, sorted(batch))
+
+
+def _read_records(store: Store, keys: list[str]) -> dict[str, JobRecord]:
     jobs = {}
     for key, reading in store.multi_get(keys).items():
         record = _newest(reading.values)

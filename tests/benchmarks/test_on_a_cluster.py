@@ -12,6 +12,7 @@ from benchmarks import (
     jobs,
     large_plan,
     lost_pieces,
+    many_jobs,
     many_keys,
     pieces,
     real_sorts,
@@ -171,8 +172,9 @@ def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
 def test_an_application_is_timed_beside_its_neighbours(capsys):
     small = ["--scale", "0.002", "--missed", "300", "--seconds", "0.5", "--rounds", "1"]
     serving.main([*small, "--only", "spin", "loaders", "return"])
-    latencies, yielding, _ = map(figures_in, capsys.readouterr().out.split("\n\n"))
+    latencies, by_kind, yielding, _ = map(figures_in, capsys.readouterr().out.split("\n\n"))
     assert [[figure > 0 for figure in row] for row in latencies] == [[True] * 6] * 3
+    assert [[figure > 0 for figure in row] for row in by_kind] == [[True] * 4] * 3
     assert [[figure > 0 for figure in row[:4]] for row in yielding] == [[True] * 4] * 2
 
 
@@ -197,3 +199,9 @@ def test_many_keys_are_repaired_in_each_phase_and_a_node_joins(engine, capsys):
     many_keys.main(f"--keys 2000 --join 2000 --seconds 1 --rounds 1 --engine {engine}".split())
     printed = capsys.readouterr().out
     assert all(f"{phase}: 99%" in printed for phase in (*many_keys.PHASES, "join"))
+
+
+@pytest.mark.long
+def test_many_jobs_are_measured_after_a_takeover(capsys):
+    many_jobs.compare(10, 300, rounds=1)
+    assert "jobs --limit 5" in capsys.readouterr().out

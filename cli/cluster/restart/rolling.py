@@ -136,7 +136,7 @@ class RollingRestart:
         The job records are read from the store, which works without a leading master and
         with masters of an earlier release.
         """
-        jobs = records.load(self._store).values()
+        jobs = (job for batch in records.load_batches(self._store) for job in batch.values())
         return sorted(job.name for job in jobs if job.state is JobState.RUNNING)
 
     # One step ------------------------------------------------------------------------------------

@@ -36,7 +36,7 @@ class Command:
         """
 
         def is_idle() -> bool:
-            running = [job["name"] for job in self._master.jobs() if job["state"] == "running"]
+            running = [job["name"] for job in self._master.jobs(states=["running"])]
             for name in running:
                 self._master.kill_job(name)
             return not running

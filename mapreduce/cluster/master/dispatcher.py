@@ -32,6 +32,7 @@ from mapreduce.cluster.master import abandoned
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.cluster.master.calls.mailbox import Mailbox
 from mapreduce.cluster.master.errands import Errands
+from mapreduce.cluster.master.job_table import JobTable
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.run_driver import RunDriver
@@ -114,7 +115,7 @@ class Dispatcher:
         self.silences = abandoned.Silences()
         self.errands = Errands(self)
         self.fingerprinter = Fingerprinter(self.errands, self.vault)
-        self.records: dict[str, JobRecord] = {}
+        self.records = JobTable()
         self.reserved: set[str] = set()
         """Names of jobs that are being created, looked up or removed."""
         self._drivers: dict[str, RunDriver] = {}
@@ -144,16 +145,15 @@ class Dispatcher:
 
         Raises `TermOver` if another master already leads.
         """
-        self.records.update(self.threads.call(records.load, self.store))
-        newest = max((record.term for record in self.records.values()), default=0)
+        newest = self._load_records()
         if newest >= self.term:
             self.election.raise_above(newest)
             raise TermOver(self.term)
-        for record in self.records.values():
-            if record.revision and not record.state.ended:
+        for record in self.records.in_state(JobState.NEW, JobState.RUNNING):
+            if record.revision:
                 self.reserved.add(record.name)
                 self.spawn(self._finish_replacement, record)
-        running = [r for r in self.records.values() if r.state is JobState.RUNNING]
+        running = self.records.in_state(JobState.RUNNING)
         if running:
             self.roster.load()
         for record in sorted(running, key=lambda record: record.started_at or 0.0):
@@ -170,6 +170,16 @@ class Dispatcher:
             lambda: self.roster.drop_lost(self.scheduler.workers),
         ):
             self.spawn(_restarting, loop)
+
+    def _load_records(self) -> int:
+        """Fill `records` from the store, and return the newest term that has written a record."""
+        newest = 0
+        batches = records.load_batches(self.store)
+        while (batch := self.threads.call(lambda: next(batches, None))) is not None:
+            self.check_term()
+            self.records.update(batch)
+            newest = max([newest, *(record.term for record in batch.values())])
+        return newest
 
     def _finish_replacement(self, record: JobRecord) -> None:
         """Delete the remains of a replaced job, in case the previous leader died first."""
@@ -312,7 +322,7 @@ class Dispatcher:
         while not self.knows_all_jobs:
             gevent.sleep(SECOND_LOAD_S)
             with contextlib.suppress(DynamoError):
-                for name in self.threads.call(records.load, self.store):
+                for name in self.threads.call(records.load, self.store, self.records):
                     self.find(name)
                 self.knows_all_jobs = True
 

@@ -61,6 +61,8 @@ class Leadership:
         self._sandboxed = sandboxed
         self._cache_limits = cache_limits
         self._term: Term | None = None
+        self._starting: Dispatcher | None = None
+        """The dispatcher of a term that has not finished starting."""
         self._failing_since = 0.0
         """When this master first failed to start as leader, as in a store outage; otherwise 0.0."""
         self._start_trouble = ""
@@ -172,6 +174,11 @@ class Leadership:
         return (self._election.trouble if self._election else "") or self._start_trouble
 
     @property
+    def is_loading(self) -> bool:
+        """Whether this master is elected, and is loading the jobs without trouble so far."""
+        return bool(self._starting and self._starting.records and not self._start_trouble)
+
+    @property
     def failure(self) -> str:
         """The fatal election error for which this master must stop, or ""."""
         return self._election.failure if self._election else ""
@@ -214,6 +221,7 @@ class Leadership:
             sandboxed=self._sandboxed,
             cache_limits=self._cache_limits,
         )
+        self._starting = dispatcher
         try:
             dispatcher.start()
         except DynamoError as error:
@@ -229,6 +237,8 @@ class Leadership:
             requests = ClientService(dispatcher, self._sandboxed)
             self._term = Term(dispatcher, requests, WorkerService(dispatcher))
             self._log(f"became leader in term {term}")
+        finally:
+            self._starting = None
 
     def _end(self) -> None:
         if self._term:

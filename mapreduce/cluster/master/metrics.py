@@ -23,7 +23,7 @@ def figures(name: str, leadership: Leadership) -> Figures:
     return {
         **election,
         "leads": True,
-        "jobs": Counter(record.state.value for record in dispatcher.records.values()),
+        "jobs": dispatcher.records.count_by_state(),
         "tasks": _tasks(dispatcher),
         "board": dispatcher.scheduler.scoreboard(),
     }

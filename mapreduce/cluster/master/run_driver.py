@@ -18,6 +18,7 @@ from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.errands import Errands
+from mapreduce.cluster.master.job_table import JobTable
 from mapreduce.cluster.master.key_writer import KeyWriter
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.outages import is_outage, retry
@@ -83,7 +84,7 @@ class Leader(Protocol):
     cache_keeper: CacheKeeper
     errands: Errands
     fingerprinter: Fingerprinter
-    records: dict[str, JobRecord]
+    records: JobTable
     sandboxed: bool
 
     def save(self, name: str) -> bool: ...

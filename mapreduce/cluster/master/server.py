@@ -50,7 +50,7 @@ Call = Callable[..., Any]
 
 CALLS_OF_USERS = {
     Role.READER: "job_status await_job jobs history latest_tasks output workers await_workers "
-    "scoreboard cache_usage",
+    "scoreboard cache_usage list_jobs",
     Role.USER: "submit_job new_job replace_job run_job kill_job kill_task pause_job resume_job "
     "remove_job run_job_with interrupt_job preview_job preview_run clear_cache resubmit_job "
     "interrupt_run",
@@ -73,6 +73,7 @@ def _call(role: Role) -> Callable[[Call], Call]:
             dict if p.annotation is JobSpec else get_origin(p.annotation) or p.annotation
             for p in parameters
         ]
+        takes_spec = any(p.annotation is JobSpec for p in parameters)
         types = ", ".join(f"{p.name}: {kind.__name__}" for p, kind in zip(parameters, kinds))
 
         @functools.wraps(method)
@@ -81,7 +82,7 @@ def _call(role: Role) -> Callable[[Call], Call]:
             if len(args) != len(kinds) or not all(map(isinstance, args, kinds)):
                 actual = ", ".join(type(arg).__name__ for arg in args) or "nothing"
                 raise RequestError(f"the call is {method.__name__}({types}), it was given {actual}")
-            return _with_spec(method, self, *args) if dict in kinds else method(self, *args)
+            return _with_spec(method, self, *args) if takes_spec else method(self, *args)
 
         return call
 
@@ -127,6 +128,7 @@ class MasterService:
         - "leads", "term": whether this master leads, and if so in which term.
         - "leader": the leader's name, or "".
         - "trouble": why this master can't lead or vote, or "".
+        - "is_loading": whether this master is elected, and will lead once it has loaded all jobs.
         - "election": this master's address for election messages.
         - "unheard": the masters whose messages don't arrive there, or None if not known yet.
         - "is_behind": whether this master lacks entries of the leader's log.
@@ -139,6 +141,7 @@ class MasterService:
             "term": term,
             "leader": leader,
             "trouble": self._leadership.trouble,
+            "is_loading": self._leadership.is_loading,
             "election": self._leadership.election_address,
             "is_behind": self._leadership.is_behind,
             "unheard": self._leadership.unheard,

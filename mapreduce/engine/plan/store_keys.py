@@ -72,12 +72,16 @@ _BLOCK = re.compile(r"piece:\{([^:]+):[0-9]*([0-9]{5})\}:([0-9]+)\.([0-9]+)\.([0
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
 
 
+def is_job_name(name: str) -> bool:
+    return bool(_NAME.fullmatch(name))
+
+
 def check_job_name(name: str) -> None:
     """Raise `RequestError` if `name` is not a valid job name.
 
     >>> check_job_name("wordcount-2")
     """
-    if not _NAME.fullmatch(name):
+    if not is_job_name(name):
         raise RequestError(
             f"{name!r} is not a valid job name: use 1 to 100 letters, digits, '.', '_' or '-', "
             "and begin with a letter or digit"
@@ -170,15 +174,6 @@ def output_digests(run: str) -> str:
 def step_digests(run: str, step: int | None = None) -> str:
     """Return the key prefix for the digests of a step's intermediate files."""
     return f"{run_keys(run)}digests:step:" + ("" if step is None else f"{step + 1}:")
-
-
-def is_within(name: str, run: str) -> bool:
-    """Return whether the keys of a job called `name` would collide with the keys of `run`.
-
-    >>> [is_within(name, "wc-1a2b") for name in ("wc-1a2b", "wc-1a2b.1", "wc-1a2b3")]
-    [True, True, False]
-    """
-    return f"{name}.".startswith(f"{run}.")
 
 
 def subjob_state(subjob: str, *term: int) -> str:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
+from mapreduce.cluster import unnamed
 from mapreduce.cluster.allocation import leftovers
 from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.cluster.launch.processes import start_time
@@ -29,7 +30,7 @@ from mapreduce.errors import JobError
 from mapreduce.executor import launching
 from mapreduce.executor.thread_counts import thread_warnings
 from mapreduce.features.checks import check_spec
-from mapreduce.runners.cluster import attended, shared_paths, unnamed
+from mapreduce.runners.cluster import attended, shared_paths
 from mapreduce.runners.cluster.client import Cluster
 from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult

@@ -13,14 +13,15 @@ import msgspec
 
 from dynamo.errors import DynamoError
 from dynamo.interrupts import OneLineInterrupt
+from mapreduce.cluster import unnamed
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.errors import JobError
 from mapreduce.features.checks import check_python
 from mapreduce.features.own_modules import edits
-from mapreduce.features.report.record import JobRecord, of_reply
-from mapreduce.runners.cluster import attended, connections, job_filter, notebook, unnamed
+from mapreduce.features.report.record import of_reply
+from mapreduce.runners.cluster import attended, connections, job_filter, notebook
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.submission import Submission
@@ -250,8 +251,9 @@ class Cluster:
         """
         if not isinstance(labels, Mapping | None):
             raise JobError(f'labels must be a dict such as {{"team": "ads"}}, not {labels!r:.80}')
-        matches = job_filter.matcher(name, [] if state is None else [state], (labels or {}).items())
-        return [self._handle(record.name) for record in self._records() if matches(record)]
+        states = [] if state is None else [state]
+        conditions = job_filter.conditions(name, states, (labels or {}).items())
+        return [self._handle(job["name"]) for job in self._master.jobs(**conditions)]
 
     def workers(self) -> list[dict[str, Any]]:
         """Return a dict for each live worker, with its name, slots, tasks and Python version.
@@ -286,9 +288,6 @@ class Cluster:
         """
         self._master.drain_worker(worker, not undo)
 
-    def _records(self) -> list[JobRecord]:
-        return list(map(of_reply, self._master.jobs()))
-
     def _handle(self, name: str) -> JobHandle:
         return JobHandle(name, self._to)
 
@@ -296,7 +295,7 @@ class Cluster:
         return f"<Cluster {self.config.path}>"
 
     def _repr_html_(self) -> str:
-        return notebook.jobs(job for job in self._records()[::-1] if not unnamed.is_hidden(job))
+        return notebook.jobs(map(of_reply, self._master.list_jobs(hide_actions=True)["jobs"]))
 
 
 def cluster_of(option: Cluster | str | os.PathLike[str] | None) -> Cluster:

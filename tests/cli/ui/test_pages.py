@@ -14,7 +14,7 @@ from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.preview import preview
-from dynamo.cli.ui.questions import Answer
+from dynamo.cli.ui.questions import Answer, search_jobs
 from dynamo.cli.views import tolerance_view
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
@@ -22,6 +22,7 @@ from dynamo.keyfiles import KeyFile, Role
 from dynamo.protocol.messages import GetRingReply
 from mapreduce.cluster.history import PastAttempt, PastTask
 from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.cluster.master.job_table import JobQuery, JobTable
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.engine.scheduling.events import JobState
@@ -70,8 +71,13 @@ class Cluster:
 
     def changed(self, name: str) -> None: ...
 
-    def jobs(self) -> Answer[Any]:
-        return self.found._replace(value=self.found.value and [self.found.value])
+    def list_jobs(self, limit: int, **query: Any) -> dict[str, Any]:
+        table = JobTable()
+        table[self.found.value.name] = self.found.value
+        return msgspec.to_builtins(table.page(msgspec.convert(query, JobQuery)))
+
+    def jobs(self, text: str, state: str) -> Answer[Any]:
+        return self.found._replace(value=self.found.value and search_jobs(self, text, state))
 
     def job(self, name: str) -> Answer[Any]:
         return self.found

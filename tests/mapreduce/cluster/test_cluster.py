@@ -539,6 +539,7 @@ class TestAnyClient:
             *("resubmit_job", "interrupt_run"),
             *("cache_usage", "clear_cache"),
             "new_job", "replace_job", "run_job", "kill_job", "job_status", "jobs", "output",
+            "list_jobs",
             "workers", "leader",
             "report", "kill_task", "pause_job", "resume_job", "remove_job", "drain_worker",
             "history", "submit_job", "await_job", "await_workers", "scoreboard", "latest_tasks",

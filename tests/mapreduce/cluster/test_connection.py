@@ -29,8 +29,8 @@ class Master:
     def leader(self) -> dict[str, object]:
         return {"leads": True, "protocols": release.PROTOCOLS}
 
-    def jobs(self) -> list[object]:
-        return []
+    def list_jobs(self, query: object) -> dict[str, object]:
+        return {"jobs": [], "after": None, "counts": None}
 
     def job_status(self, name: str) -> None:
         gevent.sleep(3600)

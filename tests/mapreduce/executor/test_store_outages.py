@@ -28,16 +28,16 @@ class MyReducer(mapreduce.Reducer): ...
 """
 REFUSED = QuorumFailed("put", "k", 2, ["n1"], [], 0.1, "n2 is read-only: the disk is full")
 ERRORS = {
-    "down": Unreachable("no node answers"),
-    "full": ReadOnly("the disk is full"),
-    "replica full": BatchFailed("put", {}, {"k": REFUSED}),
-    "corrupt": QuorumFailed("get", "k", 2, [], [], 0.1, "corrupt on n1"),
-    "forbidden": NotPermitted("the key may only read"),
+    "down": lambda: Unreachable("no node answers"),
+    "full": lambda: ReadOnly("the disk is full"),
+    "replica full": lambda: BatchFailed("put", {}, {"k": REFUSED}),
+    "corrupt": lambda: QuorumFailed("get", "k", 2, [], [], 0.1, "corrupt on n1"),
+    "forbidden": lambda: NotPermitted("the key may only read"),
 }
 
 
 class FailingStore(FolderStore):
-    """A store that raises `ERRORS[error]` for the calls that begin with `call`, as "get job:"."""
+    """A store that raises `ERRORS[error]()` for the calls that begin with `call`, as "get job:"."""
 
     def __init__(self, folder, call, error):
         super().__init__(folder)
@@ -46,12 +46,12 @@ class FailingStore(FolderStore):
 
     def _read(self, key, options):
         if f"get {key}".startswith(self._call):
-            raise ERRORS[self._error]
+            raise ERRORS[self._error]()
         return super()._read(key, options)
 
     def _write(self, key, value, options):
         if f"put {key}".startswith(self._call):
-            raise ERRORS[self._error]
+            raise ERRORS[self._error]()
         return super()._write(key, value, options)
 
 
@@ -65,7 +65,7 @@ def failed_attempt(folder, call, error, statement="pass", **options):
     with contextlib.closing(Executor(1, open_store, outcomes.put, files="store")) as executor:
         executor.start(subjob, replace(task, failures=2))
         outcome = outcomes.get(timeout=DEADLINE_S)
-    assert str(ERRORS[error]) in outcome.error
+    assert str(ERRORS[error]()) in outcome.error
     return outcome
 
 

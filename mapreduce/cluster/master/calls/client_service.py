@@ -25,7 +25,6 @@ from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.records import JobRecord
 from mapreduce.data.locations import is_url
-from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.runs.procedures import carry_out
@@ -207,10 +206,9 @@ class ClientService(Control):
         """Reserve the name of a new job during the block."""
         if name in self._records or name in self._reserved:
             raise records.name_taken(name)
-        for other in self._records.values():
-            # A job named like another job's run could overwrite that run's stored code.
-            if other.run and store_keys.is_within(name, other.run):
-                raise JobError(f"{other.run!r} is a run of job {other.name!r}: choose another name")
+        # A job named like another job's run could overwrite that run's stored code.
+        if other := self._records.colliding_with(name):
+            raise JobError(f"{other.run!r} is a run of job {other.name!r}: choose another name")
         return self._dispatcher.reserving(name)
 
     def _check_paths(self, record: JobRecord) -> None:
@@ -241,7 +239,7 @@ class ClientService(Control):
         Their files would be mixed, because each job only checks beforehand that its folder is
         empty. Several jobs may update the same table, though.
         """
-        running = (record for record in self._records.values() if record.state is JobState.RUNNING)
+        running = self._records.in_state(JobState.RUNNING)
         writers: list[JobSpec | JobRecord] = [*self._submitted.values(), *running]
         path = job.output.rstrip("/") + "/"
         for other in writers:

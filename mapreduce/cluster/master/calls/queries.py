@@ -11,6 +11,7 @@ from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
 from mapreduce.cluster.master.dispatcher import Dispatcher
+from mapreduce.cluster.master.job_table import JobPage, JobQuery
 from mapreduce.cluster.messages import HOLD_S
 from mapreduce.cluster.records import JobRecord
 from mapreduce.engine.runs.run import Run
@@ -90,7 +91,7 @@ class Queries:
         """
         deadline = time.monotonic() + min(HOLD_S, at_most_s)
         self._dispatcher.silences.awaited(self._existing_record(name).run)
-        while self._existing_record(name).state is JobState.RUNNING:
+        while not self._existing_record(name).state.ended:
             left_s = deadline - time.monotonic()
             if left_s <= 0:
                 break
@@ -102,9 +103,23 @@ class Queries:
         return record
 
     def jobs(self) -> list[JobRecord]:
-        """Return the records of all jobs, oldest first."""
-        oldest_first = sorted(self._records.values(), key=lambda r: (r.created_at, r.name))
-        return [self.job_status(record.name) for record in oldest_first]
+        """Return the records of all jobs, oldest first. With many jobs, use `list_jobs`."""
+        return list(map(self._with_progress, self._records.in_state(*JobState)))
+
+    def list_jobs(self, query: dict[str, Any]) -> JobPage:
+        """Return one page of job records. `query` contains fields of a `JobQuery`."""
+        try:
+            checked = msgspec.convert(query, JobQuery)
+        except msgspec.ValidationError as error:
+            raise JobError(f"the query for jobs is not valid: {error}") from None
+        page = self._records.page(checked)
+        return msgspec.structs.replace(page, jobs=list(map(self._with_progress, page.jobs)))
+
+    def _with_progress(self, record: JobRecord) -> JobRecord:
+        if record.state is JobState.RUNNING:
+            return self.job_status(record.name)
+        self._sums.pop(record.name, None)
+        return record
 
     def history(self, name: str) -> list[JobRecord]:
         """Return the records of a job's ended runs, newest first.
