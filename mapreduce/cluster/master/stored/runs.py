@@ -144,15 +144,18 @@ def publish(store: Store, run: Run, request: Publish, sandboxed: bool = False) -
         except (DynamoError, OSError):
             if tries_left:
                 time.sleep(0.5)
-            elif not (request.subjob is run.last and _is_published(store, run, request)):
+            elif request.subjob is run.last and _is_published(store, run, request):
+                with contextlib.suppress(DynamoError, OSError):  # readers go by `_SUCCESS`
+                    run.open_output(store).unmark()
+            else:
                 raise
 
 
 def _is_published(store: Store, run: Run, request: Publish) -> bool:
     """Return whether the job's output is complete even though this commit raised an error.
 
-    Such an output must be kept, because the old output can't be restored any more, or because an
-    earlier leader may have announced the success.
+    Such an output must be kept, because the old output can't be restored any more, or because
+    readers may have seen the output that an earlier leader has published.
     """
     with contextlib.suppress(DynamoError, OSError):
         output = outputs.open_output("store", run.spec.output, store)
