@@ -20,7 +20,7 @@ from dynamo.net.client.node_choice import candidates_for
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.second_requests import MIN_WAIT_S
 from dynamo.net.traffic import Traffic
-from dynamo.protocol.messages import Get, GetReply, Message, Put
+from dynamo.protocol.messages import Get, GetReply, Message
 from dynamo.values.versions import without_values
 
 COORDINATED_EVERY = 20
@@ -142,11 +142,10 @@ class DirectReads:
 
 
 def _is_solitary(get: Operation, unfinished: Collection[Operation]) -> bool:
-    """Return whether the client's other operations are at most a few puts of other keys.
+    """Return whether the client's other operations are few, and concern other keys.
 
-    A get after a `put_async` of the same key follows that put to its coordinator.
+    A get after a `put_async` of the same key thus follows that put to its coordinator.
     """
     return len(unfinished) <= MAX_OPEN and all(
-        other is get or (type(other.request) is Put and other.key != get.key)
-        for other in unfinished
+        other is get or other.key != get.key for other in unfinished
     )

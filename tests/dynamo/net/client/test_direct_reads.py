@@ -104,13 +104,14 @@ def test_busy_or_distant_owner_is_not_asked(state):
     assert reader.get(1) == ["not begun"]
 
 
-def test_get_overtakes_only_puts_of_other_keys():
+def test_get_overtakes_only_a_few_calls_for_other_keys():
     def put(key):
         return Operation("put", key, Put(0, (Item(key, b""),), 1.0), 1.0)
 
     reader = Reader()
     assert reader.get(2, beside=[put("other")]) == ["not begun", ()]
     assert reader.get(1, beside=[put(KEY)]) == ["not begun"]
+    assert reader.get(1, beside=[put("other")] * direct_reads.MAX_OPEN) == ["not begun"]
 
 
 @pytest.mark.parametrize("mistake", ["ring", "quorum", "disk"])
