@@ -28,6 +28,10 @@ MAX_CHUNKS_AHEAD = 1024
 _Result = TypeVar("_Result")
 
 
+class _PositionLost(OSError):
+    """Reading can't continue, because a failed read may have discarded part of a line."""
+
+
 class FileReader(io.BufferedReader):
     """A seekable binary file object that reads the file with the given manifest.
 
@@ -50,9 +54,6 @@ class FileReader(io.BufferedReader):
     def readinto(self, buffer: Any, /) -> int:
         return self._rewinding(super().readinto, buffer)
 
-    def readline(self, size: int | None = -1, /) -> bytes:
-        return self._rewinding(super().readline, size)
-
     def readlines(self, hint: int = -1, /) -> list[bytes]:
         return self._rewinding(super().readlines, hint)
 
@@ -60,10 +61,14 @@ class FileReader(io.BufferedReader):
         """Call `read`, and restore the position if the call fails, so that it can be repeated.
 
         After an error, `io.BufferedReader` discards the bytes that the call had already read.
+        `readline` is not wrapped, because that would make it several times slower. It loses bytes
+        only if a line spans chunks, and `_ChunkReader` then refuses to continue.
         """
         position = self.tell()
         try:
             return read(argument)
+        except _PositionLost:
+            raise
         except BaseException:
             self.seek(position)
             raise
@@ -84,6 +89,8 @@ class _ChunkReader(io.RawIOBase):
         self._blocks: Iterator[bytes] = iter(())
         """The chunks after `_block` that have been requested."""
         self._chunks_ahead = 1
+        self._needs_seek = False
+        """Whether a read has failed within a line, whose start the caller may have discarded."""
 
     def readable(self) -> bool:
         return True
@@ -99,6 +106,7 @@ class _ChunkReader(io.RawIOBase):
         if base + offset < 0:
             raise ValueError(f"can't seek to {base + offset}, before the beginning of the file")
         self._position = base + offset
+        self._needs_seek = False
         return self._position
 
     def readinto(self, buffer: Any) -> int:
@@ -111,6 +119,7 @@ class _ChunkReader(io.RawIOBase):
         return len(data)
 
     def readall(self) -> bytes:
+        self._check_position()
         data = b"".join(files.read_range(self._store, self._manifest, self._position, self._size))
         self._position += len(data)
         return data
@@ -121,11 +130,19 @@ class _ChunkReader(io.RawIOBase):
 
     def _fetch(self) -> None:
         """Make `_block` the chunk at the position, or empty at the end of the file."""
+        self._check_position()
         if self._position != self._offset + len(self._block):
             self._blocks = iter(())
             self._chunks_ahead = 1
+        elif self._block:
+            self._needs_seek = not self._block.endswith(b"\n")
         self._offset, self._block = self._position, b""  # the next line may raise
         self._block = next(self._blocks, b"") or next(self._request(), b"")
+        self._needs_seek = False
+
+    def _check_position(self) -> None:
+        if self._needs_seek:
+            raise _PositionLost("an earlier read failed within a line: seek, or reopen the file")
 
     def _request(self) -> Iterator[bytes]:
         """Start reading ahead from the current position, and double the next read-ahead."""

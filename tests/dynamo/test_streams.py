@@ -3,7 +3,8 @@
 import gzip
 import io
 import random
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -45,6 +46,18 @@ def store(monkeypatch: pytest.MonkeyPatch) -> RecordingStore:
 
 def stored(store: RecordingStore, data: bytes = TEXT) -> files.Manifest:
     return files.write(store, "/text", io.BytesIO(data))
+
+
+@contextmanager
+def failing_read(store: RecordingStore) -> Iterator[None]:
+    """Make the store's reads fail, and expect the block to raise that error."""
+
+    def fail(*arguments: Any, **options: Any) -> None:
+        raise QuorumFailed("get", "chunk", 2, ["n1"], ["n2"], 1.0)
+
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(DynamoError):
+        patch.setattr(store, "multi_get", fail)
+        yield
 
 
 def contents(store: RecordingStore) -> bytes:
@@ -134,20 +147,34 @@ def test_a_file_that_lacks_a_part_is_not_published(store: RecordingStore) -> Non
         pytest.param(lambda file: file.read(500), id="some"),
         pytest.param(lambda file: (file.readinto(buffer := bytearray(500)), buffer), id="into"),
         pytest.param(lambda file: file.readlines(), id="lines"),
-        pytest.param(next, id="iteration"),
     ],
 )
-def test_failed_read_can_be_repeated(
-    store: RecordingStore, read: Any, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def fail(*arguments: Any, **options: Any) -> None:
-        raise QuorumFailed("get", "chunk", 2, ["n1"], ["n2"], 1.0)
-
+def test_failed_read_can_be_repeated(store: RecordingStore, read: Any) -> None:
     data = TEXT.replace(b"\n", b" ", 50)
-    with FileReader(store, files.write(store, "/text", io.BytesIO(data))) as file:
+    with FileReader(store, stored(store, data)) as file:
         file.read(3)
-        with monkeypatch.context() as patch:
-            patch.setattr(store, "multi_get", fail)
-            with pytest.raises(DynamoError):
-                read(file)
+        with failing_read(store):
+            read(file)
         assert read(file) == read(io.BytesIO(data[3:]))
+
+
+def test_iteration_continues_after_a_failure_between_lines(store: RecordingStore) -> None:
+    with FileReader(store, stored(store)) as file:
+        lines = [next(file)]
+        with failing_read(store):
+            lines.extend(file)
+        assert [*lines, *file] == TEXT.splitlines(keepends=True)
+
+
+@pytest.mark.parametrize("is_text", [False, True])
+def test_failure_within_a_line_requires_a_seek(store: RecordingStore, is_text: bool) -> None:
+    reader = FileReader(store, stored(store, b"x" * 999))
+    with io.TextIOWrapper(reader, "ascii") if is_text else reader as file:
+        file.read(3)
+        with failing_read(store):
+            file.readline()
+        for read in file.read, file.readlines, file.readline:
+            with pytest.raises(OSError, match="failed within a line"):
+                read()
+        file.seek(0)
+        assert len(file.readline()) == 999
