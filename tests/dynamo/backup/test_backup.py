@@ -428,6 +428,18 @@ def test_backup_continues_with_a_warning_while_a_majority_is_readable(folder, me
         back_up(store, folder, r=3)
 
 
+def test_repair_keeps_foreign_files_beside_damaged_objects(folder):
+    write(store := MemoryStore(), "/large", bytes(300_000))
+    back_up(store, folder)
+    names = [*folder.names("segments"), *folder.names("extents")]
+    for name in names:
+        Path(folder.url, name).write_text("damaged")
+        Path(folder.url, f"{name}.bak").write_text("mine")
+    back_up(store, folder, repair=True)
+    assert restored(folder) == contents(store)
+    assert {Path(folder.url, f"{name}.bak").read_text() for name in names} == {"mine"}
+
+
 def test_backup_and_drop_keep_foreign_files(folder):
     folder.create()
     names = ["notes.txt", "backups/0000007.json", "segments/202401.json", "extents/" + "a" * 32]

@@ -1,5 +1,7 @@
 """A disk remembers that it has lost records, and keeps the value files of those records."""
 
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -27,7 +29,7 @@ def folder(engine, tmp_path):
 
 
 def delete_log(folder):
-    for log in folder.glob("*.log"):
+    for log in folder.glob("[0-9]*.log"):
         log.unlink()
 
 
@@ -114,6 +116,43 @@ def test_creation_that_ended_before_the_first_log_is_no_loss(tmp_path):
     assert (tmp_path / "CURRENT").exists()
     with closing(engine(tmp_path)) as disk:
         assert not disk.needs_rebuild
+
+
+CREATE_WITH_FEW_FILES = """
+import contextlib, pathlib, resource, sys
+from dynamo.disk.rocksdb import RocksDisk
+from dynamo.errors import NodeFailed
+
+_, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+for limit in range(3, 20):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard_limit))
+    with contextlib.suppress(NodeFailed):
+        RocksDisk(pathlib.Path(sys.argv[1], str(limit))).close()
+"""
+
+
+def test_interrupted_creation_of_rocksdb_is_no_loss(tmp_path):
+    engine = engine_named("rocksdb")
+    # Each limit on open files stops the creation at a different step.
+    subprocess.run([sys.executable, "-c", CREATE_WITH_FEW_FILES, tmp_path], check=True)
+    assert any(not any(path.parent.glob("*.log")) for path in tmp_path.glob("*/CURRENT"))
+    for folder in tmp_path.iterdir():
+        with closing(engine(folder)) as disk:
+            assert not disk.needs_rebuild
+
+
+@pytest.mark.parametrize("damage", [delete_log, delete_current])
+def test_recovery_leaves_foreign_files_in_place(engine, folder, damage):
+    names = ("RECORDS-LOST.txt", "CURRENT.bak", "node.log", "000003.log.gz")
+    for name in names:
+        (folder / name).write_text("mine")
+    damage(folder)
+    with closing(engine(folder)) as disk:
+        assert disk.needs_rebuild
+        assert bool(disk.moved_aside) == (damage is delete_current)
+        disk.confirm_rebuild()
+    assert not (folder / "RECORDS-LOST").exists()
+    assert all((folder / name).read_text() == "mine" for name in names)
 
 
 def test_write_probe_keeps_a_foreign_file(engine, folder):
