@@ -3,7 +3,7 @@
 An *output* is a folder that contains `_SUCCESS`, in the backup or in the cluster. Subfolders with
 their own `_SUCCESS` are separate outputs. Other programs write empty markers, so the parts are
 compared too. An output is in *conflict* if one of its files differs, or if the backup and the
-cluster each contain a file that the other lacks.
+cluster each contain a file that the other lacks, unless the cluster's files are provably appended.
 """
 
 import posixpath
@@ -25,7 +25,7 @@ from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import UPDATE
 from mapreduce.data.outputs import listed
-from mapreduce.data.outputs.parts import holds_output, is_part
+from mapreduce.data.outputs.parts import holds_output, is_part, tag_in
 
 
 class Conflict(NamedTuple):
@@ -98,6 +98,10 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
     outdated = affected & (differing | extra)
     if not (changes and (outdated or changes & differing)):
         return None
+    if changes <= missing & parts and outdated <= extra:
+        kept = {p for p in parts - differing - missing - extra if _is_main(p.removeprefix(prefix))}
+        if _is_append(changes, outdated, kept):
+            return None
 
     markers = {prefix + name for name in (SUCCESS, PUBLISHING, UPDATE)}
     lost = {path for path in plan.damage.files if path.startswith(prefix)}
@@ -109,6 +113,16 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
         foreign=(extra & selected) - parts - markers,
         is_damaged=bool(lost) or any(s.may_have([prefix]) for s in plan.damage.segments),
     )
+
+
+def _is_append(lost: set[str], added: set[str], kept: set[str]) -> bool:
+    """Return whether updates of a table have `added` parts without replacing the `lost` parts.
+
+    An update puts a unique tag in the names of its parts, and replaces only whole folders. So a
+    folder that has `kept` a tagged part since the backup has not been replaced.
+    """
+    unreplaced = {posixpath.dirname(path) for path in kept if tag_in(path)}
+    return all(map(tag_in, added)) and unreplaced.issuperset(map(posixpath.dirname, lost | added))
 
 
 def _without_nested_outputs(folder: str, paths: Collection[str]) -> set[str]:

@@ -100,6 +100,23 @@ def test_lost_or_appended_part_alone_is_no_conflict(store, prepare, restore, cou
     assert output(store) == old | new | MARKER
 
 
+def loads(*numbers):
+    return {f"day=1/part-00000.u{number:016x}.csv": b"row" for number in numbers}
+
+
+def test_lost_part_is_restored_beside_a_later_append(store, prepare, restore):
+    prepare(loads(1, 2), loads(1, 3) | {"_SUCCESS": b"third"})
+    done(restore("--prefix", "/out/day=1/"))
+    assert output(store) == loads(1, 2, 3) | {"_SUCCESS": b"third"}
+    done(restore("--overwrite"))
+    assert output(store) == loads(1, 2) | MARKER
+
+
+def test_load_that_may_have_replaced_a_partition_is_a_conflict(prepare, restore):
+    prepare(loads(1, 2), loads(3))
+    failed(restore("--prefix", "/out/day=1/"), 2, "2 differ")
+
+
 def test_prefix_replaces_one_partition(store, prepare, restore):
     old = {"day=1/part-a": b"old", "day=2/part-a": b"old"}
     prepare(old, {"day=1/part-b": b"new", "day=2/part-b": b"new"})
