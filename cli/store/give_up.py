@@ -5,15 +5,18 @@ from collections.abc import Iterator, Mapping
 import click
 
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import config_option
+from dynamo.cli.options import config_option, open_store
+from dynamo.cli.store.backup import warn
 from dynamo.cli.store.dashed_values import DashedValues
 from dynamo.cli.store.ring import copies_of, newest_ring
 from dynamo.cli.views import node_view, show
 from dynamo.config import ClusterConfig
-from dynamo.errors import CorruptData, RequestError
+from dynamo.errors import CorruptData, DynamoError, RequestError
 from dynamo.net.client import admin
 from dynamo.store import check_key
 from dynamo.values.ring import Ring
+
+LISTING_TIMEOUT_S = 2.0
 
 
 @click.command("give-up", cls=DashedValues)
@@ -56,6 +59,12 @@ def _give_up_key(config: ClusterConfig, key: str) -> None:
         raise RequestError(f"no replica that answers has a corrupt copy of {key!r}: nothing to do")
     node = admin.give_up(key, damaged)
     click.echo(f"{node} dropped its corrupt copy of {key!r}; the key has no value now")
+    # Dropping a key does not remove a corrupt block, so a listing reveals a damaged database.
+    try:
+        with open_store(config) as store:
+            list(store.list(key, limit=1, timeout_s=LISTING_TIMEOUT_S))
+    except DynamoError as error:
+        warn(f"keys can't be listed: {error}")
 
 
 def _give_up_partitions(config: ClusterConfig, *, is_confirmed: bool) -> None:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from dynamo.protocol.messages import DropCorrupt, Envelope, Get, Item, ListKeys, Put, Rumour
+from dynamo.protocol.messages import DropCorrupt, Envelope, Item, ListKeys, Put, Rumour
 from dynamo.protocol.node import Node
 from dynamo.values.cluster import Delta, RingVersion
 from tests.dynamo.disk.engines import ENGINES, engine_named
@@ -43,8 +43,11 @@ def test_listing_across_a_corrupt_block_names_the_damaged_database(sole_node):
     assert "the database of n1 is damaged" in failure.message.detail
 
 
-def test_giving_up_a_key_in_a_corrupt_block_is_refused_with_the_remedy(sole_node):
-    sole_node.hears(Get(1, ("order:50",)))
-    [refusal] = sole_node.hears(DropCorrupt(2, "order:50"))
+def test_read_only_node_refuses_to_give_up_a_key_with_the_remedy(sole_node):
+    disk = sole_node.disk
+    disk._broken = "Corruption: block checksum mismatch"  # as after a failed compaction
+    node = Node("n1", sole_node.node.initial, sole_node.settings, disk, 3, read_only="damaged")
+    request = Envelope("client", "n1", DropCorrupt(2, "order:50"))
+    [refusal] = node.step([request], 0.0, 0.0).envelopes
     assert "the database of n1 is damaged" in refusal.message.detail
     assert "restore a backup" in refusal.message.detail

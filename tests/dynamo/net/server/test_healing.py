@@ -10,6 +10,7 @@ from dynamo.net.client import Client, inspect
 from dynamo.values.versions import Siblings
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
+from tests.dynamo.disk.engines import engine_named
 from tests.dynamo.net.client.test_inspect import call, damage, end
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import wait_until
@@ -70,6 +71,29 @@ def test_a_value_of_which_no_copy_is_whole_can_be_given_up(tmp_path: Path) -> No
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
     assert "dropped 1 corrupt copies on request" in log_of(config, "n1")
+
+
+@pytest.mark.slow
+def test_key_in_a_corrupt_block_is_given_up_with_a_warning(tmp_path: Path) -> None:
+    engine = engine_named("rocksdb")  # LevelDB may compact after reads, and become read-only
+    config = write_config(tmp_path, nodes=1, masters=0, workers=0, settings="engine = rocksdb")
+    folder = config.node("n1").data
+    ClusterProcesses(config).up(say=lambda line: None)
+    try:
+        with Client(addresses(config)) as client:
+            client.multi_put({f"order:{number}": b"<%d>" % number * 200 for number in range(100)})
+            ClusterProcesses(config).down(say=lambda line: None)
+            engine(folder).close()  # turns the log into a sorted file
+            for table in folder.glob("*.sst"):
+                table.write_bytes(table.read_bytes().replace(b"<50>", b"<51>", 1))
+            ClusterProcesses(config).up(say=lambda line: None)
+            result = call(config, "give-up", "order:50")
+            assert result.exit_code == 0, result.output
+            assert "the database of n1 is damaged" in result.stderr
+            client.put("order:50", b"new")
+            assert client.get("order:50").value == b"new"
+    finally:
+        ClusterProcesses(config).down(say=lambda line: None)
 
 
 def log_of(config: ClusterConfig, name: str) -> str:
