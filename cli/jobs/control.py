@@ -325,7 +325,8 @@ def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bo
     refused = []
     for name in matching:
         try:
-            master.remove_job(name, with_output)
+            if warning := master.remove_job(name, with_output):
+                click.echo(f"warning: {safe_text(warning)}", err=True)
             click.echo(f"job {name} was removed")
         except RequestError as error:
             refused.append(str(error))

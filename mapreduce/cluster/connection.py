@@ -161,8 +161,9 @@ class Connection:
     def resume_job(self, name: str) -> Record:
         return self._record("resume_job", name)
 
-    def remove_job(self, name: str, with_output: bool = False) -> None:
-        self._call("remove_job", name, with_output)
+    def remove_job(self, name: str, with_output: bool = False) -> str | None:
+        warning: str | None = self._call("remove_job", name, with_output)
+        return warning
 
     def drain_worker(self, name: str, draining: bool = True) -> None:
         self._call("drain_worker", name, draining)

@@ -21,6 +21,7 @@ from dynamo.keyfiles import Role
 from dynamo.own_keys import is_own
 from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
+from mapreduce.cluster import output_removal
 from mapreduce.data import inputs, outputs
 from mapreduce.data.inputs.publishing import between_commits, check_listing
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE, is_url
@@ -400,10 +401,11 @@ def keys_of(store: Store, name: str) -> list[str]:
     return [key for key in store.list(store_keys.of_job(name)) if is_own(key)]
 
 
-def remove(store: Store, record: JobRecord, with_output: bool) -> None:
+def remove(store: Store, record: JobRecord, with_output: bool) -> str | None:
     """Delete everything stored about a job, with its history and cache, and optionally its output.
 
-    The record is deleted last, so that a removal that fails can be repeated.
+    The record is deleted last, so that a removal that fails can be repeated. Returns a warning if
+    the output was kept because it may not be the job's.
     """
     if with_output and record.output.startswith(KEYS):
         raise JobError(
@@ -420,12 +422,7 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
     if record.run:
         forget_steps(store, record.run)
     recover_output(store, record)
-    has_published = record.state is JobState.SUCCEEDED and not record.has_inline_output
-    if with_output and (has_published or has_output(store, record)):
-        output = outputs.open_output("store", record.output, store)
-        # Keep the folder if another job has written it since.
-        if (output.summary() or {}).get("job", record.name) == record.name:
-            output.retract()
+    warning = output_removal.remove(store, record) if with_output else None
     with contextlib.suppress(CorruptData):
         sidefiles.remove(store, read_spec(store, record.name)[0])
     forget_latest_run(store, record.run)
@@ -434,9 +431,10 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> None:
     store.delete(status)
     # Delete logs and history that servers stored during the removal. From now on, a server
     # sees that the record is gone and deletes its own late writes.
-    store.multi_delete(store.list(f"{store_keys.past_run(record.name)}{record.name}-"))
+    store.multi_delete(filter(is_own, store.list(store_keys.past_run(record.name))))
     if record.run:
         store.multi_delete(store.list(store_keys.run_keys(record.run)), durable=False)
+    return warning
 
 
 def describe_output(store: Store, path: str) -> dict[str, object]:

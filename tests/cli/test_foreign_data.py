@@ -9,13 +9,18 @@ import pytest
 from dynamo import files
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.files.catalog import parts
-from mapreduce import Items, Job
+from examples import wordcount
+from mapreduce import Cluster, Items, Job
+from mapreduce.cluster import records
 from mapreduce.cluster.launch import cluster_keys
+from mapreduce.engine.plan.specs import SideFile
 from mapreduce.engine.processes import scratch
 from mapreduce.errors import JobError
 from mapreduce.features.environments import installations
 from mapreduce.runners.cluster import input_copies
 from mapreduce.runners.jsonwire.files import make_var
+from tests.cli.conftest import done
+from tests.mapreduce.specs import job_spec
 
 
 @pytest.fixture(autouse=True)
@@ -70,6 +75,33 @@ def test_deleting_uploads_keeps_other_files(store):
     assert input_copies.delete_unused(store, []) == 1
     assert files.paths_under(store, "/uploads") == foreign
     assert input_copies.first_foreign(store) == foreign[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("foreign", [["_SUCCESS", "part-00000"], ["part-00000"], []])
+def test_removing_a_job_keeps_the_output_of_another_program(config, mapreduce, foreign):
+    folder = f"/out/{len(foreign)}"
+    paths = [f"{folder}/{name}" for name in foreign]
+    done(mapreduce("submit", wordcount.__file__, "/texts", "-o", folder, "--reducers", 1))
+    with Cluster(config.path) as cluster:
+        files.remove(cluster.store, f"{folder}/_SUCCESS")
+        put(cluster.store, f"{folder}/README", *paths)
+        if "_SUCCESS" in foreign:
+            assert "another program has written" in done(mapreduce("output", "wordcount")).stderr
+        removal = done(mapreduce("rm", "wordcount", "--output"))
+        assert files.paths_under(cluster.store, folder) == [f"{folder}/README", *paths]
+    assert ("are kept" in removal.stderr) == bool(foreign)
+
+
+def test_removing_a_job_keeps_the_files_beside_its_side_files_and_steps(store):
+    run = "wc-1a2b3c4d"
+    side_file = f"/_jobs/{run}/files/stop"
+    foreign = ["/_jobs/notes", f"{records.work_folder(run)}-copy/part-00000", "/shared/words"]
+    put(store, side_file, f"{records.work_folder(run)}/1/part-00000", *foreign)
+    sides = SideFile(name="stop", path=side_file), SideFile(name="words", path="/shared/words")
+    record = records.started(records.create(store, job_spec(files=sides), b"code"), run)
+    records.remove(store, record, with_output=False)
+    assert list(store.list("")) == sorted(foreign)
 
 
 def test_commit_keeps_the_temporary_files_of_hadoop():

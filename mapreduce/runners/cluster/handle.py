@@ -193,7 +193,8 @@ class JobHandle:
         """Delete the job from the cluster, including its logs and history.
 
         Args:
-            output: Also delete the job's output.
+            output: Also delete the job's output. If another job or program has written the folder
+                since, its files are kept, with a warning.
 
         Raises:
             JobError: The job is still running.
@@ -205,7 +206,8 @@ class JobHandle:
             >>> cluster.jobs("trial")
             []
         """
-        self._master.remove_job(self.name, output)
+        if warning := self._master.remove_job(self.name, output):
+            print(f"warning: {safe_name(warning)}", file=sys.stderr)
 
     def results(self, *, trust: bool = False) -> RunResult:
         """Wait until the job ends, and return its output.

@@ -16,15 +16,15 @@ TASK = PastTask(step="1", task="map-00000", state="succeeded", attempts=())
 def ended(store: MemoryStore) -> JobRecord:
     """A run that has ended, of a job in the store."""
     record = records.create(store, job_spec("wc"), b"")
-    return records.started(record, "wc-1a2b", term=1)
+    return records.started(record, "wc-1a2b3c4d", term=1)
 
 
 def test_the_record_and_the_tasks_of_a_run_are_kept() -> None:
     store = MemoryStore()
     record = ended(store)
-    store.multi_put(history.final_items(record, {"wc-1a2b.1": [TASK]}))
+    store.multi_put(history.final_items(record, {"wc-1a2b3c4d.1": [TASK]}))
     assert history.runs(store, "wc") == [record]
-    assert list(history.tasks(store, "wc", "wc-1a2b")) == [TASK]
+    assert list(history.tasks(store, "wc", "wc-1a2b3c4d")) == [TASK]
 
 
 def test_the_last_runs_of_a_replaced_job_are_kept() -> None:
@@ -46,7 +46,7 @@ def test_what_is_stored_after_the_removal_of_its_job_is_deleted() -> None:
     store = MemoryStore()
     record = ended(store)
     records.remove(store, record, with_output=False)
-    history.keep_tasks(store, "wc", "wc-1a2b", "wc-1a2b.1", [TASK])
+    history.keep_tasks(store, "wc", "wc-1a2b3c4d", "wc-1a2b3c4d.1", [TASK])
     assert not records.save(store, record)
     assert list(store.list("")) == []
 
@@ -60,7 +60,7 @@ def test_history_that_is_stored_during_the_removal_of_its_job_is_deleted(
 
     def delete_late(key: str) -> None:
         if key == store_keys.status("wc"):
-            store.multi_put(history.final_items(record, {"wc-1a2b.1": [TASK]}))
+            store.multi_put(history.final_items(record, {"wc-1a2b3c4d.1": [TASK]}))
         delete(key)
 
     monkeypatch.setattr(store, "delete", delete_late)

@@ -110,10 +110,11 @@ class Control(queries.Queries):
         self._dispatcher.save(name)
         return self.record(name)
 
-    def remove_job(self, name: str, with_output: bool) -> None:
+    def remove_job(self, name: str, with_output: bool) -> str | None:
         """Delete a job that is not running, and optionally its output.
 
-        This deletes its record, specification, code, side files, plans, logs and history.
+        This deletes its record, specification, code, side files, plans, logs and history. The
+        result is a warning if the output was kept because it may not be the job's.
         """
         while name in self._reserved or ((run := self._run_of(name)) and run.is_cleaning_up):
             self._wait_a_moment()
@@ -125,7 +126,7 @@ class Control(queries.Queries):
             try:
                 if with_output:
                     self._check_rules(caller.get().name, record.output, adding=False)
-                self._blocking(records.remove, self._store, record, with_output)
+                return self._blocking(records.remove, self._store, record, with_output)
             except BaseException:
                 self._records[name] = record
                 raise

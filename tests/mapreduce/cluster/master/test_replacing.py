@@ -37,12 +37,12 @@ def store() -> Unsteady:
     """It has a job whose run has failed, and what such a run leaves."""
     store = Unsteady()
     files.write(store, OLD.files[0].path, io.BytesIO(b"the\n"))
-    record = records.started(records.create(store, OLD, b"old code"), "wc-1a2b")
+    record = records.started(records.create(store, OLD, b"old code"), "wc-1a2b3c4d")
     records.save(store, msgspec.structs.replace(record, state=JobState.FAILED))
     for key in (
-        "job:wc-1a2b:code",
-        "job:wc-1a2b.1:log:map-00000.1",
-        "job:wc:history:wc-1a2b:record",
+        "job:wc-1a2b3c4d:code",
+        "job:wc-1a2b3c4d.1:log:map-00000.1",
+        "job:wc:history:wc-1a2b3c4d:record",
     ):
         store.put(key, b"")
     return store
@@ -65,11 +65,12 @@ def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
     assert (record.state, record.run, record.term) == (JobState.NEW, "", 3)
     assert records.read_spec(store, "wc") == (NEW, CODE)
     new = {store_keys.code("wc", record.revision), store_keys.spec("wc", record.revision)}
-    assert set(store.list("")) == {*new, "job:wc:status", "job:wc:history:wc-1a2b:record"}
+    assert set(store.list("")) == {*new, "job:wc:status", "job:wc:history:wc-1a2b3c4d:record"}
 
 
 def test_keys_of_an_application_outlive_a_replacement_and_a_removal(store: Unsteady) -> None:
     theirs = dict.fromkeys(["job:wc:owner", "job:wc:history:2024", "job:wc:code:python"], b"ann")
+    theirs["job:wc:history:wc-notes"] = b"bo"
     store.multi_put(theirs)
     record = replace_job(store, records.read(store, "wc"))
     records.remove(store, record, with_output=False)
