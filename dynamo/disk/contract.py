@@ -28,7 +28,7 @@ keys for itself: see `dynamo.disk.ledger`.
 import struct
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Literal, NamedTuple, Protocol
 
@@ -303,25 +303,9 @@ def is_ephemeral_copy(key: bytes, stored: bytes) -> bool:
 
 
 def until_corrupt(items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a scan's items, stopping silently at corrupt data. Other replicas store the rest."""
+    """Yield a scan's items, stopping silently at corrupt data. The result may be incomplete."""
     with suppress(CorruptData):
         yield from items
-
-
-def wrapping(
-    scan: Callable[[bytes, bytes], Iterable[tuple[bytes, bytes]]],
-    start: bytes,
-    middle: bytes,
-    stop: bytes,
-) -> Iterator[tuple[bytes, bytes]]:
-    """Scan from `middle` to `stop`, and then from `start` to `middle`.
-
-    This is for sweeps that delete what they read. An engine skips deleted keys one by one, so
-    always scanning from `start` would get slower with each slice. Each half ends silently at
-    corrupt data.
-    """
-    yield from until_corrupt(scan(middle, stop))
-    yield from until_corrupt(scan(start, middle))
 
 
 class MemoryDisk:

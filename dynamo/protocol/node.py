@@ -240,6 +240,7 @@ class Node:
         scrub.when_damaged.append(self.corruption.enqueue)
         scrub.must_wait = lambda: self.corruption.is_behind
         self.reaper = Reaper(node, tombstones, replica, hints, bootstrap, records)
+        self.reaper.refuses_copies = lambda peer: peer in antientropy.refusing
         self.gossip = Gossiper(
             node,
             initial.members[name].address,
@@ -280,9 +281,7 @@ class Node:
         """Return the components with periodic or delayed work, in the order that they run."""
         writing: tuple[Ticker, ...] = (self.hints, self.expiry, self.antientropy, self.scrub)
         writing += (self.ownership, self.ephemeral, self.corruption, self.reaper, self._drops)
-        if self.deletes_only:  # anti-entropy would fetch the values that this node has refused
-            writing = tuple(ticker for ticker in writing if ticker is not self.antientropy)
-        elif self.read_only:
+        if self.read_only and not self.deletes_only:
             writing = ()
         serving = self.coordinator, self.proposer, self.members, self.gossip, self._deferred
         return (self.bulk, *serving, *writing, self.trees)

@@ -38,7 +38,7 @@ class Settings:
     handoff_bytes: int = 8 << 20
     """The maximum size of the hints in flight to one owner. A larger hint is sent alone."""
     hint_retry_s: float = 5.0
-    """How long hinted handoff pauses after an owner refuses a hint, as with a full disk."""
+    """How long a handoff waits before it offers refused copies again, as to a full node."""
     hints_limit: int = 1_000_000
     """The maximum number of hints on one node. Further hints are refused with `Overloaded`."""
     read_repair_wait_s: float = 1.0

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count
 from typing import NamedTuple
 
-from dynamo.protocol.messages import CommitPlan, Condition, Envelope, StageChange
+from dynamo.protocol.messages import CommitPlan, Condition, Envelope, GetTreeRootsReply, StageChange
 from dynamo.protocol.node import Node
 from dynamo.simulation.faults import key_of, stored_copies
 from dynamo.simulation.history import Operation
@@ -240,3 +240,32 @@ def a_node_that_missed_a_key_is_asked_to_create_it(run: Director) -> None:
     run.wait(5.0)
     run.machines["n3"].start()
     run.do(Operation("put", KEY, b"second", condition=Condition.ABSENT, at_node="n3"))
+
+
+@schedule(keys=30, changes=1, settings=NO_ANTI_ENTROPY)
+def a_write_follows_the_bootstrap(run: Director) -> None:
+    """Write a key after two new owners have copied it, and read it from these two alone."""
+    world = run.world
+    run.join_spares()
+    spares = world.plan.spare_names
+    ring = world.cluster.ring_state.final
+    new_owners = {
+        key: [name for name in ring.preference_list(key, ring.n) if name in spares][:2]
+        for key in world.plan.key_names
+    }
+    key, readers = next(item for item in new_owners.items() if len(item[1]) == 2)
+    [late] = [run.machines[name] for name in spares if name not in readers]
+    world.network.receivers[late.name] = lambda envelope: (
+        isinstance(envelope.message, GetTreeRootsReply) or late.receive(envelope)
+    )
+    run.wait(10.0)
+    run.put("n1", key)
+    world.network.receivers[late.name] = late.receive
+    reader = run.machines[readers[0]]
+    world.clock.run(until=lambda: reader.view.table.phase is not Phase.BOOTSTRAPPING)
+    others = [machine for name, machine in run.machines.items() if name not in readers]
+    for machine in others:
+        machine.pause()
+    run.get(reader.name, key)
+    for machine in others:
+        machine.resume()

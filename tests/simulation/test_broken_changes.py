@@ -129,17 +129,23 @@ BROKEN = [
     ("lost write", TrustsItsOldDisk, restoring),
     ("no answer", AnswersNoClient, Plan.drawn),
 ]
-SCRIPTED = {ReadsDuringBootstrap: "lost write", KeepsUnownedCopies: "misplaced copy"}
+SCRIPTED = {
+    WritesInOneRing: ("lost write", schedules.a_write_follows_the_bootstrap),
+    ReadsDuringBootstrap: ("lost write", schedules.new_members_are_a_quorum),
+    KeepsUnownedCopies: ("misplaced copy", schedules.new_members_are_a_quorum),
+}
 """Faults that a script provokes. CI searches random plans only for the others."""
 
 
 @pytest.mark.parametrize("node_type", SCRIPTED, ids=lambda node_type: node_type.__name__)
 def test_a_schedule_shows_the_fault(node_type: type[Node]) -> None:
-    assert SCRIPTED[node_type] in schedules.new_members_are_a_quorum.broken_rules(node_type)
+    rule, schedule = SCRIPTED[node_type]
+    assert rule in schedule.broken_rules(node_type)
 
 
 def test_a_correct_node_passes_the_schedule() -> None:
     assert not schedules.new_members_are_a_quorum.broken_rules()
+    assert not schedules.a_write_follows_the_bootstrap.broken_rules()
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from dynamo.disk import record
-from dynamo.disk.contract import COPIES, Write, copy_key, key_of_copy
+from dynamo.disk.contract import COPIES, Write, copy_key, hint_key, key_of_copy
 from dynamo.disk.record import Copy
 from dynamo.errors import CorruptData
 from dynamo.protocol.messages import (
@@ -250,10 +250,10 @@ class DropsHints(BrokenHandoffNode):
 class HastyHandoff(HintedHandoff):
     """Deletes a hint as soon as it has been sent."""
 
-    def _next_batch(self, owner: str) -> Iterable[Envelope]:
-        sent = list(super()._next_batch(owner))
-        for id in [envelope.message.id for envelope in sent]:
-            self.drop(self._sent.pop(id)[1])
+    def _next_batch(self, owner: str, *arguments: Any) -> Iterable[Envelope]:
+        sent = list(super()._next_batch(owner, *arguments))
+        for envelope in sent:
+            self.drop(hint_key(owner, envelope.message.copies[0][0]))
         return sent
 
 

@@ -9,7 +9,8 @@ partition that this node bootstraps are compared at once.
 An exchange fails if its peer stops answering. A long one is interrupted when other peers are due,
 and continues at the same segment in its next turn.
 
-A node whose disk is full starts no exchange, which would fetch the values that it has refused.
+A node whose disk is full compares too, or deletes would not spread among full nodes. It stores
+none of the values that it lacks.
 """
 
 import math
@@ -48,6 +49,8 @@ class AntiEntropy(Requester):
             self._next_id,
             scrub.request,
             node.admission,
+            node.wall,
+            is_full=bool(node.staging.full),
         )
         self._exchange: Exchange | None = None
         self._ring_state: object = None
@@ -74,6 +77,8 @@ class AntiEntropy(Requester):
         """For each peer, how many partitions differed in the last successful exchange."""
         self._failed: dict[str, str] = {}
         """Peer -> why the last exchange with it failed; "" if it succeeded."""
+        self.refusing: set[str] = set()
+        """The peers that refused copies in their last exchange."""
         self.repaired = 0
         """Number of copies repaired by exchanges of this node, on both sides."""
         self._responder = ExchangeResponder(trees, bootstrap)
@@ -201,6 +206,8 @@ class AntiEntropy(Requester):
 
     def _to_bootstrap(self, peer: str) -> list[int]:
         """Return the bootstrapping partitions that have not been synced with `peer` yet."""
+        if self.local.is_full:  # a bootstrap that can't end must not displace the other partitions
+            return []
         bootstrap = self._bootstrap
         return [
             partition
@@ -268,6 +275,10 @@ class AntiEntropy(Requester):
         self._exchange = None
         self.repaired += exchange.repaired
         self._failed[peer] = exchange.failed
+        if exchange.is_refused:
+            self.refusing.add(peer)
+        elif not exchange.failed:
+            self.refusing.discard(peer)
         if peer in self._shared:  # False if the ring state has changed meanwhile
             self._due[peer] = now if peer in self._unfinished else now + self._wait_s(peer)
         if not exchange.failed:

@@ -148,7 +148,7 @@ class CorruptionRepair(Requester):
         reason = self._waits_for.get(key)
         if self._replica.read(key) is not None:
             return envelope.refuse(ErrorReason.REQUEST, f"the copy on {me} is not corrupt")
-        if (reason == NO_OTHER_COPY or self._staging.read_only) and self._is_in_corrupt_block(key):
+        if self._staging.read_only and self._is_in_corrupt_block(key):
             detail = f"the database of {me} is damaged, and dropping keys can't fix it"
             return envelope.refuse(ErrorReason.REQUEST, f"{detail}: {DAMAGE_REMEDY}")
         if reason != NO_OTHER_COPY:
@@ -205,7 +205,7 @@ class CorruptionRepair(Requester):
     def _finish(self, repair: "_Repair", now: float) -> None:
         """Replace the corrupt copy with the merged replies, or retry later if none had a copy."""
         del self._in_progress[repair.id]
-        if not repair.answered:
+        if not repair.has_copy:
             self._try_later(repair.key, NO_OTHER_COPY, now)
             return
         self._replica.replace_corrupt(repair.key, *repair.answer())
@@ -246,6 +246,12 @@ class _Repair(ReplicaReads):
     @property
     def enough(self) -> bool:
         return self.can_succeed(up=())
+
+    @property
+    def has_copy(self) -> bool:
+        """Whether an owner has sent a copy, or a complete owner has said that there is none."""
+        has_complete_answer = not self.incomplete.issuperset(self.answered)
+        return has_complete_answer or any(copy.context for copy in self.answer())
 
     def can_succeed(self, up: Collection[str]) -> bool:
         """Return whether there will be enough replies once the owners in `up` have replied."""

@@ -6,108 +6,109 @@ its preference list only grows, or if it only has a new first owner, which serve
 have a single replica. So when reads begin to use such a list, each previous owner scans its
 expiry index for ephemeral copies to send.
 
-These transfers use no hints, and a restart abandons the scan.
+These transfers use no hints. A pass in which copies were refused or lost is repeated, but a restart
+abandons it. The sender keeps its own copies in any case.
 """
 
 import math
 from collections.abc import Iterable
-from itertools import islice
+from functools import partial
+from typing import cast
 
 from dynamo.disk import record
-from dynamo.disk.contract import EXPIRIES, key_of_copy, until_corrupt, when_and_copy_of_expiry
-from dynamo.errors import CorruptData
+from dynamo.disk.contract import EXPIRIES, key_of_copy, partition_of, when_and_copy_of_expiry
 from dynamo.protocol.component import NodeContext, Requester
-from dynamo.protocol.messages import Envelope, StoreCopies
+from dynamo.protocol.messages import Envelope, StoreCopies, StoreCopiesReply
+from dynamo.protocol.repair.transfer import Transfer, read_record
 from dynamo.values import versions
 from dynamo.values.ring import Ring
 
-PAUSE_S = 0.02
-"""Pause between two slices of the index."""
-
 
 class EphemeralHandoff(Requester):
-    """Sends ephemeral copies to new owners in slices, each after the last was acknowledged."""
+    """Sends ephemeral copies to new owners (*takers*), in a separate pass for each taker."""
 
     def __init__(self, node: NodeContext) -> None:
         super().__init__(node)
+        self._node = node
         self._ring = node.view.ring
-        self._takers: dict[int, dict[str, None]] = {}
-        """Partition -> the nodes that may lack its copies, as an ordered set."""
-        self._position = EXPIRIES[0]
-        self._sent: dict[int, Envelope] = {}
-        self._work_at = math.inf
+        self._partitions: dict[str, set[int]] = {}
+        """Taker -> the partitions whose copies it may lack."""
+        self._transfers: dict[str, Transfer] = {}
+        """Taker -> the current pass over the expiry index."""
 
     @property
     def idle_until(self) -> float:
-        return self._work_at if self._ring is self._view.ring else -math.inf
+        return -math.inf if self._transfers or self._ring is not self._view.ring else math.inf
 
     def next_wake(self) -> float:
-        return self._work_at
+        reachable = self._transfers.keys() & self._members.up
+        return min((self._transfers[taker].due_at for taker in reachable), default=math.inf)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        if self._sent.pop(envelope.message.id, None) and not self._sent:
-            self._work_at = now + self._admission.pause_s(PAUSE_S)
+        id = envelope.message.id
+        transfer = self._transfers.get(envelope.sender)
+        if transfer is None or id not in transfer.unanswered:
+            return []
+        if not isinstance(envelope.message, StoreCopiesReply):
+            request = cast(StoreCopies, transfer.unanswered[id].message)
+            transfer.count_refusal(sum(len(stored) for _, stored in request.copies))
+        transfer.end_request(id, now)
         return []
+
+    def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        return self.on_reply(envelope, now)
 
     def tick(self, now: float) -> Iterable[Envelope]:
         if self._ring is not self._view.ring:
             before = self._ring
             self._ring = self._view.ring
-            self._begin(before, now)
-        if now < self._work_at:
-            return []
-        up = self._members.up
-        self._sent = {id: sent for id, sent in self._sent.items() if sent.receiver in up}
-        if not self._sent and self._takers:
-            self._next_slice()
-        wait_s = self._settings.suspect_s if self._sent else PAUSE_S
-        self._work_at = now + wait_s if self._sent or self._takers else math.inf
-        return list(self._sent.values())
+            self._begin(before)
+        sent: list[Envelope] = []
+        for taker, transfer in list(self._transfers.items()):
+            is_done = transfer.has_ended and not transfer.has_refusals
+            if is_done or not self._partitions[taker]:
+                del self._transfers[taker], self._partitions[taker]
+            elif taker in self._members.up and transfer.due_at <= now:
+                if transfer.has_ended:
+                    self._transfers[taker] = Transfer(self._node, EXPIRIES)
+                sent += self._transfers[taker].advance(partial(self._next_slice, taker), now)
+        return sent
 
-    def _begin(self, before: Ring, now: float) -> None:
-        """Start a scan if the change from the ring `before` leaves owners without copies."""
+    def _begin(self, before: Ring) -> None:
+        """Start passes if the change from the ring `before` leaves owners without copies."""
         me = self._view.me
         ring = self._ring
+        for taker, partitions in self._partitions.items():
+            partitions.intersection_update(ring.held_by(taker, ring.n))
         for partition in ring.held_by(me, ring.n) if before.epoch else ():
             old = before.partition_owners(partition, before.n)
             new = ring.partition_owners(partition, ring.n)
             takers = [node for node in new if node not in old] if len(new) > len(old) else []
             if old[0] == me != new[0]:
                 takers.append(new[0])
-            if takers and me in old:
-                self._takers.setdefault(partition, {}).update(dict.fromkeys(takers))
-                self._position = EXPIRIES[0]
-                self._work_at = now
+            for taker in takers if me in old else ():
+                self._partitions.setdefault(taker, set()).add(partition)
+                self._transfers[taker] = Transfer(self._node, EXPIRIES)
 
-    def _next_slice(self) -> None:
-        """Build the `StoreCopies` requests for the next slice of the expiry index."""
-        entries = until_corrupt(self._staging.disk.scan(self._position, EXPIRIES[1]))
-        entry_keys = [entry_key for entry_key, _ in islice(entries, self._settings.expiry_batch)]
-        if not entry_keys:
-            self._takers = {}
-        copies: dict[str, list[tuple[str, bytes]]] = {}
+    def _next_slice(self, taker: str) -> list[Envelope]:
+        """Return a request with the taker's copies in the next slice of the index, if any."""
+        copies: list[tuple[str, bytes]] = []
         size_bytes = 0
-        for entry_key in entry_keys:
-            self._position = entry_key + b"\0"
-            disk_key = when_and_copy_of_expiry(entry_key)[1]
-            key = key_of_copy(disk_key)
-            takers = self._takers.get(self._view.partition_of(key), ())
-            if takers and (stored := self._ephemeral_record(disk_key)):
-                size_bytes += len(stored)
-                for taker in takers:
-                    copies.setdefault(taker, []).append((key, stored))
-            if size_bytes >= self._settings.handoff_bytes:
+        for number, (entry_key, _) in enumerate(self._transfers[taker].outlines()):
+            if number == self._settings.expiry_batch or size_bytes >= self._settings.handoff_bytes:
                 break
-        for taker, batch in copies.items():
-            request = StoreCopies(self._next_id(), tuple(batch), durable=False)
-            self._sent[request.id] = Envelope(self._view.me, taker, request)
+            disk_key = when_and_copy_of_expiry(entry_key)[1]
+            is_wanted = partition_of(disk_key) in self._partitions[taker]
+            if is_wanted and (stored := self._ephemeral_record(disk_key)):
+                copies.append((key_of_copy(disk_key), stored))
+                size_bytes += len(stored)
+        if not copies:
+            return []
+        request = StoreCopies(self._next_id(), tuple(copies), durable=False)
+        return [Envelope(self._view.me, taker, request)]
 
     def _ephemeral_record(self, disk_key: bytes) -> bytes | None:
-        try:
-            stored = self._staging.get(disk_key)
-        except CorruptData:
-            return None
-        siblings = record.siblings_in(stored) if stored else None
+        siblings = record.siblings_in(read_record(self._staging, disk_key) or b"")
         if siblings is None or not versions.is_ephemeral(siblings):
             return None
         return record.of_siblings(siblings)

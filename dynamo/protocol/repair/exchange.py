@@ -13,7 +13,7 @@ either of them had.
 Under load two trees often differ by the writes in flight, and the segments then turn out to have
 equal digests. With a peer of release 0.4.0 or earlier, which hashes segments differently, this
 happens for every non-empty segment. So the requester pauses after each listing that reveals
-no difference.
+nothing to repair.
 
 Over a slow link, copies are only fetched and never pushed, because several peers would
 otherwise push the same copies at once.
@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import NamedTuple
 
+from dynamo.errors import CorruptData
 from dynamo.protocol.messages import (
     Completeness,
     Envelope,
@@ -72,8 +73,8 @@ class ExchangeResponder:
         request: GetTreeRoots = envelope.message  # type: ignore[assignment]
         trees = {p: self._trees.tree(p) for p in request.partitions}
         roots = tuple((p, tree.root) for p, tree in trees.items() if tree is not None)
-        incomplete = self._bootstrap.incomplete
-        filling = {p: incomplete[p] for p in request.partitions if p in incomplete}
+        states = {p: self._completeness(p) for p in request.partitions}
+        filling = {p: state for p, state in states.items() if state < Completeness.COMPLETE}
         return [envelope.reply(GetTreeRootsReply(request.id, roots, filling))]
 
     def _on_nodes(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -90,14 +91,22 @@ class ExchangeResponder:
         listed: list[tuple[int, dict[str, bytes]]] = []
         entries = 0
         segments = request.segments[:SEGMENTS_LIMIT]
-        for segment, digests in self._trees.entries(request.partition, segments):
-            listed.append((segment, digests))
-            entries += len(digests)
-            if entries >= ENTRIES_LIMIT:
-                break
-        completeness = self._bootstrap.completeness(request.partition)
+        try:
+            for segment, digests in self._trees.entries(request.partition, segments):
+                listed.append((segment, digests))
+                entries += len(digests)
+                if entries >= ENTRIES_LIMIT:
+                    break
+        except CorruptData as error:
+            return envelope.refuse(ErrorReason.CORRUPT, str(error))
+        completeness = self._completeness(request.partition)
         is_slow = now < self.fetches_slowly_until
         return [envelope.reply(ListSegmentsReply(request.id, tuple(listed), completeness, is_slow))]
+
+    def _completeness(self, partition: int) -> Completeness:
+        if self._trees.has_gaps(partition):
+            return Completeness.LACKING
+        return self._bootstrap.completeness(partition)
 
 
 class Compared(NamedTuple):
@@ -107,7 +116,7 @@ class Compared(NamedTuple):
     of_peer: Completeness
     """The lowest completeness that the peer reported for the partition during the comparison."""
     complete: bool
-    """False if a copy could not be fetched or pushed."""
+    """Whether this node has all of the peer's copies; with `push_only`, the other way round."""
 
 
 class _TreeWalk:
@@ -159,7 +168,7 @@ class Exchange:
         self._walk: _TreeWalk | None = None
         self._request: Envelope | None = None
         """The unanswered request about trees; `_repairs` has its own requests."""
-        self._repairs = Repairs(local, peer)
+        self._repairs = Repairs(local, peer, push_only=push_only)
         self._pause_until = now
         self._rests_until = now
         """No new request is sent before this time, while admission control throttles repair."""
@@ -172,6 +181,11 @@ class Exchange:
     def repaired(self) -> int:
         """Number of copies repaired, on both nodes."""
         return self._repairs.repaired
+
+    @property
+    def is_refused(self) -> bool:
+        """Whether the peer has refused a push, as a full node does."""
+        return self._repairs.is_refused
 
     @property
     def remaining(self) -> list[int]:
@@ -220,7 +234,7 @@ class Exchange:
                 self._on_segments(message, now)
             else:
                 self.fail(f"{self.peer} answered {message}")
-        except ValueError as error:
+        except (ValueError, CorruptData) as error:
             self.fail(str(error))
 
     def on_progress(self, id: int, now: float) -> None:
@@ -372,11 +386,7 @@ class Exchange:
             walk.segments.popleft()
         mine = _joined(self._local.trees.entries(walk.partition, listed))
         differing = differing_keys(mine, _joined(reply.segments))
-        if not self._push_only:
-            self._repairs.add(differing.missing_here, fetch=True)
-        self._repairs.add(differing.different, fetch=not self._push_only)
-        self._repairs.add(differing.missing_there, fetch=False)
-        if not any(differing):
+        if not self._repairs.add(differing):
             self._pause_until = now + PAUSE_S
 
 

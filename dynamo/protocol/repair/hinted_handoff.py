@@ -2,7 +2,8 @@
 
 Hints are on disk, separate from this node's own copies, so they survive a restart. When the owner
 is up again the hints are sent to it in batches. Each is deleted when the owner has acknowledged it,
-unless another write was merged into it meanwhile.
+unless another write was merged into it meanwhile. See `dynamo.protocol.repair.transfer` for late
+acknowledgements and refusals.
 
 Source: the Dynamo paper, section 4.6.
 """
@@ -10,11 +11,12 @@ Source: the Dynamo paper, section 4.6.
 import math
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from itertools import islice
-from typing import Any
+from functools import partial
+from typing import Any, cast
 
 from dynamo.disk import record
-from dynamo.disk.contract import HINTS, hint_key, owner_and_key_of_hint, until_corrupt, wrapping
+from dynamo.disk.contract import HINTS, hint_key, owner_and_key_of_hint
+from dynamo.disk.readable import readable
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext, Requester
 from dynamo.protocol.messages import (
@@ -26,6 +28,7 @@ from dynamo.protocol.messages import (
     StoreCopies,
     StoreCopiesReply,
 )
+from dynamo.protocol.repair.transfer import Transfer, read_record
 from dynamo.values.versions import Siblings, reconcile
 
 
@@ -43,16 +46,11 @@ class HintedHandoff(Requester):
         """Owner -> number of hints that it has acknowledged since this node started."""
         self.refusals: dict[str, str] = {}
         """Owner -> why it refused the last hint that was sent to it."""
-        for disk_key, stored in until_corrupt(node.staging.disk.outlines(*HINTS)):
+        for disk_key, stored in readable(node.staging.disk.outlines, *HINTS):
             self._count(owner_and_key_of_hint(disk_key)[0], record.siblings_in(stored))
-        self._sent: dict[int, tuple[str, bytes, bytes]] = {}
-        """Unacknowledged deliveries: request id -> owner, disk key and record of the hint."""
-        self._retry_at: dict[str, float] = {}
-        """Owner -> when to send its next batch; immediately if it has no entry."""
-        self._sent_at: dict[str, float] = {}
-        """Owner -> when its last batch was sent."""
-        self._batch_starts: dict[str, bytes] = {}
-        """Owner -> the disk key of the first hint in its last batch."""
+        self._node = node
+        self._transfers: dict[str, Transfer] = {}
+        """Owner -> the current pass over its hints."""
         self.handlers = {FetchHints: self._on_fetch}
 
     def store_hint(self, envelope: Envelope) -> Iterable[Envelope]:
@@ -80,11 +78,7 @@ class HintedHandoff(Requester):
         self._staging.put(disk_key, record.of_siblings(siblings), durable=durable)
 
     def _read(self, disk_key: bytes) -> bytes | None:
-        """Return a hint's encoded copy, None if there is no hint, or b"" if it is unreadable."""
-        try:
-            return self._staging.get(disk_key)
-        except CorruptData:
-            return b""
+        return read_record(self._staging, disk_key)
 
     def _on_fetch(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         request: FetchHints = envelope.message  # type: ignore[assignment]
@@ -97,46 +91,60 @@ class HintedHandoff(Requester):
         return [envelope.reply(FetchHintsReply(request.id, hints))]
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Delete a hint that its owner has stored, or pause deliveries if the owner refused it."""
+        """Delete a hint that its owner has stored, or leave a refused hint for the next pass."""
         message = envelope.message
-        delivery = self._sent.pop(message.id, None)
-        if delivery is not None and isinstance(message, StoreCopiesReply):
-            self._on_delivered(*delivery, now)
-        elif delivery is not None and isinstance(message, ErrorReply):
-            self.refusals[delivery[0]] = message.detail or message.reason
-            self._retry_at[delivery[0]] = now + self._settings.hint_retry_s
+        owner = envelope.sender
+        transfer = self._transfers.get(owner)
+        if transfer is None or message.id not in transfer.unanswered:
+            return []
+        key, sent = _hint_in(transfer.unanswered[message.id])
+        if isinstance(message, ErrorReply):
+            self.refusals[owner] = message.detail or message.reason
+            transfer.count_refusal(len(sent))
+        transfer.end_request(message.id, now)
+        if isinstance(message, StoreCopiesReply):
+            self._on_delivered(owner, hint_key(owner, key), sent)
         return []
 
     def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        if delivery := self._sent.get(envelope.message.id):
-            self._retry_at[delivery[0]] = now + self._settings.silence_s
+        if transfer := self._transfers.get(envelope.sender):
+            transfer.on_progress(envelope.message.id, now)
         return []
 
-    def _on_delivered(self, owner: str, disk_key: bytes, sent: bytes, now: float) -> None:
+    def _on_delivered(self, owner: str, disk_key: bytes, sent: bytes) -> None:
         """Delete the hint, unless it has changed since it was sent."""
         self.delivered[owner] += 1
         self.refusals.pop(owner, None)
         if self._read(disk_key) in (sent, b""):
             self.drop(disk_key)
-        if all(to != owner for to, _, _ in self._sent.values()):
-            self._retry_at[owner] = now + self._admission.rest_s(now - self._sent_at[owner])
 
     def next_wake(self) -> float:
-        reachable = (owner for owner in self.hint_counts if owner in self._members.up)
-        return min((self._retry_at.get(owner, -math.inf) for owner in reachable), default=math.inf)
+        return min(map(self._due_at, self.hint_counts), default=math.inf)
+
+    def _due_at(self, owner: str) -> float:
+        if owner not in self._members.up:
+            return math.inf
+        return self._transfers[owner].due_at if owner in self._transfers else -math.inf
 
     def tick(self, now: float) -> Iterable[Envelope]:
-        """Send the next batch to each owner that is up and due, resending unacknowledged hints."""
+        """Send the next batch to each owner that is up and due, or resend unanswered hints."""
         sent: list[Envelope] = []
-        for owner in list(self.hint_counts):
-            if owner not in self._members.up:
-                self._forget_deliveries(owner)
-            elif self._retry_at.get(owner, now) <= now:
-                self._forget_deliveries(owner)
-                self._retry_at[owner] = now + self._settings.suspect_s
-                self._sent_at[owner] = now
-                sent += self._next_batch(owner)
+        for owner in [owner for owner in self.hint_counts if self._due_at(owner) <= now]:
+            transfer = self._transfers.get(owner)
+            if transfer:
+                self._cancel_dropped(owner, transfer, now)
+            if transfer is None or transfer.has_ended:
+                transfer = self._transfers[owner] = Transfer(self._node, hint_range(owner))
+            sent += transfer.advance(partial(self._next_batch, owner, transfer), now)
+            if transfer.has_ended:
+                self.forget_unreadable(owner)
         return sent
+
+    def _cancel_dropped(self, owner: str, transfer: Transfer, now: float) -> None:
+        """Stop resending hints that were dropped or rerouted, because the reaper can't see them."""
+        for id, request in list(transfer.unanswered.items()):
+            if self._read(hint_key(owner, _hint_in(request)[0])) is None:
+                transfer.end_request(id, now)
 
     def status(self, wall: float) -> dict[str, Any]:
         """Return, for each owner, the number and age of its hints and what delivery waits for."""
@@ -161,38 +169,19 @@ class HintedHandoff(Requester):
         """Return whether this node stores a hint for `key`, even a corrupt one."""
         return any(self._read(hint_key(owner, key)) is not None for owner in self.hint_counts)
 
-    def hints_for(self, owner: str) -> Iterator[tuple[bytes, bytes]]:
-        """Yield the disk key and encoded copy of each hint for `owner`.
-
-        The scan starts where the previous batch started, and wraps around.
-        """
-        disk = self._staging.disk
-        start = hint_key(owner, "")
-        middle = self._batch_starts.get(owner, start)
-        hints = (
-            (disk_key, stored)
-            for disk_key, stored in wrapping(disk.scan, start, middle, start + b"\xff")
-            if self._staging.get(disk_key) == stored  # skip hints that this step has changed
-        )
-        if first := next(hints, None):
-            self._batch_starts[owner] = first[0]
-            yield first
-            yield from hints
-
-    def _next_batch(self, owner: str) -> Iterable[Envelope]:
+    def _next_batch(self, owner: str, transfer: Transfer) -> Iterator[Envelope]:
         batch_bytes = 0
-        for disk_key, stored in islice(self.hints_for(owner), self._settings.handoff_batch):
+        for number, (disk_key, _) in enumerate(transfer.outlines()):
+            stored = self._read(disk_key) or b""
             batch_bytes += len(stored)
-            is_first = batch_bytes == len(stored)
-            if not is_first and batch_bytes > self._settings.handoff_bytes:
+            is_too_large = number > 0 and batch_bytes > self._settings.handoff_bytes
+            if is_too_large or number == self._settings.handoff_batch:
                 return
             if record.siblings_in(stored) is None:  # a corrupt hint; other replicas have the write
                 self.drop(disk_key)
                 continue
-            id = self._next_id()
-            self._sent[id] = owner, disk_key, stored
             key = owner_and_key_of_hint(disk_key)[1]
-            yield Envelope(self._view.me, owner, StoreCopies(id, ((key, stored),)))
+            yield Envelope(self._view.me, owner, StoreCopies(self._next_id(), ((key, stored),)))
 
     def _count(self, owner: str, siblings: Siblings | None) -> None:
         self.hint_counts[owner] += 1
@@ -204,14 +193,29 @@ class HintedHandoff(Requester):
         owner = owner_and_key_of_hint(disk_key)[0]
         self._staging.delete(disk_key)
         self.hint_counts[owner] -= 1
-        if not self.hint_counts[owner]:
-            del self.hint_counts[owner]
-            self.since.pop(owner, None)
-            self._batch_starts.pop(owner, None)
-            self.refusals.pop(owner, None)
+        if self.hint_counts[owner] <= 0:
+            self._forget(owner)
+
+    def forget_unreadable(self, owner: str) -> None:
+        """Give up the hints for `owner` if all that remain are in corrupt blocks."""
+        hints = readable(self._staging.disk.outlines, *hint_range(owner))
+        if self._staging.is_empty and not any(hints):
+            self._forget(owner)
+
+    def _forget(self, owner: str) -> None:
+        del self.hint_counts[owner]
+        self.since.pop(owner, None)
+        self.refusals.pop(owner, None)
+        self._transfers.pop(owner, None)
         if not self.hint_counts:
             self.idle_until = math.inf
 
-    def _forget_deliveries(self, owner: str) -> None:
-        """Forget the unacknowledged deliveries to `owner`, so that those hints are sent again."""
-        self._sent = {id: entry for id, entry in self._sent.items() if entry[0] != owner}
+
+def hint_range(owner: str) -> tuple[bytes, bytes]:
+    """Return the scan range of all hints for `owner`."""
+    start = hint_key(owner, "")
+    return start, start + b"\xff"
+
+
+def _hint_in(request: Envelope) -> tuple[str, bytes]:
+    return cast(StoreCopies, request.message).copies[0]

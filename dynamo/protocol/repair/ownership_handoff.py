@@ -3,9 +3,11 @@
 The previous owners of a partition still have their copies when the change has ended. These may
 include data that no new owner has fetched: a write that was never acknowledged, or an ephemeral
 copy, which is in no hash tree. So a node compares each partition that it does not own with one of
-the owners, pushes what that owner lacks, and only then drops the partition. Hints that can't be
-delivered, because their owner has left or because this node is leaving, are sent to the present
-replicas of their keys.
+the owners, pushes what that owner lacks, and only then drops the partition.
+
+A copy that the comparison did not cover is relayed by itself (`dynamo.protocol.repair.relay`). So
+are all copies if every owner has refused some of them, and the hints that can't be delivered,
+because their owner has left or because this node is leaving.
 
 A leaving node departs, and may be stopped, when it has nothing left to give away. A node whose join
 lost against a concurrently committed change simply drops what it has fetched. That is safe
@@ -13,35 +15,49 @@ because its acknowledgements never counted towards a quorum.
 """
 
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
 from typing import Any
 
 from dynamo.disk import record
 from dynamo.disk.contract import (
-    HINTS,
     copies_range,
-    copy_range,
+    copy_key,
     key_of_copy,
     owner_and_key_of_hint,
     partition_of,
-    wrapping,
 )
+from dynamo.disk.readable import readable
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext, Requester
-from dynamo.protocol.messages import Envelope, StoreCopies, StoreCopiesReply
+from dynamo.protocol.messages import Envelope
 from dynamo.protocol.repair.exchange import Exchange
-from dynamo.protocol.repair.hinted_handoff import HintedHandoff
+from dynamo.protocol.repair.hinted_handoff import HintedHandoff, hint_range
+from dynamo.protocol.repair.relay import Relay
 from dynamo.protocol.repair.repairs import LocalSide
 from dynamo.values import versions
 from dynamo.values.cluster import Phase
-from dynamo.values.versions import Siblings
 
 DROP_BATCH = 500
 """Maximum number of copies that one step drops."""
-PAUSE_S = 0.02
-"""The pause between two steps that drop copies."""
+
+
+@dataclass
+class _Handoff:
+    """The state of an unowned partition's handoff."""
+
+    partition: int
+    due_at: float = -math.inf
+    """When to begin the next attempt."""
+    failures: int = 0
+    """The number of failed comparisons, used to pick a different owner each time."""
+    refused_by: set[str] = field(default_factory=set)
+    is_compared: bool = False
+    """Whether an owner has all indexed copies, except those of `late_keys`."""
+    late_keys: set[str] = field(default_factory=set)
+    """The keys that were written since the current attempt began."""
 
 
 class OwnershipHandoff(Requester):
@@ -59,10 +75,11 @@ class OwnershipHandoff(Requester):
     ) -> None:
         super().__init__(node)
         self._local = local._replace(next_id=self._next_id)
+        self._node = node
         self._hints = hints
         self._depart = depart
-        self.unowned: dict[int, None] = {}
-        """Partitions that this node has copies of but does not own, as an ordered set."""
+        self.unowned: dict[int, _Handoff] = {}
+        """Partitions that this node has copies of but does not own."""
         self.dropped = 0
         """Number of copies dropped since this node started."""
         self.has_old_copies = False
@@ -72,18 +89,12 @@ class OwnershipHandoff(Requester):
         self._ring_state: object = None
         self._refresh_at = -math.inf
         """When to search the disk for unowned partitions next."""
+        self._current = _Handoff(0)
+        """The handoff to which `_exchange` or `_dropping` belongs. At most one of them is set."""
         self._exchange: Exchange | None = None
-        self._dropping: int | None = None
-        """The unowned partition that is being dropped, because an owner has all of it."""
-        self._slice_start = b""
-        """The disk key of the first copy in the last slice that was dropped."""
-        self._sent: dict[int, tuple[bytes, bytes]] = {}
-        """Copies sent and not acknowledged: request id -> disk key and record."""
-        self._refusals = 0
-        """The number of incomplete handoffs so far, used to pick a different owner each time."""
-        self._work_at = -math.inf
-        """When to continue, or to repeat what was not acknowledged."""
-        self._sent_at = 0.0
+        self._dropping: Relay | None = None
+        self._rerouting: dict[str, Relay] = {}
+        """Owner -> the current pass over its undeliverable hints."""
 
     def on_copy_stored(self, key: str) -> None:
         """Schedule another handoff of the key's partition if this node does not own it."""
@@ -91,76 +102,67 @@ class OwnershipHandoff(Requester):
             return
         partition = self._view.partition_of(key)
         if partition in self._not_owned:
-            self.unowned[partition] = None
-        if partition == self._dropping:
-            self._dropping = None
+            self.unowned.setdefault(partition, _Handoff(partition))
+        if partition == self._current.partition and (self._exchange or self._dropping):
+            self._current.late_keys.add(key)
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         id = envelope.message.id
         self._on_ring_state(now)
         if self._exchange is not None and self._exchange.expects(id):
             self._exchange.on_reply(envelope, now)
-            return self._advance(self._exchange, now)
-        if isinstance(envelope.message, StoreCopiesReply) and id in self._sent:
-            self._on_stored(id, now)
-        return []
+            return self._compare(self._exchange, now)
+        relay = self._relay_of(id)
+        return relay.on_reply(envelope, now) if relay else []
 
     def on_lost(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
-        """Stop waiting for a reply. `tick` tries again later."""
-        self._sent.pop(envelope.message.id, None)
         if self._exchange is not None and self._exchange.expects(envelope.message.id):
             self._exchange.fail(f"{envelope.sender} is down")
-            return self._advance(self._exchange, now)
-        return []
+            return self._compare(self._exchange, now)
+        return self.on_reply(envelope, now)
 
     def on_progress(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
+        id = envelope.message.id
         if self._exchange is not None:
-            self._exchange.on_progress(envelope.message.id, now)
-        if envelope.message.id in self._sent:
-            self._work_at = now + self._settings.silence_s
+            self._exchange.on_progress(id, now)
+        if relay := self._relay_of(id):
+            relay.on_progress(id, now)
         return []
+
+    def _relay_of(self, id: int) -> Relay | None:
+        relays = (self._dropping, *self._rerouting.values())
+        return next((relay for relay in relays if relay and id in relay.unanswered), None)
 
     @property
     def idle_until(self) -> float:
         table = self._view.table
-        if table is not self._ring_state or table.leaving:
-            return -math.inf
-        work_at = self._work_at if self._exchange is None else self._exchange.wake_at
-        return work_at if work_at < self._refresh_at else self._refresh_at
+        may_have_work = self.unowned or self._hints.hint_counts or self._rerouting or table.leaving
+        return -math.inf if may_have_work or table is not self._ring_state else self._refresh_at
 
     def next_wake(self) -> float:
-        if self._exchange is not None:
-            return min(self._exchange.wake_at, self._refresh_at)
-        has_work = self.unowned or self._sent or (self._hints.hint_counts and self._undeliverable())
-        return min(self._work_at, self._refresh_at) if has_work else self._refresh_at
+        rerouting = (relay.due_at for relay in self._rerouting.values())
+        return min(self._refresh_at, self._work_at, *rerouting)
+
+    @property
+    def _work_at(self) -> float:
+        if self._exchange:
+            return self._exchange.wake_at
+        if self._dropping:
+            # The pause before a partition's next pass must not hold up the other partitions.
+            return -math.inf if self._dropping.has_ended else self._dropping.due_at
+        return min((handoff.due_at for handoff in self.unowned.values()), default=math.inf)
 
     def tick(self, now: float) -> Iterable[Envelope]:
         self._on_ring_state(now)
         if now >= self._refresh_at:
             self._refresh(now)
+        sent = self._reroute_hints(now)
+        if self._work_at <= now:
+            sent += self._work(now)
         if self._may_depart():
             self._refresh(now)  # read repair may have stored a copy here since the last search
             if self._may_depart():
                 self._depart(now)
-        if self._exchange is not None:
-            return self._advance(self._exchange, now) if self._exchange.wake_at <= now else []
-        if now < self._work_at:
-            return []
-        if not (
-            self.unowned or self._sent or self._hints.hint_counts or self._dropping is not None
-        ):
-            self._work_at = now + PAUSE_S
-            return []
-        self._sent.clear()
-        was_dropping = self._dropping is not None  # if so, don't wait long for the next partition
-        sent = [*self._reroute_hints(), *self._work(now)]
-        # The handoff is blocked if partitions remain but none of their owners is up.
-        is_blocked = self.unowned and self._exchange is None and self._dropping is None
-        must_wait = sent or (is_blocked and not was_dropping)
-        self._work_at = now + (self._settings.suspect_s if must_wait else PAUSE_S)
-        if was_dropping:
-            self._work_at += self._admission.rest_s(PAUSE_S)
-        self._sent_at = now
         return sent
 
     def status(self) -> dict[str, Any]:
@@ -181,14 +183,16 @@ class OwnershipHandoff(Requester):
         """Start again if the ring state has changed: this node may own other partitions now."""
         if self._ring_state is not self._view.table:
             self._ring_state = self._view.table
+            self.unowned = {}
             self._exchange = None
-            self._sent.clear()
+            self._dropping = None
+            self._rerouting = {}
             self._refresh(now)
 
     def _refresh(self, now: float) -> None:
         """Search the disk for unowned partitions."""
         view = self._view
-        unowned = dict.fromkeys(self._find_unowned())
+        unowned = {p: _Handoff(p) for p in self._find_unowned()} | self.unowned
         not_owned = (
             set(range(view.partitions)).difference(view.local_partitions) if self._is_member else ()
         )
@@ -198,8 +202,6 @@ class OwnershipHandoff(Requester):
         removed = view.me in view.table.removed
         self.unowned = {} if removed else unowned
         self.has_old_copies = removed and bool(unowned)
-        if self._dropping not in self.unowned:
-            self._dropping = None
 
     def _find_unowned(self) -> Iterator[int]:
         """Yield the partitions that have copies on this disk but are not owned by this node."""
@@ -218,65 +220,98 @@ class OwnershipHandoff(Requester):
             copies = self._staging.disk.outlines(*copies_range(first, stop))
             return next((partition_of(disk_key) for disk_key, _ in copies), None)
         except CorruptData:  # scan each partition separately to get past the corrupt data
-            return next((p for p in range(first, stop) if next(self._copies(p), None)), None)
+            return next(filter(self._has_copies, range(first, stop)), None)
 
-    def _work(self, now: float) -> Iterable[Envelope]:
+    def _has_copies(self, partition: int) -> bool:
+        copies = readable(self._staging.disk.outlines, *copies_range(partition, partition + 1))
+        return any(copies) or any(self._local.trees.keys(partition))
+
+    def _work(self, now: float) -> list[Envelope]:
         """Continue with one unowned partition: compare it with an owner, then drop it."""
-        if self._dropping is None and not self._is_member:
-            self._dropping = next(iter(self.unowned), None)
-        if self._dropping is not None:
-            return self._drop_slice(self._dropping)
-        for partition in self.unowned:
-            owners = self._view.ring.partition_owners(partition, self._view.ring.n)
-            up = [owner for owner in owners if owner in self._members.up]
-            if up:
-                owner = up[self._refusals % len(up)]
-                exchange = Exchange(self._local, owner, [partition], now, push_only=True)
-                self._exchange = exchange
-                return self._advance(exchange, now)
-        return []
+        if not (self._exchange or self._dropping):
+            self._begin(min(self.unowned.values(), key=lambda handoff: handoff.due_at), now)
+        if self._exchange:
+            return self._compare(self._exchange, now)
+        return self._drop(self._dropping, now) if self._dropping else []
 
-    def _advance(self, exchange: Exchange, now: float) -> Iterable[Envelope]:
+    def _begin(self, handoff: _Handoff, now: float) -> None:
+        self._current = handoff
+        handoff.late_keys.clear()
+        owners = self._view.ring.partition_owners(handoff.partition, self._view.ring.n)
+        up = [owner for owner in owners if owner in self._members.up]
+        willing = [owner for owner in up if owner not in handoff.refused_by]
+        if not self._is_member or (up and not willing):
+            self._begin_dropping()
+        elif willing:
+            owner = willing[handoff.failures % len(willing)]
+            self._exchange = Exchange(self._local, owner, [handoff.partition], now, push_only=True)
+        else:
+            handoff.due_at = now + self._settings.suspect_s
+
+    def _compare(self, exchange: Exchange, now: float) -> list[Envelope]:
         sent = exchange.advance(now)
-        for done in exchange.compared:
-            if done.complete:
-                self._dropping = done.partition
-        exchange.compared = []
-        if exchange.ended:
-            self._exchange = None
-            has_all = self._dropping is not None
-            self._refusals += not has_all
-            self._work_at = now + (0.0 if has_all else self._settings.suspect_s)
+        if not exchange.ended:
+            return sent
+        self._exchange = None
+        handoff = self._current
+        if not exchange.compared:
+            handoff.failures += 1
+            handoff.due_at = now + self._settings.suspect_s
+        elif exchange.compared[0].complete:
+            handoff.is_compared = True
+            self._begin_dropping()
+        else:
+            handoff.refused_by.add(exchange.peer)
         return sent
 
-    def _drop_slice(self, partition: int) -> Iterable[Envelope]:
-        """Drop the next batch of an unowned partition's copies.
+    def _begin_dropping(self) -> None:
+        span = copies_range(self._current.partition, self._current.partition + 1)
+        self._dropping = Relay(self._node, span, self._local, self._drop_copy)
 
-        Ephemeral copies are first sent to the owners, because the hash tree comparison did not
-        cover them.
-        """
-        sent: list[Envelope] = []
-        empty = True
-        for disk_key, outline in islice(self._copies(partition), DROP_BATCH):
-            if empty:
-                self._slice_start = disk_key
-                empty = False
-            if self._staging.changes(disk_key):  # changed in this step; leave it to the next slice
-                continue
-            siblings = record.siblings_in(outline)
-            is_sent = self._is_member and siblings is not None and versions.is_ephemeral(siblings)
-            stored = (self._staging.get(disk_key) or b"") if is_sent else b""
-            if is_sent and (siblings := record.siblings_in(stored)) is not None:
-                sent += self._send_copy(disk_key, stored, key_of_copy(disk_key), siblings)
-                if len(sent) >= self._settings.handoff_batch:
-                    break
-            else:
-                self._drop_copy(disk_key)
-        if empty:
-            self._dropping = None
+    def _drop(self, relay: Relay, now: float) -> list[Envelope]:
+        """Continue the pass that drops a partition. Plan another attempt if copies may remain."""
+        if not relay.has_ended:
+            return relay.advance(partial(self._drop_slice, relay), now)
+        partition = self._current.partition
+        self._dropping = None
+        if relay.has_refusals or self._current.late_keys or self._drop_hidden_copies():
+            due_at = max(relay.due_at, now + self._settings.suspect_s)
+            self.unowned[partition] = _Handoff(partition, due_at)
+        else:
             self.unowned.pop(partition, None)
             self._local.trees.forget(partition)
-        return sent
+        return []
+
+    def _drop_slice(self, relay: Relay) -> Iterator[Envelope]:
+        """Drop the next copies that an owner is known to have, and relay the others."""
+        for number, (disk_key, outline) in enumerate(relay.outlines()):
+            if number == DROP_BATCH or relay.is_batch_full:
+                return
+            key = key_of_copy(disk_key)
+            if not self._is_member or self._was_compared(key, outline):
+                self._drop_copy(disk_key)
+            else:
+                yield from relay.send(disk_key, key)
+
+    def _was_compared(self, key: str, outline: bytes) -> bool:
+        """Return whether a complete comparison has covered this version of a copy."""
+        handoff = self._current
+        siblings = record.siblings_in(outline)
+        if siblings is None or versions.is_ephemeral(siblings) or key in handoff.late_keys:
+            return False
+        was_indexed = not self._local.trees.fix_entry(handoff.partition, key, siblings)
+        return handoff.is_compared and was_indexed
+
+    def _drop_hidden_copies(self) -> bool:
+        """Drop compared copies that a corrupt block hid from the pass; return whether any exist."""
+        partition = self._current.partition
+        keys = islice(self._local.trees.keys(partition), DROP_BATCH)
+        disk_keys = (copy_key(partition, key) for key in keys)
+        hidden = [disk_key for disk_key in disk_keys if not self._staging.changes(disk_key)]
+        if self._current.is_compared or not self._is_member:
+            for disk_key in hidden:
+                self._drop_copy(disk_key)
+        return bool(hidden)
 
     @property
     def _is_member(self) -> bool:
@@ -286,80 +321,42 @@ class OwnershipHandoff(Requester):
         self._local.replica.drop(key_of_copy(disk_key))
         self.dropped += 1
 
-    def _copies(self, partition: int) -> Iterator[tuple[bytes, bytes]]:
-        """Scan a partition's copies without large values, starting where the last slice did."""
-        start, stop = copy_range(partition, "", "")
-        middle = self._slice_start if start <= self._slice_start < stop else start
-        return wrapping(self._staging.disk.outlines, start, middle, stop)
-
     # Undeliverable hints -------------------------------------------------------------------------
 
     def _undeliverable(self) -> list[str]:
-        """Return the owners whose hints must be rerouted, as they left or this node is leaving."""
-        view = self._view
-        if not self._hints.hint_counts or view.me not in view.members:
-            return []
-        leaves = view.me in view.table.leaving and not self._is_owner()
-        stay: Collection[str] = () if leaves else view.members
-        up = self._members.up
-        return [owner for owner in self._hints.hint_counts if owner not in stay and owner not in up]
+        """Return the owners whose hints must be rerouted.
 
-    def _reroute_hints(self) -> Iterable[Envelope]:
-        """Send one batch of undeliverable hints to the present replicas of their keys."""
-        sent: list[Envelope] = []
-        for owner in self._undeliverable():
-            for disk_key, stored in self._hints.hints_for(owner):
-                if len(sent) >= self._settings.handoff_batch:
-                    return sent
-                siblings = record.siblings_in(stored)
-                if siblings is None:  # a corrupt hint; other replicas have the write
-                    self._hints.drop(disk_key)
-                else:
-                    key = owner_and_key_of_hint(disk_key)[1]
-                    sent += self._send_copy(disk_key, stored, key, siblings)
-        return sent
-
-    def _send_copy(
-        self, disk_key: bytes, stored: bytes, key: str, siblings: Siblings
-    ) -> list[Envelope]:
-        """Send a copy to the nodes that would receive a write of `key` now.
-
-        If this node is an owner, it also merges the copy into its own. The cluster's last member
-        does only that.
+        These are the owners that have left and, if this node is leaving, those that are down or
+        refuse their hints.
         """
         view = self._view
-        me = self._view.me
-        places = view.placements(key, 0, self._members.up - {me})
-        if not places and self._members.others:  # wait until another member is up
+        if not self._hints.hint_counts or not self._is_member:
             return []
-        if me in view.replicas(view.partition_of(key)):
-            # If the local copy is corrupt, a fallback in `places` stores a hint for this node.
-            with suppress(CorruptData):
-                self._local.replica.merge(key, siblings, durable=True)
-                if not places:
-                    self._hints.drop(disk_key)
+        leaves = view.me in view.table.leaving and not self._is_owner()
+        awaited = self._members.up.difference(self._hints.refusals) if leaves else view.members
+        return [owner for owner in self._hints.hint_counts if owner not in awaited]
+
+    def _reroute_hints(self, now: float) -> list[Envelope]:
+        """Relay the next batch of each owner's undeliverable hints, if it is due."""
+        for owner, relay in list(self._rerouting.items()):
+            if relay.has_ended and relay.due_at <= now:
+                del self._rerouting[owner]
+                self._hints.forget_unreadable(owner)
+        for owner in self._undeliverable():
+            if owner not in self._rerouting:
+                span = hint_range(owner)
+                self._rerouting[owner] = Relay(self._node, span, self._local, self._hints.drop)
         sent: list[Envelope] = []
-        sent_record = record.of_siblings(siblings)
-        for place in places:
-            id = self._next_id()
-            self._sent[id] = disk_key, stored
-            copies = StoreCopies(id, ((key, sent_record),), hint_for=place.hint_for or "")
-            sent.append(Envelope(me, place.node, copies))
+        for relay in self._rerouting.values():
+            if relay.due_at <= now:
+                sent += relay.advance(partial(self._reroute_slice, relay), now)
         return sent
 
-    def _on_stored(self, id: int, now: float) -> None:
-        """Handle an acknowledgement, and drop the copy or hint if no others are awaited for it."""
-        disk_key, stored = self._sent.pop(id)
-        if any(other == disk_key for other, _ in self._sent.values()):
-            return
-        if self._staging.get(disk_key) != stored:
-            return  # a newer write was merged into it meanwhile
-        if disk_key.startswith(HINTS[0]):
-            self._hints.drop(disk_key)
-        else:
-            self._drop_copy(disk_key)
-        if not self._sent:
-            self._work_at = now + self._admission.rest_s(now - self._sent_at)
+    def _reroute_slice(self, relay: Relay) -> Iterator[Envelope]:
+        for number, (disk_key, _) in enumerate(relay.outlines()):
+            if number == self._settings.handoff_batch or relay.is_batch_full:
+                return
+            yield from relay.send(disk_key, owner_and_key_of_hint(disk_key)[1])
 
     # Leaving -------------------------------------------------------------------------------------
 

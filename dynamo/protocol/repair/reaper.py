@@ -22,11 +22,14 @@ If an owner misses the request to drop a tombstone, anti-entropy restores it on 
 harmless. The ring state must not change between the checks and the drop. A disk that is restored
 from a copy older than the delete brings the deleted value back.
 
+A full owner refuses large expired values. So it may agree without having a copy of such a value,
+and the next owner reaps its partitions too.
+
 The reaper works in slices, with up to `BATCH` keys in a message.
 """
 
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple
 
@@ -48,6 +51,7 @@ from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.replica.tombstones import TombstoneEntry, Tombstones, expires_at
 from dynamo.protocol.replica.trees import digest_of
 from dynamo.values.cluster import Phase
+from dynamo.values.ring import RECORDS
 from dynamo.values.versions import EMPTY
 
 BATCH = 256
@@ -98,6 +102,8 @@ class Reaper(Requester):
         self._bootstrap = bootstrap
         self._records = records
         self._incarnation = node.incarnation
+        self.refuses_copies: Callable[[str], bool] = lambda peer: False
+        """Returns whether a peer seems to be full, and so may lack keys that are to be reaped."""
         self.reaped = 0
         """Number of copies that this node has reaped since it started."""
         self._waiting: dict[int, int] = {}
@@ -152,11 +158,15 @@ class Reaper(Requester):
         return self._view.table.members
 
     def _next_partition(self, partition: int) -> _Position | None:
-        """Return the start of the next partition of which this node is first owner, or None."""
-        mine = self._view.ring.held_by(self._view.me, 1)
+        """Return the start of the next partition that this node reaps, or None."""
+        mine = [p for p in self._view.local_partitions if self._reaper_of(p) == self._view.me]
         self._waiting = {p: count for p, count in self._waiting.items() if p in mine}
         following = next((p for p in mine if p > partition), None)
         return None if following is None else _Position(following, "")
+
+    def _reaper_of(self, partition: int) -> str:
+        owners = self._view.ring.partition_owners(partition, self._view.ring.n)
+        return next((owner for owner in owners if not self.refuses_copies(owner)), "")
 
     def _end_pass(self, now: float) -> list[Envelope]:
         self._position = None
@@ -282,7 +292,7 @@ class Reaper(Requester):
             key
             for key, digest in request.items
             if self._has_expired(request.expire_at.get(key, 0.0))
-            and self._can_reap(key, digest, is_owner)
+            and self._can_reap(key, digest, is_owner and not self._has_refused(key, request))
         )
 
     def _has_expired(self, at: float) -> bool:
@@ -294,6 +304,14 @@ class Reaper(Requester):
         if copy is None or self._hints.has_hint(key) or self._records.holds_back(key):
             return False
         return digest_of(copy) == digest if is_owner else not copy.context
+
+    def _has_refused(self, key: str, request: CheckTombstones) -> bool:
+        """Return whether this node lacks an expired value because its disk is full.
+
+        Paxos records are excluded, because reaping a proposal presumes that all owners store it.
+        """
+        is_excused = key in request.expire_at and not key.startswith(RECORDS)
+        return is_excused and bool(self._staging.full) and self._replica.read_outline(key) == EMPTY
 
     def _on_reap(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         request: ReapTombstones = envelope.message  # type: ignore[assignment]

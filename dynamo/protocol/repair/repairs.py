@@ -6,6 +6,7 @@ little more for a hundred small copies than for one. The copies in flight are li
 and to as many as a node handles in a few milliseconds, because other requests wait that long.
 
 A corrupt copy, here or at the peer, does not keep the others of its batch from being repaired.
+Nor does a full disk: a peer that has refused values is still sent tombstones and expired values.
 """
 
 from collections import deque
@@ -16,8 +17,6 @@ from dynamo.disk import record
 from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import (
     Envelope,
-    ErrorReason,
-    ErrorReply,
     FetchCopies,
     FetchCopiesReply,
     Message,
@@ -27,8 +26,10 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.replica.trees import Trees
+from dynamo.protocol.requests.pending import is_corrupt
 from dynamo.protocol.settings import Settings
-from dynamo.values.versions import Siblings, reconcile, values_bytes
+from dynamo.values.hashtree import KeyDifferences
+from dynamo.values.versions import Siblings, as_of, reconcile, values_bytes
 
 BATCH_KEYS = 128
 """The maximum number of keys in a batch. That many small copies cost each node 1 to 2 ms."""
@@ -50,6 +51,8 @@ class LocalSide(NamedTuple):
     request_scrub: Callable[[int], None]
     """Called with a partition in which an index entry was wrong."""
     admission: Controller
+    wall: Callable[[], float]
+    is_full: bool
 
 
 class _Batch(NamedTuple):
@@ -63,24 +66,30 @@ class _Batch(NamedTuple):
 class Repairs:
     """Fetches and pushes the copies that differ from `peer`'s, one partition at a time."""
 
-    def __init__(self, local: LocalSide, peer: str) -> None:
+    def __init__(self, local: LocalSide, peer: str, *, push_only: bool) -> None:
         self.repaired = 0
         """Number of stale or missing copies that were repaired, on both nodes."""
         self.complete = True
-        """False if a copy of this partition could not be fetched or pushed."""
+        """False if a copy of this partition could not be fetched or, with `push_only`, pushed."""
         self._local = local
         self._peer = peer
         self._partition = 0
         self._waiting: deque[_Batch] = deque()
         self._in_flight: dict[int, tuple[_Batch, Envelope]] = {}
         """Unanswered requests by id, each with its batch."""
+        self._push_only = push_only
         self._may_push = True
+        self.is_refused = False
+        """Whether the peer has refused a push, after which it is only sent deletes."""
+        self._stale: set[str] = set()
+        """The keys queued for a push of which the peer has an older copy, rather than none."""
         self._copy_bytes = INITIAL_COPY_BYTES
         """Moving average of the size of a copy."""
 
     def begin(self, partition: int) -> None:
         """Start on a new partition. All requests for the previous one must have been answered."""
         self._partition = partition
+        self._stale = set()
         self.complete = True
 
     def continue_from(self, interrupted: "Repairs") -> None:
@@ -88,10 +97,22 @@ class Repairs:
         self._partition = interrupted._partition
         self.complete = interrupted.complete
         self._waiting = interrupted._waiting
+        self._stale = interrupted._stale
         self._copy_bytes = interrupted._copy_bytes
 
-    def add(self, keys: Sequence[str], *, fetch: bool) -> None:
-        """Queue `keys` for repair, by fetching the peer's copies or else by pushing ours."""
+    def add(self, differing: KeyDifferences) -> bool:
+        """Queue the differing keys that can be repaired, and return whether there were any."""
+        queued = len(self._waiting)
+        if differing.missing_here and not self._push_only:
+            if self._local.is_full:  # these copies would replace nothing, so they free no space
+                self.complete = False
+            else:
+                self._add_last(differing.missing_here, fetch=True)
+        self._add_last(differing.different, fetch=not self._push_only)
+        self._add_last(differing.missing_there, fetch=False)
+        return len(self._waiting) > queued
+
+    def _add_last(self, keys: Sequence[str], *, fetch: bool) -> None:
         for start in range(0, len(keys), BATCH_KEYS):
             self._waiting.append(_Batch(tuple(keys[start : start + BATCH_KEYS]), fetch))
 
@@ -135,15 +156,13 @@ class Repairs:
             self.repaired += len(batch.keys)
         elif isinstance(message, FetchCopiesReply) and message.siblings:
             self._merge_fetched(batch, message.siblings)
-        else:
+        elif batch.fetch:
             self.complete = False
-            corrupt = isinstance(message, ErrorReply) and message.reason is ErrorReason.CORRUPT
-            if not corrupt:  # the peer accepts no writes
-                self._may_push = False
-            elif batch.fetch:
-                # The peer's first copy is corrupt, so fetch the rest again. A push needs no retry,
-                # because the peer has stored all the other copies.
+            if is_corrupt(message):  # only the peer's first copy is corrupt
                 self._add_first(batch.keys[1:], fetch=True)
+        else:  # a full or corrupt peer has stored all copies that it can, so there is no retry
+            self.is_refused |= not is_corrupt(message)
+            self.complete &= not self._push_only
 
     @property
     def _window(self) -> int:
@@ -172,6 +191,11 @@ class Repairs:
             if size_bytes >= WINDOW_BYTES:
                 self._add_first(keys[place:], fetch=False)
                 break
+            is_wanted = not self.is_refused or self._suits_full_peer(key)
+            self._stale.discard(key)
+            if not is_wanted:
+                self.complete &= not self._push_only
+                continue
             own = self._read_local(key)
             if own is None or not own.context:  # corrupt, or an index entry without a copy
                 continue
@@ -183,11 +207,20 @@ class Repairs:
         batch = _Batch(tuple([key for key, _ in copies]), fetch=False)
         return self._ask(batch, StoreCopies(self._local.next_id(), tuple(copies)))
 
+    def _suits_full_peer(self, key: str) -> bool:
+        """Return whether a copy is a tombstone, or may delete a value that the peer stores."""
+        outline = self._local.replica.read_outline(key)
+        if outline is None:
+            return False
+        deletes = any(v.value is None for v in as_of(outline, self._local.wall()).versions)
+        return not outline.values or (deletes and key in self._stale)
+
     def _merge_fetched(self, batch: _Batch, copies: tuple[Siblings, ...]) -> None:
         """Merge the peer's copies, and queue a push for each key where the peer was behind."""
         self._add_first(batch.keys[len(copies) :], fetch=True)
         fetched = zip(batch.keys, copies)
         stale = [key for key, theirs in fetched if self._merge_from_peer(key, theirs)]
+        self._stale.update(stale)
         self._add_first(tuple(stale), fetch=False)
 
     def _merge_from_peer(self, key: str, theirs: Siblings) -> bool:
@@ -198,7 +231,9 @@ class Repairs:
             return False
         self._learn_size(theirs)
         merged = reconcile([own, theirs]) if own.context else theirs
-        if merged != own:
+        if not self._local.replica.has_space_for(key, theirs):
+            self.complete = False
+        elif merged != own:
             self._local.replica.merge(key, theirs, durable=True)
             self.repaired += 1
         return merged != theirs

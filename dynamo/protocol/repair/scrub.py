@@ -5,7 +5,7 @@ index entry in it. The scrub also builds the index of a disk from an older versi
 Until then other nodes can't compare the partitions. It does not search for entries without a copy:
 an exchange removes those that it finds. At the end the partition's tree is hashed anew.
 
-If a scan can't get past corrupt data, the scrub takes the remaining keys from the index, and reads
+If a scan meets a corrupt block, the scrub takes the block's keys from the index, and reads
 their copies one by one. Those that can't be read are reported as corrupt.
 """
 
@@ -25,10 +25,12 @@ from dynamo.disk.contract import (
     partition_of_scrubbed,
     scrubbed_key,
 )
+from dynamo.disk.readable import readable
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext
 from dynamo.protocol.messages import Envelope
 from dynamo.protocol.replica.trees import Trees
+from dynamo.values.versions import droppable_at
 
 SLICE_COPIES = 256
 SLICE_BYTES = 1 << 20
@@ -48,11 +50,11 @@ class _Pass(NamedTuple):
     requested: bool
     """True if an index entry was wrong or missing, False in the regular scrub."""
     after: str = ""
-    """The last key that was read."""
+    """The key after which the scan continues. With `named`, "" means that no key follows."""
     copies: int = 0
     """Number of copies read."""
     named: tuple[str, ...] | None = None
-    """The unread keys, taken from the index, if corrupt data has stopped the disk scan."""
+    """The unread keys of the corrupt block that has stopped the scan, taken from the index."""
 
 
 class Scrub:
@@ -67,6 +69,7 @@ class Scrub:
         self._partitions = node.view.partitions
         self._interval_s = node.settings.scrub_interval_s or math.inf
         self._wall = node.wall
+        self._clock_slack_s = node.settings.clock_slack_s
         self._admission = node.admission
         self.when_damaged: list[Callable[[str], None]] = []
         """Called with the key of each copy that fails its checksum."""
@@ -172,10 +175,19 @@ class Scrub:
                 if copies >= SLICE_COPIES or size_bytes >= SLICE_BYTES:
                     return current._replace(after=key, copies=current.copies + copies)
         except CorruptData:
-            named = sorted(name for name in self._trees.keys(current.partition) if name > key)
-            return current._replace(copies=current.copies + copies, named=tuple(named))
+            return self._around_block(current._replace(after=key, copies=current.copies + copies))
         self._end(current.partition)
         return None
+
+    def _around_block(self, current: _Pass) -> _Pass:
+        """Plan to look up the keys of a corrupt block, and then to resume the scan behind it."""
+        span = copy_range(current.partition, "", current.after)
+        behind = (key_of_copy(key) for key, _ in readable(self._staging.disk.outlines, *span))
+        end = next(behind, "")
+        named = sorted(key for key in self._trees.keys(current.partition) if key > current.after)
+        if end:
+            named = [key for key in named if key < end] + [end]
+        return current._replace(after=end, named=tuple(named))
 
     def _read_named(self, current: _Pass, named: tuple[str, ...]) -> _Pass | None:
         """Check the next slice by looking up each key, because corrupt data stopped the scan."""
@@ -195,6 +207,8 @@ class Scrub:
                 break
         if looked_up:
             return current._replace(copies=current.copies + looked_up, named=named[looked_up:])
+        if current.after:
+            return current._replace(named=None)
         self._end(current.partition)
         return None
 
@@ -207,6 +221,8 @@ class Scrub:
             self._report_corrupt(key)
             return
         self.fixed_entries += self._trees.fix_entry(partition, key, siblings)
+        if droppable_at(siblings) + self._clock_slack_s <= self._wall():
+            self._staging.delete(disk_key)  # its entry in the expiry index may be unreadable
 
     def _report_corrupt(self, key: str) -> None:
         for callback in self.when_damaged:

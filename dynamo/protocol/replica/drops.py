@@ -10,11 +10,10 @@ Each step of the node sweeps one slice, and several sweeps take turns. A restart
 import math
 from collections import deque
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 
 from dynamo.disk import contract, record
-from dynamo.errors import CorruptData
+from dynamo.disk.readable import readable
 from dynamo.protocol.component import NodeContext
 from dynamo.protocol.messages import (
     DropEphemeral,
@@ -114,17 +113,17 @@ class Drops:
         """
         end = ranges[-1][1]
         start, stop = ranges.popleft()
-        with suppress(CorruptData):  # skip the rest of an unreadable range
-            for number, (disk_key, outline) in enumerate(self._staging.disk.outlines(start, end)):
-                if disk_key >= stop:
-                    end = disk_key
-                    break
-                if number == limit:
-                    ranges.appendleft((disk_key, stop))
-                    return
-                yield disk_key, outline
-            while ranges and ranges[0][1] <= end:
-                ranges.popleft()
+        records = readable(self._staging.disk.outlines, start, end)
+        for number, (disk_key, outline) in enumerate(records):
+            if disk_key >= stop:
+                end = disk_key
+                break
+            if number == limit:
+                ranges.appendleft((disk_key, stop))
+                return
+            yield disk_key, outline
+        while ranges and ranges[0][1] <= end:
+            ranges.popleft()
 
     def _drop_if_ephemeral(self, disk_key: bytes, outline: bytes) -> bool:
         """Drop a copy or hint if it is ephemeral, and return whether it was dropped.

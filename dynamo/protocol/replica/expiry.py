@@ -10,7 +10,8 @@ import math
 from collections.abc import Callable, Iterable, Iterator
 
 from dynamo.disk import record
-from dynamo.disk.contract import EXPIRIES, expiry_key, until_corrupt, when_and_copy_of_expiry
+from dynamo.disk.contract import EXPIRIES, expiry_key, when_and_copy_of_expiry
+from dynamo.disk.readable import readable
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import CorruptData
 from dynamo.protocol.admission.controller import Controller
@@ -102,9 +103,9 @@ class Expiry:
     def _entries(self) -> Iterator[tuple[float, bytes, bytes]]:
         """Yield each index entry's expiry time, its disk key and its copy's disk key, by time.
 
-        The scan ends at corrupt data, so unreadable entries remain on disk.
+        Entries in a corrupt block are skipped. The scrub drops their copies.
         """
-        for entry_key, _ in until_corrupt(self._staging.disk.scan(self._start, EXPIRIES[1])):
+        for entry_key, _ in readable(self._staging.disk.scan, self._start, EXPIRIES[1]):
             when, copy_key = when_and_copy_of_expiry(entry_key)
             yield when, entry_key, copy_key
 

@@ -55,6 +55,9 @@ The merged copy must still fit in a message (`dynamo.net.wire.REFUSED_BYTES`). D
 owners can't see each other's siblings, so each owner accepts only 1/N of this size.
 """
 
+EXPIRED_BYTES = 1024
+"""How much expired values may enlarge a copy on a full disk, whose reserve is for deletes."""
+
 
 class StagedWrite(msgspec.Struct, frozen=True):
     """What a node has written for one item of a put."""
@@ -238,11 +241,23 @@ class Replica:
         return copy.siblings
 
     def has_space_for(self, key: str, siblings: Siblings) -> bool:
-        """Return False if the disk is full and merging `siblings` would add a value to it."""
+        """Return False if the disk is full and merging `siblings` would add a value to it.
+
+        Expired values are accepted like tombstones, so that the owners can agree to reap the key.
+        """
         if not self._staging.full or key in self._reserved_keys:
             return True
         context = (self.read_outline(key) or versions.EMPTY).context
-        return all(v.value is None or versions.knows(context, v) for v in siblings.versions)
+        added = Siblings({}, tuple(v for v in siblings.versions if not versions.knows(context, v)))
+        if not versions.is_deleted(added, self._wall()):
+            return False
+        if versions.values_bytes(added) <= EXPIRED_BYTES:
+            return True
+        own = self.read(key) or versions.EMPTY
+        merged = versions.reconcile([own, siblings])
+        is_skipped = versions.droppable_at(siblings) <= self._wall()  # see `merge`
+        growth_bytes = versions.values_bytes(merged) - versions.values_bytes(own)
+        return is_skipped or growth_bytes <= EXPIRED_BYTES
 
     def replace_corrupt(self, key: str, siblings: Siblings) -> None:
         """Replace a corrupt copy by `siblings`, the merged copy of the other replicas."""

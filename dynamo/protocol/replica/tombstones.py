@@ -11,7 +11,8 @@ from collections.abc import Iterator
 import msgspec
 
 from dynamo.disk import record
-from dynamo.disk.contract import key_of_copy, tombstone_key, tombstone_range, until_corrupt
+from dynamo.disk.contract import key_of_copy, tombstone_key, tombstone_range
+from dynamo.disk.readable import readable
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import UNDECODABLE, CorruptData
 from dynamo.values import versions
@@ -68,11 +69,11 @@ class Tombstones:
     def read(self, partition: int, after: str) -> Iterator[tuple[str, TombstoneEntry]]:
         """Yield a partition's entries in key order, starting after the key `after`.
 
-        A corrupt entry is yielded as a fresh entry that has passed no checks.
+        A corrupt entry is yielded as a fresh entry that has passed no checks. Entries in a corrupt
+        block are skipped, so their copies are not reaped.
         """
-        for disk_key, sealed in until_corrupt(
-            self._staging.disk.scan(*tombstone_range(partition, after))
-        ):
+        entries = readable(self._staging.disk.scan, *tombstone_range(partition, after))
+        for disk_key, sealed in entries:
             yield key_of_copy(disk_key), _decode_entry(sealed)
 
 

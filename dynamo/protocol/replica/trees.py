@@ -12,6 +12,9 @@ A node that stops saves its trees (`dynamo.protocol.replica.saved_trees`). They 
 only after a crash or a failed commit, and after each scrub, because damage changes a disk without a
 write.
 
+A partition whose index has a corrupt block is compared by a `MemoryIndex` instead, because a peer
+would take the readable part of the index for the whole partition.
+
 Purely ephemeral copies are not in the index: anti-entropy doesn't repair them.
 """
 
@@ -23,18 +26,14 @@ from operator import itemgetter
 
 import msgspec
 
-from dynamo.disk.contract import (
-    Write,
-    index_key,
-    index_range,
-    segment_and_key_of_index,
-    until_corrupt,
-)
+from dynamo.disk.contract import Write, index_key, index_range, segment_and_key_of_index
+from dynamo.disk.readable import readable
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import CorruptData
 from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Envelope
 from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.memory_index import MemoryIndex
 from dynamo.values import versions
 from dynamo.values.hashing import hash_function
 from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of, segment_of
@@ -92,6 +91,7 @@ class Trees:
         """The next segment to hash for each partition being hashed, oldest request first."""
         self._staged: dict[bytes, _StagedEntry] = {}
         """The entries that this step changes, by disk key."""
+        self._memory_indexes: dict[int, MemoryIndex] = {}
         self._outdated: set[int] = set()
         self._work_at = -math.inf
         self.idle_until = math.inf
@@ -121,8 +121,11 @@ class Trees:
         """Make the index entry of `key` match `siblings`, and return whether it was wrong."""
         indexed = siblings.context and not versions.is_ephemeral(siblings)
         digest = digest_of(siblings) if indexed else None
+        segment = segment_of(key)
+        memory = self._memory_indexes.get(partition)
+        is_stale = memory and memory.is_built and memory.get(segment, key.encode()) != digest
         with suppress(CorruptData):
-            if self._staging.get(index_key(partition, segment_of(key), key)) == digest:
+            if self._staging.get(index_key(partition, segment, key)) == digest and not is_stale:
                 return False
         if indexed:
             self.add(partition, key, siblings, durable=False)
@@ -131,15 +134,21 @@ class Trees:
         return True
 
     def keys(self, partition: int) -> Iterator[str]:
-        """Return the keys in a partition's index, in no particular order."""
-        return (key.decode() for _, key, _ in self._scan(partition, 0, SEGMENTS))
+        """Return the readable keys in a partition's index on disk, in no particular order."""
+        entries = readable(self._staging.disk.scan, *index_range(partition, 0, SEGMENTS))
+        return (segment_and_key_of_index(disk_key)[1].decode() for disk_key, _ in entries)
+
+    def has_gaps(self, partition: int) -> bool:
+        """Return whether corrupt blocks may hide some of a partition's keys from comparisons."""
+        return partition in self._memory_indexes and self._memory_indexes[partition].has_gaps
 
     def entries(
         self, partition: int, segments: Iterable[int]
     ) -> Iterator[tuple[int, dict[str, bytes]]]:
         """Yield each segment with its keys and their digests, read from disk.
 
-        Adjacent segments are read in one scan, lazily.
+        Adjacent segments are read in one scan, lazily. Raises `CorruptData` if the index must
+        be rebuilt first.
         """
         for _, run in groupby(enumerate(segments), key=lambda placed: placed[1] - placed[0]):
             adjacent = [segment for _, segment in run]
@@ -156,14 +165,23 @@ class Trees:
         yield from ((empty, {}) for empty in range(next_segment, stop))
 
     def _scan(self, partition: int, first: int, stop: int) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield the segment, key and digest of each index entry on disk, in order.
+        """Yield the segment, key and digest of each index entry, in the order of the segments."""
+        if partition in self._memory_indexes:
+            yield from self._memory_indexes[partition].scan(first, stop)
+            return
+        try:
+            for disk_key, digest in self._staging.disk.scan(*index_range(partition, first, stop)):
+                yield *segment_and_key_of_index(disk_key), digest
+        except CorruptData:
+            self._replace_index(partition)
+            raise
 
-        The scan ends early at corrupt data. This node's tree then differs from its peers' trees,
-        so no peer assumes that this node stores the remaining copies.
-        """
-        entries = self._staging.disk.scan(*index_range(partition, first, stop))
-        for disk_key, digest in until_corrupt(entries):
-            yield *segment_and_key_of_index(disk_key), digest
+    def _replace_index(self, partition: int) -> None:
+        """Begin to build a `MemoryIndex` for a partition, and then a new tree."""
+        self.forget(partition)
+        self._memory_indexes[partition] = MemoryIndex(self._staging.disk, partition, digest_of)
+        self._trees[partition] = HashTree()
+        self.hash_anew(partition)
 
     # The trees -----------------------------------------------------------------------------------
 
@@ -201,6 +219,7 @@ class Trees:
         self._trees.pop(partition, None)
         self._complete.discard(partition)
         self._hashing.pop(partition, None)
+        self._memory_indexes.pop(partition, None)
 
     def end_step(self) -> None:
         """Apply the staged index entries to the trees.
@@ -213,15 +232,19 @@ class Trees:
                 partition = entry.partition
                 if partition in self._complete or entry.segment < self._hashing.get(partition, 0):
                     self._replace_entry(disk_key, entry)
+                if partition in self._memory_indexes:
+                    self._memory_indexes[partition].set(entry.segment, entry.key, entry.digest)
         self._staged.clear()
         self._outdated.clear()
 
     def _replace_entry(self, disk_key: bytes, new: _StagedEntry) -> None:
+        memory = self._memory_indexes.get(new.partition)
+        disk = self._staging.disk
         try:
-            old_digest = self._staging.disk.get(disk_key)
+            old_digest = memory.get(new.segment, new.key) if memory else disk.get(disk_key)
         except CorruptData:
-            old_digest = None
-            self.hash_anew(new.partition)
+            self._replace_index(new.partition)
+            return
         if old_digest != new.digest:
             for digest in old_digest, new.digest:
                 if digest is not None:
@@ -229,7 +252,8 @@ class Trees:
 
     def saved(self) -> list[Write]:
         """Return the writes that save the trees at shutdown. All steps must be committed."""
-        hashed = {p: tree for p, tree in self._trees.items() if p not in self._hashing}
+        unsaved = {*self._hashing, *self._memory_indexes}
+        hashed = {p: tree for p, tree in self._trees.items() if p not in unsaved}
         return saved_trees.writes(hashed)
 
     # Hashing -------------------------------------------------------------------------------------
@@ -254,7 +278,13 @@ class Trees:
             self._work_at = now + PAUSE_S
             left = SLICE // self.slowdown
             while self._hashing and left > 0:
-                left -= self._hash(next(iter(self._hashing)), left) + SCAN_COST
+                partition = next(iter(self._hashing))
+                memory = self._memory_indexes.get(partition)
+                if memory and not memory.is_built:
+                    memory.build(left)
+                    break
+                with suppress(CorruptData):  # `_scan` has begun to replace the index
+                    left -= self._hash(partition, left) + SCAN_COST
         self.idle_until = self.next_wake()
         return []
 

@@ -27,7 +27,7 @@ from dynamo.protocol.requests.pending import (
     is_overdue,
     is_read_only,
 )
-from dynamo.protocol.requests.quorum import Owners, WriteQuorum
+from dynamo.protocol.requests.quorum import Owners, WriteQuorum, unasked
 from dynamo.values.ring import Placement
 from dynamo.values.versions import Siblings, is_ephemeral
 
@@ -39,8 +39,10 @@ class PendingPut(PendingRequest):
     its copy is in flight. So the put stays pending after the reply, until every owner has
     stored the copy or has a hint waiting for it.
 
-    A node with a read-only disk is treated as down for this put. So is a node whose disk hangs,
-    but the copy is resent to that node for as long as the quorum is incomplete.
+    An owner with a read-only disk, and a fallback that refuses for any reason, are treated as down
+    for this put. So is an owner whose disk hangs, but the copy is resent to that owner for as long
+    as the quorum is incomplete. An owner that refuses for another reason, such as a full queue, is
+    only asked again, because gets could miss a put that relies on fallbacks.
     """
 
     def __init__(self, ctx: RequestContext) -> None:
@@ -53,10 +55,12 @@ class PendingPut(PendingRequest):
         All keys have the same owners when the put begins, but a ring change can separate them.
         """
         self._quorum = WriteQuorum(self._preference_lists())
-        self._asked: dict[tuple[str, str], None] = {}
-        """An ordered set of (node, hint_for) for the copies sent. `hint_for` is "" for owners."""
+        self._asked: list[Placement] = []
+        """The owners and fallbacks to which the copy was sent, except fallbacks that failed."""
         self._refusals: dict[str, str] = {}
-        """Read-only nodes, each with its reason."""
+        """Read-only owners and refusing fallbacks, each with its reason."""
+        self._busy: dict[str, str] = {}
+        """Owners whose refusal is presumably temporary, each with its reason."""
         self._corrupt: set[str] = set()
         """Owners whose own copy is corrupt. They refuse the put until repaired, so it is resent."""
         self._hung: dict[str, str] = {}
@@ -106,7 +110,7 @@ class PendingPut(PendingRequest):
             return self._end(self._ctx.answer(refusal))
         # The local copy can count towards W now, because the driver commits it before replying.
         self._quorum.add(self._ctx.me)
-        self._asked[self._ctx.me, ""] = None
+        self._asked.append(Placement(self._ctx.me))
         self.wake_at = self._ctx.next_wake(now)
         return self._send_to_new_nodes() + self._answer_or_end()
 
@@ -116,16 +120,24 @@ class PendingPut(PendingRequest):
             self._quorum.add(envelope.sender, envelope.message.hint_for)
             self._corrupt.discard(envelope.sender)
             self._hung.pop(envelope.sender, None)
+            self._busy.pop(envelope.sender, None)
             return self._answer_or_end() + self._fail_if_unreachable(now)
-        if is_read_only(envelope.message):
-            self._refusals[envelope.sender] = envelope.message.detail
-            return self._use_fallback(envelope.sender) + self._fail_if_unreachable(now)
-        if is_overdue(envelope.message):
-            self._hung[envelope.sender] = envelope.message.detail
-            return self._use_fallback(envelope.sender)
-        if is_corrupt(envelope.message):
-            self._corrupt.add(envelope.sender)
-            return self._use_fallback(envelope.sender) + self._fail_if_corrupt()
+        if isinstance(envelope.message, ErrorReply):
+            return self._on_refusal(envelope.sender, envelope.message, now)
+        return []
+
+    def _on_refusal(self, node: str, refusal: ErrorReply, now: float) -> list[Envelope]:
+        is_fallback = any(place.node == node and place.hint_for for place in self._asked)
+        if is_fallback or is_read_only(refusal):
+            self._refusals[node] = refusal.detail
+            return self._use_fallback(node) + self._fail_if_unreachable(now)
+        if is_overdue(refusal):
+            self._hung[node] = refusal.detail
+            return self._use_fallback(node)
+        if is_corrupt(refusal):
+            self._corrupt.add(node)
+            return self._use_fallback(node) + self._fail_if_corrupt()
+        self._busy[node] = refusal.detail
         return []
 
     def on_lost(self, member: str, now: float) -> Iterable[Envelope]:
@@ -164,9 +176,7 @@ class PendingPut(PendingRequest):
 
     def _use_fallback(self, member: str) -> list[Envelope]:
         """Send the copy to the next fallback, if any, because `member` will not store it."""
-        for node, hint_for in list(self._asked):
-            if node == member and hint_for:  # a failed fallback: let another node take its hint
-                del self._asked[node, hint_for]
+        self._asked = [place for place in self._asked if place.node != member or not place.hint_for]
         return self._send_to_new_nodes() + self._answer_or_end()
 
     def _fail_if_unreachable(self, now: float) -> list[Envelope]:
@@ -204,7 +214,7 @@ class PendingPut(PendingRequest):
         return self._ctx.cannot_reach(quorum.missing(places), down, now)
 
     def _quorum_failed(self, now: float) -> Envelope:
-        refusals = self._refusals | self._hung | corrupt_on(self._corrupt)
+        refusals = self._busy | self._refusals | self._hung | corrupt_on(self._corrupt)
         return self._ctx.quorum_failed(*self._quorum.shortfall(self._writable), now, refusals)
 
     def on_wake(self, now: float) -> Iterable[Envelope]:
@@ -219,18 +229,10 @@ class PendingPut(PendingRequest):
 
     def _send_to_new_nodes(self) -> list[Envelope]:
         """Send the copy to each owner or fallback that should store it and has not been asked."""
-        sent = []
-        for place in self._placements(self._writable):
-            hint_for = place.hint_for or ""
-            if (place.node, hint_for) in self._asked or self._has_fallback(hint_for):
-                continue
-            self._asked[place.node, hint_for] = None
-            sent.append(self._copy_for(place.node, hint_for))
-        return sent
-
-    def _has_fallback(self, owner: str) -> bool:
-        """Return whether the copy has been sent to a fallback for `owner`."""
-        return owner != "" and any(hint_for == owner for _, hint_for in self._asked)
+        writable = self._writable
+        places = unasked(self._placements(writable), self._asked, writable)
+        self._asked += places
+        return [self._copy_for(place.node, place.hint_for or "") for place in places]
 
     def _write(self) -> ErrorReply | None:
         """Stage the local write and keep the copies for replication. Return an error if refused."""

@@ -119,6 +119,32 @@ class WriteQuorum:
         return owners.domains.extended(stored, fallbacks)
 
 
+def unasked(
+    places: Sequence[Placement], asked: Collection[Placement], writable: Collection[str]
+) -> list[Placement]:
+    """Return the `places` of a write that must still be sent the copy, given those already `asked`.
+
+    A fallback counts only once towards W. So a fallback that already stands in for an owner keeps
+    that role, and an owner that fails later is given an unused fallback.
+
+    >>> unasked([Placement("d", "b"), Placement("e", "c")], [Placement("d", "c")], "ade")
+    [Placement(node='e', hint_for='b')]
+    """
+    fallbacks = {place.hint_for: place.node for place in asked if place.hint_for}
+    new = []
+    for place in places:
+        if not place.hint_for:
+            if place not in asked and place not in new:
+                new.append(place)
+        elif place.hint_for not in fallbacks:
+            used = [node for owner, node in fallbacks.items() if owner not in writable]
+            unused = (other.node for other in places if other.hint_for and other.node not in used)
+            if node := next(unused, ""):
+                fallbacks[place.hint_for] = node
+                new.append(Placement(node, place.hint_for))
+    return new
+
+
 class ReadQuorum:
     """Collects copies of `keys` until there are enough to answer, and finds stale replicas."""
 

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from dynamo.disk.contract import HINTS, MemoryDisk, Write, hint_key
 from dynamo.protocol.messages import (
     Envelope,
@@ -78,6 +80,22 @@ def test_a_lost_substitute_is_replaced_by_the_next() -> None:
     [hinted, _] = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0, w=3))
     other = ({"n4", "n5"} - {SUBSTITUTE}).pop()
     assert stores(bench.hears(RequestLost(hinted.message.id), sender=SUBSTITUTE)) == [(other, "n2")]
+
+
+@pytest.mark.parametrize("reason", ErrorReason)
+def test_next_fallback_is_tried_after_any_refusal(reason: ErrorReason) -> None:
+    bench = coordinator()
+    bench.hears(RequestLost(99), sender="n2")
+    [hinted, _] = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0, w=3))
+    assert stores(bench.hears(ErrorReply(hinted.message.id, reason), sender="n4")) == [("n5", "n2")]
+
+
+@pytest.mark.parametrize(("first", "second"), [("n2", "n3"), ("n3", "n2")])
+def test_each_failed_owner_has_its_own_fallback(first: str, second: str) -> None:
+    bench = coordinator()
+    id = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0, w=3))[0].message.id
+    assert stores(bench.hears(RequestLost(id), sender=first)) == [("n4", first)]
+    assert stores(bench.hears(RequestLost(id), sender=second)) == [("n5", second)]
 
 
 def test_a_put_ends_without_a_hint_if_no_substitute_is_up() -> None:
@@ -159,6 +177,19 @@ def test_a_copy_that_has_changed_under_way_is_kept_and_delivered_too() -> None:
     assert hints(bench) == []
 
 
+def test_late_acknowledgement_counts_only_for_the_copy_that_was_sent() -> None:
+    bench = substitute()
+    bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
+    [first] = bench.hears(Pong(1), sender="n2")
+    bench.hears(store_copies(6, ((KEY, BESIDE),), hint_for="n2"), sender="n3")
+    assert bench.at(100.0) == [first]
+    [second] = acknowledge(bench, [first, first])
+    assert first_copy(second.message) == reconcile([NEW, BESIDE])
+    assert bench.at(200.0) == [second]
+    acknowledge(bench, [second])
+    assert hints(bench) == []
+
+
 def test_hints_survive_a_restart_of_the_node_that_keeps_them() -> None:
     bench = substitute()
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
@@ -198,7 +229,7 @@ def test_a_batch_continues_the_scan_and_earlier_keys_follow_at_its_end() -> None
     bench.hears(store_copies(9, (("early", NEW),), hint_for="n2"), sender="n1")
     while batch := acknowledge(bench, batch):
         keys.append([one.message.copies[0][0] for one in batch])
-    assert keys == [["key2", "key3"], ["key4", "early"]]
+    assert keys == [["key2", "key3"], ["key4"], ["early"]]
     assert hints(bench) == []
 
 

@@ -104,12 +104,14 @@ def test_a_write_over_an_unreadable_entry_has_its_tree_hashed_anew(engine, tmp_p
             disk.get(index_key(4, segment_of(key), key))
         write(bench, [key], "w")
         assert saved_trees.tree_key(4) not in dict(bench.node.last_writes())
-        bench.at(1.0)
-        root = bench.node.trees.tree(4).root
-        bench.restart(2)
-        bench.node.trees.tree(4)
-        bench.at(2.0)
-        assert bench.node.trees.tree(4).root == root
+        sound = hashed(Bench())
+        write(sound, [f"further {number}" for number in range(3000)])
+        write(sound, [key], "w")
+        for incarnation in (2, 3):
+            while bench.node.trees.tree(4) is None:
+                bench.at(bench.now + 0.1)
+            assert bench.node.trees.tree(4).root == sound.node.trees.tree(4).root
+            bench.restart(incarnation)
 
 
 @pytest.mark.parametrize(

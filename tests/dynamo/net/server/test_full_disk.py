@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from dynamo.errors import DynamoError, QuorumFailed, ReadOnly
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
+from tests.cli.store.growing import Growing
 from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import DEADLINE_S, wait_until
@@ -279,6 +281,51 @@ def test_a_node_without_any_space_deletes_as_soon_as_it_has_a_little(
             assert client.get("key").value is None
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("plans", [[["n4", "n5"]], [["n4"], ["n5"]]], ids=["together", "in turn"])
+def test_adding_nodes_makes_a_full_cluster_writable_and_loses_nothing(
+    tmp_path: Path, plans: list[list[str]]
+) -> None:
+    with ExitStack() as stack:
+        for name, size_mib in {"n1": 170, "n2": 180, "n3": 190, "n4": 250, "n5": 250}.items():
+            volume = stack.enter_context(contextmanager(mounted)(Volume, tmp_path / "var" / name))
+            volume.run("mount", "-o", f"remount,size={size_mib}m", str(volume.folder))
+        cluster = Growing(tmp_path, "reserve_mb = 16")
+        stack.callback(cluster.down)
+        cluster.up()
+        config = cluster.config
+        client = stack.enter_context(Client(addresses(config)))
+
+        def full_nodes() -> list[str]:
+            return [name for name in ("n1", "n2", "n3") if why_read_only(client, config, name)]
+
+        def value_of(key: str) -> bytes:
+            return key.encode().ljust(MIB // 4)
+
+        keys = [f"piece {number}" for number in range(20)]
+        client.multi_put({key: value_of(key) for key in keys}, ttl_s=3600, ephemeral=True)
+        for w, full in (3, ["n1"]), (2, ["n1", "n2"]), (1, ["n1", "n2", "n3"]):
+            with pytest.raises((QuorumFailed, ReadOnly)):
+                for key in (f"w={w} {number}" for number in range(1000)):
+                    client.put(key, value_of(key), w=w)
+                    keys.append(key)
+            assert full_nodes() == full
+
+        for joining in plans:
+            for name in joining:
+                cluster.add(name)
+                cluster.up()
+                cluster.run("join", name)
+            cluster.run("commit", cluster.found("plan")["plan"])
+            cluster.settle()
+
+        wait_until(lambda: not full_nodes(), "the old nodes to accept writes")
+        for key in (f"later {number}" for number in range(20)):
+            client.put(key, value_of(key), w=3)
+            keys.append(key)
+        assert [key for key in keys if client.get(key, r=3).value != value_of(key)] == []
 
 
 def can_put(client: Client) -> bool:

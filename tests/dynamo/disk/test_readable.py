@@ -1,0 +1,53 @@
+"""`readable` returns everything before and behind a corrupt block."""
+
+from contextlib import closing
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from dynamo.disk.contract import COPIES, MemoryDisk, Write, copy_key
+from dynamo.disk.readable import readable
+from dynamo.errors import CorruptData
+from dynamo.simulation.bad_blocks import BadBlocks
+from tests.dynamo.disk.engines import ENGINES, engine_named
+
+KEYS = st.binary(min_size=1, max_size=4)
+
+
+@given(st.sets(KEYS, min_size=1), KEYS, KEYS, st.integers(0, 9), st.integers(1, 4))
+def test_only_the_keys_of_the_block_are_skipped(keys, start, stop, first, length):
+    disk = BadBlocks(MemoryDisk())
+    disk.commit([Write(key, b"value") for key in keys], sync=True)
+    block = sorted(keys)[first % len(keys) :][:length]
+    disk.corrupt(block)
+    expected = sorted(key for key in keys if start <= key < stop and key not in block)
+    assert [key for key, _ in readable(disk.scan, start, stop)] == expected
+
+
+def can_get(disk, key):
+    try:
+        return disk.get(key) is not None
+    except CorruptData:
+        return False
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ENGINES)
+@pytest.mark.parametrize("corrupt", [[1500], [2999], [700, 1500, 2300]])
+def test_scan_of_an_engine_returns_all_keys_that_can_be_read(name, corrupt, tmp_path):
+    engine = engine_named(name)
+    keys = [copy_key(number // 1000, f"key {number:04}") for number in range(3000)]
+    values = [(b"value %04d" % number).ljust(200) for number in range(3000)]
+    with closing(engine(tmp_path)) as disk:
+        disk.commit([*map(Write, keys, values), Write(b"w", bytes(100_000))], sync=True)
+    engine(tmp_path).close()  # moves the log into a table file
+    [table] = [*tmp_path.glob("*.ldb"), *tmp_path.glob("*.sst")]
+    content = bytearray(table.read_bytes())
+    for number in corrupt:
+        content[content.index(values[number])] ^= 1
+    table.write_bytes(content)
+    with closing(engine(tmp_path)) as disk:
+        intact = [key for key in keys if can_get(disk, key)]
+        assert len(keys) / 2 < len(intact) < len(keys)
+        assert [key for key, _ in readable(disk.outlines, *COPIES)] == intact
