@@ -14,7 +14,8 @@ class Caller:
         self.replies: dict[int, Message] = {}
         self._name = name
         self._world = world
-        self._ids = count(1)
+        # Each caller has its own range of ids, because ladder diagrams match replies by id.
+        self._ids = count(len(world.network.receivers) << 34)
         world.network.receivers[name] = self._receive
 
     def send(

@@ -59,8 +59,10 @@ class EndlessFaults:
         return must_receive or set(state.final.members).issubset(self._full)
 
     def _missed_deletes(self) -> Iterator[Violation]:
+        live = self._world.cluster.ring_state.live
         for key in self._world.plan.non_ephemeral_names:
-            copies = self._world.stored_copies(key)
+            stored = self._world.stored_copies(key)
+            copies = {name: copy for name, copy in stored.items() if name in live}
             merged = reconcile(copies.values())
             for name, copy in copies.items() if is_deleted(merged, self._world.wall) else ():
                 if not set(copy.values).issubset(merged.values):

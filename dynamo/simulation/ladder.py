@@ -171,7 +171,7 @@ def label(envelope: Envelope) -> str:
 
 def _details(message: Message) -> str:
     match message:
-        case Put(items=items):
+        case Put(items=items) if items:
             blind = " blind" if items[0].context is None else ""
             return ", ".join(f"{item.key}={_text(item.value)}" for item in items) + blind
         case StoreCopies(copies=copies, hint_for=owner):

@@ -28,6 +28,10 @@ FAULTS = {
     "bit_flips": "a bit of a stored copy changes",
     "full_disks": "a disk refuses every commit, or all but deletes",
     "slow_disks": "each fsync of a disk takes a second, or hangs, while its machine answers",
+    "endless_full": "a disk accepts only deletes, even after all other faults have ended",
+    "endless_slow": "a disk stays slow after all other faults have ended",
+    "bad_blocks": "a range of one machine's copies, hints or indexes can't be read or scanned",
+    "tiny_limits": "limits on hints, requests, queues, siblings and slices are soon reached",
     "old_disks": "a machine restarts with an old copy of its disk",
     "absent_disks": "several machines start with empty folders, and later get their disks back",
     "changes": "machines join, leave, are replaced or destroyed, or the layout changes",
@@ -123,6 +127,8 @@ class Plan:
     """Number of additional keys with ephemeral values."""
     pieces: int = 0
     """The number of ephemeral values that must outlast the run; see `dynamo.simulation.pieces`."""
+    inspections: int = 0
+    """How often tools query a node; see `dynamo.simulation.inspector`."""
     splits: int = 0
     one_way_cuts: int = 0
     broken_links: int = 0
@@ -184,7 +190,14 @@ class Plan:
     def of_seed(cls, seed: int) -> "Plan":
         """Return the plan that `python -m dynamo.simulation` runs for a seed."""
         plan = cls._with_brief_faults(seed)
-        return replace(plan, direct_reads=0.4, scans=0.04)
+        if seed % ENDLESS_EVERY == ENDLESS_EVERY - 1 or seed % (2 * REAPING_EVERY) == 0:
+            plan = plan.with_endless_faults()
+        if seed % TINY_LIMITS_EVERY == 2:
+            plan = plan.with_tiny_limits()
+        if seed % BAD_BLOCKS_EVERY == 0 and not (plan.lost_domains or plan.absent_disks):
+            plan = plan.with_bad_blocks()
+        pieces = 12 if plan.changes else 0
+        return replace(plan, direct_reads=0.4, scans=0.04, pieces=pieces, inspections=4)
 
     @classmethod
     def _with_brief_faults(cls, seed: int) -> "Plan":

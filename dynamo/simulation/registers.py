@@ -23,6 +23,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.node import Node
 from dynamo.protocol.paxos.caller import Call, Doubts
 from dynamo.simulation.faults import Faults, Losses
+from dynamo.simulation.inspector import Inspector
 from dynamo.simulation.limits import limits_of
 from dynamo.simulation.linearizability import State, Transition, is_linearizable
 from dynamo.simulation.operator import Operator
@@ -227,6 +228,7 @@ def _run(world: World) -> tuple[Registers, list[str]]:
     clock = world.clock
     faults = Faults(world, losses)
     operator = Operator(world, losses, count(OPERATOR_IDS))
+    inspector = Inspector(world)
     clients = [RegisterClient(name, world, seen) for name in plan.client_names]
     for client in clients:
         client.work(plan.operations)
@@ -238,6 +240,7 @@ def _run(world: World) -> tuple[Registers, list[str]]:
         key for key in plan.non_ephemeral_names if not _is_read_at_last(world, clients[0], key)
     ]
     problems = [f"seed {plan.seed}: {key} can't be read without faults" for key in unread]
+    problems += [f"seed {plan.seed}: {violation}" for violation in inspector.check()]
     if not _lone_caller_succeeds(world, seen, plan.non_ephemeral_names[0]):
         problems.append(f"seed {plan.seed}: a lone caller fails without faults")
     if plan.settings.reap_after_s < CHANGES_S:

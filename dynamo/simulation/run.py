@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from dynamo.disk.contract import COPIES, HINTS, key_of_copy
+from dynamo.disk.contract import COPIES, HINTS, copy_key, key_of_copy
 from dynamo.protocol.node import Node
 from dynamo.simulation import conditional_put_checks, ttl_checks
 from dynamo.simulation.checkers import (
@@ -26,7 +26,7 @@ from dynamo.simulation.plan import Plan
 from dynamo.simulation.workload import read_back, work
 from dynamo.simulation.world import Machine, NodeMaker, World
 from dynamo.simulation.writes import Violation
-from dynamo.values.versions import Siblings
+from dynamo.values.versions import EMPTY, Siblings, is_ephemeral
 
 CHUNK = 5
 """The number of seeds that are sent to a pool process at a time."""
@@ -91,12 +91,12 @@ def simulate(
         with limits_of(plan):
             world = World(plan, node_type, machine_type)
             workload(world)
-            at_rest = {key: world.stored_copies(key) for key in plan.key_names}
+            at_rest = {key: _copies(world, key) for key in plan.key_names}
             read_back(world)
     except Exception as error:
         error.add_note(f"in the simulation of seed {plan.seed}; repeat with: {command(plan.seed)}")
         raise
-    copies = {key: world.stored_copies(key) for key in plan.key_names}
+    copies = {key: _copies(world, key) for key in plan.key_names}
     owners = {key: world.owners(key) for key in plan.key_names}
     w = plan.settings.w
     reap_after_s = plan.settings.reap_after_s or math.inf
@@ -124,6 +124,16 @@ def simulate(
     violations += sorted(world.wrong_trees) + world.violations
     commits = sum(machine.commits for machine in world.machines.values())
     return Run(plan, world.history, world.trace, violations, commits, copies)
+
+
+def _copies(world: World, key: str) -> Mapping[str, Siblings]:
+    """Return the owners' copies, without ephemeral ones that a corrupt block hides from expiry."""
+    disk_key = copy_key(world.cluster.ring_state.reading.partition_of(key), key)
+    copies = dict(world.stored_copies(key))
+    for name, copy in copies.items():
+        if is_ephemeral(copy) and world.machines[name].bad_blocks.hides(disk_key):
+            copies[name] = EMPTY
+    return copies
 
 
 def _disk_keys(world: World, range_: tuple[bytes, bytes]) -> dict[str, list[bytes]]:

@@ -23,7 +23,7 @@ from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of
 def check_all(node: Node, disk: Disk) -> Iterator[Violation]:
     """Check all completely built hash trees of `node` against its disk."""
     for partition in node.trees.in_memory:
-        tree = node.trees.known_tree(partition)
+        tree = _checkable_tree(node, partition)
         if tree is not None and tree.root != fresh_tree(disk, partition).root:
             yield _violation(node, partition)
 
@@ -33,10 +33,15 @@ def check_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Vi
     for disk_key in (write.key for write in writes if write.key.startswith(INDEX[0])):
         partition = partition_of(disk_key)
         (segment, _) = segment_and_key_of_index(disk_key)
-        if tree := node.trees.known_tree(partition):
+        if tree := _checkable_tree(node, partition):
             entries = _entries(disk, partition, segment, segment + 1).get(segment, [])
             if tree.get(segment) != hash_of(entries):
                 yield _violation(node, partition)
+
+
+def _checkable_tree(node: Node, partition: int) -> HashTree | None:
+    """Return a built tree, unless the node tells its peers that keys may be missing from it."""
+    return None if node.trees.has_gaps(partition) else node.trees.known_tree(partition)
 
 
 def fresh_tree(disk: Disk, partition: int) -> HashTree:

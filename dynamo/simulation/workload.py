@@ -33,6 +33,7 @@ from dynamo.simulation.direct_reads import DirectRead
 from dynamo.simulation.endless_faults import EndlessFaults
 from dynamo.simulation.faults import Faults, Losses
 from dynamo.simulation.history import Operation
+from dynamo.simulation.inspector import Inspector
 from dynamo.simulation.operator import Operator
 from dynamo.simulation.pieces import Pieces
 from dynamo.simulation.plan import Plan, stream
@@ -373,7 +374,8 @@ def work(world: World) -> None:
     faults = Faults(world, losses)
     operator = Operator(world, losses, count(OPERATOR_IDS))
     endless = EndlessFaults(world)
-    pieces = Pieces(world) if world.plan.pieces else None
+    pieces = Pieces(world)
+    inspector = Inspector(world)
     if world.plan.application:
         Application(world)
     clients = [
@@ -391,7 +393,8 @@ def work(world: World) -> None:
         _outlast(world, endless, lambda: operator.working or bool(losses.absent))
     clock.run(until=lambda: not operator.working and not losses.absent, for_s=CHANGES_S)
     clock.run(for_s=REST_S)
-    if pieces:
+    world.violations += inspector.check()
+    if world.plan.pieces:
         world.violations += pieces.check()
 
 
