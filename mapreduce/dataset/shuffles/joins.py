@@ -82,9 +82,10 @@ class Tag(InJoin, MakesKeys):
         sends_keys = self.sends_keys
         for item in items:
             match item:
-                case key, value if type(key) in RESTORABLE:
-                    yield key, (is_left, value)
                 case key, value:
+                    if type(key) in RESTORABLE:
+                        yield key, (is_left, value)
+                        continue
                     tag = (key,) if sends_keys else is_left
                     if type(key) not in ORDERED and has_nan(key):
                         key = _Unmatched(is_left, pickle.dumps(key))

@@ -8,6 +8,7 @@ their pieces go to a local folder.
 import contextlib
 import functools
 import os
+import pickle
 import tempfile
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -58,7 +59,7 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
     spec, code = records.read_spec(store, record.name)
     # Only workers receive the values of the job's variables, so use this process's values.
     spec = replace(spec, env={name: os.environ.get(name, "") for name in spec.env})
-    splits = _plan(store, record, spec, task)
+    splits, reducers = _plan(store, record, spec, task)
     with contextlib.ExitStack() as resources:
         scratch = Path(resources.enter_context(tempfile.TemporaryDirectory(prefix="mapreduce-")))
         side_files = SideFiles(spec, record.run, "store", store, scratch)
@@ -74,7 +75,7 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
         if (split_points := store.get(key).value) is not None:
             pieces.put(key, split_points)  # tasks read them from `pieces`
         environment = AttemptEnvironment(store, pieces, "store", scratch, side_files)
-        replayed = _Replay(spec, record.run, task, splits, task_code, environment)
+        replayed = _Replay(spec, record.run, task, splits, reducers, task_code, environment)
         pairs = replayed.mapped() if task.kind == "map" else replayed.reduced()
         for key, value in resources.enter_context(contextlib.closing(pairs)):
             yield None if type(key) is bytes and key == NO_KEY else key, value
@@ -98,6 +99,7 @@ class _Replay(NamedTuple):
     run: str
     task: TaskName
     splits: list[Split]
+    reducers: int
     code: TaskCode
     environment: AttemptEnvironment
 
@@ -138,7 +140,7 @@ class _Replay(NamedTuple):
             input_steps=plan.input_steps(step),
             output=self.spec.output,
             output_format=self.spec.output_format,
-            partitions=_reducers(self.spec, step, self.splits),
+            partitions=self.reducers,
             broadcast=tuple((folder_of(sent), {}) for sent in self.spec.steps[step].broadcast),
         )
 
@@ -161,13 +163,24 @@ class _Replay(NamedTuple):
                 output.close()
 
 
-def _reducers(spec: JobSpec, step: int, splits: list[Split]) -> int:
+def _reducers(store: Store, run: str, spec: JobSpec, step: int, splits: list[Split]) -> int:
     wanted = spec.steps[step].reducers
-    return auto_reducers.for_splits(splits, spec) if wanted == "auto" else wanted
+    if wanted != "auto":
+        return wanted
+    if not spec.steps[step].is_second_pass:
+        return auto_reducers.for_splits(splits, spec)
+    # The first pass chose the number, but its splits are not stored if it was reused.
+    split_points = store.get(store_keys.split_points(run, spec.first_pass(step))).value
+    return len(pickle.loads(split_points)) + 1 if split_points else 1
 
 
-def _plan(store: Store, record: JobRecord, spec: JobSpec, task: TaskName) -> list[Split]:
-    """Return the splits of the task's step. Raises `JobError` if the task can't be replayed."""
+def _plan(
+    store: Store, record: JobRecord, spec: JobSpec, task: TaskName
+) -> tuple[list[Split], int]:
+    """Return the splits and the number of reducers of the task's step.
+
+    Raises `JobError` if the task can't be replayed.
+    """
     if not record.run:
         raise JobError(f"job {record.name!r} has not run yet; `mapreduce run_job` starts it")
     if task.step >= len(spec.steps):
@@ -178,12 +191,6 @@ def _plan(store: Store, record: JobRecord, spec: JobSpec, task: TaskName) -> lis
             f"step {task.step + 1} of job {record.name!r} has not been planned in its latest "
             f"run, {record.run}: there is nothing to replay"
         )
-    count = len(splits) if task.kind == "map" else _reducers(spec, task.step, splits)
-    if task.number >= count:
-        raise JobError(
-            f"step {task.step + 1} of job {record.name!r} has {count} {task.kind} tasks, "
-            f"numbered from 0; there is no {task.number}"
-        )
     for need in Plan(spec).needs(task.step):
         if not files.paths_under(store, step_folder(records.work_folder(record.run), need)):
             raise JobError(
@@ -191,4 +198,11 @@ def _plan(store: Store, record: JobRecord, spec: JobSpec, task: TaskName) -> lis
                 "which was deleted after its last reader: a later step can be replayed only if it "
                 "has failed. To debug this one, run the job with the runner inline"
             )
-    return splits
+    reducers = _reducers(store, record.run, spec, task.step, splits)
+    count = len(splits) if task.kind == "map" else reducers
+    if task.number >= count:
+        raise JobError(
+            f"step {task.step + 1} of job {record.name!r} has {count} {task.kind} tasks, "
+            f"numbered from 0; there is no {task.number}"
+        )
+    return splits, reducers

@@ -103,7 +103,15 @@ def check_actions(path: str, **options: Any) -> None:
     assert sample.collect(**options) == sample.collect(runner="inline")
     drawn = Dataset.range(6, per_task=3).map(lambda _: random.random(), per_task=2)
     assert drawn.collect(**options) == drawn.collect(runner="inline")
+    check_shuffle(**options)
     check_columns(**options)
+
+
+def check_shuffle(**options: Any) -> None:
+    """Check that both passes of `shuffle` give the same order and seeds as the inline runner."""
+    copies = Dataset.range(60, per_task=30).map(lambda number: number % 30)
+    shuffled = copies.shuffle(reducers=2).map(lambda number: (number, random.random()))
+    assert shuffled.take(50, **options) == shuffled.collect(runner="inline")[:50]
 
 
 def check_columns(**options: Any) -> None:

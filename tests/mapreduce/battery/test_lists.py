@@ -2,6 +2,7 @@
 runners; and keys as the output of a cluster."""
 
 import dataclasses
+import io
 import json
 from pathlib import Path
 
@@ -101,6 +102,26 @@ def test_replayed_items_of_a_dataset_have_no_key(cluster):
     pairs = replay(cluster.store, of_reply(handle.record()), parse_task("map-00000"))
     assert list(pairs) == [(None, 5), ("six", 6)]
     handle.remove(output=True)
+
+
+def test_replay_of_shuffle_has_the_reducers_of_the_run(cluster):
+    def fail_at_end(numbers):
+        raise ValueError(f"received {len(numbers)} numbers")
+
+    # The input is large enough for two reducers, but the first pass's output is not.
+    text = "".join(f"{number:15000}\n" for number in range(100))
+    files.write(cluster.store, "/padded", io.BytesIO(text.encode()))
+    shuffled = Dataset.read("/padded").map(int).shuffle().map_batches(fail_at_end, size=100)
+    handle = cluster.submit(shuffled.to_job("shuffled", max_attempts=1), output="/shuffled")
+    handle.wait()
+    counts = []
+    for task in "2/reduce-0", "2/reduce-1":
+        with pytest.raises(ValueError, match="received") as caught:
+            list(replay(cluster.store, of_reply(handle.record()), parse_task(task)))
+        counts.append(int(str(caught.value).split()[1]))
+    assert sum(counts) == 100
+    handle.remove(output=True)
+    files.remove(cluster.store, "/padded")
 
 
 def test_pairs_are_served_by_get(cluster):

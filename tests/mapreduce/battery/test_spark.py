@@ -62,6 +62,10 @@ def test_pipelines_run_on_spark(name: str, given: str, tmp_path: Path) -> None:
     pipelines.check(pipeline, given, f"{tmp_path}/out", runner="spark", backups=True)
 
 
+def test_second_pass_of_shuffle_runs_on_spark() -> None:
+    pipelines.check_shuffle(runner="spark")
+
+
 def test_take_and_sample_on_spark(given: str) -> None:
     pipelines.check_actions(given, runner="spark")
 
