@@ -10,6 +10,7 @@ from uuid import UUID
 
 import psycopg
 from psycopg.rows import tuple_row
+from psycopg.types.json import Json, Jsonb
 
 from mapreduce.data.databases.contract import Database, Table, quoted
 from mapreduce.data.databases.values import built_in, json_of
@@ -48,6 +49,12 @@ class Postgres(Database):
     def _new_cursor(self) -> Any:
         if self.connection.closed:
             raise psycopg.OperationalError("the connection is closed")
+        if self.connection.info.parameter_status("client_encoding") == "SQL_ASCII":
+            # A copied table would contain the hexadecimal digits of those bytes.
+            raise JobError(
+                "the connection's encoding is SQL_ASCII, for which psycopg returns text as bytes: "
+                'pass client_encoding="utf8" to psycopg.connect()'
+            )
         return _Cursor(self.connection, row_factory=tuple_row)
 
     def streaming_cursor(self) -> Any:
@@ -58,22 +65,16 @@ class Postgres(Database):
     def savepoint(self, *, commit: bool = False) -> Iterator[None]:
         if self.connection.info.transaction_status == psycopg.pq.TransactionStatus.INERROR:
             raise JobError("the connection's transaction has failed: call its `rollback()` first")
+        # The user's own `transaction()` block commits when it ends, and its deferred constraints
+        # must stay deferred until then. psycopg has no public way to detect such a block.
+        commit = commit and not getattr(self.connection, "_num_transactions", 0)
         with self.connection.transaction():
             yield
             if commit:
                 # A deferred constraint that failed in the commit would undo the whole transaction.
                 self.cursor.execute("set constraints all immediate")
         if commit:
-            self._commit()
-
-    def _commit(self) -> None:
-        try:
             self.connection.commit()
-        except psycopg.ProgrammingError as error:
-            # psycopg itself refuses to commit within the user's `transaction()` block, because
-            # that block commits when it ends. The server's errors have an SQLSTATE.
-            if error.sqlstate:
-                raise
 
     def exists(self, table: Table) -> bool:
         return bool(self.cursor.execute("select to_regclass(%s)", [str(table)]).fetchone()[0])
@@ -106,14 +107,21 @@ def _converter(column: str, type_oid: int) -> Callable[[Any], Any] | None:
     if info is None:
         return None
     if info.name in ("json", "jsonb"):
-        return json_of if type_oid == info.oid else _json_array
+        return _json if type_oid == info.oid else _json_array
     if info.name in ("time", "timetz", "timestamp", "timestamptz"):
         return functools.partial(_checked_time, column, info.name.endswith("tz"))
     return None
 
 
+def _json(value: Any) -> str | None:
+    """Return the JSON text of a value, which the user may have wrapped as psycopg requires."""
+    if isinstance(value, Json | Jsonb):
+        return json_of(value.obj) or "null"
+    return json_of(value)
+
+
 def _json_array(value: Any) -> Any:
-    return list(map(json_of, value)) if isinstance(value, list) else value
+    return list(map(_json, value)) if isinstance(value, list) else value
 
 
 def _checked_time(column: str, has_zone: bool, value: Any) -> Any:

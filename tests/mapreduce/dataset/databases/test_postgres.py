@@ -139,6 +139,39 @@ def test_load_in_a_transaction_block_is_committed_by_that_block(db, connect_post
     assert numbers_in(connect_postgres()) == [0, 1]
 
 
+def test_constraints_stay_deferred_until_a_transaction_block_ends(db):
+    commit(
+        db,
+        "create table parent (n int primary key)",
+        "create table child (n int references parent deferrable initially deferred)",
+    )
+    with db.transaction():
+        rows(1).write_database(db, "child", **INLINE)
+        db.execute("insert into child values (2)")
+        rows(1, 2).write_database(db, "parent", **INLINE)
+    assert numbers_in(db, "child") == [1, 2]
+
+
+def test_encoding_that_turns_text_into_bytes_is_refused(connect_postgres):
+    connect_postgres(autocommit=True).execute(
+        "create database legacy encoding 'SQL_ASCII' template template0"
+    )
+    query = "select 'Malmö' as town"
+    with pytest.raises(JobError, match='pass client_encoding="utf8"'):
+        Dataset.from_database(connect_postgres(dbname="legacy"), query)
+    db = connect_postgres(dbname="legacy", client_encoding="utf8")
+    assert Dataset.from_database(db, query).collect(**INLINE) == [{"town": "Malmö"}]
+
+
+def test_json_wrappers_of_psycopg_are_accepted(db):
+    from psycopg.types.json import Json, Jsonb
+
+    commit(db, "create table documents (n jsonb)")
+    rows(Jsonb({"a": 1}), Json(None), None).write_database(db, "documents", **INLINE)
+    stored = db.execute("select n::text from documents").fetchall()
+    assert stored == [('{"a": 1}',), ("null",), (None,)]
+
+
 def test_failed_transaction_is_refused_and_can_be_rolled_back(db):
     with pytest.raises(db.DataError):
         db.execute("select 1 / 0")
