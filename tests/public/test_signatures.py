@@ -2,6 +2,8 @@
 
 import inspect
 import re
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -48,8 +50,11 @@ def test_an_action_passes_on_its_explicit_options(name, monkeypatch):
         raise JobError("checked")
 
     monkeypatch.setattr(actions, "run_options", check_and_stop)
-    with pytest.raises(JobError, match="checked"):
-        METHODS[name](Dataset.range(1), *REQUIRED_ARGUMENTS.get(name, []), **passed)
+    with closing(sqlite3.connect(":memory:")) as connection:
+        connection.execute("create table numbers (value)")
+        required = REQUIRED_ARGUMENTS | {"write_database": [connection, "numbers"]}
+        with pytest.raises(JobError, match="checked"):
+            METHODS[name](Dataset.range(1), *required.get(name, []), **passed)
 
 
 @pytest.mark.parametrize("name", ["map", "flat_map", "filter", "map_values", "map_batches"])
@@ -73,7 +78,9 @@ def test_map_groups_reserves_the_resources_that_it_declares():
 
 
 def test_annotations_import_no_optional_library():
-    assert not {"pandas", "pyarrow"} & {*vars(computable), *vars(dataset)}
+    for module in computable, dataset:
+        imported = dict(inspect.getmembers(module, inspect.ismodule))
+        assert not {"pandas", "pyarrow"} & imported.keys()
 
 
 @pytest.mark.slow
