@@ -9,6 +9,7 @@ import itertools
 import operator
 import pickle
 import sys
+import traceback
 from collections.abc import Callable, Iterator
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
@@ -111,12 +112,12 @@ def copied(value: Any, by_pickle: Callable[[Any], Any], by_deepcopy: Callable[[A
     """
     try:
         return by_pickle(value)
-    except (pickle.PicklingError, TypeError, AttributeError):  # pickle does not support the value
-        pass
+    except (pickle.PicklingError, TypeError, AttributeError, RecursionError):
+        pass  # pickle does not support the value
     except Exception as error:  # whatever an object's own __reduce__ raises
         # An error that does not recur has changed the value. For example, a picture reports
         # damaged data only when it is first decoded, and would then pass as good.
-        if _succeeds(by_pickle, value):
+        if not _recurs(error, by_pickle, value):
             error.add_note(
                 f"while a {type(value).__name__} was copied, which made it load its data: load the "
                 'data in the function that opens it, where on_error="reject" can handle this error'
@@ -128,12 +129,21 @@ def copied(value: Any, by_pickle: Callable[[Any], Any], by_deepcopy: Callable[[A
         return value
 
 
-def _succeeds(function: Callable[[Any], Any], value: Any) -> bool:
+def _recurs(error: Exception, by_pickle: Callable[[Any], Any], value: Any) -> bool:
+    """Return whether a second copy of a value fails at the same object as the first."""
     try:
-        function(value)
-    except Exception:
-        return False
-    return True
+        by_pickle(value)
+    except Exception as second_error:
+        return _failed_object(second_error) is _failed_object(error)
+    return False
+
+
+def _failed_object(error: Exception) -> object:
+    """Return the object whose own pickling method has raised an error, or None."""
+    for frame, _ in traceback.walk_tb(error.__traceback__):
+        if frame.f_code.co_name in ("__getstate__", "__reduce__", "__reduce_ex__"):
+            return frame.f_locals.get("self")
+    return None
 
 
 def _pickled(value: Any) -> Any:

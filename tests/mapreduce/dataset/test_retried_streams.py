@@ -3,11 +3,13 @@
 import io
 import logging
 import socket
+import threading
 from types import SimpleNamespace
 
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.values.snapshots import snapshot
 from mapreduce.values.spare_copies import spare_copy
 
 
@@ -70,6 +72,20 @@ def test_damage_that_a_necessary_copy_finds_is_not_hidden(paths):
 
     with pytest.raises(ValueError, match="load the data in the function that opens it"):
         paths.map(lambda path: LazyNumber(path.open())).map(load).collect(runner="inline")
+
+
+@pytest.mark.parametrize("other", [lambda: LazyNumber(io.StringIO("worse")), threading.Lock])
+def test_damage_is_not_hidden_by_a_second_error_in_the_item(other):
+    with pytest.raises(ValueError, match="'bad'"):
+        snapshot([LazyNumber(io.StringIO("bad")), other()])
+
+
+def test_object_that_always_refuses_a_copy_is_passed_on():
+    class Handle:
+        def __getstate__(self):
+            raise RuntimeError("a handle can't be copied")
+
+    assert snapshot(item := [Handle()]) is item
 
 
 def test_only_the_holder_of_a_socket_is_shared():
