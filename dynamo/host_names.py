@@ -11,12 +11,14 @@ import socket
 import threading
 import time
 from collections.abc import Iterable
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 
 import dynamo.addresses as addresses
 
 BACKOFF_S = (0.1, 2.0)
 """The initial and the maximum time to cache a failed lookup. It doubles with each failure."""
+FORK_WAIT_S = 1.0
+"""The age up to which a lookup delays a fork. An older lookup is merely waiting for the network."""
 
 
 class _Lookup:
@@ -37,7 +39,8 @@ class _Lookup:
             self._run(host)
 
     def _run(self, host: str) -> None:
-        began_at = time.monotonic()
+        with _forking:
+            began_at = _running[self.ip] = time.monotonic()
         try:
             ip = str(socket.getaddrinfo(host, None, socket.AF_INET, socket.SOCK_STREAM)[0][4][0])
         except (OSError, UnicodeError) as error:
@@ -50,12 +53,37 @@ class _Lookup:
             # Cache the answer for as long as it took, for callers that timed out and will retry.
             kept_s = time.monotonic() - began_at
         self.expires_at = time.monotonic() + kept_s
+        _running.pop(self.ip, None)
         self.ip.set_result(ip)
 
 
 _lookups: dict[str, _Lookup] = {}
 """The latest lookup of each host name. It needs no lock: a race only repeats a lookup."""
-os.register_at_fork(after_in_child=_lookups.clear)
+_running: dict[Future[str], float] = {}
+"""The start time of each unfinished lookup."""
+_forking = threading.RLock()
+"""Held during a fork, so that no lookup starts."""
+
+
+def _before_fork() -> None:
+    """Wait for the unfinished lookups.
+
+    `getaddrinfo` takes locks. A child that inherited a held lock could never resolve a name.
+    """
+    _forking.acquire()
+    for ip, began_at in _running.copy().items():
+        wait([ip], max(began_at + FORK_WAIT_S - time.monotonic(), 0.0))
+
+
+def _reset_in_child() -> None:
+    _lookups.clear()
+    _running.clear()
+    _forking.release()
+
+
+os.register_at_fork(
+    before=_before_fork, after_in_parent=_forking.release, after_in_child=_reset_in_child
+)
 
 
 def look_up(address: str) -> Future[str]:

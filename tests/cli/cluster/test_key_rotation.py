@@ -71,7 +71,7 @@ def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
             assert is_served(config, str(old))
             assert is_served(config, ann)  # and so the file learns the new key
             assert "refuse the old one" in done(mapreduce("keys", "rotate", *at)).output
-        with unused:  # it has read its key file before the rotation, and connects only now
+        with unused:  # this client was idle throughout the rotation
             assert unused.put("first", b"use").nodes
         assert not is_served(config, str(old))
         assert is_served(config, ann)

@@ -14,6 +14,7 @@ from uuid import uuid4
 import pytest
 
 from dynamo import Client, files
+from dynamo.addresses import with_host
 from dynamo.errors import Conflict, RequestError, Unreachable
 from dynamo.files.streams import FileWriter
 from dynamo.net.transport import hub
@@ -69,6 +70,34 @@ def test_unused_client_refuses_pickling_and_closes_its_thread(nobody):
     assert hub._running <= before
     with pytest.raises(Unreachable, match=hub.CLOSED):
         client.get("k")
+
+
+FORK_DURING_A_LOOKUP = """
+import os, socket, sys, threading, time
+from dynamo import Client, host_names
+host_names.FORK_WAIT_S = 3600
+resolver_lock, has_begun, resolve = threading.Lock(), threading.Event(), socket.getaddrinfo
+def resolve_slowly(*arguments):
+    with resolver_lock:
+        has_begun.set()
+        time.sleep(0.1)
+        return resolve(*arguments)
+socket.getaddrinfo = resolve_slowly
+store = Client(sys.argv[1], silence_s=3600)
+has_begun.wait()
+if os.fork():
+    os.wait()
+else:
+    assert not resolver_lock.locked()
+store.get("k")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("patch", ["", PATCH], ids=["threads", "gevent"])
+def test_child_forked_during_a_name_lookup_can_connect(cluster, patch):
+    address = with_host(addresses(cluster)[0], "localhost")
+    assert run(patch + FORK_DURING_A_LOOKUP, address) == (0, "", "")
 
 
 LATE_PATCH = "from gevent import monkey; monkey.patch_all(ssl=False)\n"
