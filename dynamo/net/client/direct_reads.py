@@ -27,6 +27,8 @@ COORDINATED_EVERY = 20
 """The first get, and one in this many, go to a coordinator, because it repairs all N copies."""
 MAX_OPEN = 8
 """The number of unfinished operations above which a client is too busy for direct reads."""
+MAX_EXTRA_DELAY_S = 0.005
+"""An owner is not asked if its round trip exceeds those of R other owners by more than this."""
 MIN_REST_S = 0.25
 MAX_REST_S = 10.0
 """The bounds of the time for which an owner is not asked after it was slow or refused.
@@ -90,7 +92,7 @@ class DirectReads:
         r = get.r or self._nodes.r
         if not 2 <= r <= len(owners):
             return False
-        first, *others = owners
+        first, *others = self._nearest(owners, r)
         turn = next(self._turns) % len(others)  # so that all copies are read now and then
         asked = (first, *(others[turn:] + others[:turn])[: r - 1])
         self.id = self._next_id()
@@ -107,6 +109,12 @@ class DirectReads:
         link = self._nodes.links[node]
         is_resting = now < self._rests.get(node, _NO_REST).ends_at
         return link.idle and link.round_trip_s < MIN_WAIT_S and not is_resting
+
+    def _nearest(self, owners: list[str], r: int) -> list[str]:
+        """Return the `r` nearest owners and all that are about as near, in their given order."""
+        round_trips_s = [self._nodes.links[node].round_trip_s for node in owners]
+        limit_s = sorted(round_trips_s)[r - 1] + MAX_EXTRA_DELAY_S
+        return [node for node, trip_s in zip(owners, round_trips_s) if trip_s <= limit_s]
 
     def on_reply(self, node: str, reply: Message | None, now: float) -> None:
         """Record an owner's reply, or None for a lost request. Finish when all have answered."""

@@ -104,12 +104,24 @@ def test_busy_or_distant_owner_is_not_asked(state):
     assert reader.get(1) == ["not begun"]
 
 
+def test_owner_at_another_site_is_asked_only_if_the_quorum_needs_it():
+    reader = Reader()
+    first, second, distant = reader.owners
+    reader.nodes.links[distant].round_trip_s = 0.03
+    reader.world.network.block(both_ways([distant], [first, second]))
+    reader.put(b"value")
+    assert reader.get(3) == ["not begun", (b"value",), (b"value",)]
+    reader.nodes.links[second].up = False
+    assert reader.get(1) == ["handed over"]
+
+
 def test_get_overtakes_only_a_few_calls_for_other_keys():
     def put(key):
         return Operation("put", key, Put(0, (Item(key, b""),), 1.0), 1.0)
 
     reader = Reader()
     assert reader.get(2, beside=[put("other")]) == ["not begun", ()]
+    assert reader.get(1, beside=[Operation("get", "other", Get(0, ("other",)), 1.0)]) == [()]
     assert reader.get(1, beside=[put(KEY)]) == ["not begun"]
     assert reader.get(1, beside=[put("other")] * direct_reads.MAX_OPEN) == ["not begun"]
 
