@@ -46,7 +46,9 @@ class Listing(msgspec.Struct, frozen=True):
     """The kind of summary that nodes are to make of each value: see `dynamo.files.listing`."""
 
     def __post_init__(self) -> None:
-        force_setattr(self, "prefix", check_string("prefix", self.prefix))
+        prefix: object = self.prefix
+        if not isinstance(prefix, tuple):  # `MemoryStore` accepts a tuple, like `str.startswith`
+            force_setattr(self, "prefix", check_string("prefix", self.prefix))
         force_setattr(self, "after", check_string("after", self.after or ""))
         force_setattr(self, "delimiter", check_string("delimiter", self.delimiter or ""))
 

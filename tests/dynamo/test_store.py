@@ -37,6 +37,12 @@ def test_one_string_stands_for_its_characters_and_warns_once(call: str) -> None:
     assert f"`{call}([key])`" in str(warning.message)
 
 
+def test_list_accepts_a_tuple_of_prefixes() -> None:
+    store = MemoryStore()
+    store.multi_put(dict.fromkeys(["a1", "b1", "c1"], b""))
+    assert list(store.list(("a", "c"))) == ["a1", "c1"]
+
+
 def test_two_writers_at_the_same_time_by_the_clock() -> None:
     store = MemoryStore(clock=lambda: 5.0)
     store.put("key", b"1")

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from itertools import repeat
 
-from dynamo.arguments import check_replicas
+from dynamo.arguments import check_replicas, check_string
 from dynamo.options import PAGE_KEYS, Listing, ReadOptions
 from dynamo.protocol.messages import PAGE_LIMIT, ListKeys, ListKeysReply
 
@@ -18,7 +18,7 @@ def entries(
 
     `ask` assigns an id to a request, sends it, and returns the reply.
     """
-    prefix = listing.prefix
+    prefix = check_string("prefix", listing.prefix)
     after = listing.after
     delimiter = listing.delimiter
     n = check_replicas("n", options.n)

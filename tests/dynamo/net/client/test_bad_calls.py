@@ -120,6 +120,11 @@ def test_error_names_the_bad_argument(store, name, argument):
         store.put_async("any", b"", **{name: argument})
 
 
+def test_tuple_of_prefixes_is_refused(store):
+    with pytest.raises(RequestError, match="prefix is a string"):
+        list(store.list(("a", "b")))
+
+
 def test_request_that_cannot_be_encoded_fails_alone(store):
     def begin(prefix):
         request = ListKeys(next(store._ids), prefix, "", 1)
