@@ -152,8 +152,9 @@ class Dataset(Computable[T_co]):
                 the files: see docs/reference/dataset-methods.md#csv-types. By default these
                 fields are strings, with a warning if they contain numbers. False keeps the
                 strings without a warning.
-            nulls: Further strings that become None, as in `["NA", "-"]`. Applies to the fields
-                in `types`, or with `infer_types=True` to all fields.
+            nulls: The strings that become None besides the empty one, as in `["NA", "-"]`. Applies
+                to the fields in `types`. With `infer_types=True` it applies to all fields, and
+                replaces the default list.
             on_error: "reject" rejects bad records, as `FunctionContext.reject` does, instead of
                 failing the job. These are rows in which a field of `types` is missing or can't
                 be converted, rows with more or fewer fields than their header, and lines that

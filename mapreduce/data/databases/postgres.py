@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -110,7 +111,38 @@ def _converter(column: str, type_oid: int) -> Callable[[Any], Any] | None:
         return _json if type_oid == info.oid else _json_array
     if info.name in ("time", "timetz", "timestamp", "timestamptz"):
         return functools.partial(_checked_time, column, info.name.endswith("tz"))
-    return None
+    if info.name == "interval":
+        return _interval
+    if info.name in ("int2", "int4", "int8"):
+        return _integer
+    return _nan_as_null if info.name in ("text", "varchar", "bpchar", "bool") else None
+
+
+def _nan_as_null(value: Any) -> Any:
+    """Convert the NaN by which pandas marks a missing value, which would become the text "nan"."""
+    return None if type(value) is float and math.isnan(value) else value
+
+
+def _integer(value: Any) -> Any:
+    """Convert a whole float, because pandas uses floats for integers with missing values."""
+    if type(value) is not float:
+        return value
+    # A larger float may be a rounded integer, so PostgreSQL is left to refuse it.
+    return int(value) if value.is_integer() and abs(value) < 2**53 else _nan_as_null(value)
+
+
+def _interval(value: Any) -> Any:
+    """Give an interval's days and seconds the same sign, unlike those of a `timedelta`.
+
+    On a day on which the clocks change, "-1 day +23 hours" differs from "-1 hour".
+    """
+    if isinstance(value, list):
+        return list(map(_interval, value))
+    if not isinstance(value, timedelta):
+        return value
+    sign = "-" if value.days < 0 else "+"
+    length = abs(value)
+    return f"{sign}{length.days} days {sign}{length.seconds}.{length.microseconds:06} seconds"
 
 
 def _json(value: Any) -> str | None:

@@ -16,16 +16,10 @@ FETCH_BYTES = 4 << 20
 Parameters = Sequence[Any] | Mapping[str, Any] | None
 
 
-@contextlib.contextmanager
-def result_of(
-    database: Database, query: object, values: Parameters
-) -> Iterator[tuple[list[str], Iterator[Row]]]:
-    """Run a query, and yield its column names and its rows, to be read within the block."""
-    with database.savepoint(), contextlib.closing(database.streaming_cursor()) as cursor:
-        if values is None:
-            cursor.execute(query)
-        else:
-            cursor.execute(query, values)
+class QueryResult:
+    """The rows of a query, which can be iterated once."""
+
+    def __init__(self, cursor: Any) -> None:
         names = [column[0] for column in cursor.description or ()]
         if not names:
             raise JobError("the query returns no columns: pass a SELECT statement")
@@ -33,12 +27,27 @@ def result_of(
             raise JobError(
                 f"the query returns several columns named {repeated[0]!r}: rename them with AS"
             )
-        yield names, _rows(cursor, names)
+        self._cursor = cursor
+        self.value_types: dict[str, set[type]] = {name: set() for name in names}
+        """The types of each column's values so far, apart from missing values."""
+
+    def __iter__(self) -> Iterator[Row]:
+        names = list(self.value_types)
+        count = 8  # the size of the rows is not known yet
+        while rows := self._cursor.fetchmany(count):
+            for types, column in zip(self.value_types.values(), zip(*rows)):
+                types.update(set(map(type, column)) - {type(None)})
+            yield from [dict(zip(names, row)) for row in rows]
+            fitting = batching.fitting(1, batching.size_of(rows[-1]), FETCH_BYTES)
+            count = min(2 * count, fitting, MAX_FETCH_ROWS)
 
 
-def _rows(cursor: Any, names: list[str]) -> Iterator[Row]:
-    count = 8  # the size of the rows is not known yet
-    while rows := cursor.fetchmany(count):
-        yield from [dict(zip(names, row)) for row in rows]
-        fitting = batching.fitting(1, batching.size_of(rows[-1]), FETCH_BYTES)
-        count = min(2 * count, fitting, MAX_FETCH_ROWS)
+@contextlib.contextmanager
+def result_of(database: Database, query: object, values: Parameters) -> Iterator[QueryResult]:
+    """Run a query, and yield its result, to be read within the block."""
+    with database.savepoint(), contextlib.closing(database.streaming_cursor()) as cursor:
+        if values is None:
+            cursor.execute(query)
+        else:
+            cursor.execute(query, values)
+        yield QueryResult(cursor)

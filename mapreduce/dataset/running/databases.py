@@ -12,6 +12,7 @@ from mapreduce.dataset.base.arguments import check_count
 from mapreduce.dataset.base.remembered import Remember
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.running import actions
+from mapreduce.dataset.verbs.field_types import COLUMN_TYPES
 from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.usercode.shipping import loading, staged_items
 from mapreduce.errors import JobError
@@ -32,12 +33,20 @@ def read(
         check_count("per_task", per_task, 1)
     with (
         databases.using(connection) as database,
-        querying.result_of(database, query, values) as (names, rows),
-        row_progress.counted(rows, "read", progress) as counted_rows,
+        querying.result_of(database, query, values) as result,
+        row_progress.counted(result, "read", progress) as counted_rows,
     ):
         items = staged_items.staged(counted_rows, per_task)
-    columns = exact_columns.line_for(dict.fromkeys(names, exact_columns.NO_TYPE))
-    return Source((), (items,), conversions=(Remember(columns),))
+    columns = {name: _column_type(types) for name, types in result.value_types.items()}
+    return Source((), (items,), conversions=(Remember(exact_columns.line_for(columns)),))
+
+
+def _column_type(value_types: set[type]) -> str:
+    """Return the type that a column has in a batch in which all its values are missing."""
+    if value_types == {int, float}:  # SQLite's `numeric` columns contain both
+        return COLUMN_TYPES[float]
+    only_type = next(iter(value_types)) if len(value_types) == 1 else None
+    return COLUMN_TYPES.get(only_type, exact_columns.NO_TYPE)
 
 
 def write(

@@ -65,7 +65,7 @@ _PARSERS: dict[Any, Callable[[str], Any]] = {
     **{kind: kind.fromisoformat for kind in (date, datetime, time)},
 }
 """String parsers for the types whose constructors don't parse all the forms that we accept."""
-_COLUMN_TYPES: dict[Any, str] = {
+COLUMN_TYPES: dict[Any, str] = {
     int: "int64",
     float: "double",
     bool: "bool",
@@ -116,7 +116,7 @@ class Typed(Operation):
     def columns_after(self, columns: Columns) -> Columns:
         absent = () if OTHERS in columns else {*self.optional} - {*columns, *self.columns}
         named = (name for name in self.types if isinstance(name, str) and name not in absent)
-        return {**columns, **{name: _COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
+        return {**columns, **{name: COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
 
     def apply(self, items: Items, context: Context) -> Items:
         parsers = [
@@ -157,7 +157,7 @@ class Typed(Operation):
         return name in self.columns or name in self.optional
 
     def _nulls_for(self, kind: Callable[[str], Any]) -> tuple[str, ...]:
-        is_non_string = kind is not str and kind in _COLUMN_TYPES
+        is_non_string = kind is not str and kind in COLUMN_TYPES
         return self.nulls + self.non_string_nulls if is_non_string else self.nulls
 
     def _refuse_lacking(self, row: Any, name: Any, context: Context, *, is_first: bool) -> None:

@@ -27,6 +27,7 @@ LITERALS = [
     "'12:00+05:30'::timetz",
     "'2026-03-01'::date",
     "'3 days 00:00:00.5'::interval",
+    "array['-1 hour', '-2 days -00:00:00.5', '0']::interval[]",
     "gen_random_uuid()",
     """'{"a": [1, null, 0.5, "é"], "b": 123456789012345678901234567890}'::jsonb""",
     """'"7"'::json""",
@@ -58,6 +59,16 @@ def test_values_come_back_exactly(db):
     Dataset.from_database(db, "table source").map(dict).write_database(db, "target")
     source, target = (db.execute(f"select r::text from {name} r") for name in ("source", "target"))
     assert target.fetchall() == source.fetchall()
+
+
+def test_floats_of_pandas_fill_integer_and_text_columns(db):
+    commit(db, "create table mixed (n bigint, note text)")
+    items = [{"n": 1.0, "note": numpy.nan}, {"n": numpy.nan, "note": "nan"}]
+    Dataset.from_items(items).write_database(db, "mixed", **INLINE)
+    assert db.execute("table mixed").fetchall() == [(1, None), (None, "nan")]
+    for inexact in 1.5, 2.0**53:
+        with pytest.raises(db.DataError):
+            rows(inexact).write_database(db, "mixed", append=True, **INLINE)
 
 
 def test_numpy_values_fill_array_and_json_columns(db):

@@ -47,6 +47,13 @@ def test_empty_result_keeps_its_column_names(connect):
     assert dataset.to_arrow(**INLINE).to_pydict() == {"n": [], "text": []}
 
 
+def test_column_keeps_its_type_in_a_task_that_sees_only_nulls(connect_sqlite):
+    query = "select 1 as n, 'a' as text union all select null, null"
+    dataset = Dataset.from_database(connect_sqlite(), query, per_task=1)
+    types = dataset.map_batches(lambda table: {"schema": [str(table.schema)]}, format="arrow")
+    assert types.collect(**INLINE) == [{"schema": "n: int64\ntext: string"}] * 2
+
+
 def test_repeated_column_name_is_refused(connect):
     with pytest.raises(JobError, match="several columns named 'n'"):
         Dataset.from_database(connect(), "select 1 as n, 2 as n")
