@@ -28,12 +28,11 @@ keys for itself: see `dynamo.disk.ledger`.
 import struct
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple, Protocol
 
 from dynamo.disk import record
-from dynamo.errors import CorruptData, ReadOnly
+from dynamo.errors import ReadOnly
 from dynamo.values.versions import is_ephemeral
 
 DAMAGE_REMEDY = (
@@ -300,12 +299,6 @@ def is_ephemeral_copy(key: bytes, stored: bytes) -> bool:
     """Return whether a record, with or without values, is a purely ephemeral copy, not a hint."""
     siblings = record.siblings_in(stored) if key.startswith(COPIES[0]) else None
     return siblings is not None and is_ephemeral(siblings)
-
-
-def until_corrupt(items: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
-    """Yield a scan's items, stopping silently at corrupt data. The result may be incomplete."""
-    with suppress(CorruptData):
-        yield from items
 
 
 class MemoryDisk:

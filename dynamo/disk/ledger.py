@@ -45,8 +45,8 @@ from dynamo.disk.contract import (
     Write,
     is_ephemeral_copy,
     partition_of,
-    until_corrupt,
 )
+from dynamo.disk.readable import Scan, readable
 from dynamo.disk.value_files import MARK, Reference, ValueFiles, reference_in
 from dynamo.errors import UNDECODABLE, CorruptData
 
@@ -77,7 +77,6 @@ SLICE_UNSYNCED = 128
 """The number of unsynced value files that are checked at a time. The check blocks commits."""
 
 Get = Callable[[bytes], bytes | None]
-Scan = Callable[[bytes, bytes], Iterator[tuple[bytes, bytes]]]
 
 
 class Totals(msgspec.Struct, array_like=True):
@@ -194,8 +193,8 @@ class Ledger:
         """
         change = Change(self)
         following = None
-        markers = self._scan(_unsynced_key(first), _unsynced_key(self.first_new_file))
-        for marker, key in islice(until_corrupt(markers), SLICE_UNSYNCED):
+        markers = readable(self._scan, _unsynced_key(first), _unsynced_key(self.first_new_file))
+        for marker, key in islice(markers, SLICE_UNSYNCED):
             number = int.from_bytes(marker[len(UNSYNCED) :], "big")
             following = number + 1
             with suppress(CorruptData):

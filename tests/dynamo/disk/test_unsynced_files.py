@@ -8,6 +8,8 @@ import pytest
 
 from dynamo.disk import conversion, ledger, record
 from dynamo.disk.contract import LARGE_BYTES, MemoryDisk, Write, copy_key, hint_key
+from dynamo.disk.value_files import ValueFiles
+from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.values.versions import EMPTY, EPHEMERAL, update
 from tests.dynamo.disk.records import in_files, large, unsynced, value_files
 from tests.dynamo.disk.test_large_values import everything, other_engine, tidy
@@ -90,6 +92,18 @@ def test_cut_pieces_are_dropped_and_hide_no_lost_durable_file(
         assert disk.lacks_files == is_lost
         assert [key for key, _ in disk.outlines(b"", b"\xff")] == [A]
         assert (len(in_files(tmp_path)), unsynced(disk), disk.partition_bytes()[2]) == (1, {}, 0)
+
+
+def test_markers_behind_a_corrupt_block_are_checked(tmp_path):
+    database = BadBlocks(MemoryDisk())
+    markers = [ledger.UNSYNCED + number.to_bytes(8, "big") for number in range(3)]
+    database.commit([*map(Write, markers, (A, B, C))], sync=True)
+    database.corrupt(markers[:1])
+    files = ValueFiles(tmp_path, fsync=False)
+    accounts = ledger.Ledger(database.get, database.scan, files, recount=False)
+    accounts.first_new_file = len(markers)
+    change, _ = accounts.drop_incomplete(0)
+    assert change.writes == [Write(marker, None) for marker in markers[1:]]
 
 
 MUST_LAST = {
