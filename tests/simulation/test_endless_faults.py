@@ -3,7 +3,7 @@
 import pytest
 
 from dynamo.disk import record
-from dynamo.protocol.messages import StoreCopies
+from dynamo.protocol.messages import ErrorReason, Get, StoreCopies
 from dynamo.protocol.repair.repairs import Repairs
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
@@ -71,6 +71,16 @@ def test_expired_values_that_a_full_node_missed_are_reaped(size_bytes):
     assert cluster.reaches(lambda: not any(map(cluster.keys_on, cluster.machines)))
 
 
+def test_replaced_value_on_a_full_node_does_not_return():
+    cluster = CalmCluster(3, reap_after_s=2.0, clock_slack_s=1.0)
+    cluster.put(OLD)
+    cluster.fill("n1")
+    cluster.put(OLD + NEW, bytes(5000), ttl_s=5.0)
+    assert cluster.reaches(lambda: cluster.keys_on("n2") == set(OLD))
+    cluster.machines["n1"].free_disk()
+    assert cluster.reaches(lambda: not any(map(cluster.keys_on, cluster.machines)))
+
+
 def test_large_expired_values_do_not_use_up_the_reserve():
     cluster = CalmCluster(3)
     cluster.fill("n1")
@@ -117,6 +127,27 @@ def test_ephemeral_copies_that_a_new_owner_refuses_are_sent_again():
     cluster.clock.run(for_s=20.0)
     cluster.machines["n2"].free_disk()
     assert cluster.reaches(lambda: cluster.keys_on("n2") == set(PIECES))
+
+
+@pytest.mark.parametrize("reason", [ErrorReason.OVERLOADED, ErrorReason.OVERDUE])
+def test_single_replica_is_kept_until_its_busy_new_owner_accepts_it(reason):
+    cluster = CalmCluster(3)
+    cluster.put(PIECES, **EPHEMERAL)
+    receive = cluster.network.receivers["n4"]
+
+    def refuse_copies(envelope):
+        if not isinstance(envelope.message, StoreCopies):
+            return receive(envelope)
+        cluster.network.send(*envelope.refuse(reason))
+        return True
+
+    cluster.network.receivers["n4"] = refuse_copies
+    cluster.replace("n2", "n4")
+    cluster.clock.run(for_s=30.0)
+    cluster.network.receivers["n4"] = receive
+    assert cluster.reaches(cluster.is_stable)
+    for key in PIECES:
+        assert cluster.call("n1", Get, (key,), n=1).siblings[0].values
 
 
 def stray_copies(*keys):

@@ -23,7 +23,8 @@ harmless. The ring state must not change between the checks and the drop. A disk
 from a copy older than the delete brings the deleted value back.
 
 A full owner refuses large expired values. So it may agree without having a copy of such a value,
-and the next owner reaps its partitions too.
+like a node that is no owner. It still objects if it stores an older value. Because a full first
+owner doesn't know the keys that it has refused, the next owner reaps its partitions too.
 
 The reaper works in slices, with up to `BATCH` keys in a message.
 """

@@ -2,6 +2,9 @@
 
 Each record travels like a put: to all owners, and to a fallback for each owner that is down or
 refuses. The record is dropped when all have answered, provided that at least one has stored it.
+
+An ephemeral record also waits for a first owner that is merely busy, unless a fallback stands in.
+A get with `n=1` asks no other owner, and anti-entropy would never deliver the record.
 """
 
 from collections.abc import Callable
@@ -14,9 +17,10 @@ from dynamo.protocol.component import NodeContext
 from dynamo.protocol.messages import Envelope, StoreCopies, StoreCopiesReply
 from dynamo.protocol.repair.repairs import LocalSide
 from dynamo.protocol.repair.transfer import Transfer, read_record
+from dynamo.protocol.requests.pending import is_read_only
 from dynamo.protocol.requests.quorum import unasked
 from dynamo.values.ring import Placement
-from dynamo.values.versions import Siblings
+from dynamo.values.versions import Siblings, is_ephemeral
 
 
 @dataclass
@@ -29,9 +33,18 @@ class _Delivery:
     copy: tuple[str, bytes]
     """The key and its encoded copy, for `StoreCopies`."""
     is_acknowledged: bool
+    required_owner: str = ""
+    """The owner whose refusal makes this node keep the record, or "" for none."""
     asked: list[Placement] = field(default_factory=list)
     refused_by: set[str] = field(default_factory=set)
     awaited: int = 0
+
+    @property
+    def has_succeeded(self) -> bool:
+        """Whether the record may be dropped, once no request is awaited."""
+        if self.required_owner in self.refused_by:
+            return any(place.hint_for == self.required_owner for place in self.asked)
+        return self.is_acknowledged
 
 
 class Relay(Transfer):
@@ -65,7 +78,10 @@ class Relay(Transfer):
             self._drop(disk_key)
             return []
         copy = key, record.of_siblings(siblings)
-        return self._continue(_Delivery(disk_key, stored, copy, self._store_locally(key, siblings)))
+        delivery = _Delivery(disk_key, stored, copy, self._store_locally(key, siblings))
+        if is_ephemeral(siblings):
+            [delivery.required_owner] = self._node.view.ring.preference_list(key, 1)
+        return self._continue(delivery)
 
     def on_reply(self, envelope: Envelope, now: float) -> list[Envelope]:
         """Handle an acknowledgement, a refusal or `RequestLost` for an unanswered request."""
@@ -76,6 +92,8 @@ class Relay(Transfer):
         else:
             delivery.refused_by.add(envelope.sender)
             delivery.asked = [place for place in delivery.asked if place.node != envelope.sender]
+            if envelope.sender == delivery.required_owner and is_read_only(envelope.message):
+                delivery.required_owner = ""  # a full disk may never accept the record
         sent = self._continue(delivery)
         self.unanswered.update({request.message.id: request for request in sent})
         self.end_request(envelope.message.id, now)
@@ -110,7 +128,7 @@ class Relay(Transfer):
 
     def _end(self, delivery: _Delivery) -> None:
         current = read_record(self._node.staging, delivery.disk_key)
-        if delivery.is_acknowledged and current == delivery.stored:
+        if delivery.has_succeeded and current == delivery.stored:
             self._drop(delivery.disk_key)
-        elif current is not None:  # no node has stored it, or a newer write was merged into it
+        elif current is not None:  # it was refused, or a newer write was merged into it
             self.count_refusal(len(delivery.stored))
