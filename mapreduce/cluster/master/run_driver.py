@@ -63,6 +63,8 @@ _OPTIONAL = (
     requests.SweepAgain,
 )
 """Requests that are not retried during an outage, because a run can continue without them."""
+_STARTING = (requests.SaveLayout, requests.SaveWhole)
+"""Requests that start a step. They give up early on a full store, which the run may be filling."""
 _ENDING = (requests.Retract, requests.Sweep)
 """Requests that are retried even if the run is ending, because they remove what it leaves."""
 _FINAL = (requests.SaveHistory, requests.SaveEnd)
@@ -139,16 +141,17 @@ class RunDriver:
             return math.inf
         if run.kill_wanted or run.ending:
             return OUTAGE_S if isinstance(request, _ENDING) else 0.0
-        if isinstance(request, requests.SaveTakeover):
-            return self._takeover_patience_s(error)
+        is_start_refused = isinstance(request, _STARTING) and is_full(error)
+        if is_start_refused or isinstance(request, requests.SaveTakeover):
+            return self._start_patience_s(error)
         return 0.0 if isinstance(request, _OPTIONAL) else OUTAGE_S
 
-    def _takeover_patience_s(self, error: DynamoError) -> float:
-        """Return the limit for tasks if the takeover delays any, and else the limit for commits."""
+    def _start_patience_s(self, error: DynamoError) -> float:
+        """Return the limit for a request that must succeed before further tasks can start."""
         run = self._run
         if run.paused:
             return math.inf
-        if all(subjob.status().committing for subjob in run.running()):
+        if run.running() and all(subjob.status().committing for subjob in run.running()):
             return OUTAGE_S
         policy = self._leader.scheduler.policy
         return policy.full_store_wait_s if is_full(error) else policy.outage_wait_s

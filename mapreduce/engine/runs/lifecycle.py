@@ -153,7 +153,7 @@ class Lifecycle:
                 self._kill_if_wanted()
             case Pause(paused):
                 self.run.paused = paused
-                for subjob in () if self._is_held else self.run.running():
+                for subjob in () if self._is_held and not paused else self.run.running():
                     self._emit((events.JobPaused if paused else events.JobResumed)(subjob.name))
             case Answer(request, result, error):
                 self._procedures.answer(request, result, error)
@@ -288,7 +288,9 @@ class Lifecycle:
         subjob.parts_won = sum(len(won.result.parts) for won in started.done)
         for won in started.done:
             self._count_rejects(won)
-        self._emit(replace(started, paused=True) if self._is_held else started)
+        if self._is_held and not started.paused:
+            started = replace(started, paused=True, pause_reason="for the store to accept writes")
+        self._emit(started)
 
     # Taking over ---------------------------------------------------------------------------------
 

@@ -110,6 +110,8 @@ class JobStarted(Event, frozen=True):
     """The workers that may still run an earlier leader's attempts; empty if unknown."""
     paused: bool = False
     """If true, no task starts until `JobResumed` arrives."""
+    pause_reason: str = ""
+    """What the tasks of a job that starts paused wait for, or "" if the user has paused it."""
     group: str = ""
     """Jobs of one group, such as parallel steps of a run, share one priority and `max_running`."""
     request: Resources = Resources()

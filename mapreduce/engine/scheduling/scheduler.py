@@ -172,6 +172,7 @@ class Scheduler(SchedulerTables):
     def _pause(self, name: str, paused: bool) -> None:
         if job := self._active.get(name):
             job.paused = paused
+            job.options = replace(job.options, pause_reason="")
 
     def _forbid_backups(self, event: events.BackupsForbidden) -> None:
         if job := self._active.get(event.job):

@@ -267,7 +267,7 @@ class StatusViews:
         if job.is_recovering:
             return "for workers to tell what they still run"
         if job.paused:
-            return "the job is paused"
+            return job.options.pause_reason or "the job is paused"
         if stage is not job.current:
             return f"for {len(job.maps.tasks) - job.maps.done} maps"
         if not workers.usable:

@@ -103,7 +103,8 @@ class ClientService(Control):
             self._arriving.remove(spec.submission)
 
     def _was_created(self, spec: JobSpec) -> bool:
-        self._await_idle(spec.name)
+        while spec.name in self._reserved:
+            self._wait_a_moment()
         if not self._dispatcher.knows_all_jobs:
             self._dispatcher.find(spec.name)
         if spec.name in self._records:

@@ -1,5 +1,7 @@
 """The calls with which users kill, pause and remove jobs, and drain workers."""
 
+import time
+
 import msgspec
 
 from dynamo.errors import DynamoError
@@ -170,13 +172,24 @@ class Control(queries.Queries):
             self._blocking(folders.check_for, self._store, person, paths, adding)
 
     def _await_idle(self, name: str) -> None:
-        """Wait while the job is being created, replaced, removed or cleaned up after a run."""
-        while name in self._reserved or self._is_closing(name):
+        """Wait while the job is being created, replaced, removed or cleaned up after a run.
+
+        Raises `DynamoError` if the store keeps refusing the run's end. Otherwise the call could
+        start or replace the job long after its caller has given up.
+        """
+        deadline = time.monotonic() + self._scheduler.policy.full_store_wait_s
+        while (run := self._closing_run(name)) or name in self._reserved:
+            if run and run.commit_waits_for and time.monotonic() > deadline:
+                raise DynamoError(
+                    f"job {name!r} can't be started or replaced until the end of its last run is "
+                    f"stored, which waits for {run.commit_waits_for}; see `dynamo status`. If the "
+                    f"store is full, `mapreduce rm {name}` frees what the job has kept"
+                )
             self._wait_a_moment()
 
-    def _is_closing(self, name: str) -> bool:
+    def _closing_run(self, name: str) -> Run | None:
         run = self._run_of(name)
-        return bool(run and run.end and not run.is_closed)
+        return run if run and run.end and not run.is_closed else None
 
     def _run_of(self, name: str) -> Run | None:
         return self._tracker.run(self._records[name].run) if name in self._records else None

@@ -49,9 +49,9 @@ class _Contents(NamedTuple):
     """The keys of damaged entries, and of `Use` pins whose runs have ended."""
 
 
-def usage(store: Store) -> list[Usage]:
+def usage(store: Store, ended: Collection[str] = ()) -> list[Usage]:
     """Return the cache usage of each job, most recently used first."""
-    contents = _read(store)
+    contents = _read(store, ended)
     by_job: dict[tuple[str, str], dict[str, CacheEntry]] = {}
     for key, entry in contents.entries.items():
         by_job.setdefault((entries.job_of(entry.run), entry.owner), {})[key] = entry

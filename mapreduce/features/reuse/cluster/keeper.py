@@ -60,7 +60,7 @@ class CacheKeeper:
         return {
             "limit_bytes": self.limits.size_bytes,
             "limit_age_s": self.limits.age_s,
-            "jobs": self._threads.call(eviction.usage, self._store),
+            "jobs": self._threads.call(eviction.usage, self._store, self._ended_runs()),
         }
 
     def clear(self, patterns: Sequence[str], owner: str | None) -> Cleared:

@@ -26,7 +26,9 @@ from mapreduce.features.outcomes import CodePrint, FullResult, Outcome, StepPrin
 from mapreduce.features.reuse.code.messages import FingerprintTask
 from tests.mapreduce.cluster.master.succession import TaskServer
 
-STORE_CALLS = ("_read", "_read_many", "_write", "_list", "_drop_ephemeral")
+READS = ("_read", "_read_many", "_list")
+"""These calls change nothing, so they are interrupted only before they begin."""
+STORE_CALLS = (*READS, "_write", "_drop_ephemeral")
 RAFT_CALLS = ("decide", "confirm", "forget")
 """`confirm_write` is left out, because the moment before each write is a moment after that call."""
 
@@ -55,7 +57,7 @@ class Tripwire:
         self.tripped_at = ""
         """A description of the interrupted call, or "" before the interruption."""
         self.death = threading.Event()
-        """Once this is set, no further call of the leader takes effect or returns."""
+        """Once this is set, no further call of the leader takes effect."""
         self._chosen = None
         self._interrupt = lambda: None
         self._lock = threading.Lock()
@@ -70,7 +72,8 @@ class Tripwire:
     def call(self, function, *args):
         self._pass(f"before {function.__name__}({args[0]})")
         result = function(*args)
-        self._pass(f"after {function.__name__}({args[0]})")
+        if function.__name__ not in READS:
+            self._pass(f"after {function.__name__}({args[0]})")
         return result
 
     def _pass(self, description: str) -> None:

@@ -5,8 +5,11 @@ from fsspec.implementations.memory import MemoryFileSystem
 from msgspec.structs import replace
 
 from dynamo import files
+from dynamo.errors import DynamoError
 from mapreduce.cluster import records
+from mapreduce.cluster.master.stored import saved_subjobs
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.scheduling.events import JobState, TaskId
 from tests.mapreduce.cluster.master.interruptions import FillableStore, Worker
 from tests.mapreduce.cluster.master.succession import (
@@ -85,6 +88,7 @@ def test_no_attempt_starts_until_the_takeover_is_stored(masters, store):
         [run] = term.dispatcher.tracker.runs()
         yield_until(lambda run=run: "is full" in run.commit_waits_for, "the reason in the status")
         assert worker.report(term).run == ()
+        assert term.requests.record("wc").map.waits == {"for the store to accept writes": 2}
     store.is_full = False
     assert finish(term, worker, store).state is JobState.SUCCEEDED
 
@@ -101,6 +105,62 @@ def test_run_fails_and_frees_its_space_if_its_takeover_is_never_stored(masters, 
     assert "is full" in term.requests.record("wc").error
     store.is_full = False
     yield_until(lambda: records.read(store, "wc").state is JobState.FAILED, "the final record")
+
+
+@pytest.mark.parametrize("has_takeover", [False, True])
+def test_run_fails_early_if_the_store_fills_between_steps(
+    masters, store, monkeypatch, has_takeover
+):
+    def save_and_fill(*args, save=saved_subjobs.save_result):
+        save(*args)
+        store.is_full = True
+
+    monkeypatch.setattr(saved_subjobs, "save_result", save_and_fill)
+    set_policy(monkeypatch, full_store_wait_s=FOREVER_S if has_takeover else 0.0)
+    term = masters.lead()
+    worker = Worker(store)
+    worker.step(term)
+    spec = job_spec(steps=(StepSpec(reducers=1),) * 2, params={"text": "job"})
+    with monkeypatch.context() as patch:
+        patch.setattr("mapreduce.cluster.master.run_driver.OUTAGE_S", FOREVER_S)
+        term.requests.submit_job(spec, SOURCE)
+        yield_until(lambda: worker.step(term) or store.is_full, "the end of the first step")
+        if has_takeover:
+            set_policy(monkeypatch, full_store_wait_s=0.0)
+            term = take_over(masters)
+        yield_until(lambda: term.requests.record("wc").state is JobState.FAILED, "the end")
+    assert "is full" in term.requests.record("wc").error
+
+
+def test_job_is_not_restarted_or_replaced_while_its_end_is_unstored(masters, store, monkeypatch):
+    set_policy(monkeypatch, full_store_wait_s=0.0)
+    run = start(term := masters.lead(), TaskServer())
+    store.is_full = True
+    term.requests.kill_job("wc")
+    with pytest.raises(DynamoError, match=r"is full.*`mapreduce rm wc`"):
+        term.requests.run_job("wc")
+    with pytest.raises(DynamoError, match=r"is full.*`mapreduce rm wc`"):
+        term.requests.replace_job(job_spec(), SOURCE)
+    store.is_full = False
+    yield_until(lambda: records.read(store, "wc").state is JobState.KILLED, "the final record")
+    assert term.requests.record("wc").run == run
+
+
+def test_repeated_submission_is_answered_while_the_end_is_unstored(masters, store):
+    run = start(term := masters.lead(), worker := TaskServer(), submission="token")
+    store.is_full = True
+    term.requests.kill_job("wc")
+    assert start(term, worker, submission="token") == run
+
+
+def test_cache_of_an_ended_job_is_not_in_use_while_the_end_is_unstored(masters, store, monkeypatch):
+    term = masters.lead()
+    refuse_final_records(monkeypatch, term)
+    worker = Worker(store)
+    worker.step(term)
+    term.requests.submit_job(job_spec(reducers=1, reuse=True, params={"text": "job"}), SOURCE)
+    yield_until(lambda: worker.step(term) or term.requests.record("wc").state.ended, "the end")
+    assert [usage.in_use for usage in term.requests.cache_usage()["jobs"]] == [False]
 
 
 def test_leader_does_not_resign_because_the_store_is_full(masters, store, monkeypatch, caplog):

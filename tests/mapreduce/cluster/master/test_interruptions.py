@@ -135,6 +135,7 @@ class Trial:
         finally:
             self.term.dispatcher.stop()
             self.tripwire.death.set()
+            del self.masters.terms[:-1]  # free the stores of earlier trials
         return moments
 
     # What happens --------------------------------------------------------------------------------
