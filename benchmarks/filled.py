@@ -10,7 +10,8 @@ import shutil
 import tempfile
 import time
 from array import array
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
@@ -47,34 +48,48 @@ def fill(parent: Path, keys: int, engine: str = "") -> Path:
         unfinished = folder.with_suffix(".unfinished")
         shutil.rmtree(unfinished, ignore_errors=True)
         with contextlib.closing(disk_class(engine)(unfinished, fsync=False)) as disk:
-            _write(disk, keys)
+            write(disk, keys, key_of, lambda number: VALUE)
         unfinished.rename(folder)
     return folder
 
 
-def _write(disk: Disk, keys: int) -> None:
-    """In the order of the disk, so that the engine has little to merge."""
-    numbers = [array("L") for _ in range(PARTITIONS)]
-    for number in range(keys):
-        numbers[position(key_of(number)) * PARTITIONS >> 64].append(number)
-    siblings = versions.update(versions.EMPTY, None, "", VALUE, time.time())
-    stored, digest = record.of_siblings(siblings), digest_of(siblings)
-    _put(disk, [INDEXED], str(time.time()).encode())
-    for partition in range(PARTITIONS):
-        _put(disk, [copy_key(partition, key) for key in map(key_of, numbers[partition])], stored)
+def write(
+    disk: Disk, count: int, key_of: Callable[[int], str], value_of: Callable[[int], bytes]
+) -> None:
+    """Fill an empty database with a key and a small value for each number below `count`.
+
+    The keys are written in the order of the disk, so that the engine has little to merge.
+    """
+    now = time.time()
+
+    @lru_cache
+    def record_of(value: bytes) -> bytes:
+        return record.of_siblings(versions.update(versions.EMPTY, None, "", value, now))
+
+    @lru_cache
+    def digest_for(value: bytes) -> bytes:
+        return digest_of(versions.update(versions.EMPTY, None, "", value, now))
+
+    partitions = [array("L") for _ in range(PARTITIONS)]
+    for number in range(count):
+        partitions[position(key_of(number)) * PARTITIONS >> 64].append(number)
+    _put(disk, [Write(INDEXED, str(now).encode())])
+    for partition, numbers in enumerate(partitions):
+        _put(disk, [Write(copy_key(partition, key_of(n)), record_of(value_of(n))) for n in numbers])
     trees = {partition: HashTree() for partition in range(PARTITIONS)}
     for partition, tree in trees.items():
-        placed = [(segment_of(key), key) for key in map(key_of, numbers[partition])]
+        digests = {key_of(n): digest_for(value_of(n)) for n in partitions[partition]}
+        placed = [(segment_of(key), key) for key in digests]
         placed.sort(key=itemgetter(0))
-        _put(disk, [index_key(partition, segment, key) for segment, key in placed], digest)
+        _put(disk, [Write(index_key(partition, s, key), digests[key]) for s, key in placed])
         for segment, group in groupby(placed, key=itemgetter(0)):
-            tree.toggle(segment, [(key.encode(), digest) for _, key in group])
+            tree.toggle(segment, [(key.encode(), digests[key]) for _, key in group])
     disk.commit(saved_trees.writes(trees), sync=False)
 
 
-def _put(disk: Disk, disk_keys: list[bytes], value: bytes) -> None:
-    for first in range(0, len(disk_keys), BATCH):
-        disk.commit([Write(key, value) for key in disk_keys[first : first + BATCH]], sync=False)
+def _put(disk: Disk, writes: list[Write]) -> None:
+    for first in range(0, len(writes), BATCH):
+        disk.commit(writes[first : first + BATCH], sync=False)
 
 
 def copy(filled: Path, target: Path) -> None:

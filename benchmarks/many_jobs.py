@@ -6,6 +6,7 @@ so the query with which it refreshes that cache is measured too.
 """
 
 import contextlib
+import shutil
 import statistics
 import subprocess
 import sys
@@ -13,17 +14,18 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from benchmarks import filled
 from benchmarks.cluster import Running, cluster
 from benchmarks.dashboard import dashboard
 from dynamo.cli.options import open_master
 from dynamo.cli.ui.questions import search_jobs
+from dynamo.disk.engines import default_engine, disk_class
 from mapreduce import Cluster, Items, Job
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
 from mapreduce.engine.plan import store_keys
 
 ORIGINAL = "original"
-COPIES_PER_PUT = 500
 CLEANUP_S = 3.0
 """The time in which the master deletes the journal of a job that has ended."""
 
@@ -36,9 +38,9 @@ def compare(few: int, many: int, rounds: int) -> None:
     """Print the median times with `few` and with `many` kept jobs."""
     with cluster(nodes=1, masters=3, workers=1) as running:
         original = run_original(running)
-        store_copies(running, original, range(few))
+        store_copies(running, original, few)
         with_few = measure(running, few, rounds)
-        store_copies(running, original, range(few, many))
+        store_copies(running, original, many)
         with_many = measure(running, many, rounds)
     print(f"{'milliseconds':28} {few:>10,} {many:>10,} {'ratio':>8}")
     for name, few_s in with_few.items():
@@ -64,14 +66,25 @@ def name_of(number: int) -> str:
     return f"{number:0{len(ORIGINAL)}d}"
 
 
-def store_copies(running: Running, original: dict[str, bytes], numbers: range) -> None:
-    for start in range(0, len(numbers), COPIES_PER_PUT):
-        copies = {
-            key.replace(ORIGINAL, name): value.replace(ORIGINAL.encode(), name.encode())
-            for name in map(name_of, numbers[start : start + COPIES_PER_PUT])
-            for key, value in original.items()
-        }
-        running.client.multi_put(copies, durable=False)
+def store_copies(running: Running, original: dict[str, bytes], count: int) -> None:
+    """Replace the node's database with `count` copies of a job. Puts would take many minutes."""
+    keys = list(original)
+    names = [ORIGINAL, *map(name_of, range(1, count))]
+
+    def key_of(number: int) -> str:
+        job, index = divmod(number, len(keys))
+        return keys[index].replace(ORIGINAL, names[job])
+
+    def value_of(number: int) -> bytes:
+        job, index = divmod(number, len(keys))
+        return original[keys[index]].replace(ORIGINAL.encode(), names[job].encode())
+
+    [node] = running.config.nodes
+    running.processes.down(say=lambda line: None, only=[f"node-{node.name}"])
+    shutil.rmtree(node.data)
+    with contextlib.closing(disk_class(default_engine())(node.data, fsync=False)) as disk:
+        filled.write(disk, count * len(keys), key_of, value_of)
+    running.processes.up(say=lambda line: None)
 
 
 def measure(running: Running, count: int, rounds: int) -> dict[str, float]:
@@ -106,7 +119,6 @@ def measure(running: Running, count: int, rounds: int) -> dict[str, float]:
             for label, operation in operations.items():
                 seconds[label] = statistics.median(timed(operation) for _ in range(rounds))
         assert leader_of(master) == leader, "the operations have unseated the leader"
-    running.processes.up(say=lambda line: None)
     return seconds
 
 
