@@ -142,21 +142,33 @@ class Pages:
         key = ""
         strides = 0
         while heads and len(copies) < request.limit and strides < STRIDES_IN_A_PAGE:
-            encoded, partition, versions, rows = heapq.heappop(heads)
+            encoded, partition, versions, rows = heads[0]
             key = encoded.decode()
             if not versions:
                 strides += 1
             elif group := delimiter and group_of(key, prefix, delimiter):
                 copies.append(self._listed(key, versions, ""))
-                start = group.encode() + BEYOND
-                rows = self._rows(partition, start, stop)
-                while heads and heads[0][0] < start:
-                    other = heapq.heappop(heads)[1]
-                    _push(heads, other, self._rows(other, start, stop))
+                self._skip_to(heads, group.encode() + BEYOND, stop)
+                continue
             else:
                 copies.append(self._listed(key, versions, request.summary))
+            heapq.heappop(heads)
             _push(heads, partition, rows)
         return tuple(copies), key if heads else ""
+
+    def _skip_to(self, heads: list[Head], start: bytes, stop: bytes) -> None:
+        """Advance the scan of each partition past a group, which ends before `start`.
+
+        A group whose keys are in few partitions is probably small. Then one step is tried first,
+        because it is much cheaper than a new scan.
+        """
+        behind = _pop_before(heads, start)
+        if len(behind) <= self._view.partitions // 4:
+            for _, partition, _, rows in behind:
+                _push(heads, partition, rows)
+            behind = _pop_before(heads, start)
+        for _, partition, _, _ in behind:
+            _push(heads, partition, self._rows(partition, start, stop))
 
     def _partition_page(
         self, request: ListCopies, partition: int
@@ -224,6 +236,13 @@ def _bounds(request: ListCopies) -> tuple[bytes, bytes]:
     """Return the start (inclusive) and stop (exclusive) of the requested key range."""
     prefix = request.prefix.encode()
     return max(prefix, request.after.encode() + b"\0"), prefix + BEYOND
+
+
+def _pop_before(heads: list[Head], key: bytes) -> list[Head]:
+    popped = []
+    while heads and heads[0][0] < key:
+        popped.append(heapq.heappop(heads))
+    return popped
 
 
 def _push(heads: list[Head], partition: int, rows: Iterator[Row]) -> None:

@@ -155,3 +155,19 @@ def test_no_summary_of_a_stale_copy_or_of_a_huge_name_is_used():
     store.hold("/stale", store._copies["/stale"], ["n2", "n3"])
     sizes = {path: one.size_bytes for path, one in listing.described(store, "/")}
     assert (sizes, store.counts["gets"]) == ({"/huge": 7, "/stale": 15}, 2)
+
+
+def test_small_subfolders_are_skipped_without_new_scans(monkeypatch):
+    store = Nodes()
+    folders = [f"/{number:03}/" for number in range(100)]
+    store.multi_put({f"{folder}file": b"" for folder in folders})
+    starts = []
+    outlines = MemoryDisk.outlines
+
+    def scan(disk, start, stop):
+        starts.append(start)
+        return outlines(disk, start, stop)
+
+    monkeypatch.setattr(MemoryDisk, "outlines", scan)
+    assert list(store.list("/", delimiter="/")) == folders
+    assert len(starts) <= 3 * len(store.ring.owners)
