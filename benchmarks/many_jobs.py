@@ -31,7 +31,7 @@ CLEANUP_S = 3.0
 
 
 def main() -> None:
-    compare(100, 100_000, rounds=7)
+    compare(100, 100_000, rounds=5)
 
 
 def compare(few: int, many: int, rounds: int) -> None:
@@ -62,8 +62,7 @@ def run_original(running: Running) -> dict[str, bytes]:
 
 
 def name_of(number: int) -> str:
-    """Return a name that is as long as the original's, so that copied msgpack remains valid."""
-    return f"{number:0{len(ORIGINAL)}d}"
+    return f"{number:08d}"
 
 
 def store_copies(running: Running, original: dict[str, bytes], count: int) -> None:
@@ -77,7 +76,10 @@ def store_copies(running: Running, original: dict[str, bytes], count: int) -> No
 
     def value_of(number: int) -> bytes:
         job, index = divmod(number, len(keys))
-        return original[keys[index]].replace(ORIGINAL.encode(), names[job].encode())
+        value = original[keys[index]]
+        if keys[index] == store_keys.status(ORIGINAL):
+            return value.replace(ORIGINAL.encode(), names[job].encode())
+        return value
 
     [node] = running.config.nodes
     running.processes.down(say=lambda line: None, only=[f"node-{node.name}"])
