@@ -22,6 +22,7 @@ from dynamo.config import ClusterConfig, HostConfig
 from dynamo.config.sections import read_sections
 from dynamo.keyfiles import SERVER_KEY
 from mapreduce.cluster.launch.cluster_processes import START_S, Say
+from mapreduce.cluster.launch.start_deadline import StartDeadline
 
 NOT_FOUND = (126, 127)
 STOP_TRIES = 5
@@ -159,9 +160,9 @@ def _stop_again(config: ClusterConfig, started: Mapping[str, list[str]], say: Sa
 
 def _wait_for_all(config: ClusterConfig, say: Say) -> None:
     """Wait until all servers answer calls from this host, or raise after `START_S`."""
-    deadline = time.monotonic() + START_S
+    deadline = StartDeadline(START_S, config)
     while silent := servers_view.silent(config):
-        if time.monotonic() > deadline:
+        if deadline.has_passed():
             raise CommandError(
                 f"all servers were started, but there is no answer from {', '.join(silent)}"
             )

@@ -218,6 +218,19 @@ class Connection:
         """
         return self._hub.call(lambda sockets: sockets.ask_all("leader", LEADER_TIMEOUT_S))
 
+    def is_leader_loading(self) -> bool:
+        """Return whether a master is elected, and will lead once it has loaded all jobs."""
+        infos = self.leader_infos()
+        answered = {info["master"] for info in infos.values()}
+        for address, info in infos.items():
+            if info["leader"] not in ("", *answered):  # This standby may reach the leader.
+                route = _Route(address, is_forwarded=True)
+                with contextlib.suppress(DynamoError):
+                    info = self._call_one(route, "leader", (), LEADER_TIMEOUT_S)
+            if info.get("is_loading"):
+                return True
+        return False
+
     def hand_over(self, address: str, successor: str) -> None:
         """Ask the leader at `address` to make the master `successor` the leader.
 
@@ -275,7 +288,7 @@ class Connection:
                 )
             self._hub.call(MasterSockets.close)  # reconnect, in case a host name has a new address
             is_late = deadline - self._timeout_s / 2 < time.monotonic() < began_at + PATIENCE_S
-            if standbys and is_late and self._is_leader_loading():
+            if standbys and is_late and self.is_leader_loading():
                 deadline = time.monotonic() + self._timeout_s
             if time.monotonic() > deadline:
                 raise failure(
@@ -284,9 +297,6 @@ class Connection:
                     "`mapreduce status`"
                 )
             time.sleep(RETRY_S)
-
-    def _is_leader_loading(self) -> bool:
-        return any(info.get("is_loading") for info in self.leader_infos().values())
 
     def _routes(self, standbys: set[str]) -> Iterator["_Route"]:
         """Yield the routes to try in one round of looking for the leader.

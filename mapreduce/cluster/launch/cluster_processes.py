@@ -14,7 +14,6 @@ import fcntl
 import os
 import selectors
 import sys
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -25,11 +24,13 @@ from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
+from mapreduce.cluster.launch.start_deadline import StartDeadline
 
 START_S = 30.0
 """How long a starting server may take to become ready."""
 OTHERS_S = 5.0
 """How long `up` waits for a server that may depend on other hosts."""
+POLL_S = 0.5
 STOP_S = 10.0
 """How long a server may take to exit after SIGTERM before it is killed."""
 LOG_LINES = 8
@@ -216,8 +217,11 @@ class ClusterProcesses:
         pipes: dict[Server, int] = {}
         log_starts: dict[Server, int] = {}
         is_only_host = {server.host for server in servers(self._config)} <= {host}
-        wait_s = START_S if host is None or is_only_host else OTHERS_S
-        deadline = time.monotonic() + wait_s
+        may_wait = host is not None and not is_only_host
+        if may_wait:
+            deadline = StartDeadline(OTHERS_S, None)
+        else:
+            deadline = StartDeadline(START_S, self._config if kind == "worker" else None)
         try:
             for server in wanted:
                 if process := self.process(server):
@@ -230,7 +234,7 @@ class ClusterProcesses:
                 with ending.held_back():
                     pipes[server] = self._launch(server)
             waiting = dict(pipes)
-            for server in self._as_they_answer(pipes, deadline, log_starts, wait_s < START_S):
+            for server in self._as_they_answer(pipes, deadline, log_starts, may_wait):
                 del waiting[server]
                 say(f"{server} answers" + (f" on {server.address}" if server.address else ""))
             for server in waiting:
@@ -267,7 +271,7 @@ class ClusterProcesses:
     def _as_they_answer(
         self,
         pipes: Mapping[Server, int],
-        deadline: float,
+        deadline: StartDeadline,
         log_starts: Mapping[Server, int],
         may_wait: bool,
     ) -> Iterator[Server]:
@@ -278,8 +282,9 @@ class ClusterProcesses:
         """
         waiting = {pipe: server for server, pipe in pipes.items()}
         while waiting:
-            wait_s = max(0.0, deadline - time.monotonic())
-            readable = _readable([*waiting, *self._caller], wait_s)
+            readable = _readable([*waiting, *self._caller], POLL_S)
+            if not readable and not deadline.has_passed():
+                continue
             if not waiting.keys() >= set(readable):
                 raise DynamoError("stopped: the process that called `mapreduce up` is gone")
             if may_wait and not readable:

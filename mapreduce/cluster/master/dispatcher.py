@@ -122,6 +122,8 @@ class Dispatcher:
         """The driver of each run in the tracker, by run id."""
         self.notes: dict[str, tuple[AttemptProgress, ...]] = {}
         """The progress of each worker's running attempts, from its last report."""
+        self.has_loaded = False
+        """True once `start` has filled `records` from the store."""
         self.knows_all_jobs = False
         """True once `records` has all jobs, including any that the previous leader stored late."""
         self._unsettled: set[str] = set()
@@ -179,6 +181,7 @@ class Dispatcher:
             self.check_term()
             self.records.update(batch)
             newest = max([newest, *(record.term for record in batch.values())])
+        self.has_loaded = True
         return newest
 
     def _finish_replacement(self, record: JobRecord) -> None:

@@ -175,8 +175,13 @@ class Leadership:
 
     @property
     def is_loading(self) -> bool:
-        """Whether this master is elected, and is loading the jobs without trouble so far."""
-        return bool(self._starting and self._starting.records and not self._start_trouble)
+        """Whether this master is elected, and is loading the jobs or taking them over.
+
+        After a failed start only the load is included, because the takeover may fail for ever.
+        """
+        if not (self._starting and self._starting.records):
+            return False
+        return not (self._start_trouble and self._starting.has_loaded)
 
     @property
     def failure(self) -> str:

@@ -11,11 +11,14 @@ import pytest
 from msgspec.structs import replace
 
 from dynamo.config import MasterConfig
+from dynamo.errors import Unreachable
 from dynamo.net.transport.rpc import Server
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records, unnamed
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
+from mapreduce.cluster.launch.start_deadline import StartDeadline
 from mapreduce.cluster.master import job_table
 from mapreduce.cluster.master.calls import queries
 from mapreduce.cluster.master.job_table import JobQuery, JobTable
@@ -124,12 +127,17 @@ class HeldStore(MemoryStore):
         return super()._read(key, options)
 
 
-@contextlib.contextmanager
 def serving(store, folder):
+    master = MasterConfig("m1", f"127.0.0.1:{free_ports(1)[0]}", "", folder)
+    return serving_as(master, [master], store)
+
+
+@contextlib.contextmanager
+def serving_as(master, masters, store):
     """Run a master in this thread's event loop, and yield its address and its `Leadership`."""
-    address = f"127.0.0.1:{free_ports(1)[0]}"
-    leadership = Leadership("m1", [MasterConfig("m1", address, "", folder)], store)
-    server = Server(MasterService("m1", leadership, None), CALL_LIMIT_BYTES)
+    address = master.address
+    leadership = Leadership(master.name, masters, store)
+    server = Server(MasterService(master.name, leadership, None), CALL_LIMIT_BYTES)
     server.listen(address)
     leadership.start()
     calls = gevent.spawn(server.run)
@@ -141,11 +149,15 @@ def serving(store, folder):
         server.close()
 
 
-def listed_names(connection, **query):
+def in_thread(function, **arguments):
     with ThreadPoolExecutor(1) as thread:
-        call = thread.submit(connection.list_jobs, **query)
-        yield_until(call.done, "the listing")
-    return [job["name"] for job in call.result()["jobs"]]
+        call = thread.submit(function, **arguments)
+        yield_until(call.done, "the call")
+    return call.result()
+
+
+def listed_names(connection, **query):
+    return [job["name"] for job in in_thread(connection.list_jobs, **query)["jobs"]]
 
 
 @pytest.mark.slow
@@ -180,3 +192,50 @@ def test_client_waits_beyond_its_timeout_while_the_leader_loads(tmp_path, monkey
     ):
         yield_until(lambda: leadership.is_loading, "the first batch of jobs")
         assert listed_names(connection, oldest_first=True) == NAMES
+
+
+@pytest.mark.slow
+def test_load_is_reported_after_a_failed_start(tmp_path):
+    store = with_jobs(HeldStore())
+
+    def fail_once(key, options):
+        del store._read
+        raise Unreachable("no node answers")
+
+    store._read = fail_once
+    with serving(store, tmp_path) as (_, leadership):
+        yield_until(lambda: leadership.is_loading, "the first batch of jobs")
+        assert "no node answers" in leadership.trouble
+        store.released.set()
+
+
+@pytest.mark.slow
+def test_load_is_reported_through_a_standby(tmp_path):
+    store = with_jobs(HeldStore())
+    masters = write_config(tmp_path, masters=3).masters
+    with contextlib.ExitStack() as stack:
+        started = dict(stack.enter_context(serving_as(m, masters, store)) for m in masters)
+        yield_until(lambda: any(m.is_loading for m in started.values()), "the first batch of jobs")
+        standby = next(address for address, master in started.items() if not master.is_loading)
+        with contextlib.closing(Connection(standby)) as connection:
+            yield_until(lambda: in_thread(connection.is_leader_loading), "the standby's answer")
+        store.released.set()
+
+
+@pytest.mark.slow
+def test_start_deadline_is_postponed_only_while_the_leader_loads(tmp_path, monkeypatch):
+    store = with_jobs(HeldStore())
+    config = write_config(tmp_path, masters=1)
+    now = 0.0
+    clock = SimpleNamespace(monotonic=lambda: now)
+    monkeypatch.setattr("mapreduce.cluster.launch.start_deadline.time", clock)
+    monkeypatch.setattr("mapreduce.cluster.connection.LEADER_TIMEOUT_S", DEADLINE_S)
+    deadline = StartDeadline(30.0, config)
+    with serving_as(config.masters[0], config.masters, store) as (_, leadership):
+        yield_until(lambda: leadership.is_loading, "the first batch of jobs")
+        now = 100.0
+        assert not in_thread(deadline.has_passed)
+        store.released.set()
+        yield_until(lambda: leadership.leader_info.term, "the master to lead")
+        now = 131.0
+        assert in_thread(deadline.has_passed)
