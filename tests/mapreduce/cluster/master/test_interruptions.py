@@ -20,6 +20,7 @@ from mapreduce.cluster import inline_output, records
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import StepSpec
+from mapreduce.engine.runs.run import End
 from mapreduce.engine.scheduling.events import JobState
 from tests import lengths
 from tests.mapreduce.cluster.master.interruptions import (
@@ -239,9 +240,13 @@ class Trial:
         """
         found = Scan(self.store).run()
         unused = found.chunks.keys() - found.of_files - found.of_deleted - found.marks.keys()
-        if not self.term.dispatcher.tracker.run(self.run_id):
+        if not (run := self.term.dispatcher.tracker.run(self.run_id)):
             unused -= found.unnamed  # the leader died after it had stored the final record
         uploads = [upload for upload in unused if keys.owner_of(upload) == self.run_id]
+        if run and run.takeovers and run.keep_parts and run.end == End(JobState.SUCCEEDED):
+            # The former leader may have died between deleting a file and deleting its chunks. The
+            # new leader can't prove that they were never published, so the collector frees them.
+            uploads = uploads[1:]
         return [*self.store.list(store_keys.pieces(self.run_id)), *uploads]
 
     # The rules -----------------------------------------------------------------------------------
