@@ -27,6 +27,12 @@ from mapreduce.data.locations import UPDATE
 from mapreduce.data.outputs import listed
 from mapreduce.data.outputs.parts import holds_output, is_part, tag_in
 
+_DATA_EXTENSIONS = (
+    *("", ".txt", ".csv", ".tsv", ".json", ".jsonl", ".parquet", ".orc", ".avro", ".arrow"),
+    *(".gz", ".bz2", ".xz", ".zst", ".lz4", ".snappy", ".deflate"),
+)
+"""The usual extensions of other programs' parts."""
+
 
 class Conflict(NamedTuple):
     """An output of which the backup and the cluster contain different states."""
@@ -92,7 +98,8 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
     extra = present - saved.keys()
     incoming = {path: saved[path] for path in selected & (differing | missing)}
 
-    parts = _parts_among(store, prefix, paths)
+    listed_paths = _listed_among(store, prefix, paths)
+    parts = listed_paths | _parts_among(prefix, paths)
     changes = incoming.keys() & {*parts, prefix + SUCCESS}
     affected = parts & selected | _parts_beside(prefix, changes, parts)
     outdated = affected & (differing | extra)
@@ -105,6 +112,9 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
 
     markers = {prefix + name for name in (SUCCESS, PUBLISHING, UPDATE)}
     lost = {path for path in plan.damage.files if path.startswith(prefix)}
+    lookalikes = _lookalikes(prefix, (extra & parts) - listed_paths, saved)
+    outdated -= lookalikes
+    parts -= lookalikes
     return Conflict(
         folder,
         incoming,
@@ -130,15 +140,26 @@ def _without_nested_outputs(folder: str, paths: Collection[str]) -> set[str]:
     return {path for path in paths if nested.isdisjoint(parents(path))}
 
 
-def _parts_among(store: Store, prefix: str, paths: Collection[str]) -> set[str]:
-    """Return the `paths` that a commit made, according to their names or to `_FILES`."""
+def _listed_among(store: Store, prefix: str, paths: Collection[str]) -> set[str]:
+    """Return the `paths` that `_FILES` lists, and the path of `_FILES` itself."""
     listed_names = {listed.FILES}
     if prefix + listed.FILES in paths:
         with suppress(FileMissing, CorruptData):
             content = b"".join(files.read(store, prefix + listed.FILES))
             listed_names.update(listed.decoded(content) or ())
+    return {path for path in paths if path.removeprefix(prefix) in listed_names}
+
+
+def _parts_among(prefix: str, paths: Iterable[str]) -> set[str]:
     names = (path.removeprefix(prefix) for path in paths)
-    return {prefix + n for n in names if n in listed_names or is_part(n) or _is_main(n)}
+    return {prefix + name for name in names if is_part(name) or _is_main(name)}
+
+
+def _lookalikes(prefix: str, parts: Iterable[str], saved: Iterable[str]) -> set[str]:
+    """Return the `parts` whose extensions suggest a user's file, such as part-00001.bak."""
+    known = {*_DATA_EXTENSIONS, *(posixpath.splitext(p)[1] for p in _parts_among(prefix, saved))}
+    unknown = (path for path in parts if posixpath.splitext(path)[1] not in known)
+    return {path for path in unknown if not is_part(path.removeprefix(prefix))}
 
 
 def _is_main(name: str) -> bool:

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.slow
 MARKER = {"_SUCCESS": b""}
 RUNS = {
     "other names": ({"part-0-1f0c.json": b"old"}, {"part-0-9b7e.json": b"new"}),
+    "rare format": ({"part-0-1f0c.lance": b"old"}, {"part-0-9b7e.lance": b"new"}),
     "more parts": ({"part-00000": b"old"}, {"part-00000": b"new", "part-00001": b"new"}),
     "fewer parts": ({"part-00000": b"old", "part-00001": b"old"}, {"part-00000": b"new"}),
     "other partitions": ({"day=1/part-00000": b"old"}, {"day=2/part-00000": b"new"}),
@@ -86,9 +87,9 @@ def test_interrupted_overwrite_continues(store, prepare, restore, monkeypatch, o
 
 def test_overwrite_keeps_foreign_files_and_nested_outputs(store, prepare, restore):
     names = ["notes.txt", "book/part-1.txt", "top=3/part-00000", "top=3/_SUCCESS"]
-    foreign = dict.fromkeys(names, b"mine")
+    foreign = dict.fromkeys([*names, "part-00001.bak"], b"mine")
     prepare({"part-00000": b"old"}, {"part-00001": b"new", "_SUCCESS": b"new", **foreign})
-    assert "/out keeps 2 files" in done(restore("--overwrite")).stderr
+    assert "/out keeps 3 files" in done(restore("--overwrite")).stderr
     assert output(store) == {"part-00000": b"old"} | MARKER | foreign
 
 
