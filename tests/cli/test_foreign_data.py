@@ -1,23 +1,31 @@
 """Cleanups delete only the data that the product has written, not a user's data beside it."""
 
+import gc
 import io
 import os
+import tempfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
-from dynamo import files
+from dynamo import atomic, files
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.files.catalog import parts
 from examples import wordcount
 from mapreduce import Cluster, Items, Job
 from mapreduce.cluster import records
 from mapreduce.cluster.launch import cluster_keys
+from mapreduce.data.outputs import open_output
 from mapreduce.engine.plan.specs import SideFile
 from mapreduce.engine.processes import scratch
-from mapreduce.errors import JobError
+from mapreduce.engine.runs import piece_deletion
+from mapreduce.engine.shuffle.runs import Runs
+from mapreduce.errors import JobError, JobFailed, OutputExists
 from mapreduce.features.environments import installations
-from mapreduce.runners.cluster import input_copies
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.runners.cluster import attended, input_copies
+from mapreduce.runners.jsonwire import execution
 from mapreduce.runners.jsonwire.files import make_var
 from tests.cli.conftest import done
 from tests.mapreduce.specs import job_spec
@@ -133,3 +141,67 @@ def test_creating_keys_keeps_the_rules_in_gitignore():
     for _ in range(2):
         cluster_keys.create(Path("keys"), "dynamo")
     assert Path("keys/.gitignore").read_text() == "mine\n*\n"
+
+
+@pytest.mark.parametrize("output", ["{}/out", "local://{}/out"])
+def test_commit_keeps_a_part_that_appeared_during_the_job(tmp_path, output):
+    def intrude(word):
+        create(tmp_path / "out/part-00000")
+        yield word, 1
+
+    job = Job("copy", mapper=intrude)
+    with pytest.raises(JobFailed, match="part-00000' exists already"):
+        job.run(Items(["a"]), output=output.format(tmp_path), runner="inline")
+    assert local_files() == ["out/part-00000"]
+    assert Path("out/part-00000").read_text() == "mine\n"
+
+
+def test_part_in_the_store_is_foreign_unless_a_commit_has_begun(store):
+    put(store, "/out/part-00001")
+    folder = open_output("store", "/out", store)
+    folder.check_unused(["part-00000"])
+    with pytest.raises(OutputExists, match="/out/part-00001"):
+        folder.check_unused(["part-00000", "part-00001"])
+    folder.mark()
+    folder.check_unused(["part-00001"])
+
+
+def test_piece_cleanups_keep_application_keys(store):
+    run = "wc-1a2b3c4d"
+    foreign = ["piece:cache:7", "piece:deleting:rook", "piece:dropping:rook", "piece:{wc:1}:rook"]
+    foreign += [f"job:{run}:owner", "rook:1"]
+    store.multi_put(dict.fromkeys(foreign, b"mine"))
+    records.forget_latest_run(store, run)
+    eviction.clear(store, lambda entry: True)
+    piece_deletion.repeat_pending(store)
+    assert [store.get(key).value for key in foreign] == [b"mine"] * len(foreign)
+
+
+def test_local_jobs_keep_the_files_beside_their_temporary_folders(tmp_path, monkeypatch):
+    foreign = ["mapreduce-out-mine/part-00000", "out/_backup-mine/part-00000"]
+    create(*foreign)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    job = Job("copy", mapper=lambda word: [(word, 1)], overwrite=True)
+    for output in (None, "out", "out"):
+        job.run(Items(["a"]), output=output, runner="inline")
+    gc.collect()
+    assert local_files() == sorted([*foreign, "out/_SUCCESS", "out/part-00000"])
+
+
+def test_deleting_a_temporary_result_keeps_the_folders_beside_it(store):
+    folder = "/tmp/mapreduce/wc-1a2b3c4d"
+    put(store, f"{folder}/part-00000", f"{folder}-copy/part-00000")
+    attended._remove_files(SimpleNamespace(store=store), folder, os.getpid())
+    assert files.paths_under(store, "/tmp") == [f"{folder}-copy/part-00000"]
+
+
+def test_spills_and_partial_files_leave_similar_names_alone():
+    foreign = [".worker-mine/a", "out/.a.partial", "runs-mine/run-00000"]
+    create(*foreign)
+    spills = Runs(Path())
+    spills._store_run([])
+    spills.close()
+    for replacing in (atomic.replacing, execution.scratch):
+        with replacing(Path("out/a")) as partial:
+            create(partial)
+    assert local_files() == sorted([*foreign, "out/a"])

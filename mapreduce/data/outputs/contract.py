@@ -99,6 +99,19 @@ class Output(ABC):
         self.check_writable()
         return entries
 
+    def check_unused(self, names: Iterable[str]) -> None:
+        """Raise `OutputExists` if a first commit of `names` would replace a user's file.
+
+        Files beside a marker are from a commit, which `commit` itself repeats or refuses.
+        """
+        # A commit writes `_PUBLISHING` before its parts, and `_SUCCESS` before it removes that
+        # marker. Reading in this order therefore can't miss both markers.
+        if (used := self._existing(names)) and not any(map(self.exists, (PUBLISHING, SUCCESS))):
+            raise OutputExists(f"{self}/{min(used)}")
+
+    def _existing(self, names: Iterable[str]) -> set[str]:
+        return set(names).intersection(self.names())
+
     @abstractmethod
     def entries(self) -> list[str]:
         """Return the names of the files and subfolders, or the output's path if it is a file."""

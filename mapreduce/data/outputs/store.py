@@ -178,6 +178,10 @@ class StoreOutput(Output):
     def names(self) -> list[str]:
         return sorted(map(self._name, self._store.list(self._folder + "/")))
 
+    def _existing(self, names: Iterable[str]) -> set[str]:
+        # Unlike a listing, reading the paths does not involve every node.
+        return {self._name(path) for path, _ in calls.read_all(self._store, map(self._path, names))}
+
     def _name(self, path: str) -> str:
         return path.removeprefix(self._folder + "/")
 

@@ -42,9 +42,9 @@ def write_to_store(cluster, tmp_path):
 
 
 @pytest.fixture(params=["{}/out", "local://{}/out", "store"])
-def write(request, tmp_path):
+def write(request, tmp_path, write_to_store):
     if request.param == "store":
-        return request.getfixturevalue("write_to_store")
+        return write_to_store
     return writer(request.param.format(tmp_path), runner="inline")
 
 
@@ -76,6 +76,12 @@ def test_appending_does_not_disturb_a_reader(write, capsys):
     write("new", append=True)
     assert sorted([first, *pairs]) == expected("old")
     assert "warning" not in capsys.readouterr().err
+
+
+def test_results_keep_their_own_rows_after_appends(write):
+    results = {"old": write("old"), **{day: write(day, append=True) for day in ("mon", "tue")}}
+    for value, result in results.items():
+        assert sorted(result) == expected(value)
 
 
 def test_commit_while_pinning_gives_the_whole_new_output_and_a_warning(write, monkeypatch, capsys):
