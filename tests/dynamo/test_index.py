@@ -22,7 +22,7 @@ from dynamo.files.manifest import Chunk, Extent, Manifest, chunk_key
 from dynamo.files.streams import FileReader
 from dynamo.store import MemoryStore
 from mapreduce.data.inputs.store import StoreSource
-from mapreduce.data.outputs.store import StoreOutput, sweep
+from mapreduce.data.outputs.store import StoreOutput, manifest_of, sweep
 from tests.dynamo.backup import stores as backups
 
 DATA = random.Random(1).randbytes(3000).replace(b"\n", b".")
@@ -134,7 +134,7 @@ def test_a_copy_of_a_merged_output_outlives_the_original(store):
         writer.write(data, 1)
         parts.append(writer.close())
     output.commit(parts, {"job": "job"}, merged="all")
-    sweep(store, "job-1", parts)
+    sweep(store, "job-1", map(manifest_of, parts))
     moves.copy(store, {"/copy": "/out/all"})
     files.remove(store, "/out/all", purge=True)
     assert not any(key.startswith(keys.LEASES) for key in collect(store))

@@ -293,7 +293,7 @@ def test_the_copy_of_a_part_outlives_its_failed_commit(store):
     moves.copy(store, {"/saved": "/out/part-00000"})
     output.retract()
     output.discard(part)
-    sweep(store, "job-1", None)
+    sweep(store, "job-1", ())
     assert contents(collected(store)) == {"/saved": ONE}
 
 

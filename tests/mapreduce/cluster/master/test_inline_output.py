@@ -109,6 +109,8 @@ def test_two_durable_writes_come_before_the_answer_and_four_after_it(masters, st
     assert len(store.writes[:-1]) == 2
     store.open()
     await_cleanup(action.term)
+    journal = action.term.dispatcher.journal
+    yield_until(lambda: journal.kept == journal.noted, "the journal, which is written last")
     assert len(store.writes) == 6
     assert all(key.startswith(store_keys.JOBS) for keys in store.writes for key in keys)
 
