@@ -2,7 +2,6 @@
 
 import contextlib
 import importlib.util
-import statistics
 import sys
 import tempfile
 
@@ -11,7 +10,6 @@ from benchmarks.programs.copy_table import connect
 from tests import postgres
 
 ROW_COUNTS = 100_000, 1_000_000
-ROUNDS = 3
 COLUMNS = """
     id bigint, customer integer, price numeric(12, 2), weight double precision,
     ordered timestamp, town text, note text
@@ -42,11 +40,11 @@ def compare(database: str, address: str, count: int) -> None:
         connection.execute(f"create table source ({COLUMNS})")
         connection.execute(FILL.format(count=count))
         connection.commit()
-    rounds = [[copy(tool, address, count) for tool in ("dataset", "pandas")] for _ in range(ROUNDS)]
-    ratio = statistics.median(ours.seconds / theirs.seconds for ours, theirs in rounds)
-    seconds = statistics.median(ours.seconds for ours, _ in rounds)
-    our_mib, their_mib = (max(run.peak_bytes for run in runs) >> 20 for runs in zip(*rounds))
-    print(f"| {database} | {count:,} | {seconds:.1f} | {ratio:.2f} | {our_mib} | {their_mib} |")
+    ours, theirs = (copy(tool, address, count) for tool in ("dataset", "pandas"))
+    print(
+        f"| {database} | {count:,} | {ours.seconds:.1f} | {ours.seconds / theirs.seconds:.2f} "
+        f"| {ours.peak_bytes >> 20} | {theirs.peak_bytes >> 20} |"
+    )
 
 
 def main() -> None:
