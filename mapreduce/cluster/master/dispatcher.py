@@ -346,6 +346,8 @@ class Dispatcher:
             log.warning("run %s can't be continued: %s", record.run, error)
             decided = self.decisions.end_of(record.run, record.steps)
             record = records.unrecoverable(self.records[record.name], str(error), decided)
+            if ended_at := self.decisions.ended_at(record.run):
+                record = msgspec.structs.replace(record, ended_at=ended_at)
             self.records[record.name] = record
             self._unsettled.add(record.run)
             self.spawn(self._save_unrecoverable, record)

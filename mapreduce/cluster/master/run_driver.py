@@ -175,7 +175,7 @@ class RunDriver:
             case requests.DecideRetraction(end):
                 return leader.decisions.retract(run.last.name, end)
             case requests.Conclude(conclusion):
-                return leader.decisions.conclude(run.id, conclusion)
+                return leader.decisions.conclude(run.id, conclusion._replace(ended_at=time.time()))
             case requests.AwaitTurn():
                 return leader.table_turns.take(run)
             case requests.FindDropped(parts):
@@ -318,7 +318,7 @@ class RunDriver:
             live_record.refreshed(self._record, run),
             state=run.end.state,
             error=run.end.error,
-            ended_at=time.time(),
+            ended_at=self._leader.decisions.ended_at(run.id) or time.time(),
             term=self._leader.term,
             takeovers=run.takeovers,
             commit_waits_for="",

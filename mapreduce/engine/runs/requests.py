@@ -116,6 +116,8 @@ class Conclusion(NamedTuple):
     """The value of `Run.keep_parts`."""
     notes: Sequence[Note] = ()
     """The value of `Run.driver_notes`, which includes the commit's warnings."""
+    ended_at: float | None = None
+    """The run's end as a Unix timestamp. The master adds it, because a lifecycle has no clock."""
 
 
 @dataclass(eq=False)

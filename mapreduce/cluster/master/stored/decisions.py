@@ -72,6 +72,11 @@ class Decisions:
         value = self.get(f"concluded:{run}")
         return msgspec.convert(json.loads(value), Conclusion) if value else None
 
+    def ended_at(self, run: str) -> float | None:
+        """Return the Unix timestamp at which a run's commit was concluded, or None."""
+        conclusion = self.conclusion(run)
+        return conclusion.ended_at if conclusion else None
+
     def end_of(self, run: str, steps: int) -> End | None:
         """Return how a run with this many steps has ended, or None if that is not decided."""
         if conclusion := self.conclusion(run):

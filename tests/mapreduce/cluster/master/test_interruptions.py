@@ -15,8 +15,10 @@ import pytest
 
 from dynamo import files
 from dynamo.files.catalog import keys, sharing, trash
+from dynamo.files.catalog.collector import Collector
 from dynamo.files.catalog.scan import Scan
 from mapreduce.cluster import inline_output, records
+from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import StepSpec
@@ -301,6 +303,7 @@ def outcome(record) -> tuple:
         return record.state, record.error
     return (
         record.state,
+        record.ended_at,
         record.output_parts,
         record.output_bytes,
         record.written_keys,
@@ -326,3 +329,83 @@ def test_rules_hold_at_every_moment(masters, job, fault, sequel):
     arguments = masters, JOBS[job], FAULTS[fault], sequel
     for moment in range(Trial(*arguments).run(None)):
         Trial(*arguments).run(moment)
+
+
+def ended_on_full_store(masters, job: Job) -> Trial:
+    """Run a job, and fill the store just as the job's end is announced."""
+    trial = Trial(masters, job, FAULTS["full store"], "nothing")
+    announce = RunDriver.ended
+
+    def fill_and_announce(driver):
+        trial.store.is_full = True
+        announce(driver)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(RunDriver, "ended", fill_and_announce)
+        trial.start(None)
+        trial.work_until(lambda: trial.announced, "the end of the job")
+    assert trial.announced.state is job.state
+    assert records.read(trial.store, "job").state is JobState.RUNNING
+    return trial
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("loses_journal", [False, True])
+def test_takeover_after_success_keeps_the_end_time_and_writes_no_keys(masters, loses_journal):
+    trial = ended_on_full_store(masters, Job({"output": "keys:n:", "overwrite": True}))
+    store = trial.store
+    assert list(store.list("n:")) == ["n:0", "n:1"]
+    store.multi_delete(["n:0", "n:1"])
+    if loses_journal:
+        store.multi_delete(records.journal_keys(store, trial.run_id))
+    announced = trial.announced
+
+    trial.tripwire.death.set()
+    trial.term.dispatcher.stop()
+    trial.term.dispatcher.threads._pool.join()
+    store.is_full = False
+    masters.lead(store)
+    yield_until(lambda: records.read(store, "job").state.ended, "the final record")
+
+    stored = records.read(store, "job")
+    assert stored.state is JobState.SUCCEEDED
+    assert (stored.started_at, stored.ended_at) == (announced.started_at, announced.ended_at)
+    assert list(store.list("n:")) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("clears_cache_first", [False, True])
+@pytest.mark.parametrize(
+    ("job", "with_output", "kept_parts"),
+    [
+        (
+            Job({"reuse": True, "steps": (STEP, STEP), "last_task": "fail"}, JobState.FAILED),
+            False,
+            0,
+        ),
+        (Job({"reuse": True, "steps": (STEP, STEP)}), False, 2),
+        (Job({"reuse": True, "steps": (STEP, STEP)}), True, 0),
+    ],
+    ids=["failed", "output kept", "output removed"],
+)
+def test_rm_frees_cached_files_on_a_full_store(
+    masters, job, with_output, kept_parts, clears_cache_first
+):
+    trial = ended_on_full_store(masters, job)
+    store = trial.store
+    collector = Collector(store, lease_s=FOREVER_S, keep_deleted_s=FOREVER_S)
+
+    def uploads_after_two_rounds():
+        for _ in range(2):
+            collector.collect(is_short_of_space=True)
+        return [u for u in Scan(store).run().chunks if keys.owner_of(u) == trial.run_id]
+
+    if clears_cache_first:
+        assert trial.term.requests.clear_cache(["*"], False).entries
+    assert len(uploads_after_two_rounds()) > kept_parts
+
+    trial.term.requests.remove_job("job", with_output)
+
+    assert len(uploads_after_two_rounds()) == kept_parts
+    assert list(store.list("piece:")) == []
+    assert [part.strip() for part in parts(store)] == [b"job"] * kept_parts
