@@ -391,7 +391,8 @@ class Store:
             value = check_value(value)
         if version is not None and not register.is_version(version):
             raise RequestError(
-                f"a version is None, or a result of get_current or compare_and_set, not {version!r}"
+                "a version is None, or a result of compare_and_set, or get_current(key).version, "
+                f"not {version!r}"
             )
         options = PutOptions(timeout_s=timeout_s, ttl_s=ttl_s)
         expected = check_string("version", version or register.ABSENT)
@@ -496,6 +497,11 @@ class Store:
             >>> store.get("cart:8").value
             b'lamp'
         """
+        if not hasattr(items, "items"):
+            raise RequestError(
+                f"multi_put takes a mapping of keys to values, not {type(items).__name__}; "
+                "convert pairs with dict(pairs)"
+            )
         originals = {}
         values = {}
         for original, value in items.items():

@@ -4,6 +4,7 @@ import warnings
 
 import pytest
 
+from dynamo.errors import RequestError
 from dynamo.store import MemoryStore, Store
 from dynamo.update import update
 from tests.dynamo.store_battery import StoreBattery
@@ -68,3 +69,14 @@ def test_update_works_in_a_store_that_only_reads_and_writes() -> None:
     inner.put("hits", b"|")
     update(Plain(), "hits", lambda seen: seen.values[0] + b"|")
     assert inner.get("hits").values == (b"||",)
+
+
+def test_compare_and_set_names_the_version_attribute() -> None:
+    store = MemoryStore()
+    with pytest.raises(RequestError, match=r"get_current\(key\)\.version"):
+        store.compare_and_set("a", store.get_current("a"), b"1")
+
+
+def test_multi_put_asks_for_a_mapping_instead_of_pairs() -> None:
+    with pytest.raises(RequestError, match=r"not list; convert pairs with dict\(pairs\)"):
+        MemoryStore().multi_put([("a", b"1")])
