@@ -33,7 +33,7 @@ from mapreduce.cluster import restored_jobs
 from mapreduce.runners.bars import copy_bar
 
 MAX_LISTED = 5
-"""At most this many keys are named in an error."""
+"""At most this many keys are named in a message."""
 
 
 @click.command()
@@ -116,12 +116,14 @@ def restore(
             figures = {**survey.counts, "needed_bytes": needed_bytes, "fits": fits}
             state = "is damaged" if plan.damage else "is whole"
             needs = f"it needs about {show.size(needed_bytes)} on the nodes' disks"
-            _answer(as_json, backup, plan, figures, f"{state}: {survey}; {needs}")
+            deletions = "" if keep_existing else _deletions(survey, "--overwrite would delete")
+            _answer(as_json, backup, plan, figures, f"{state}: {survey}; {needs}{deletions}")
         else:
             counts = _write(work, plan, survey, store, config, overwrite)
             figures = {name: counts[name] for name in ("files", "keys", "same", "kept")}
             state = "restored in part" if plan.damage else "restored"
-            _answer(as_json, backup, plan, figures, f"{state}: {_written(counts)}")
+            deletions = _deletions(survey, "deleted") if overwrite else ""
+            _answer(as_json, backup, plan, figures, f"{state}: {_written(counts)}{deletions}")
     if plan.damage:
         raise CommandError("the backup is damaged, and what it has lost is left out")
 
@@ -256,6 +258,15 @@ class _Survey:
                 "only an administrator can restore the rules of folders, so nothing was written; "
                 "choose other keys with --prefix"
             )
+
+
+def _deletions(survey: _Survey, verb: str) -> str:
+    """Return the summary's clause on the files that --overwrite deletes, or "" for no files."""
+    paths = sorted(path for c in survey.conflicts if not c.is_damaged for path in c.dropped)
+    if not paths:
+        return ""
+    names = ", ".join(map(repr, paths[:MAX_LISTED])) + ", ..." * (len(paths) > MAX_LISTED)
+    return f"; {verb} {show.number_of(len(paths), 'output file')} that the backup lacks ({names})"
 
 
 def _check_replaceable(conflicts: Sequence[Conflict]) -> None:

@@ -7,6 +7,7 @@ cluster each contain a file that the other lacks, unless the cluster's files are
 """
 
 import posixpath
+import re
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -24,14 +25,15 @@ from dynamo.files.paths import parents
 from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import UPDATE
-from mapreduce.data.outputs import listed
-from mapreduce.data.outputs.parts import holds_output, is_part, tag_in
+from mapreduce.data.outputs import listed, ownership
+from mapreduce.data.outputs.parts import holds_output, is_main, is_part, tag_in
 
 _DATA_EXTENSIONS = (
     *("", ".txt", ".csv", ".tsv", ".json", ".jsonl", ".parquet", ".orc", ".avro", ".arrow"),
     *(".gz", ".bz2", ".xz", ".zst", ".lz4", ".snappy", ".deflate"),
 )
 """The usual extensions of other programs' parts."""
+_UNNUMBERED = re.compile(r"/part-[^/\d]*\Z")
 
 
 class Conflict(NamedTuple):
@@ -42,6 +44,8 @@ class Conflict(NamedTuple):
     """The backup's files that the restore would write."""
     outdated: Mapping[str, Reading]
     """The cluster's files that must be deleted first."""
+    dropped: Collection[str]
+    """The `outdated` files that the backup lacks, so that nothing replaces them."""
     unselected: Collection[str]
     """The cluster's parts that would have to be deleted too, but that --prefix excludes."""
     foreign: Collection[str]
@@ -112,13 +116,16 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
 
     markers = {prefix + name for name in (SUCCESS, PUBLISHING, UPDATE)}
     lost = {path for path in plan.damage.files if path.startswith(prefix)}
-    lookalikes = _lookalikes(prefix, (extra & parts) - listed_paths, saved)
+    unproven = (extra & parts) - listed_paths
+    lookalikes = _lookalikes(prefix, unproven, saved) | unproven & _merged_by_user(prefix, present)
     outdated -= lookalikes
     parts -= lookalikes
+    readings = _read_files(store, (outdated | markers) & selected)
     return Conflict(
         folder,
         incoming,
-        outdated=_read_files(store, (outdated | markers) & selected),
+        outdated=readings,
+        dropped=readings.keys() & extra,
         unselected=outdated - selected,
         foreign=(extra & selected) - parts - markers,
         is_damaged=bool(lost) or any(s.may_have([prefix]) for s in plan.damage.segments),
@@ -156,10 +163,24 @@ def _parts_among(prefix: str, paths: Iterable[str]) -> set[str]:
 
 
 def _lookalikes(prefix: str, parts: Iterable[str], saved: Iterable[str]) -> set[str]:
-    """Return the `parts` whose extensions suggest a user's file, such as part-00001.bak."""
-    known = {*_DATA_EXTENSIONS, *(posixpath.splitext(p)[1] for p in _parts_among(prefix, saved))}
-    unknown = (path for path in parts if posixpath.splitext(path)[1] not in known)
+    """Return the `parts` that are named like a user's file: part-00001.bak or part-list.txt."""
+    saved_parts = _parts_among(prefix, saved)
+    known = {*_DATA_EXTENSIONS, *(posixpath.splitext(path)[1] for path in saved_parts)}
+    needs_number = not any(map(_UNNUMBERED.search, saved_parts))
+    unknown = (
+        path
+        for path in parts
+        if posixpath.splitext(path)[1] not in known or (needs_number and _UNNUMBERED.search(path))
+    )
     return {path for path in unknown if not is_part(path.removeprefix(prefix))}
+
+
+def _merged_by_user(prefix: str, paths: Iterable[str]) -> set[str]:
+    """Return the merged files beside a job's parts. A job writes only one of these two kinds."""
+    names = [path.removeprefix(prefix) for path in paths]
+    if not any(is_main(name) and not tag_in(name) for name in names):
+        return set()
+    return {prefix + name for name in ownership.merged_files(names)}
 
 
 def _is_main(name: str) -> bool:

@@ -60,6 +60,20 @@ def foreign(entries: Collection[str]) -> Iterator[str]:
             yield name
 
 
+def merged_files(entries: Collection[str]) -> set[str]:
+    """Return the entries that are named like a job's merged file."""
+    return {name for name in entries if not is_main(name) and holds_output(name) and is_part(name)}
+
+
+def doubtful_merged_files(entries: Collection[str]) -> set[str]:
+    """Return the merged files that no job can have written together with the other entries.
+
+    >>> doubtful_merged_files(["merged.csv", "part-00000"]), doubtful_merged_files(["merged.csv"])
+    ({'merged.csv'}, set())
+    """
+    return {name for name in merged_files(entries) if not _began_with(name, entries)}
+
+
 def _began_with(merged: str, entries: Collection[str]) -> bool:
     """Return whether the output may be this merged file plus parts that were appended later.
 

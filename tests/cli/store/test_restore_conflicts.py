@@ -17,6 +17,8 @@ MARKER = {"_SUCCESS": b""}
 RUNS = {
     "other names": ({"part-0-1f0c.json": b"old"}, {"part-0-9b7e.json": b"new"}),
     "rare format": ({"part-0-1f0c.lance": b"old"}, {"part-0-9b7e.lance": b"new"}),
+    "no numbers": ({"part-aa": b"old"}, {"part-ab": b"new"}),
+    "merged": ({"part-00000": b"old"}, {"merged.csv": b"new"}),
     "more parts": ({"part-00000": b"old"}, {"part-00000": b"new", "part-00001": b"new"}),
     "fewer parts": ({"part-00000": b"old", "part-00001": b"old"}, {"part-00000": b"new"}),
     "other partitions": ({"day=1/part-00000": b"old"}, {"day=2/part-00000": b"new"}),
@@ -85,11 +87,19 @@ def test_interrupted_overwrite_continues(store, prepare, restore, monkeypatch, o
     assert output(store) == old | MARKER
 
 
+def test_dry_run_and_summary_report_deleted_parts(prepare, restore):
+    prepare(*RUNS["more parts"])
+    parts = "1 output file that the backup lacks ('/out/part-00001')"
+    assert f"would delete {parts}" in done(restore("--overwrite", "--dry-run")).stdout
+    assert "delete" not in done(restore("--keep-existing")).stdout
+    assert f"deleted {parts}" in done(restore("--overwrite")).stdout
+
+
 def test_overwrite_keeps_foreign_files_and_nested_outputs(store, prepare, restore):
     names = ["notes.txt", "book/part-1.txt", "top=3/part-00000", "top=3/_SUCCESS"]
-    foreign = dict.fromkeys([*names, "part-00001.bak"], b"mine")
+    foreign = dict.fromkeys([*names, "part-00001.bak", "part-list.txt", "merged.csv"], b"mine")
     prepare({"part-00000": b"old"}, {"part-00001": b"new", "_SUCCESS": b"new", **foreign})
-    assert "/out keeps 3 files" in done(restore("--overwrite")).stderr
+    assert "/out keeps 5 files" in done(restore("--overwrite")).stderr
     assert output(store) == {"part-00000": b"old"} | MARKER | foreign
 
 
