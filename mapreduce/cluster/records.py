@@ -169,6 +169,8 @@ def check_output(store: Store, spec: JobSpec, old: JobRecord | None) -> None:
     if spec.updates_table or old is None or not replaces_output(store, spec, old):
         update = uuid.uuid4().hex if spec.updates_table else ""
         tables.check_output(spec, outputs.open_output("store", spec.output, store, update=update))
+    else:
+        outputs.open_output("store", spec.output, store).check_replaceable()
 
 
 def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:
@@ -422,9 +424,13 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> str | None:
     if record.run:
         forget_steps(store, record.run)
     recover_output(store, record)
-    warning = output_removal.remove(store, record) if with_output else None
+    spec = None
     with contextlib.suppress(CorruptData):
-        sidefiles.remove(store, read_spec(store, record.name)[0])
+        spec, _ = read_spec(store, record.name)
+    warning = output_removal.remove(store, record, spec) if with_output else None
+    if spec is not None:
+        with contextlib.suppress(CorruptData):
+            sidefiles.remove(store, spec)
     forget_latest_run(store, record.run)
     status = store_keys.status(record.name)
     store.multi_delete([key for key in keys_of(store, record.name) if key != status])

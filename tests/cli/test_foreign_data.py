@@ -27,7 +27,7 @@ from mapreduce.features.reuse.cluster import eviction
 from mapreduce.runners.cluster import attended, input_copies
 from mapreduce.runners.jsonwire import execution
 from mapreduce.runners.jsonwire.files import make_var
-from tests.cli.conftest import done
+from tests.cli.conftest import done, failed
 from tests.mapreduce.specs import job_spec
 
 
@@ -101,6 +101,34 @@ def test_removing_a_job_keeps_the_output_of_another_program(config, mapreduce, f
     assert ("are kept" in removal.stderr) == bool(foreign)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("flags", [[], ["--merged"]])
+def test_replacing_and_removing_a_job_keep_a_merged_file_of_the_user(config, mapreduce, flags):
+    folder = f"/out/merged{len(flags)}"
+    foreign = [f"{folder}/{name}" for name in ("merged.csv", "part-00001.bak", "part-list.txt")]
+    submit = ["submit", wordcount.__file__, "/texts", "-o", folder, "--replace", *flags]
+    done(mapreduce(*submit))
+    with Cluster(config.path) as cluster:
+        put(cluster.store, *foreign[1:])
+        done(mapreduce(*submit))
+        put(cluster.store, foreign[0])
+        failed(mapreduce(*submit), 2, "'merged.csv'")
+        failed(mapreduce("run_job", "wordcount", "--update"), 2, "'merged.csv'")
+        assert "keeps merged.csv" in done(mapreduce("rm", "wordcount", "--output")).stderr
+        assert files.paths_under(cluster.store, folder) == foreign
+
+
+def test_overwrite_keeps_a_merged_file_that_appeared_during_the_job(tmp_path):
+    def intrude(word):
+        create(tmp_path / "out/merged.csv")
+        yield word, 1
+
+    create("out/_SUCCESS", "out/part-00000")
+    with pytest.raises(JobFailed, match=r"merged\.csv"):
+        Job("copy", mapper=intrude, overwrite=True).run(Items(["a"]), output="out", runner="inline")
+    assert local_files() == ["out/_SUCCESS", "out/merged.csv", "out/part-00000"]
+
+
 def test_removing_a_job_keeps_the_files_beside_its_side_files_and_steps(store):
     run = "wc-1a2b3c4d"
     side_file = f"/_jobs/{run}/files/stop"
@@ -112,11 +140,13 @@ def test_removing_a_job_keeps_the_files_beside_its_side_files_and_steps(store):
     assert list(store.list("")) == sorted(foreign)
 
 
-def test_commit_keeps_the_temporary_files_of_hadoop():
+def test_commit_keeps_the_temporary_files_of_hadoop(caplog):
+    caplog.set_level("INFO", "mapreduce.outputs")
     create("out/_temporary/0/attempt_1/part-00000", "out/_temporary/map-00000.1-0a1b2c3d")
     job = Job("copy", mapper=lambda word: [(word, 1)], overwrite=True)
     job.run(Items(["a"]), output="out", runner="inline")
     assert [path.name for path in Path("out/_temporary").iterdir()] == ["0"]
+    assert "_temporary keeps '0'" in caplog.text
 
 
 def test_scratch_and_library_cleanups_keep_other_folders():
@@ -129,11 +159,12 @@ def test_scratch_and_library_cleanups_keep_other_folders():
     assert local_files() == ["mapreduce-scratch-notes/a"]
 
 
-def test_dropping_a_multipart_upload_keeps_other_files(store):
+def test_dropping_a_multipart_upload_keeps_other_files(store, caplog):
     folder = f"/bucket/{parts.FOLDER}/{parts.new_id()}/"
     put(store, *(folder + name for name in (parts.RECORD, "00001", "notes")))
     parts.drop(store, folder)
     assert files.paths_under(store, "/bucket") == [folder + "notes"]
+    assert "notes' is not a part" in caplog.text
 
 
 def test_creating_keys_keeps_the_rules_in_gitignore():

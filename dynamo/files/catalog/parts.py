@@ -10,6 +10,7 @@ chunks only the parts refer to. Therefore `join` first stores the joined file at
 path, and `publish` then moves it.
 """
 
+import logging
 import re
 import secrets
 import time
@@ -22,6 +23,8 @@ from dynamo.files.catalog.conditional import Condition, Unmet
 from dynamo.files.manifest import Manifest
 from dynamo.files.paths import MARKER
 from dynamo.store import Reading, Store
+
+log = logging.getLogger("dynamo.files")
 
 FOLDER = ".s3-uploads"
 RECORD = "upload"
@@ -93,8 +96,11 @@ def drop(store: Store, folder: str) -> None:
     # Delete the record first, so that nobody completes the upload with half of its parts, and
     # the writer of a part that the listing misses notices that the upload is gone.
     _purge(store, [folder + RECORD])
-    for batch in calls.in_batches(filter(folder_of, store.list(folder))):
+    paths = list(store.list(folder))
+    for batch in calls.in_batches(filter(folder_of, paths)):
         _purge(store, batch)
+    if foreign := [path for path in paths if not folder_of(path)]:
+        log.warning("%s is kept, because %r is not a part of the upload", folder, foreign[0])
 
 
 def _purge(store: Store, paths: list[str]) -> None:

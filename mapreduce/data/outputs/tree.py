@@ -14,6 +14,7 @@ written and the backup deleted. So a power failure leaves either the old or the 
 
 import contextlib
 import json
+import logging
 import os
 import posixpath
 import re
@@ -29,6 +30,8 @@ from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.listed import FILES, folders_around, is_valid
 from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by_commit, tag_for
 from mapreduce.errors import JobError, OutputExists
+
+log = logging.getLogger("mapreduce.outputs")
 
 MOVES_AT_ONCE = 16
 """The number of parallel moves. At a URL each takes several requests."""
@@ -242,6 +245,8 @@ class TreeOutput(Output):
                 is_unclaimed = claims.TAG.fullmatch(name) and name + claims.SUFFIX not in names
                 if is_own or (with_unclaimed and is_unclaimed):
                     self.remove_folder(f"{self.temporary}/{name}")
+                elif not claims.TAG.fullmatch(name):
+                    log.info("%s/%s keeps %r, which no job wrote", self, self.temporary, name)
             self.remove_if_empty(self.temporary)
 
     def _content(self, name: str) -> bytes:
