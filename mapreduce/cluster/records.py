@@ -169,8 +169,6 @@ def check_output(store: Store, spec: JobSpec, old: JobRecord | None) -> None:
     if spec.updates_table or old is None or not replaces_output(store, spec, old):
         update = uuid.uuid4().hex if spec.updates_table else ""
         tables.check_output(spec, outputs.open_output("store", spec.output, store, update=update))
-    else:
-        outputs.open_output("store", spec.output, store).check_replaceable()
 
 
 def replaces_output(store: Store, spec: JobSpec, old: JobRecord) -> bool:

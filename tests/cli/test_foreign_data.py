@@ -27,7 +27,7 @@ from mapreduce.features.reuse.cluster import eviction
 from mapreduce.runners.cluster import attended, input_copies
 from mapreduce.runners.jsonwire import execution
 from mapreduce.runners.jsonwire.files import make_var
-from tests.cli.conftest import done, failed
+from tests.cli.conftest import done
 from tests.mapreduce.specs import job_spec
 
 
@@ -103,7 +103,7 @@ def test_removing_a_job_keeps_the_output_of_another_program(config, mapreduce, f
 
 @pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["--merged"]])
-def test_replacing_and_removing_a_job_keep_a_merged_file_of_the_user(config, mapreduce, flags):
+def test_removing_a_job_keeps_a_merged_file_of_the_user(config, mapreduce, flags):
     folder = f"/out/merged{len(flags)}"
     foreign = [f"{folder}/{name}" for name in ("merged.csv", "part-00001.bak", "part-list.txt")]
     submit = ["submit", wordcount.__file__, "/texts", "-o", folder, "--replace", *flags]
@@ -112,21 +112,8 @@ def test_replacing_and_removing_a_job_keep_a_merged_file_of_the_user(config, map
         put(cluster.store, *foreign[1:])
         done(mapreduce(*submit))
         put(cluster.store, foreign[0])
-        failed(mapreduce(*submit), 2, "'merged.csv'")
-        failed(mapreduce("run_job", "wordcount", "--update"), 2, "'merged.csv'")
         assert "keeps merged.csv" in done(mapreduce("rm", "wordcount", "--output")).stderr
         assert files.paths_under(cluster.store, folder) == foreign
-
-
-def test_overwrite_keeps_a_merged_file_that_appeared_during_the_job(tmp_path):
-    def intrude(word):
-        create(tmp_path / "out/merged.csv")
-        yield word, 1
-
-    create("out/_SUCCESS", "out/part-00000")
-    with pytest.raises(JobFailed, match=r"merged\.csv"):
-        Job("copy", mapper=intrude, overwrite=True).run(Items(["a"]), output="out", runner="inline")
-    assert local_files() == ["out/_SUCCESS", "out/merged.csv", "out/part-00000"]
 
 
 def test_removing_a_job_keeps_the_files_beside_its_side_files_and_steps(store):

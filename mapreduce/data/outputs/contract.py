@@ -22,7 +22,7 @@ import mapreduce.data.outputs.ownership as ownership
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.parts import Choice, Part, is_part, made_by_commit
-from mapreduce.errors import JobError, OutputExists
+from mapreduce.errors import OutputExists
 
 
 class PartWriter(Protocol):
@@ -98,21 +98,6 @@ class Output(ABC):
         ownership.check(str(self), entries, is_table=bool(self.update), listed=job_files)
         self.check_writable()
         return entries
-
-    def check_replaceable(self) -> None:
-        """Raise `JobError` if replacing a complete output would delete a user's merged file.
-
-        The file can't just be kept, because readers would include it in the new output.
-        """
-        names = self.made()
-        if SUCCESS not in names or listed.FILES in names:
-            return
-        if doubtful := sorted(ownership.doubtful_merged_files(names)):
-            raise JobError(
-                f"the output {self} is not replaced, because no job wrote "
-                f"{' or '.join(map(repr, doubtful))} with the other files there: move your own "
-                "files out of that folder, or name another output"
-            )
 
     def check_unused(self, names: Iterable[str]) -> None:
         """Raise `OutputExists` if a first commit of `names` would replace a user's file.

@@ -110,7 +110,6 @@ def check_output(store: Store, run: Run) -> None:
     output = run.open_output(store)
     if run.replaces_output and not run.spec.changes_output:  # the folder has the job's own output
         output.check_writable()
-        output.check_replaceable()
     else:
         tables.check_output(run.spec, output)
 
