@@ -114,6 +114,7 @@ def test_loggers_keep_the_names_that_users_configure():
     assert names == {
         "mapreduce.hadoop.job",
         "mapreduce.master",
+        "mapreduce.outputs",
         "mapreduce.runners.cluster.local_inputs",
         "mapreduce.sftp",
     }

@@ -22,6 +22,7 @@ from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import server
 from mapreduce.cluster.master.calls.client_service import ClientService
 from mapreduce.cluster.master.calls.replacement import Replaced
+from mapreduce.cluster.master.job_table import JobQuery
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
@@ -101,6 +102,7 @@ def job(schema):
         if name not in CALLS_OF_SERVERS:
             schema.add_call(f"call {name}", method)
     schema.add("what a host tells `mapreduce restart`", Inventory)
+    schema.add("query of list_jobs", JobQuery)
     schema.add("usage of the cache", eviction.Usage)
     schema.add("stored arguments of a command", Arguments)
     schema.add("stored task of the history", history.PastTask)
@@ -165,7 +167,7 @@ IN_NO_PROTOCOL = {
         mapreduce.engine.scheduling.events mapreduce.engine.scheduling.policy
         mapreduce.engine.scheduling.status.JobStatus
         mapreduce.engine.scheduling.status.RunningAttempt
-        mapreduce.engine.scheduling.status.TaskStatus
+        mapreduce.engine.scheduling.status.TaskStatus mapreduce.cluster.master.job_table._Entry
         mapreduce.engine.usercode.executables.fields mapreduce.data.outputs.keys_commit._Frame""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
