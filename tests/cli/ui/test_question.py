@@ -71,6 +71,8 @@ def test_what_was_asked_before_a_change_is_asked_again() -> None:
 def test_a_slow_answer_is_asked_for_less_often(monkeypatch) -> None:
     now = 1000.0
     monkeypatch.setattr(questions.time, "monotonic", lambda: now)
+    monkeypatch.setattr(questions, "FIRST_WAIT_S", DEADLINE_S)
+    monkeypatch.setattr(questions, "NEXT_WAIT_S", DEADLINE_S)
 
     def ask() -> float:
         nonlocal now
