@@ -139,7 +139,7 @@ def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters)
     def commit(term):
         mortal = masters.store
         if mortal.writes_left % 2:  # it dies before it can give up the commit
-            term.dispatcher.decisions.retract = lambda subjob: None
+            term.dispatcher.decisions.retract = lambda *arguments: None
         work(term, mortal.common, workers[-1], NEW, lambda: mortal.writes_left < 0)
         if mortal.writes_left < 0:
             raise Unreachable("the master is dead")
