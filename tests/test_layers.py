@@ -26,7 +26,7 @@ def named(package: str, names: str) -> tuple[str, ...]:
 STORE = named(
     "dynamo",
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
-    host_names own_keys keyfiles inifile config values disk protocol arguments options store
+    host_names own_keys foreign keyfiles inifile config values disk protocol arguments options store
     update people open_files files manifest fencing backup simulation net file_system s3""",
 )
 ENGINE = (
@@ -54,7 +54,7 @@ DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc options store people
-    arguments own_keys open_files files fencing values.versions""",
+    arguments own_keys foreign open_files files fencing values.versions""",
 )
 """All that mapreduce sees of the store."""
 CONNECTS = named("mapreduce", "cluster features.reuse.cluster runners.cluster.connections")

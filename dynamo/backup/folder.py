@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
-from dynamo import atomic
+from dynamo import atomic, foreign
 from dynamo.backup import format
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey
 from dynamo.errors import CorruptData, DynamoError, RequestError
@@ -131,14 +131,21 @@ class Folder:
 
     def names(self, folder: str) -> list[str]:
         """List the backup files in a subfolder such as "segments", as FOLDER/NAME."""
+        return list(filter(_OURS.fullmatch, self._all_names(folder)))
+
+    def deletable_names(self, folder: str) -> list[str]:
+        """Return `names(folder)` for a cleanup, with a warning if there are other files."""
+        return list(foreign.skip(self.url, self._all_names(folder), _OURS.fullmatch))
+
+    def _all_names(self, folder: str) -> list[str]:
         self._fs.invalidate_cache()
         try:
             with self._explained("listed", FileNotFoundError):
                 paths = self._fs.ls(self._path(folder), detail=False)
         except FileNotFoundError:
             return []
-        names = (f"{folder}/{path.rpartition('/')[2]}" for path in paths)
-        return list(filter(_OURS.fullmatch, names))
+        names = (path.rpartition("/")[2] for path in paths)
+        return [f"{folder}/{name}" for name in names if name]  # a bucket may list the folder itself
 
     def read(self, name: str) -> bytes:
         """Return the contents of a file. Raises `FileNotFoundError` if it is missing."""

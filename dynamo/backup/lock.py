@@ -95,7 +95,8 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
 
 def _take_over(folder: Folder, own: str) -> None:
     """Remove stale lock files. If another lock is active, remove the lock `own` and raise."""
-    others = [name for name in folder.names(LOCKS) if name != own and not name.endswith(PARTIAL)]
+    locks = folder.deletable_names(LOCKS)
+    others = [name for name in locks if name != own and not name.endswith(PARTIAL)]
     for name in others:
         if (holder := _holder_of(folder, name)) and holder.is_active:
             folder.delete([own])

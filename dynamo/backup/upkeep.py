@@ -125,7 +125,7 @@ def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], No
             needed.update(extents)
         # Delete the backup records first, so that an interruption leaves no backup without data.
         for kind in (BACKUPS, SEGMENTS, EXTENTS):
-            unneeded = [name for name in folder.names(kind) if name not in needed]
+            unneeded = [name for name in folder.deletable_names(kind) if name not in needed]
             for start in range(0, len(unneeded), DELETE_BATCH):
                 confirm_lock()
                 batch = unneeded[start : start + DELETE_BATCH]

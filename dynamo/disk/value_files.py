@@ -23,6 +23,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from dynamo import foreign
 from dynamo.disk.unreadable import raise_if_transient
 
 FOLDER = "values"
@@ -172,5 +173,6 @@ def sync_folder(folder: Path) -> None:
 def _numbered(folder: Path) -> list[int]:
     """Return the numeric names in `folder` as integers, or [] if the folder is missing."""
     with suppress(FileNotFoundError, NotADirectoryError):
-        return [int(path.name) for path in folder.iterdir() if _NUMBER.fullmatch(path.name)]
+        names = (path.name for path in folder.iterdir())
+        return [int(name) for name in foreign.skip(str(folder), names, _NUMBER.fullmatch)]
     return []

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple
 
+from dynamo import foreign
 from dynamo.errors import Unreachable
 from dynamo.files.catalog import calls, keys, leases, parts, trash
 from dynamo.files.catalog.scan import Findings, Scan
@@ -158,5 +159,6 @@ class Collector:
 
     def _records(self, prefix: str) -> dict[str, Reading]:
         r = calls.replicas(self._store)
-        readings = calls.read_all(self._store, filter(is_own, self._store.list(prefix, r=r)), r)
+        own_keys = foreign.skip(prefix, self._store.list(prefix, r=r), is_own)
+        readings = calls.read_all(self._store, own_keys, r)
         return {key.removeprefix(prefix): reading for key, reading in readings}

@@ -5,11 +5,11 @@ A file's chunks are kept until the collector drops its record.
 
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import partial
 
 import msgspec
 
+from dynamo import foreign
 from dynamo.errors import UNDECODABLE
 from dynamo.files.catalog import calls, contents, keys, sharing
 from dynamo.files.manifest import Manifest, manifests_among
@@ -86,13 +86,21 @@ def records_under(
     """Yield (key, record) for each deleted file that was at or below `path`."""
     path = path.rstrip("/")
     for key, reading in calls.read_all(store, store.list(keys.deleted_prefix(path), r=r), r):
-        with suppress(*UNDECODABLE):  # skip values that are not trash records
-            record = msgspec.msgpack.decode(reading.values[0], type=Deleted)
-            # Nodes check write permission by the path in the key, so ignore a record that
-            # claims a different path.
-            is_genuine = keys.path_in(key) == record.path[: keys.PATH_CHARACTERS]
-            if is_genuine and (record.path == path or is_below(record.path, path)):
-                yield key, record
+        record = _genuine_record(key, reading.values[0])
+        if record is None:
+            foreign.report("the trash", key)
+        elif record.path == path or is_below(record.path, path):
+            yield key, record
+
+
+def _genuine_record(key: str, value: bytes) -> Deleted | None:
+    try:
+        record = msgspec.msgpack.decode(value, type=Deleted)
+    except UNDECODABLE:
+        return None
+    # Nodes check write permission by the path in the key, so ignore a record that claims a
+    # different path.
+    return record if keys.path_in(key) == record.path[: keys.PATH_CHARACTERS] else None
 
 
 def versions(store: Store, path: str) -> dict[str, list[tuple[str, Deleted]]]:

@@ -15,6 +15,7 @@ import secrets
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 
+from dynamo import foreign
 from dynamo.errors import DynamoError
 from dynamo.own_keys import is_own
 from dynamo.store import Dropped, Store, drop_ephemeral
@@ -71,7 +72,7 @@ def _repeat_drops(store: Store) -> None:
     Once is not enough, because a late put may be in flight, or a copy may move to a node that
     has just been cleared.
     """
-    for pending in filter(is_own, store.list(store_keys.PENDING_DROPS)):
+    for pending in _list_own(store, store_keys.PENDING_DROPS):
         prefix = pending.removeprefix(store_keys.PENDING_DROPS)
         dropped = drop_ephemeral(store, prefix)
         if dropped is None:  # a 0.2.0 node is back and alone has the blocks, so ask all replicas
@@ -126,7 +127,7 @@ def delete_listed(store: Store, prefix: str, r: int | None = None) -> int:
 
 
 def _repeat_deletions(store: Store) -> None:
-    for pending in filter(is_own, store.list(store_keys.PENDING_DELETIONS)):
+    for pending in _list_own(store, store_keys.PENDING_DELETIONS):
         for value in store.get(pending).values:
             keys = list(filter(store_keys.block_name, zlib.decompress(value).decode().split("\n")))
             # Try one key per preference list first, to detect cheaply that a replica is down.
@@ -134,6 +135,10 @@ def _repeat_deletions(store: Store) -> None:
             if not (_is_deleted_everywhere(store, probes) and _is_deleted_everywhere(store, keys)):
                 return
         store.delete(pending, durable=False)
+
+
+def _list_own(store: Store, prefix: str) -> Iterable[str]:
+    return foreign.skip(prefix, store.list(prefix), is_own)
 
 
 def _is_deleted_everywhere(store: Store, keys: Sequence[str]) -> bool:

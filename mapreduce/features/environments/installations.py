@@ -12,12 +12,14 @@ import contextlib
 import fcntl
 import hashlib
 import os
+import re
 import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
+from dynamo import foreign
 from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import scratch
@@ -30,6 +32,7 @@ KEPT_S = 30 * 24 * 3600.0
 KEPT = 20
 """The number of most recently used installations that the cache keeps."""
 _POLL_S = 0.1
+_OWN_NAME = re.compile(rf"[0-9a-f]{{32}}(\.(building|lock|used))?|{scratch.PREFIX}.*")
 
 
 def cache_folder() -> Path:
@@ -107,6 +110,9 @@ def trim(cache: Path) -> None:
         for use in set(uses).difference(kept):
             with contextlib.suppress(OSError):  # the installation is in use
                 _remove(use.with_suffix(""))
+        for path in cache.iterdir():
+            if not _OWN_NAME.fullmatch(path.name):
+                foreign.report(str(cache), path.name)
     scratch.remove_abandoned(str(cache))
 
 

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from dynamo import atomic
+from dynamo import atomic, foreign
 from dynamo.crc import crc32
 from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
@@ -160,7 +160,7 @@ class CacheFolder:
     def _files(self) -> Iterator[tuple[str, os.stat_result]]:
         """Yield each cache file's name and status, removing expired and abandoned files."""
         names = os.listdir(self.path) if self.path.is_dir() else []  # noqa: PTH208 - faster
-        for name in filter(_OWN_NAME.fullmatch, names):
+        for name in foreign.skip(str(self.path), names, _OWN_NAME.fullmatch):
             with contextlib.suppress(FileNotFoundError):
                 status = (self.path / name).stat()
                 if name.startswith(_WRITING):
