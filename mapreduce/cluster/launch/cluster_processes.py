@@ -19,7 +19,7 @@ from pathlib import Path
 
 import msgspec
 
-from dynamo import addresses, atomic, ending
+from dynamo import addresses, atomic, ending, foreign
 from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
 from mapreduce.cluster.launch import processes
@@ -35,6 +35,7 @@ STOP_S = 10.0
 """How long a server may take to exit after SIGTERM before it is killed."""
 LOG_LINES = 8
 """The number of log lines that are shown when a server fails to start."""
+_STOP_ORDER = ("ui", "s3", "worker", "master", "node")
 
 Say = Callable[[str], None]
 
@@ -192,7 +193,12 @@ class ClusterProcesses:
         for path in sorted(self._run.glob("*-*.json")):
             kind, _, name = path.stem.partition("-")
             record = _read_record(path)
-            recorded.append(known.get(path) or Server(kind, name, record.host if record else ""))
+            if path in known:
+                recorded.append(known[path])
+            elif kind in _STOP_ORDER and _is_record(path):
+                recorded.append(Server(kind, name, record.host if record else ""))
+            elif path.exists():  # another command may have just deleted the record
+                foreign.report(str(self._run), path.name)
         return recorded
 
     def _stop_recorded(self, host: str | None, only: Collection[str], say: Say) -> None:
@@ -201,7 +207,7 @@ class ClusterProcesses:
             for server in self._recorded()
             if (host is None or server.host in (host, "")) and (not only or server.label in only)
         ]
-        for kind in ("ui", "s3", "worker", "master", "node"):
+        for kind in _STOP_ORDER:
             self._stop_and_say([s for s in recorded if s.kind == kind and self.process(s)], say)
         for server in recorded:
             self._record(server).unlink(missing_ok=True)
@@ -326,6 +332,15 @@ class ClusterProcesses:
                     "running on this host; wait until it has finished"
                 ) from None
             yield
+
+
+def _is_record(path: Path) -> bool:
+    """Return whether a file is a server's record, or a copy of a record."""
+    try:
+        msgspec.json.decode(path.read_bytes(), type=Record)
+    except (OSError, *UNDECODABLE):
+        return False
+    return True
 
 
 def _read_record(path: Path) -> Record | None:
