@@ -294,9 +294,11 @@ def _write(
         with closing(open_master(config)) as master:
             restored_jobs.remove(master, removable)
     skipped: set[str] = set()
+    replaced = []
     for conflict in survey.conflicts:
         if overwrite and not conflict.is_damaged:
             _remove_output(store, conflict)
+            replaced.append(conflict)
         else:
             skipped.update(conflict.incoming)
 
@@ -306,6 +308,8 @@ def _write(
 
     with copy_bar("restore", work.size_bytes) as progress:
         counts = work.write(plan, is_wanted, progress, extend_lifetimes=overwrite)
+    for conflict in replaced:
+        restored_outputs.finish(store, conflict)
     if survey.jobs and config.masters:
         with closing(open_master(config)) as master:
             restored_jobs.announce(master, survey.jobs)

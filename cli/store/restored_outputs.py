@@ -6,6 +6,7 @@ compared too. An output is in *conflict* if one of its files differs, or if the 
 cluster each contain a file that the other lacks, unless the cluster's files are provably appended.
 """
 
+import io
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping
@@ -34,6 +35,11 @@ _DATA_EXTENSIONS = (
 )
 """The usual extensions of other programs' parts."""
 _UNNUMBERED = re.compile(r"/part-[^/\d]*\Z")
+_KEEPS_MERGED = "_RESTORE-KEEPS-MERGED"
+"""A marker that tells a resumed restore that the folder's merged files are a user's.
+
+The parts beside those files prove this at first, but the restore deletes the parts.
+"""
 
 
 class Conflict(NamedTuple):
@@ -52,6 +58,8 @@ class Conflict(NamedTuple):
     """The cluster's files that are neither in the backup nor parts. They are never deleted."""
     is_damaged: bool
     """Whether the backup has lost some of the output, so that it must replace nothing."""
+    keeps_merged: bool
+    """Whether the `foreign` files include a user's merged file."""
 
 
 def conflicts(
@@ -80,6 +88,8 @@ def remove_outdated(store: Store, conflict: Conflict) -> None:
 
     `_FILES` is deleted last, because a repeated restore needs it to recognize the other files.
     """
+    if conflict.keeps_merged:
+        files.write(store, f"{conflict.folder}/{_KEEPS_MERGED}", io.BytesIO())
     for is_list in (False, True):
         readings = {
             path: reading
@@ -87,6 +97,12 @@ def remove_outdated(store: Store, conflict: Conflict) -> None:
             if path.endswith(f"/{listed.FILES}") == is_list
         }
         outputs.remove(store, readings)
+
+
+def finish(store: Store, conflict: Conflict) -> None:
+    """Delete the marker that `remove_outdated` may have written, once the output is restored."""
+    if conflict.keeps_merged:
+        store.delete(f"{conflict.folder}/{_KEEPS_MERGED}")
 
 
 def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Conflict | None:
@@ -114,13 +130,16 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
         if _is_append(changes, outdated, kept):
             return None
 
-    markers = {prefix + name for name in (SUCCESS, PUBLISHING, UPDATE)}
+    markers = {prefix + name for name in (SUCCESS, PUBLISHING, UPDATE, _KEEPS_MERGED)}
     lost = {path for path in plan.damage.files if path.startswith(prefix)}
     unproven = (extra & parts) - listed_paths
-    lookalikes = _lookalikes(prefix, unproven, saved) | unproven & _merged_by_user(prefix, present)
+    merged_by_user = unproven & _merged_by_user(prefix, present)
+    lookalikes = _lookalikes(prefix, unproven, saved) | merged_by_user
     outdated -= lookalikes
     parts -= lookalikes
     readings = _read_files(store, (outdated | markers) & selected)
+    if keeps_merged := bool(merged_by_user & selected):
+        readings.pop(prefix + _KEEPS_MERGED, None)
     return Conflict(
         folder,
         incoming,
@@ -129,6 +148,7 @@ def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Confli
         unselected=outdated - selected,
         foreign=(extra & selected) - parts - markers,
         is_damaged=bool(lost) or any(s.may_have([prefix]) for s in plan.damage.segments),
+        keeps_merged=keeps_merged,
     )
 
 
@@ -178,7 +198,10 @@ def _lookalikes(prefix: str, parts: Iterable[str], saved: Iterable[str]) -> set[
 def _merged_by_user(prefix: str, paths: Iterable[str]) -> set[str]:
     """Return the merged files beside a job's parts. A job writes only one of these two kinds."""
     names = [path.removeprefix(prefix) for path in paths]
-    if not any(is_main(name) and not tag_in(name) for name in names):
+    is_resumed = _KEEPS_MERGED in names and SUCCESS not in names
+    # Tagged parts outside partition folders may have been appended to a job's merged file.
+    has_parts = any(is_main(name) and ("/" in name or not tag_in(name)) for name in names)
+    if not (is_resumed or has_parts):
         return set()
     return {prefix + name for name in ownership.merged_files(names)}
 

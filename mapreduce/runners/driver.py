@@ -141,7 +141,7 @@ class Driver:
             if self._has_published and self.run.replaces_output:
                 self._recover()
             elif kind is not None and self._summary:
-                self._output.retract()
+                self._output.retract(merged=self.run.merged_name)
             self._output.abandon()
         if self._cache_folder and self._cache_folder.is_used:
             with contextlib.suppress(OSError):

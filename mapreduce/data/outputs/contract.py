@@ -19,6 +19,7 @@ from typing import Any, Protocol
 
 import mapreduce.data.outputs.listed as listed
 import mapreduce.data.outputs.ownership as ownership
+from dynamo import foreign
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.parts import Choice, Part, is_part, made_by_commit
@@ -133,6 +134,18 @@ class Output(ABC):
         success = [SUCCESS] if SUCCESS in names else []
         return [*success, *sorted(job_files.intersection(self.all_entries())), listed.FILES]
 
+    def written_by_commit(self, merged: str | None, is_new: Choice = is_part) -> list[str]:
+        """Return `made(is_new)` without a user's merged files, and warn that they are kept.
+
+        `merged` is the argument that `commit` received. If it is None, as in the backup of an
+        earlier release, every merged file is taken for the commit's.
+        """
+        names = self.made(is_new)
+        if merged is None or listed.FILES in names:
+            return names
+        kept = ownership.merged_files(names) - {merged}
+        return list(foreign.skip(str(self), names, lambda name: name not in kept))
+
     def keep_times(self, parts: Iterable[Part]) -> None:  # noqa: B027 - optional for subclasses
         """Preserve the timestamps of existing files that `parts` replace with identical bytes."""
 
@@ -186,7 +199,7 @@ class Output(ABC):
             raise OutputExists(str(self))
         if not self.is_replaced_by(run):
             self.mark()
-            self.back_up(run, old)
+            self.back_up(run, old, merged)
         self.commit(parts, {**summary, "run": run}, merged)
         with contextlib.suppress(DynamoError, OSError):  # `recover` tries it again
             self.drop_backup(run)
@@ -219,9 +232,10 @@ class Output(ABC):
         """Return whether `run` has a backup, which exists before the first old file is moved."""
 
     @abstractmethod
-    def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
+    def back_up(self, run: str, old: Sequence[str] | None = None, merged: str = "") -> None:
         """Move the old output to a hidden backup, `_SUCCESS` first.
 
+        The backup records `merged`, so that any process can tell the run's file from a user's.
         A repeated call does not touch the files that `run` has published meanwhile.
         """
 
@@ -234,12 +248,12 @@ class Output(ABC):
         """Delete the backup, if there is one."""
 
     @abstractmethod
-    def retract(self, late: Iterable[str] = ()) -> None:
+    def retract(self, late: Iterable[str] = (), merged: str | None = None) -> None:
         """Delete everything that an unfinished commit has made visible.
 
         The folder was empty when the job started. Files that a commit does not create are kept.
         `late` names files that a former leader may still be about to publish. In the store,
-        such delayed writes have no effect after this call.
+        such delayed writes have no effect after this call. `merged` is as in `written_by_commit`.
         """
 
     @abstractmethod

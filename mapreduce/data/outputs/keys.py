@@ -70,7 +70,7 @@ class KeysOutput(StoreOutput):
         while not commit.is_complete:
             commit.step()
 
-    def retract(self, late: Iterable[str] = ()) -> None:
+    def retract(self, late: Iterable[str] = (), merged: str | None = None) -> None:
         """Do nothing, because keys that have been written can't be rolled back."""
 
     def exists(self, name: str) -> bool:

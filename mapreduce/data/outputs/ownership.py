@@ -74,6 +74,20 @@ def doubtful_merged_files(entries: Collection[str]) -> set[str]:
     return {name for name in merged_files(entries) if not _began_with(name, entries)}
 
 
+def encode_merged(merged: str) -> bytes:
+    """Encode the name of a commit's merged file, or "", for the marker of a complete backup."""
+    return f"{merged}\n".encode()
+
+
+def decode_merged(marker: bytes) -> str | None:
+    """Reverse `encode_merged`. Return None for the empty marker of releases up to 0.6.0.
+
+    >>> [decode_merged(marker) for marker in (encode_merged("merged.csv"), encode_merged(""), b"")]
+    ['merged.csv', '', None]
+    """
+    return marker[:-1].decode(errors="replace") if marker.endswith(b"\n") else None
+
+
 def _began_with(merged: str, entries: Collection[str]) -> bool:
     """Return whether the output may be this merged file plus parts that were appended later.
 

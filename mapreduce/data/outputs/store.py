@@ -112,13 +112,13 @@ class StoreOutput(Output):
             return files.stat(self._store, self._path(SUCCESS))
         return files.of_small_file(as_json(summary), self._owner)
 
-    def retract(self, late: Iterable[str] = ()) -> None:
+    def retract(self, late: Iterable[str] = (), merged: str | None = None) -> None:
         """Remove the files of an unfinished commit.
 
         Deleting without a context also overrides a former leader's puts that arrive later.
         """
         self._store.delete(self._path(SUCCESS))
-        for name in self.made():
+        for name in self.written_by_commit(merged):
             self.remove(name)
         self._store.multi_delete(map(self._path, map(final_name, late)))
         self.unmark()
@@ -130,13 +130,14 @@ class StoreOutput(Output):
     def has_backup(self, run: str) -> bool:
         return self._backup(run).is_complete()
 
-    def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
+    def back_up(self, run: str, old: Sequence[str] | None = None, merged: str = "") -> None:
         names = self.made() if old is None else made_by_commit(old)
-        self._backup(run).take(names, lambda: self.is_replaced_by(run))
+        self._backup(run).take(names, merged, lambda: self.is_replaced_by(run))
 
     def restore_backup(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
         coming = map(final_name, made_by_commit(late, is_new))
-        self._backup(run).restore({*self.made(is_new), *coming})
+        backup = self._backup(run)
+        backup.restore({*self.written_by_commit(backup.new_merged_name(), is_new), *coming})
 
     def drop_backup(self, run: str) -> None:
         self._backup(run).drop()

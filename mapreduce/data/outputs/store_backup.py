@@ -1,7 +1,7 @@
 """Keeps an old output of the store while a commit replaces it: see `Output.replace`.
 
     job:RUN.backup:NAME     the manifest of the old file NAME; its chunks stay where they are
-    job:RUN.backup:         empty; it marks the backup as complete
+    job:RUN.backup:         marks the backup as complete, and names the new merged file, if any
 
 No old file leaves the folder before the backup is complete.
 """
@@ -16,6 +16,7 @@ from dynamo.files.manifest import manifests_among
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.ownership import decode_merged, encode_merged
 from mapreduce.data.parallel import in_parallel
 
 
@@ -30,13 +31,17 @@ class StoreBackup:
     def is_complete(self) -> bool:
         return bool(self._store.get(self._prefix).values)
 
-    def take(self, names: Iterable[str], is_replaced: Callable[[], bool]) -> None:
+    def new_merged_name(self) -> str | None:
+        """Return the argument `merged` of `take`, or None if it is not recorded."""
+        return decode_merged(max(self._store.get(self._prefix).values, default=b""))
+
+    def take(self, names: Iterable[str], merged: str, is_replaced: Callable[[], bool]) -> None:
         """Move the files `names` to the backup, except any that this run has published."""
         visible = self._read(self._folder, names)
         # Check after the read, so that a master that was paused can't back up the new files.
         if not self.is_complete() and not is_replaced():
             self._store.multi_put({self._prefix + n: r.values[0] for n, r in visible.items()})
-            self._store.put(self._prefix, b"")
+            self._store.put(self._prefix, encode_merged(merged))
         saved = self._read(self._prefix, visible)
         self._unlink({n: visible[n] for n, r in saved.items() if r.value in visible[n].values})
 

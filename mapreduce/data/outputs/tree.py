@@ -8,6 +8,7 @@ crash, only `_SUCCESS`, which is written last, shows that the output is complete
 
 While a run replaces an older output, the old files are in `_backup-RUN`. In that folder,
 `_names` lists them before the first is moved, and `_complete` exists while all are present.
+`_complete` contains the name of the new merged file, if any.
 New files are synced before they are renamed, and the renames are synced before `_SUCCESS` is
 written and the backup deleted. So a power failure leaves either the old or the new output.
 """
@@ -28,6 +29,7 @@ import mapreduce.data.outputs.claims as claims
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.listed import FILES, folders_around, is_valid
+from mapreduce.data.outputs.ownership import decode_merged, encode_merged
 from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by_commit, tag_for
 from mapreduce.errors import JobError, OutputExists
 
@@ -180,7 +182,7 @@ class TreeOutput(Output):
     def has_backup(self, run: str) -> bool:
         return self.exists(f"{_backup(run)}/{_NAMES}")
 
-    def back_up(self, run: str, old: Sequence[str] | None = None) -> None:
+    def back_up(self, run: str, old: Sequence[str] | None = None, merged: str = "") -> None:
         backup = _backup(run)
         with self.locked():
             names = self.made() if old is None else made_by_commit(old)
@@ -191,7 +193,8 @@ class TreeOutput(Output):
             for name in names:
                 self.check_leader()
                 self.move(name, f"{backup}/{name}")
-            self.create(f"{backup}/{_COMPLETE}").close()
+            with self.create(f"{backup}/{_COMPLETE}") as marker:
+                marker.write(encode_merged(merged))
 
     def restore_backup(self, run: str, late: Iterable[str] = (), is_new: Choice = is_part) -> None:
         backup = _backup(run)
@@ -199,20 +202,20 @@ class TreeOutput(Output):
             return
         with self.locked():
             if self.exists(f"{backup}/{_COMPLETE}"):
-                self.remove_files(is_new)
+                self.remove_files(is_new, decode_merged(self._content(f"{backup}/{_COMPLETE}")))
                 self.remove(f"{backup}/{_COMPLETE}")
             for name in reversed(json.loads(self._content(f"{backup}/{_NAMES}"))):
                 if (name in (SUCCESS, FILES) or is_valid(name)) and self.exists(f"{backup}/{name}"):
                     self.check_leader()
                     self.move(f"{backup}/{name}", name)
 
-    def retract(self, late: Iterable[str] = ()) -> None:
-        self.remove_files()
+    def retract(self, late: Iterable[str] = (), merged: str | None = None) -> None:
+        self.remove_files(merged=merged)
         self.unmark()
 
-    def remove_files(self, is_chosen: Choice = is_part) -> None:
+    def remove_files(self, is_chosen: Choice = is_part, merged: str | None = None) -> None:
         """Delete the files that a commit creates, `_SUCCESS` first, but keep `_PUBLISHING`."""
-        for name in self.made(is_chosen):
+        for name in self.written_by_commit(merged, is_chosen):
             self.check_leader()
             self.remove(name)
 

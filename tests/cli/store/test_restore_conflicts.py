@@ -6,6 +6,7 @@ The data is in a `MemoryStore`. The cluster only reports its members and its fre
 import pytest
 
 from dynamo import files
+from dynamo.backup.restoring import Restore
 from dynamo.errors import Unreachable
 from mapreduce.data.outputs import listed
 from tests.cli.conftest import done, failed
@@ -85,6 +86,28 @@ def test_interrupted_overwrite_continues(store, prepare, restore, monkeypatch, o
     assert output(store) == new
     done(restore("--overwrite"))
     assert output(store) == old | MARKER
+
+
+@pytest.mark.parametrize("part", ["part-00001", f"day=1/part-00000.u{1:016x}.csv"])
+def test_resumed_overwrite_keeps_a_users_merged_file(store, prepare, restore, monkeypatch, part):
+    prepare({"part-00000": b"old"}, {part: b"new", "merged.csv": b"mine"})
+
+    def disconnect(*arguments, **options):
+        raise Unreachable("the connection is lost")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Restore, "write", disconnect)
+        for _ in range(2):
+            assert restore("--overwrite").exit_code
+            assert part not in output(store)
+    assert "/out keeps 1 file" in done(restore("--overwrite")).stderr
+    assert output(store) == {"part-00000": b"old", "merged.csv": b"mine"} | MARKER
+
+
+def test_marker_of_an_abandoned_restore_does_not_protect_a_later_output(store, prepare, restore):
+    prepare({"part-00000": b"old"}, {"merged.csv": b"new", "_RESTORE-KEEPS-MERGED": b""})
+    done(restore("--overwrite"))
+    assert output(store) == {"part-00000": b"old"} | MARKER
 
 
 def test_dry_run_and_summary_report_deleted_parts(prepare, restore):

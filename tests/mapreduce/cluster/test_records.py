@@ -54,6 +54,13 @@ def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, FullResult]:
     return store, run, FullResult(parts=tuple(parts))
 
 
+def test_retraction_keeps_a_users_merged_file(monkeypatch):
+    store, run, _ = failed_commit(monkeypatch)
+    files.write(store, "/out/wc/merged.csv", io.BytesIO(b"mine"))
+    runs.retract(store, run, "no quorum")
+    assert files.paths_under(store, "/out/wc") == ["/out/wc/merged.csv"]
+
+
 def test_a_commit_that_fails_leaves_nothing_visible_and_no_chunks(monkeypatch):
     store, run, result = failed_commit(monkeypatch)
     runs.retract(store, run, "no quorum")

@@ -171,7 +171,8 @@ def retract(store: Store, run: Run, reason: str) -> None:
         _restore(store, run, reason)
         return
     try:
-        outputs.open_output("store", run.spec.output, store).retract(_published_names(run))
+        output = outputs.open_output("store", run.spec.output, store)
+        output.retract(_published_names(run), run.merged_name)
     except (DynamoError, OSError) as error:
         folder = run.spec.output
         how = "" if is_url(folder) else f" with `dynamo delete -r {folder}`"

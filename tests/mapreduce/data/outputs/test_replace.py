@@ -103,6 +103,28 @@ def test_other_files_stay_and_the_output_of_another_job_is_refused(place):
     assert complete(place) == {**NEW, "old": b"old"}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("merged", EXPECTED)
+def test_undone_replacement_keeps_a_users_merged_file(place, merged):
+    parts = prepared(place)
+    place.output.back_up("run", merged=merged)
+    place.output.commit(parts, SUMMARY, merged)
+    place.output.remove("_SUCCESS")
+    place.output.mark("merged.csv", b"mine")
+    place.output.recover("run")
+    assert complete(place) == {**OLD, "merged.csv": b"mine"}
+
+
+def test_undoing_the_replacement_of_an_earlier_release_deletes_its_merged_file():
+    place = StorePlace()
+    prepared(place)
+    place.output.back_up("run")
+    place.store.put("job:run.backup:", b"")
+    place.output.mark("merged.csv", b"new")
+    place.output.recover("run")
+    assert complete(place) == OLD
+
+
 def test_a_master_that_pauses_before_any_write_does_not_harm_its_successor():
     class Pause:
         def __init__(self, place, writes):
