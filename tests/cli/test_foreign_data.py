@@ -3,6 +3,8 @@
 import gc
 import io
 import os
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -10,30 +12,52 @@ from types import SimpleNamespace
 import pytest
 
 from dynamo import atomic, files
+from dynamo.backup import upkeep
+from dynamo.backup.lock import locked
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.files.catalog import parts
+from dynamo.files.catalog.collector import Collector
+from dynamo.foreign import _report_counter
 from examples import wordcount
 from mapreduce import Cluster, Items, Job
 from mapreduce.cluster import records
-from mapreduce.cluster.launch import cluster_keys
+from mapreduce.cluster.consensus.raftlog import RaftLog
+from mapreduce.cluster.launch import cluster_keys, worker_counts
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.data import merging
 from mapreduce.data.outputs import open_output
+from mapreduce.data.outputs.tree import TreeOutput
+from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import SideFile
-from mapreduce.engine.processes import scratch
+from mapreduce.engine.processes import sandbox, scratch
 from mapreduce.engine.runs import piece_deletion
 from mapreduce.engine.shuffle.runs import Runs
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError, JobFailed, OutputExists
 from mapreduce.features.environments import installations
 from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.local.cache_folder import CacheFolder, Limits
 from mapreduce.runners.cluster import attended, input_copies
 from mapreduce.runners.jsonwire import execution
 from mapreduce.runners.jsonwire.files import make_var
+from mapreduce.runners.local.folderstore import FolderStore
+from mapreduce.runners.local.packstore import PackStore
 from tests.cli.conftest import done
+from tests.dynamo.backup.stores import back_up, local
 from tests.mapreduce.specs import job_spec
 
 
 @pytest.fixture(autouse=True)
 def in_temporary_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def reported(caplog):
+    """Return a function that lists the foreign names that cleanups have warned about."""
+    _report_counter.cache_clear()
+    return lambda: [record.args[1] for record in caplog.records if record.name == "dynamo.cleanup"]
 
 
 def create(*paths):
@@ -136,14 +160,16 @@ def test_commit_keeps_the_temporary_files_of_hadoop(caplog):
     assert "_temporary keeps '0'" in caplog.text
 
 
-def test_scratch_and_library_cleanups_keep_other_folders():
+def test_scratch_and_library_cleanups_keep_other_folders(reported):
     abandoned, lock = scratch.create(".")
     os.close(lock)
     create(f"{abandoned}/spill", "mapreduce-scratch-notes/a", "old/library.py", "old.used")
+    create("wheels/a")
     for path in Path().iterdir():
         os.utime(path, (0, 0))
     installations.trim(Path())
-    assert local_files() == ["mapreduce-scratch-notes/a"]
+    assert local_files() == ["mapreduce-scratch-notes/a", "wheels/a"]
+    assert reported() == ["wheels"]
 
 
 def test_dropping_a_multipart_upload_keeps_other_files(store, caplog):
@@ -184,7 +210,7 @@ def test_part_in_the_store_is_foreign_unless_a_commit_has_begun(store):
     folder.check_unused(["part-00001"])
 
 
-def test_piece_cleanups_keep_application_keys(store):
+def test_piece_cleanups_keep_application_keys(store, reported):
     run = "wc-1a2b3c4d"
     foreign = ["piece:cache:7", "piece:deleting:rook", "piece:dropping:rook", "piece:{wc:1}:rook"]
     foreign += [f"job:{run}:owner", "rook:1"]
@@ -193,6 +219,7 @@ def test_piece_cleanups_keep_application_keys(store):
     eviction.clear(store, lambda entry: True)
     piece_deletion.repeat_pending(store)
     assert [store.get(key).value for key in foreign] == [b"mine"] * len(foreign)
+    assert sorted(reported()) == ["piece:deleting:rook", "piece:dropping:rook"]
 
 
 def test_local_jobs_keep_the_files_beside_their_temporary_folders(tmp_path, monkeypatch):
@@ -223,3 +250,158 @@ def test_spills_and_partial_files_leave_similar_names_alone():
         with replacing(Path("out/a")) as partial:
             create(partial)
     assert local_files() == sorted([*foreign, "out/a"])
+
+
+@pytest.mark.parametrize("merged", [False, True])
+@pytest.mark.parametrize("overwrite", [False, True])
+def test_interrupted_commit_keeps_a_users_merged_file(monkeypatch, reported, merged, overwrite):
+    job = Job("copy", mapper=lambda word: [(word, 1)], merged=merged, overwrite=overwrite)
+    if overwrite:
+        create("out/part-00007", "out/_SUCCESS")
+    before = local_files()
+    commit = TreeOutput.commit
+
+    def stop_before_success(output, *arguments):
+        commit(output, *arguments)
+        output.remove("_SUCCESS")
+        create("out/merged.csv")
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(TreeOutput, "commit", stop_before_success)
+    with pytest.raises(KeyboardInterrupt):
+        job.run(Items(["a"]), output="out", runner="inline")
+    assert local_files() == sorted([*before, "out/merged.csv"])
+    assert reported() == ["merged.csv"]
+
+
+@pytest.mark.parametrize(
+    "prefix",
+    ["file-meta:lease:", "file-meta:beat:", "file-meta:deleted:/"],
+)
+def test_collector_warns_once_about_foreign_keys(store, reported, prefix):
+    foreign = [prefix + name for name in ("knight", "pawn", "rook")]
+    collector = Collector(store, lease_s=0, keep_deleted_s=0)
+    for key in foreign:
+        store.put(key, b"mine")
+        collector.collect()
+    assert list(store.list("")) == foreign
+    assert reported() == foreign[:1]
+
+
+def test_local_cache_warns_about_foreign_files_unless_they_are_hidden(reported):
+    cache = CacheFolder(Path("cache"), Limits())
+    for name in (".DS_Store", "notes", "notes"):
+        create(f"cache/{name}", f"cache/{'a' * 64}")
+        cache.clear()
+    assert local_files() == ["cache/.DS_Store", "cache/notes"]
+    assert reported() == ["notes"]
+
+
+@pytest.mark.parametrize("name", ["backups/1.json", "segments/a", "extents/a", "locks/a"])
+def test_dropping_a_backup_warns_about_a_foreign_file(store, tmp_path, reported, name):
+    put(store, "/a")
+    folder = local(tmp_path)
+    back_up(store, folder)
+    create(name)
+    with locked(folder) as confirm_lock:
+        upkeep.drop(folder, folder.numbers(), confirm_lock)
+    assert local_files() == [name]
+    assert reported() == [name]
+
+
+@pytest.mark.parametrize("path", ["values/notes", "values/0/notes"])
+def test_starting_node_warns_about_a_foreign_value_file(reported, path):
+    for _ in range(3):
+        open_disk(Path(), default_engine(), node="n1", fsync=False, reserve_bytes=0).close()
+        create(path)
+    assert reported() == ["notes"]
+
+
+def test_scratch_cleanup_does_not_follow_links():
+    create("mine/a")
+    folder, lock = scratch.create("tmp")
+    create(f"{folder}/closed/spill")
+    for link in ("link", "closed/link"):
+        Path(folder, link).symlink_to(Path("mine").absolute())
+    Path(folder, "closed").chmod(0)
+    scratch.remove(folder)
+    os.close(lock)
+    assert not Path(folder).exists()
+    assert local_files() == ["mine/a"]
+
+
+@pytest.mark.parametrize(("kind", "path"), [("local", "words"), ("store", "/words")])
+def test_forgetting_side_files_deletes_only_the_fetched_copies(store, kind, path):
+    foreign = ["files-mine/words", "words"]
+    create(*foreign)
+    put(store, "/words")
+    spec = job_spec(files=(SideFile(name="words", path=path),))
+    side_files = SideFiles(spec, "wc-1a2b3c4d", kind, store, Path())
+    assert side_files.find("words").read_text() == "mine\n"
+    side_files.forget()
+    assert local_files() == foreign
+
+
+def test_merge_keeps_the_files_beside_its_folder(tmp_path, monkeypatch):
+    foreign = ["0", "mapreduce-merged-mine/0"]
+    create(*foreign)
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    inputs = [merging.Sorted("part", lambda: iter([("a", 1)]))] * (merging.MAX_OPEN_FILES + 1)
+    pairs = merging.merged(inputs, merging.detect_sort_key(inputs))
+    next(pairs)
+    assert len(local_files()) > len(foreign)
+    assert len(list(pairs)) == len(inputs) - 1
+    assert local_files() == foreign
+
+
+@pytest.mark.parametrize("store_class", [FolderStore, PackStore])
+def test_local_store_deletes_only_the_files_of_its_keys(store_class):
+    store = store_class("store")
+    keys = ["colour", store_keys.block("wc-1a2b3c4d.1", 0, 0, 1, 0, 0)]
+    store.multi_put(dict.fromkeys(keys, b"value"))
+    foreign = sorted({str(Path(path).with_name("colour")) for path in local_files()})
+    create(*foreign)
+    store.multi_delete({*keys, *store.list("")})
+    assert local_files() == foreign
+
+
+@pytest.mark.slow
+def test_multiprocessing_cleanup_keeps_the_folders_of_other_programs(tmp_path):
+    create("pymp-mine/listener")
+    program = f"""if True:
+        import multiprocessing.util, os
+        from mapreduce.engine.usercode.isolation import pools
+        os.environ["TMPDIR"] = {str(tmp_path)!r}
+        print(multiprocessing.util.get_temp_dir(), end="", flush=True)
+        pools.remove_leftovers()
+        os._exit(0)
+    """
+    own_folder = subprocess.check_output([sys.executable, "-c", program], text=True)
+    assert not Path(own_folder).exists()
+    assert local_files() == ["pymp-mine/listener"]
+
+
+@pytest.mark.parametrize("name", ["my-notes.json", "worker-notes.json"])
+def test_stopping_a_cluster_deletes_only_its_records(tmp_path, reported, name):
+    config = write_config(tmp_path)
+    run = config.data / "run"
+    create(run / name, run / "node-n1.json", run / "workers.json", run / "workers.json.bak")
+    (run / "worker-retired.json").write_text(f'{{"pid": {1 << 30}, "started": "0"}}')
+    ClusterProcesses(config).down(print)
+    worker_counts.forget(config, None)
+    assert {path.name for path in run.iterdir()} == {name, "lock", "workers.json.bak"}
+    assert reported() == [name]
+
+
+def test_raft_log_keeps_other_files_in_the_masters_folder():
+    foreign = ["m1/notes.new", "m1/raft.journal.bak"]
+    create(*foreign, "m1/raft.journal.meta", "m1/raft.new")
+    RaftLog(Path("m1"))._destroy()
+    assert local_files() == sorted([*foreign, "m1/raft.journal"])
+
+
+def test_sandbox_cleanup_keeps_the_files_beside_its_folder(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    with sandbox.home() as folder:
+        create(f"{folder}/task/spill", f"{folder}-mine/a")
+    assert local_files() == [f"{Path(folder).name}-mine/a"]

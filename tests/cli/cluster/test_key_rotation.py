@@ -65,12 +65,17 @@ def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
         ann, old = str(tmp_path / "ann.key"), tmp_path / "old.key"
         done(mapreduce("keys", "add", "ann", "-o", ann, *at))
         keyfiles.write(old, keyfiles.read(tmp_path / "keys" / "server.key"))
+        foreign = [tmp_path / "keys" / name for name in ("next.key.bak", "server.key.old")]
+        for path in foreign:
+            path.write_text("mine")
         unused = Client(config.node_addresses.values(), key=ann, timeout_s=DEADLINE_S)
         with writing(config, ann):
             assert "is announced" in done(mapreduce("keys", "rotate", *at)).output
             assert is_served(config, str(old))
             assert is_served(config, ann)  # and so the file learns the new key
             assert "refuse the old one" in done(mapreduce("keys", "rotate", *at)).output
+        assert not (tmp_path / "keys" / "next.key").exists()
+        assert [path.read_text() for path in foreign] == ["mine", "mine"]
         with unused:  # this client was idle throughout the rotation
             assert unused.put("first", b"use").nodes
         assert not is_served(config, str(old))
