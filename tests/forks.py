@@ -44,7 +44,7 @@ _NEED_THE_CORE: Modules = (
     "mapreduce.engine.shuffle.pairs.byte_buffer",
     "mapreduce.engine.shuffle.pairs.byte_groups",
 )
-_OPTIONAL: Modules = (*_NEED_THE_CORE, "dynamo.disk.leveldb")
+_OPTIONAL: Modules = (*_NEED_THE_CORE, "dynamo.disk.leveldb", "duckdb")
 """Modules that not every installation can import."""
 
 TASKS: Modules = (
@@ -57,12 +57,20 @@ PROGRAMS: Modules = (
     *TASKS,
     "cloudpickle",
     "mapreduce.dataset.plan.chains",
+    "mapreduce.dataset.plan.row_joins",
+    "mapreduce.dataset.shuffles.aggregation",
     "mapreduce.dataset.shuffles.joins",
+    "mapreduce.dataset.verbs.rows",
+    "mapreduce.dataset.verbs.writers",
     "mapreduce.executor.warm.resting",
 )
 TABLES: Modules = (
     *PROGRAMS,
+    "duckdb",
+    "mapreduce.data.columnar.folds",
+    "mapreduce.data.columnar.joins",
     "mapreduce.data.formats.arrow.tables",
+    "mapreduce.data.formats.parquet.reading",
     "mapreduce.data.formats.parquet.writing",
     "numpy.random",
     "pandas",

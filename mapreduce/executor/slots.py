@@ -135,7 +135,7 @@ class Slot:
             return self._processes[0]
         process = next((p for p in self._processes if p.run_id == subjob.run), None)
         if process is None:
-            origin = self._origin(subjob.spec)
+            origin = self._origin(imports.with_input_libraries(self._config.files, subjob))
             self._end(p for p in self._processes if not p.run_id and p.origin != origin)
             unused = next((p for p in self._processes if not p.run_id), None)
             process = unused or self._started(origin)
