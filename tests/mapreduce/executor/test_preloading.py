@@ -26,7 +26,7 @@ def log(line):
         print(line, file=file)
 
 def record_import(event, arguments):
-    if event == "exec" and arguments[0].co_filename.endswith(".py"):
+    if event == "exec" and "importlib" in sys._getframe(1).f_code.co_filename:
         path = arguments[0].co_filename
         if "site-packages" in path or not path.startswith(os.path.dirname(os.__file__)):
             log(path)
