@@ -95,6 +95,8 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     """Why the task can't be reused, for example because its reads are not all known."""
     has_rejects: bool = False
     """True if items were rejected or skipped, so that a run with `max_rejects` repeats the task."""
+    max_skipped: int = 0
+    """The most bad records that one task skipped, among this task and those that it depends on."""
 
 
 class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -27,9 +27,8 @@ from mapreduce.engine.plan import options
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Layout, Subjob
 from mapreduce.features.environments import variables
-from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
+from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.versions import FileVersion, derived_for
-from mapreduce.features.skipping.selection import count_records
 
 HARMLESS = {
     *("max_attempts", "time_limit_s", "memory_limit_bytes", "priority", "max_running"),
@@ -37,7 +36,7 @@ HARMLESS = {
     *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
-    "skip_bad_records",  # `is_allowed` checks each cached result against this limit instead.
+    "skip_bad_records",  # See `Reads.max_skipped`.
     *("max_rejects", "earlier_rejects"),  # See `Reads.has_rejects`.
 }
 """The job and step fields that cannot change a result. All other fields are fingerprinted."""
@@ -197,11 +196,6 @@ def _writes_parquet(run: Run, step: int) -> bool:
 def _print(values: Mapping[str, Any]) -> CodePrint:
     encoded = {name: msgspec.json.encode(value, order="sorted") for name, value in values.items()}
     return CodePrint({name: digest(value)[:32] for name, value in encoded.items()})
-
-
-def is_allowed(result: FullResult, run: Run) -> bool:
-    """Return whether a cached result is within this run's `skip_bad_records` limit."""
-    return count_records(result.skipped) <= run.spec.skip_bad_records
 
 
 class TaskPrints:

@@ -176,8 +176,6 @@ class Lookup:
         record = stored.results
         self.whole_reads[subjob] = stored.reads
         saved = record.by_task(subjob.name)
-        if not all(ingredients.is_allowed(result, self._run) for result in saved.values()):
-            return None
         # Request even unneeded entries, so that they don't expire while the job stays the same.
         wanted = [
             Wanted(result.reused_as, AttemptId(task, number or 0), False, is_read)
@@ -264,7 +262,6 @@ class Lookup:
                 task
                 for task, key in left.items()
                 if key in cached
-                and ingredients.is_allowed(cached[key], self._run)
                 and task not in found.checked
                 and self._holds(task.job, cached[key].reads)
             ]

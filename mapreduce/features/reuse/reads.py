@@ -45,6 +45,7 @@ class Total:
         self._context: dict[str, str] = {}
         self._never = ""
         self._has_rejects = False
+        self._max_skipped = 0
         for task_reads in reads:
             self.add(task_reads)
 
@@ -56,6 +57,7 @@ class Total:
         self._context |= reads.context
         self._never = self._never or reads.never
         self._has_rejects |= reads.has_rejects
+        self._max_skipped = max(self._max_skipped, reads.max_skipped)
 
     def paths(self) -> Paths:
         return Paths(tuple(self._files), dict.fromkeys(sorted(self._written), ""))
@@ -68,6 +70,7 @@ class Total:
             context=dict(self._context),
             never=self._never,
             has_rejects=self._has_rejects,
+            max_skipped=self._max_skipped,
         )
 
 
@@ -129,7 +132,7 @@ class Checker:
         if context.pop("task", None) and not all(code.sees_task for code in maps):
             never = "the code reads `context.task` by a computed name"
         files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
-        return Reads(files, context=context, never=never, has_rejects=reads.has_rejects)
+        return replace(reads, files=files, written=(), context=context, never=never)
 
     def note(self, step: int, used: Paths, ttl_s: float | None) -> None:
         """Add the paths that the tasks of a step have used to the records of its code."""
@@ -157,6 +160,8 @@ class Checker:
             yield reads.never
         if reads.has_rejects and self._using.run.spec.max_rejects is not None:
             yield "max_rejects repeats the tasks that had rejects"
+        if reads.max_skipped > self._using.run.spec.skip_bad_records:
+            yield "more records were skipped than `skip_bad_records` now allows"
         now = _context(self._using.run)
         for name, value in reads.context.items():
             if now[name] != value:

@@ -13,7 +13,13 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.engine.tasks.attempt_context import ALL_RECORDS, Selection
 from mapreduce.features.outcomes import FullResult, Skipped
-from mapreduce.features.skipping.selection import LIMITS, RECORDS, SelectedTask, limits_of
+from mapreduce.features.skipping.selection import (
+    LIMITS,
+    RECORDS,
+    SelectedTask,
+    count_records,
+    limits_of,
+)
 from mapreduce.terminal import safe_name
 
 MAX_ITEM_CHARACTERS = 300
@@ -66,7 +72,9 @@ class SomeRecords(Selection):
             return result
         counters = result.counters | {"skipped_records": len(self.skipped)}
         context = result.reads.context | {LIMITS: limits_of(spec)}
-        reads = replace(result.reads, context=context, has_rejects=True)
+        reads = replace(
+            result.reads, context=context, has_rejects=True, max_skipped=count_records(self.skipped)
+        )
         return replace(result, counters=counters, reads=reads, skipped=tuple(self.skipped))
 
     @property
