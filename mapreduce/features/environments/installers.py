@@ -45,7 +45,11 @@ class Installer(NamedTuple):
 
 
 def for_machine(required: str) -> Installer:
-    """Choose uv or pip for the requirements text `required`. Raises `JobError` without both."""
+    """Choose uv or pip for the requirements text `required`.
+
+    Raises:
+        JobError: Neither uv nor pip is installed, or pip's settings can't be read.
+    """
     settings = pip_settings()
     if settings and not _uv_has_sources() and (pip := _pip()):
         return pip
