@@ -1,9 +1,7 @@
 """The state of S3 gateways, and the settings for their clients."""
 
-import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 
 from dynamo import addresses, release
 from dynamo.asgi import VERSION_HEADER
@@ -24,6 +22,9 @@ def _state(gateway: GatewayConfig) -> tuple[str, str, str]:
 
     A gateway is up if it answers an unsigned request with S3's AccessDenied error.
     """
+    import ssl  # slow to import, and most clusters have no gateway
+    from http.client import HTTPConnection, HTTPException, HTTPSConnection
+
     host, port = addresses.split(gateway.address)
     connection = HTTPConnection(host, port, TIMEOUT_S)
     if gateway.certificate:

@@ -23,7 +23,7 @@ from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part, turns
 from mapreduce.data.outputs.snapshots import Success
 from mapreduce.engine.plan import store_keys
-from mapreduce.engine.plan.notes import Note, distinct
+from mapreduce.engine.plan.notes import Note, advice_in, distinct
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
 from mapreduce.engine.runs import (
     effects,
@@ -42,7 +42,6 @@ from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_spec
-from mapreduce.features.diagnostics.idle_slots import advice_in
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter
 from mapreduce.features.reuse.effects import fingerprinting

@@ -64,7 +64,6 @@ from dynamo.protocol.messages import (
     RoundReply,
     repeated,
 )
-from dynamo.protocol.paxos import open_proposals
 from dynamo.store import Dropped, Reading, Scanned, Sightings, Store, Written
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
@@ -263,6 +262,8 @@ class Client(Store):
         return {key for answer in answers if not isinstance(answer, str) for key in answer}
 
     def _proposed_values(self, prefix: str) -> Iterator[bytes]:
+        from dynamo.protocol.paxos import open_proposals  # slow to import
+
         def ask(address: str, request: ListProposals) -> ListProposalsReply:
             arguments = address, request, self._timeout_s, self._context
             reply = self._hub.call(lambda: probe.ask(*arguments))

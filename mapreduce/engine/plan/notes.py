@@ -23,6 +23,8 @@ SEEN_IN = "; seen in "
 """In the text of such a warning, this precedes the name of a file that is only an example."""
 OF_ALL_WRITERS = "output"
 """The subject of notes that are shown only if every task that writes the output reports one."""
+IDLE = "idle"
+"""The topic of the note about idle slots. The note's subject is "map" or "reduce"."""
 DELETED = "deleted"
 """The topic of the note that says how many keys `overwrite` has deleted."""
 
@@ -72,3 +74,8 @@ def distinct(notes: Iterable[Note]) -> tuple[Note, ...]:
         text = note.text.partition(SEEN_IN)[0]
         unrepeated.setdefault(text if note.subject.startswith(ONCE_PER_PROGRAM) else key, note)
     return tuple(unrepeated.values())[:NOTES_LIMIT]
+
+
+def advice_in(notes: Iterable[Note]) -> str:
+    """Return the text of the note about idle slots, or "" if there is none."""
+    return next((note.text for note in notes if note.topic == IDLE), "")

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from mapreduce.data.formats import FILES
-from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.notes import IDLE, Note, advice_in
 from mapreduce.engine.plan.options import MIB
 from mapreduce.engine.plan.specs import StageHints
 from mapreduce.engine.runs.run import Run
@@ -22,13 +22,6 @@ from mapreduce.terminal import safe_name
 
 MIN_S = 20.0
 INTERVAL_S = 1.0
-TOPIC = "idle"
-"""The topic of the note about idle slots. The note's subject is "map" or "reduce"."""
-
-
-def advice_in(notes: Iterable[Note]) -> str:
-    """Return the text of the note about idle slots, or "" if there is none."""
-    return next((note.text for note in notes if note.topic == TOPIC), "")
 
 
 class _Stage(NamedTuple):
@@ -169,7 +162,7 @@ def _note(run: Run, stage: _Stage, used: int, possible: int, remedy: str) -> Not
     code = (step.mapper if stage.kind == "map" else step.reducer) or "the job"
     tasks = f"{count:,} {stage.kind} task{'s' * (count > 1)}"
     text = f"{code} runs in {tasks}, on {used:,} of {possible:,} slots. {remedy}"
-    return Note(topic=TOPIC, text=safe_name(text), step=stage.subjob.step + 1, subject=stage.kind)
+    return Note(topic=IDLE, text=safe_name(text), step=stage.subjob.step + 1, subject=stage.kind)
 
 
 def _remedy(

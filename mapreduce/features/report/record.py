@@ -11,11 +11,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict
 
-from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.notes import Note, advice_in
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.engine.scheduling.usage import Usage
-from mapreduce.features.diagnostics.idle_slots import advice_in
 from mapreduce.features.outcomes import HotLine
 from mapreduce.features.report.summary import SkippedRecord, StepSummary, Summary
 

@@ -17,7 +17,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, SubjobResult
 from mapreduce.engine.scheduling import usage
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
-from mapreduce.features.diagnostics import idle_slots, isolation_cost, profiles, reloads, stragglers
+from mapreduce.features.diagnostics import isolation_cost, profiles, reloads, stragglers
 from mapreduce.features.environments import library_versions
 from mapreduce.features.outcomes import FullResult, HotLine
 from mapreduce.features.report import key_inputs
@@ -84,7 +84,7 @@ def summarise(run: Run, seconds: float = 0.0) -> Summary:
     all_notes = [*run.driver_notes, *(note for share in shares.values() for note in share.notes)]
     # Drop the note about idle slots if a straggler note explains the same stage more exactly.
     explained = {
-        (idle_slots.TOPIC, note.step, note.subject) for note in all_notes if note.topic == "slow"
+        (notes.IDLE, note.step, note.subject) for note in all_notes if note.topic == "slow"
     }
     all_notes = [
         note for note in all_notes if (note.topic, note.step, note.subject) not in explained
