@@ -1,6 +1,7 @@
 """The kernels agree with Python's own functions on any values."""
 
 import math
+from decimal import Decimal
 
 import numpy
 import pyarrow as pa
@@ -73,3 +74,14 @@ def test_floats_add_up_as_by_fsum_however_tasks_share_them(shared):
     partials = folds.FOLDS["sum"].partial(pa.array(floats), of_tasks)
     total = folds.FOLDS["sum"].final(partials, groups.Groups(ItemTable.of((), of_tasks.count)))
     assert total.to_pylist() == [math.fsum(floats)]
+
+
+@pytest.mark.parametrize("units", [5, 10**18 - 1, 2**62, 2**63, 2**64, 2**64 + 5])
+@pytest.mark.parametrize("sign", [1, -1])
+def test_decimal_sums_are_exact_around_64_bits(units, sign):
+    value = Decimal(sign * units).scaleb(-2)
+    kind = pa.decimal128(max(18, len(str(units))), 2)
+    for copies in 1, 2, 10:
+        column = pa.array([7, None, None, *[value] * copies], kind)[1:]
+        numbers = ItemTable.of(pa.array([0, 1, *[1] * copies]), len(column))
+        assert folds.total(column, groups.Groups(numbers)).to_pylist() == [None, value * copies]
