@@ -7,6 +7,7 @@ import argparse
 import math
 import os
 import statistics
+import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -16,6 +17,7 @@ import duckdb
 
 from benchmarks import cache, questions_data
 from benchmarks.contest import read_once
+from benchmarks.measured import ROOT, measure
 from benchmarks.programs import our_tpch
 from benchmarks.programs.sql_questions import TPCH
 
@@ -44,12 +46,44 @@ def agree(ours: Answer, theirs: Answer) -> bool:
     )
 
 
-def main(numbers: Sequence[int] = tuple(TPCH), scale: float = 1.0) -> None:
+def main(
+    numbers: Sequence[int] = tuple(TPCH), scale: float = 1.0, cpu: Sequence[Path] | None = None
+) -> None:
     def write(path: Path) -> None:
         questions_data.write_tpch(path, scale, for_pandas=False)
 
     folder = cache.made(f"tpch-decimals-{scale}", write)
     read_once(list(folder.iterdir()))
+    if cpu is None:
+        _compare_queries(numbers, folder)
+    else:
+        _compare_cpu_times(numbers, folder, cpu)
+
+
+def _compare_cpu_times(numbers: Sequence[int], folder: Path, checkouts: Sequence[Path]) -> None:
+    """Run the queries in a separate program for us, for DuckDB and for each other checkout."""
+    our_call = "our_answer(number, folder, processes=2)"
+    programs = {
+        "ours": (ROOT, sys.executable, our_call),
+        "DuckDB": (ROOT, sys.executable, "duckdb_answer(number, folder)"),
+        **{path.name: (path, ".venv/bin/python", our_call) for path in checkouts},
+    }
+    print("| | seconds | CPU seconds | our CPU time ÷ this | largest process, MiB |")
+    print("|---|---:|---:|---:|---:|")
+    results = {}
+    for name, (checkout, python, call) in programs.items():
+        code = (
+            "from pathlib import Path; from benchmarks import tpch\n"
+            f"folder = Path({str(folder)!r})\n"
+            f"for number in {list(numbers)}: tpch.{call}"
+        )
+        result = results[name] = measure(["env", "-C", str(checkout), python, "-c", code])
+        ratio = results["ours"].cpu_s / result.cpu_s
+        times = f"{result.seconds:.1f} | {result.cpu_s:.1f} | {ratio:.2f}"
+        print(f"| {name} | {times} | {result.peak_bytes >> 20} |", flush=True)
+
+
+def _compare_queries(numbers: Sequence[int], folder: Path) -> None:
     print("| query | ours, s | DuckDB, s | ratio |\n|---|---:|---:|---:|")
     times = []
     for number in numbers:
@@ -74,4 +108,11 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(prog="python -m benchmarks.tpch", description=__doc__)
     parser.add_argument("--only", dest="numbers", nargs="+", type=int, choices=TPCH, default=TPCH)
     parser.add_argument("--scale", type=float, default=1.0, help="1 has six million line items")
+    parser.add_argument(
+        "--cpu",
+        nargs="*",
+        type=Path,
+        metavar="CHECKOUT",
+        help="compare CPU time and memory instead, also with other checkouts that have a .venv",
+    )
     main(**vars(parser.parse_args()))
