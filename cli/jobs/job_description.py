@@ -66,9 +66,8 @@ def describe(
                 pipeline = pipeline | _for_pipeline(flags, output)
                 # Make uploaded inputs relative, or they would be looked up in the store.
                 measured = [os.path.relpath(path) if path in local else path for path in inputs]
-                # Choose the small sides of joins once and record them, because files may grow.
-                if small_sides := job.small_sides(store, measured):
-                    pipeline["small_sides"] = small_sides
+                # Choose the methods of joins once and record them, because files may grow.
+                pipeline |= job._join_options(store, measured, flags)
                 input_format = pipeline.get("input_format", "auto")
                 pipeline |= job._inference_options(store, measured, input_format)
                 if scan := next(filter(is_scan, inputs), None):

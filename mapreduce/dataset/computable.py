@@ -14,7 +14,7 @@ from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import check_count, check_shard
 from mapreduce.dataset.base.fields import function_of
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
-from mapreduce.dataset.plan import explanation, inference, sizes, sources
+from mapreduce.dataset.plan import explanation, filtered_joins, inference, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
@@ -691,6 +691,15 @@ class Computable(Generic[T_co]):
             >>> job = joined.to_job(small_sides=joined.small_sides())
         """
         return sizes.by_files(self._node, store, inputs)
+
+    def _join_options(
+        self, store: Store | None, inputs: Sequence[str], job_options: dict[str, Any]
+    ) -> dict[str, sizes.SmallSides]:
+        """Choose the methods of a job file's joins, and return them as options for `to_job`."""
+        if not (small_sides := self.small_sides(store, inputs)):
+            return {}
+        filters = filtered_joins.as_options(self._node, small_sides, job_options, store, inputs)
+        return {"small_sides": small_sides, **filters}
 
     def _inference_options(
         self, store: Store | None, inputs: Sequence[str], input_format: str

@@ -1,16 +1,17 @@
 """Columnar execution of a `Dataset`, on Arrow arrays. Read `tables.py` first.
 
-    tables     `ItemTable`, many items stored as columns
-    stream     `TableStream`, a task's tables, and the fallback to rows
-    arrays     validating, concatenating and serializing columns     needs pyarrow
-    filters    pyarrow expressions as filter conditions
-    vectors    conversions between Arrow and NumPy                   these need NumPy too
-    groups     grouping and sorting keys
-    hashing    assigning keys to partitions
-    folds      counts, sums, means, minimums and maximums
-    joins      matching the rows of two tables
-    parsing    converting strings to the types that a user names
-    printing   formatting CSV and TSV lines
+    tables       `ItemTable`, many items stored as columns
+    stream       `TableStream`, a task's tables, and the fallback to rows
+    arrays       validating, concatenating and serializing columns     needs pyarrow
+    filters      pyarrow expressions as filter conditions
+    vectors      conversions between Arrow and NumPy                   these need NumPy too
+    groups       grouping and sorting keys
+    hashing      assigning keys to partitions
+    folds        counts, sums, means, minimums and maximums
+    joins        matching the rows of two tables
+    key_bitmaps  summarizing the keys of a join side
+    parsing      converting strings to the types that a user names
+    printing     formatting CSV and TSV lines
 
 Row-by-row execution defines the correct result. A *kernel*, a function on whole columns,
 either returns exactly that result or raises `NeedsRows`.
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
         groups,
         hashing,
         joins,
+        key_bitmaps,
         parsing,
         printing,
         vectors,
@@ -44,6 +46,7 @@ __all__ = [
     "groups",
     "hashing",
     "joins",
+    "key_bitmaps",
     "parsing",
     "printing",
     "vectors",

@@ -20,6 +20,7 @@ from mapreduce.dataset.base.records import Pairs, Values
 from mapreduce.dataset.plan import column_flow, gates, table_path
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.joins import LookupJoin
+from mapreduce.dataset.shuffles.key_filters import ToBitmaps
 from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
 from mapreduce.dataset.verbs.chance import SpreadKeys
@@ -157,6 +158,10 @@ def portion_records(step: Step) -> int:
 def is_second_pass(step: Step) -> bool:
     """Return whether a step is the second of the two steps of `Dataset.shuffle`."""
     return any(isinstance(operation, SpreadKeys) for operation in chains_of(step)[0][0].operations)
+
+
+def builds_key_filter(step: Step) -> bool:
+    return any(isinstance(operation, ToBitmaps) for operation in chains_of(step)[0][0].operations)
 
 
 def _run(

@@ -9,6 +9,7 @@ from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.plan.chains import Chain, portion_records
 from mapreduce.dataset.plan.sources import EncodedTables
 from mapreduce.dataset.shuffles.joins import LookupJoin
+from mapreduce.dataset.shuffles.key_filters import KeyFilter, ToBitmaps
 from mapreduce.dataset.verbs.batches import FromFile, MapTables, ToTables
 from mapreduce.job import Job
 
@@ -64,12 +65,13 @@ def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, b
             are_tables &= table_path.keeps_tables(operation)
             are_tables |= table_path.begins_tables(operations, at)
         marked |= had_tables and not are_tables
-        if operation.label:
+        if label := "key filter" if isinstance(operation, KeyFilter) else operation.label:
             mark = ""
             if are_tables != marked:
                 mark = "[tables] " if are_tables else "[rows] "
-            labels.append(mark + operation.label)
+            labels.append(mark + label)
             marked = are_tables
+        are_tables &= not isinstance(operation, ToBitmaps)
     unlabelled = f"[tables] {chain.__name__}" if are_tables else chain.__name__
     return " > ".join(labels) or unlabelled, are_tables
 

@@ -4,11 +4,14 @@ The search walks backward through the compiled steps, so it needs no schema and 
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from mapreduce.api import Step, inputs_in
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.plan.chains import Chain, chains_of
 from mapreduce.dataset.shuffles.joins import UsesSmallSide
+from mapreduce.dataset.verbs.sql_verbs import UsesSql
+from mapreduce.engine.plan import plan_version
 
 
 def prune(steps: Sequence[Step]) -> None:
@@ -20,13 +23,45 @@ def prune(steps: Sequence[Step]) -> None:
     wanted = _wanted_after(steps)
     with_blanks: set[int] = set()  # the ids of steps whose output may have unread fields
     for step in steps:
-        mappers, reducer = chains_of(step)
         origins = (*step.broadcast, *(source.path for source in inputs_in(step.inputs)))
         gets_blanks = not with_blanks.isdisjoint(map(id, origins))
-        if gets_blanks or any(mapper.reads_less_for(wanted[mapper]) for mapper in mappers):
+        if gets_blanks or any(_makes_blanks(chain, wanted[chain]) for chain in _chains(step)):
             with_blanks.add(id(step))
-            for chain in filter(None, (*mappers, reducer)):
+            for chain in _chains(step):
                 chain.wanted_after = wanted[chain]
+
+
+def blank_after_sql(steps: Sequence[Step]) -> None:
+    """Tell each SQL operation which fields are needed after it. Call this after `prune`."""
+    for chain in (chain for step in steps for chain in _chains(step)):
+        wanted = _wanted_after_sql(chain, chain.wanted_after)
+        chain.operations = tuple(
+            replace(op, wanted_after=wanted.get(at, ALL)) if isinstance(op, UsesSql) else op
+            for at, op in enumerate(chain.operations)
+        )
+
+
+def _chains(step: Step) -> list[Chain]:
+    mappers, reducer = chains_of(step)
+    return [*mappers, reducer] if reducer else mappers
+
+
+def _makes_blanks(chain: Chain, wanted: Wanted) -> bool:
+    """Return whether a chain can blank more fields if later tasks need only `wanted`."""
+    blanks_more = _wanted_after_sql(chain, wanted) != _wanted_after_sql(chain, ALL)
+    return blanks_more or chain.reads_less_for(wanted)
+
+
+def _wanted_after_sql(chain: Chain, wanted: Wanted) -> dict[int, Wanted]:
+    """Map the position of each SQL operation to the fields that are needed after it."""
+    if plan_version.current() < 3:
+        return {}
+    by_position = {}
+    for at, operation in reversed(list(enumerate(chain.operations))):
+        if isinstance(operation, UsesSql):
+            by_position[at] = wanted
+        wanted = operation.wanted(wanted)
+    return by_position
 
 
 def _wanted_after(steps: Sequence[Step]) -> dict[Chain, Wanted]:

@@ -235,6 +235,15 @@ def _stored_bytes(origin: Origin, source: Source, store: Store | None, max_bytes
     return plain_bytes + content_bytes
 
 
+def table_bytes(source: Source, store: Store | None, job_inputs: Sequence[str]) -> float:
+    """Estimate a source's size like `stored_bytes`; infinity unless it is read as tables."""
+    if JOB_INPUTS in source.origins:
+        source = replace(source, origins=tuple(job_inputs))
+    if all(has_tables(job_input, lambda: store) for job_input, _ in inputs_of(source, "auto")):
+        return stored_bytes(source, store, (), max_bytes=0)
+    return math.inf
+
+
 def has_tables(job_input: Input, store: Callable[[], Store | None]) -> bool:
     """Return whether an input is read as tables: Parquet, large CSV or TSV, or stored tables."""
     name = Spelling.of(job_input.format or "").name

@@ -17,6 +17,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.plan import (
     compiler,
     explanation,
+    filtered_joins,
     inference,
     layout,
     pruning,
@@ -66,6 +67,7 @@ def job_of(
     files = layout.taken_from(options, output)
     times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
     job_has_scan = bool(options.pop("_scan", ""))  # from the command that runs a job file
+    key_sides = options.pop(filtered_joins.OPTION, ())
     inferred = inference.decode(last, options["input_format"], options.pop(inference.OPTION, ""))
     if options.pop("rejects", False):
         options["outputs"] = {**(options.get("outputs") or {}), REJECTED: "jsonlines:keys=no"}
@@ -108,10 +110,12 @@ def job_of(
             makes_files=makes_files,
             takes_paths=takes_paths,
             job_has_scan=job_has_scan,
+            key_sides=key_sides,
         )
         # Don't prune columns with reuse: editing a late operation would invalidate earlier tasks.
         if not any(map(options.get, _OF_REUSE)):
             pruning.prune(steps)
+        pruning.blank_after_sql(steps)
         return rewrite(steps)
 
     def for_objects() -> list[Step]:
@@ -201,7 +205,10 @@ def prepared(
     how = run_options(last, options)
     options = with_inferred_types(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}
-    small_sides = _small_sides(last, how)
+    has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
+    store = _store(how) if has_choice else None
+    small_sides = sizes.by_files(last, store)
+    of_job |= filtered_joins.as_options(last, small_sides, options, store)
     makes_files = bool(output) and not output.startswith(KEYS)
     job = job_of(last, output, output_format, small_sides, of_job, rewrite, makes_files=makes_files)
     job.needs_folder = bool(output)
@@ -232,11 +239,6 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
             f"runner {explicit['runner']} can't read it: use one of them for both"
         )
     return how | explicit
-
-
-def _small_sides(last: Node, how: Options) -> sizes.SmallSides:
-    has_choice = any(join.broadcast is None for join in sizes.joins_of(last))
-    return sizes.by_files(last, _store(how) if has_choice else None)
 
 
 def _store(how: Options) -> Store | None:

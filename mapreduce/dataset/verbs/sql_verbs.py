@@ -1,19 +1,19 @@
 """`filter` and `with_columns` with expressions in SQL (`mapreduce.data.sql`)."""
 
 import itertools
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from mapreduce.api import Context, exact_columns
-from mapreduce.api.exact_columns import Columns
+from mapreduce.api.exact_columns import OTHERS, UNREAD, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base import remembered
@@ -45,6 +45,8 @@ class UsesSql(batches.MakesTimes):
 
     Their field names are checked separately, because their rows may have different fields.
     """
+    wanted_after: Wanted = field(default=ALL, kw_only=True)
+    """The fields that later operations need; set by `pruning`. Tables blank the other fields."""
     holds = True
     on_tables = OnTables.GAINS
 
@@ -77,7 +79,7 @@ class UsesSql(batches.MakesTimes):
                     sql.evaluation.of_table(expr, table, schemas(), warn)
                     for expr in self.expressions
                 ]
-            return self._table_with(table, results)
+            return self._table_with(self._with_blanks(table), results)
 
         def of_rows(items: Items) -> Items:
             for batch in _batches(items):
@@ -97,6 +99,17 @@ class UsesSql(batches.MakesTimes):
         if isinstance(items, TableStream):
             return TableStream(to_the_end(items.map(of_table, of_rows).parts), context)
         return to_the_end(of_rows(items))
+
+    def columns_after(self, columns: Columns) -> Columns:
+        return {**columns, **dict.fromkeys(self._unused(columns), UNREAD)}
+
+    def _unused(self, names: Iterable[str]) -> list[str]:
+        return [name for name in names if name != OTHERS and not self.wanted_after.includes(name)]
+
+    def _with_blanks(self, table: ItemTable) -> ItemTable:
+        if type(row := table.layout) is not dict or not (unused := self._unused(row)):
+            return table
+        return table.with_layout(row | {name: columnar.arrays.nulls(table.size) for name in unused})
 
     @property
     def orders(self) -> tuple[str, ...]:
@@ -168,7 +181,7 @@ class WithColumns(UsesSql):
 
     def columns_after(self, columns: Columns) -> Columns:
         kinds = (sql.evaluation.result_type(expr, columns) for expr in self.expressions)
-        return {**columns, **dict(zip(self.names, kinds))}
+        return {**super().columns_after(columns), **dict(zip(self.names, kinds))}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         def with_hints(text: str) -> str:

@@ -5,6 +5,7 @@ compiled by the rules with which it was created, and `Code.pipeline` records the
 
 1. Releases up to 0.6.0, which recorded no version.
 2. `shuffle` has a second pass, and joins of pairs send the left keys along with their values.
+3. SQL operations blank the columns that nothing uses after them.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """
@@ -16,7 +17,7 @@ from typing import Any
 
 KEY = "_plan_version"
 """The version's key in `Code.pipeline`."""
-LATEST = 2
+LATEST = 3
 _version = ContextVar("plan_version", default=LATEST)
 
 

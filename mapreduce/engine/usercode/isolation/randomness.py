@@ -240,7 +240,7 @@ def _described_step(spec: JobSpec, step: int) -> str:
     The reducer and other steps are omitted, so that changing them does not prevent map reuse.
     """
     step = spec.first_pass(step)
-    number = sum(not earlier.is_second_pass for earlier in spec.steps[:step])
+    number = sum(not (s.is_second_pass or s.builds_key_filter) for s in spec.steps[:step])
     return re.sub(" at 0x[0-9a-f]+", "", f"{number} {spec.steps[step].mapper}")
 
 

@@ -1,0 +1,73 @@
+"""SQL operations blank the columns that they have used last, and prepare each query once."""
+
+import random
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.sql import database
+from mapreduce.data.sql.evaluation import evaluate
+from mapreduce.data.sql.parsing import parse
+from mapreduce.engine.plan import plan_version
+from mapreduce.errors import JobError
+
+INLINE = {"runner": "inline", "max_attempts": 1}
+NOTES = [random.Random(number).randbytes(500).hex() for number in range(100)]
+
+
+@pytest.fixture
+def notes(tmp_path):
+    pq.write_table(pa.table({"id": range(100), "Note": NOTES}), tmp_path / "notes.parquet")
+    return Dataset.read(tmp_path / "notes.parquet")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", [1, plan_version.LATEST])
+def test_column_is_not_shuffled_after_its_last_use(version, notes, tmp_path):
+    for data in notes.filter("note <> ''"), notes.with_columns({"id": "id + len(note) - 1000"}):
+        with plan_version.recorded_in({plan_version.KEY: version}):
+            ids = data.sort("id", reducers=1).drop("Note")
+            result = ids.write(tmp_path / "out.parquet", overwrite=True, **INLINE)
+        assert list(result) == [{"id": number} for number in range(100)]
+        assert (result.counters["shuffle_bytes"] < 10_000) == (version > 1)
+
+
+def test_column_is_kept_for_later_sql_and_for_other_consumers(notes):
+    shared = notes.filter("note <> ''")
+    long = shared.rename({"Note": "Text"}).sort("id").filter("len(TEXT) = 1000").select("id")
+    rows = shared.select("id").union(long).collect(**INLINE)
+    assert [row["id"] for row in rows] == [*range(100)] * 2
+
+
+def test_blank_column_still_collides_in_a_join(notes):
+    with pytest.raises(JobError, match="both sides of the join have the field 'Note'"):
+        notes.filter("note <> ''").join(notes, on="id").count(**INLINE)
+
+
+def computed(text, values=(), **columns):
+    arrays = {name: pa.array(column) for name, column in columns.items()}
+    size = len(next(iter(arrays.values())))
+    return evaluate(parse(text, dict(values)), arrays, size).to_pylist()
+
+
+def test_kept_relation_reads_each_new_batch_even_after_an_error():
+    assert computed("a::int + 1", a=["1"]) == [2]
+    prepared = database._database().relation.cache_info().misses
+    with pytest.raises(JobError, match="Could not convert"):
+        computed("a::int + 1", a=["x"])
+    assert computed("a::int + 1", a=["2", None]) == [3, None]
+    assert database._database().relation.cache_info().misses == prepared
+
+
+def test_parameters_apply_to_each_new_batch():
+    for a, b in (1, 1), (2, 1), (2, 5):
+        assert computed("a + $b", {"b": b}, a=[a]) == [a + b]
+
+
+@pytest.mark.slow
+def test_replaced_view_does_not_serve_its_old_relation():
+    for number in [*range(database.MAX_KEPT + 3)] * 2:
+        column = [{f"field {number}": number}]
+        assert computed("a", a=column) == column
