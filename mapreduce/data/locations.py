@@ -39,6 +39,8 @@ _UNCHAINED = re.compile(r"(file|local|memory|dynamo|https?|s?ftp|s3a?|gs|gcs|abf
 """Matches URLs whose protocol holds files itself, unlike zip or a cache, which wrap a URL."""
 _OPEN_FILE = re.compile(r"/dev/(stdin|fd/\d+)$|/proc/(self|\d+)/fd/\d+$")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*(://|::.*://)")
+_MEMBER = "#!/"
+"""Separates an archive's URL from a member's name, where a slash alone would be ambiguous."""
 
 
 def is_url(path: str) -> bool:
@@ -117,8 +119,23 @@ def file_name(path: str) -> str:
     """
     if not is_url(path):
         return path
+    archive, _, member = path.partition(_MEMBER)
+    if member:
+        return f"{file_name(archive)}/{member}"
     innermost = next((part for part in links(path) if "://" in part), path)
     return unquote(re.split("[?#]", innermost)[0]) if innermost.startswith("http") else innermost
+
+
+def member_path(archive: str, name: str) -> str:
+    """Return the path of an archive's member, from which `file_name` can recover its name.
+
+    >>> member_path("https://host/all.zip", "a.csv")
+    'https://host/all.zip/a.csv'
+    >>> member_path("https://host/all.zip?version=2", "a.csv")
+    'https://host/all.zip?version=2#!/a.csv'
+    """
+    path = f"{archive}/{name}"
+    return path if file_name(path) == f"{file_name(archive)}/{name}" else archive + _MEMBER + name
 
 
 def links(url: str) -> list[str]:

@@ -26,6 +26,7 @@ import mapreduce.data.inputs.seekable as seekable
 from mapreduce.data.codecs import SHORT_TARS, Archive, archive_of, decompress
 from mapreduce.data.inputs.naming import is_hidden, may_be_overlooked
 from mapreduce.data.inputs.seekable import SeekableFile, Window
+from mapreduce.data.locations import file_name
 from mapreduce.errors import BadRecord
 
 Contents = Iterator[tuple[str, Iterable[bytes]]]
@@ -53,7 +54,7 @@ def unpacked(
     Raises `BadRecord` if the archive is corrupt or truncated, or contains only hidden files.
     An empty file is treated as an empty archive.
     """
-    if codec := SHORT_TARS.get(Path(path.lower()).suffix):
+    if codec := SHORT_TARS.get(Path(file_name(path).lower()).suffix):
         content = decompress(codec, content, path)
     hidden = ""
     hidden_data = []

@@ -9,11 +9,13 @@ from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats.by_ending import format_of
 from mapreduce.data.inputs.reader import files_of, open_reader
+from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Slice
 
 
 def is_compressed(part: Slice, input_format: str) -> bool:
-    return bool(codec_of(part.path) or archive_of(part.path) or _is_parquet(part, input_format))
+    name = file_name(part.path)
+    return bool(codec_of(name) or archive_of(name) or _is_parquet(part, input_format))
 
 
 def measured(parts: Sequence[Slice], input_format: str, store: Store, max_bytes: float) -> int:

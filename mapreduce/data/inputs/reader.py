@@ -12,7 +12,7 @@ from mapreduce.data.formats import ReadFormat, hive
 from mapreduce.data.formats.ranges import BlocksReader
 from mapreduce.data.inputs.local_files import LocalSource, open_unchanged
 from mapreduce.data.inputs.sources import BLOCK_BYTES, InputSource
-from mapreduce.data.locations import file_name
+from mapreduce.data.locations import file_name, member_path
 from mapreduce.data.slices import NUMBERED, Reader, Slice, Source
 from mapreduce.errors import BadRecord
 
@@ -86,7 +86,7 @@ def _files_in(
             "each other; unpack the outer ones"
         )
     for name, stored in unpacked(kind, part.path, content, warn):
-        path = f"{part.path}/{name}"
+        path = member_path(part.path, name)
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
         inner = archive_of(name)
         if inner == "zip":  # pass `stored` unwrapped, because it may be seekable
