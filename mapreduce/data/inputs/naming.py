@@ -84,7 +84,7 @@ def select(
             selected = [name for name in selected if not name.endswith(_MARKER)]
     else:
         selected = [name for name in names if not is_hidden(name)]
-    is_empty_output = SUCCESS in names and all(name.startswith("_") for name in names)
+    is_empty_output = SUCCESS in names and all(map(_is_metadata, names))
     if selected or (is_empty_output and not pattern):
         left_out = sorted(set(names).difference(selected))
         data = [name for name in left_out if may_be_overlooked(name, parts)]
@@ -98,6 +98,11 @@ def select(
             "read only if the input names them, as in /out/_*",
         )
     raise InputMissing(path, remedy)
+
+
+def _is_metadata(name: str) -> bool:
+    """Return whether an output without rows may contain this file, such as `._SUCCESS.crc`."""
+    return name.startswith("_") or (name.startswith(".") and "/" not in name)
 
 
 def may_be_overlooked(path: str, pattern: Sequence[str] = ("**",)) -> bool:

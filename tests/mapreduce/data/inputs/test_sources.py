@@ -126,6 +126,14 @@ def test_a_folder_with_hidden_files_only_says_so(place: StorePlace) -> None:
         plan(place, "")
 
 
+def test_empty_output_with_checksum_files_is_an_empty_input(place: StorePlace) -> None:
+    if place.path("").startswith("keys:"):
+        pytest.skip("does not apply: keys are no files")
+    for name in ("_SUCCESS", "._SUCCESS.crc", ".DS_Store"):
+        place.put(name, b"line\n")
+    assert read_names(place, "") == []
+
+
 def test_names_are_looked_up_before_they_are_taken_for_patterns(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
         pytest.skip("does not apply: keys have prefixes")
