@@ -29,6 +29,8 @@ _COLUMN_TYPES = {
     "i": "int64",
     "f": "double",
     "M": ANY_DATETIME,
+    "date32[day][pyarrow]": "date32[day]",
+    "date64[ms][pyarrow]": "date32[day]",
     "str": "string",
     "string": "string",
 }

@@ -398,3 +398,11 @@ def test_pyarrow_gets_only_the_fields_that_it_names():
     odd = 'it\'s "ä"\n' * 20
     events = rows(*({odd: "note", "note": one, "utf8_lower": one} for one in (1, "a")))
     assert events.filter(pyarrow.compute.utf8_lower(field(odd)) == "note").count(**HERE) == 2
+
+
+@pytest.mark.parametrize("kind", [pyarrow.date32(), pyarrow.date64()])
+def test_missing_date_of_an_arrow_backed_frame_is_typed_as_a_date(kind):
+    day = date(2024, 5, 1)
+    frame = pandas.DataFrame({"paid": [day, None], "due": day}).astype(pandas.ArrowDtype(kind))
+    days = Dataset.from_pandas(frame).with_columns({"day": "coalesce(paid, due)"})
+    assert [row["day"] for row in days.collect(**HERE)] == [day, day]
