@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from numbers import Integral
 from typing import Any
 
 from mapreduce.data.batching import Batcher
@@ -35,7 +36,7 @@ class Batching:
     drop_last: bool
 
     def of_items(self, items: Iterable[Any]) -> Iterator[list[Any]]:
-        order = random.Random(self.seed)
+        order = self._new_order()
         batcher = Batcher(SHUFFLED_BYTES)
         rest = itertools.chain(items)
         while window := batcher.take(rest, self._window):
@@ -49,7 +50,7 @@ class Batching:
         from mapreduce.data.formats.arrow.copies import copy_of  # these need pyarrow
         from mapreduce.data.formats.arrow.windows import picker, windows
 
-        order = random.Random(self.seed)
+        order = self._new_order()
         convert = functools.partial(CONVERSIONS[batch_format], in_pandas=in_pandas)
         for window in windows(tables, self._window, self._for_all, SHUFFLED_BYTES):
             if self.seed is not None or self.ranks > 1:
@@ -57,6 +58,10 @@ class Batching:
             elif len(window) == self.size or not self.drop_last:
                 yield convert(copy_of(window.combine_chunks()))
             del window  # free the memory before reading the next window
+
+    def _new_order(self) -> random.Random:
+        seed: Any = self.seed  # `Random` refuses NumPy's integers
+        return random.Random(int(seed) if isinstance(seed, Integral) else seed)
 
     @property
     def _for_all(self) -> int:

@@ -132,3 +132,13 @@ def test_a_column_of_maps_stays_one_column():
     arrays = row_tables.arrays_of(row_tables.as_table({"map": maps, "picture": pictures}))
     assert arrays["map"].tolist() == maps.to_pylist()
     assert numpy.array_equal(arrays["picture"], pictures)
+
+
+@pytest.mark.parametrize("batch_format", ["list", "numpy"])
+def test_numpy_seed_shuffles_like_the_equal_integer(batch_format):
+    def shuffled(seed):
+        numbers = Dataset.range(20, per_task=20)
+        [batch] = numbers.iter_batches(format=batch_format, shuffle_seed=seed, **INLINE)
+        return numbers_in(batch)
+
+    assert shuffled(numpy.int64(3)) == shuffled(3) != list(range(20))
