@@ -133,7 +133,7 @@ class Dataset(Computable[T_co]):
         """Create a dataset from the lines or rows of files.
 
         A text file gives a string for each line. CSV and Parquet files give a dict for each row.
-        Columns that the pipeline does not use are not read: see
+        Unused columns of Parquet files, Delta tables and large CSV or TSV files are skipped: see
         docs/reference/dataset-methods.md#unused-columns.
 
         Args:
@@ -706,7 +706,8 @@ class Dataset(Computable[T_co]):
         """Divide the items randomly among several datasets.
 
         Each item is in exactly one part, even if separate jobs compute the parts. Equal items
-        are in the same part.
+        are in the same part, unless they are stored differently, like the decimals 1.5 and 1.50,
+        or one instant in two time zones.
 
         Args:
             fractions: The approximate share of each part. They must add up to 1.
