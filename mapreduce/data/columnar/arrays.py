@@ -104,7 +104,7 @@ def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column
     except (*UNFIT, ArithmeticError):
         raise NeedsRows(f"a value of the column {name!r} does not fit its type") from None
     if repr(values(converted)) != repr(results):
-        raise NeedsRows(f"no column has exactly the values that `types` makes of {name!r}")
+        raise NeedsRows(f"no Arrow type fits the converted values of {name!r} exactly")
     return converted.take(encoded.indices)
 
 

@@ -225,4 +225,4 @@ def _places(mask: Column) -> list[int]:
 
 
 def _no_column(name: str, value: object) -> NeedsRows:
-    return NeedsRows(f"no column holds what `types` makes of {name!r}: {_CAUSES[type(value)]}")
+    return NeedsRows(f"no Arrow type fits the converted values of {name!r}: {_CAUSES[type(value)]}")

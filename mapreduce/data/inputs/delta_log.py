@@ -158,7 +158,7 @@ def _actions(blocks: Iterable[bytes]) -> Iterator[dict[str, Any]]:
 def _only_added(table: str, log: Log) -> _Version:
     """Replay a complete log that never removes a file; raise `JobError` for any other log."""
     refusal = JobError(
-        f"{table!r} is a Delta table, whose folder may have deleted and replaced rows. To read its "
+        f"{table!r} is a Delta table, whose files may contain outdated rows. To read its "
         "current version: pip install deltalake pyarrow (for a table in the store or at a URL of a "
         "job on a cluster, also for the masters)"
     )

@@ -45,7 +45,7 @@ class RangeSource:
             example = f"Items(..., per_task={more})" if digest else f"range:{count}:each={more}"
             raise JobError(
                 f"{path} would be {-(-count // each):,} map tasks, and {SPLITS_LIMIT:,} is the "
-                f"limit: give each more numbers, as in {example}"
+                f"limit: give each task more numbers, as in {example}"
             )
         starts = range(0, count, each)
         extents = tuple(Extent(start, min(start + each, count)) for start in starts)

@@ -205,7 +205,8 @@ def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
         raise JobError(f"split_bytes is at least 1, not {split_bytes}")
     if not 0 <= least_split_bytes <= split_bytes:
         raise JobError(
-            f"least_split_bytes is from 0 to split_bytes, {split_bytes:,}, not {least_split_bytes}"
+            f"`least_split_bytes` must be from 0 to `split_bytes` ({split_bytes:,}), "
+            f"not {least_split_bytes}"
         )
     return Sizes(split_bytes, least_split_bytes)
 

@@ -217,7 +217,7 @@ def _values(column: Column, in_pandas: bool) -> list[Any]:
     """
     if not all(columns.is_exact(leaf, in_pandas=in_pandas) for leaf in columns.times_in(column)):
         raise ValueError(
-            "a result is a time with nanoseconds, or with a year that Python lacks: cast it with "
+            "a result is a time with nanoseconds, or a year outside 1 to 9999: cast it with "
             "::timestamptz, or if it has no zone with ::timestamp or ::text"
         )
     return columns.values(column, in_pandas=in_pandas)

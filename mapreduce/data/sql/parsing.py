@@ -97,7 +97,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
 def _check_size(text: str) -> None:
     if len(text) > MAX_TOKENS and (count := count_tokens(text)) > MAX_TOKENS:
         raise ValueError(
-            f"it has {count:,} names, constants and signs, and the limit is {MAX_TOKENS:,}: make "
+            f"it has {count:,} names, constants and symbols, and the limit is {MAX_TOKENS:,}: make "
             'a dataset of the constants, and use join(other, "semi", on=...)'
         )
 
@@ -109,7 +109,7 @@ def _tree(text: str) -> Node:
         listed: list[Node] = select.pop("select_list", [])
         select["from_table"] = {"type": select.get("from_table", {}).get("type")}
         if others or len(listed) != 1 or select != _BARE_SELECT:
-            raise ValueError("it has several parts")
+            raise ValueError("it is not a single expression")
         if alias := listed[0].get("alias"):
             remedy = "remove it, add the operator before it, or put a name with spaces in quotes"
             raise ValueError(f"{alias!r} would be an alias")

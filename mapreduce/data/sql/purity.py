@@ -15,7 +15,7 @@ _WINDOW = "needs other rows: use map_groups(function, by=..., sort=...)"
 _VOLATILE = "differs from call to call: use sample() or shuffle(), or hash a field"
 _CLASSES = {
     "WINDOW": f"a window {_WINDOW}",
-    "SUBQUERY": "subqueries, ANY and ALL are for other rows: use join(), pass an action's result "
+    "SUBQUERY": "subqueries, ANY and ALL need other rows: use join(), pass an action's result "
     "in values, or write `x in list`",
     "STAR": "* and COLUMNS stand for several fields: name each",
     "POSITIONAL_REFERENCE": "fields have no positions: name them",

@@ -20,8 +20,8 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
     """
     if "concurrency" in needs.keys() - also:
         raise JobError(
-            "concurrency works only with an async function: define this one with async def, or "
-            "in the place of a lambda bind arguments with functools.partial"
+            "concurrency works only with an async function: define it with `async def`, and "
+            "bind its arguments with functools.partial instead of a lambda"
         )
     if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
         raise JobError(
@@ -83,7 +83,7 @@ def check_reducers(reducers: Any) -> None:
 
 def check_count(name: str, value: Any, minimum: int) -> None:
     if not hasattr(value, "__index__") or value < minimum:
-        raise JobError(f"{name} must be a whole number from {minimum} on, not {value!r}")
+        raise JobError(f"{name} must be a whole number of at least {minimum}, not {value!r}")
 
 
 def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:

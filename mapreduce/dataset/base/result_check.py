@@ -43,7 +43,7 @@ class ResultCheck:
                 if tabular.is_table(item):
                     self._warn(
                         f"has yielded or listed a {last_class.__name__}, which counts as one item: "
-                        "for its rows, return one table, as pandas.concat makes it"
+                        "to get its rows, return a single table, for example from pandas.concat"
                     )
             if minds_nan:
                 self._check_nan(tabular.as_row(item))

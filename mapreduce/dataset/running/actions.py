@@ -235,8 +235,8 @@ def run_options(last: Node, options: Options) -> dict[str, Any]:
         explicit.setdefault("runner", "cluster")
     if how and (how.get("runner") == "cluster") != ((how | explicit).get("runner") == "cluster"):
         raise JobError(
-            f"the dataset was persisted by the runner {how['runner'] or 'local'}, where the "
-            f"runner {explicit['runner']} can't read it: use one of them for both"
+            f"the dataset was persisted by the runner {how['runner'] or 'local'}, so the "
+            f"runner {explicit['runner']} can't read it: pass the same `runner` to `persist`"
         )
     return how | explicit
 

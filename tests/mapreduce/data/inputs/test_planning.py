@@ -123,7 +123,7 @@ def test_a_missing_input_in_the_store_is_an_error() -> None:
 def test_wrong_calls_are_refused() -> None:
     with pytest.raises(JobError, match="at least 1"):
         plan("store", ["/a"], MemoryStore(), split_bytes=0)
-    with pytest.raises(JobError, match="from 0 to split_bytes"):
+    with pytest.raises(JobError, match="from 0 to `split_bytes`"):
         plan("store", ["/a"], MemoryStore(), split_bytes=5, least_split_bytes=6)
     with pytest.raises(JobError, match="needs an input"):
         plan("store", [], MemoryStore(), split_bytes=1)
