@@ -34,7 +34,7 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
 	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
 
-.PHONY: help install install-large core demo docs test test-python test-lowest test-newest test-rest test-all test-more test-long check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+.PHONY: help install install-large core demo docs test test-python test-lowest test-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -123,6 +123,15 @@ test-more: $(LARGE)  ## The tests marked long, and more examples of all property
 test-long: $(LARGE)  ## All that CI leaves out; it goes on after a part has failed
 	$(MAKE) --no-print-directory --keep-going test-more test-python test-lowest fuzz-core simulate \
 		EXAMPLES=300 SEED=51 SEEDS=500
+
+# Tracing can disturb tests of memory and signals, so the report follows even if a test fails.
+MARKS := $(QUICK)
+coverage: export CHECKOUT := $(CURDIR)
+coverage: $(DEVELOPERS)  ## Report the lines and branches that the quick tests miss (MARKS='not long' for CI's tests; TESTS=folder)
+	rm -rf build/coverage
+	-$(subst -m pytest,-m coverage run -m pytest,$(PYTEST)) -m '$(MARKS)' $(TESTS)
+	$(BIN)/coverage combine --quiet
+	$(BIN)/coverage report
 
 lint: $(DEVELOPERS)  ## ruff: rules and layout
 	$(BIN)/ruff check .

@@ -419,6 +419,23 @@ def _run(words: list[str]) -> None:
             exec(compile(Path(script).read_bytes(), script, "exec"), vars(main))
 
 
+def _save_coverage_before_reports() -> None:
+    """Make task processes save their coverage before each result, because SIGKILL ends them."""
+    from coverage import Coverage
+
+    from mapreduce.executor import child
+
+    send = child.Child._send
+
+    def save_and_send(self: child.Child, message: object) -> None:
+        if not isinstance(message, child.AttemptProgress):
+            Coverage.current().save()
+        send(self, message)
+
+    child.Child._send = save_and_send
+    Coverage.current().save()  # otherwise every fork would save the imports again
+
+
 if __name__ == "__main__":
     gc.disable()
     for module in sys.argv[2:]:
@@ -429,6 +446,8 @@ if __name__ == "__main__":
                 raise
     if disk_watch := sys.modules.get("dynamo.protocol.cluster.disk_watch"):
         disk_watch.OVERDUE_S = _OVERDUE_S
+    if "COVERAGE_PROCESS_CONFIG" in os.environ:
+        _save_coverage_before_reports()
     assert threading.active_count() == 1, "an import has started a thread"
     warnings.filterwarnings("ignore", ".* is multi-threaded")  # as in a template
     os.environb.clear()
