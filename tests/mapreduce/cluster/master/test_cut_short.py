@@ -14,9 +14,10 @@ import pytest
 from dynamo.errors import DynamoError, Unreachable
 from dynamo.store import MemoryStore, Reading, Store, Written
 from mapreduce.cluster import records
+from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master.leadership import Term
 from mapreduce.engine.scheduling.events import JobState
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, TermOver
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Succession,
@@ -65,6 +66,43 @@ class Mortal(Store):
         return self._alive()
 
 
+class MortalElection:
+    """A master's view of the election, which accepts no new decisions once the master is dead.
+
+    The exceptions are the keys with a prefix in `last_decisions`. They model a master that loses
+    the store first, and dies a little later.
+    """
+
+    def __init__(self, election: Election, store: Mortal) -> None:
+        self.last_decisions: tuple[str, ...] = ()
+        self.proposed: set[str] = set()
+        self.has_refused = False
+        self._election = election
+        self._store = store
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._election, name)
+
+    def decide(self, key: str, value: str, term: int) -> str:
+        self.proposed.add(key)
+        is_allowed = key.startswith(self.last_decisions) or key in self._election.decided
+        if self._store.writes_left < 0 and not is_allowed:
+            self.has_refused = True
+            raise TermOver(term)
+        return self._election.decide(key, value, term)
+
+
+def die_after_last_decisions(term: Term) -> None:
+    """Wait until a master without a store has made its `last_decisions` about a commit, and die."""
+    election = term.dispatcher.election
+    if f"end:{term.requests.record('wc').run}.1" in election.proposed:
+        yield_until(
+            lambda: election.has_refused or term.requests.record("wc").state.ended,
+            "the master's last decisions",
+        )
+    raise Unreachable("the master is dead")
+
+
 @pytest.fixture
 def masters(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Succession]:
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
@@ -83,7 +121,8 @@ def cut(
     for writes in count():
         store = with_texts(MemoryStore())
         mortal = Mortal(store)
-        first, worker = masters.lead(mortal), TaskServer()
+        first = masters.lead(mortal, MortalElection(masters.election, mortal))
+        worker = TaskServer()
         worker.report(first)
         before(first, store, worker)
         mortal.writes_left = writes

@@ -14,7 +14,12 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.mapreduce.cluster.master.test_cut_short import SPEC, cut, has_closed
+from tests.mapreduce.cluster.master.test_cut_short import (
+    SPEC,
+    cut,
+    die_after_last_decisions,
+    has_closed,
+)
 from tests.waiting import yield_until
 
 OLD, NEW = b"old\n" * 500, b"new\n" * 500
@@ -138,11 +143,11 @@ def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters)
 
     def commit(term):
         mortal = masters.store
-        if mortal.writes_left % 2:  # it dies before it can give up the commit
-            term.dispatcher.decisions.retract = lambda *arguments: None
+        if mortal.writes_left % 2 == 0:  # the master gives up the commit before it dies
+            term.dispatcher.election.last_decisions = ("retract:",)
         work(term, mortal.common, workers[-1], NEW, lambda: mortal.writes_left < 0)
         if mortal.writes_left < 0:
-            raise Unreachable("the master is dead")
+            die_after_last_decisions(term)
 
     states = set()
     for term, store in cut(masters, start, commit):

@@ -3,12 +3,16 @@
 import pytest
 from msgspec.structs import replace
 
-from dynamo.errors import Unreachable
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import SOURCE, TaskServer, output
-from tests.mapreduce.cluster.master.test_cut_short import SPEC, cut, has_closed
+from tests.mapreduce.cluster.master.test_cut_short import (
+    SPEC,
+    cut,
+    die_after_last_decisions,
+    has_closed,
+)
 from tests.mapreduce.cluster.master.test_last_good_output import masters  # noqa: F401
 from tests.waiting import yield_until
 
@@ -31,10 +35,12 @@ def work(term, store, worker, contents, stop=lambda: False):
     return term.requests.record("wc")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
-def test_the_next_leader_has_all_files_of_one_run(masters, old):  # noqa: F811
-    workers, states = [], set()
+def interrupted_commits(masters, old, last_decisions):  # noqa: F811
+    """Yield the final record and the store, for each write at which a master can lose the store.
+
+    `last_decisions` maps the number of that write to the decisions that the master still makes.
+    """
+    workers = []
 
     def start(term, store, worker):
         workers.append(worker)
@@ -47,19 +53,49 @@ def test_the_next_leader_has_all_files_of_one_run(masters, old):  # noqa: F811
 
     def commit(term):
         mortal = masters.store
-        if mortal.writes_left % 2:  # it dies before it can give up the commit
-            term.dispatcher.decisions.retract = lambda *arguments: None
+        term.dispatcher.election.last_decisions = last_decisions(mortal.writes_left)
         work(term, mortal.common, workers[-1], NEW, lambda: mortal.writes_left < 0)
         if mortal.writes_left < 0:
-            raise Unreachable("the master is dead")
+            die_after_last_decisions(term)
 
     for term, store in cut(masters, start, commit):
-        record = work(term, store, TaskServer(), NEW)
+        yield work(term, store, TaskServer(), NEW), store
+
+
+def check_files(store, expected):
+    found = {path.removeprefix("/out/wc/"): data for path, data in output(store).items()}
+    assert not expected or (found.pop("_SUCCESS") and found.pop("_FILES"))
+    assert found == {**expected, ".mine": b"mine"}
+    assert (StoreOutput(store, SPEC.output).listed_names() or set()) == set(expected)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
+def test_the_next_leader_has_all_files_of_one_run(masters, old):  # noqa: F811
+    states = set()
+    for record, store in interrupted_commits(
+        masters, old, lambda n: () if n % 2 else ("retract:",)
+    ):
         states.add(record.state)
         is_new = record.state is JobState.SUCCEEDED or "has replaced" in record.error
-        expected = NEW if is_new else old
-        found = {path.removeprefix("/out/wc/"): data for path, data in output(store).items()}
-        assert not expected or (found.pop("_SUCCESS") and found.pop("_FILES"))
-        assert found == {**expected, ".mine": b"mine"}
-        assert (StoreOutput(store, SPEC.output).listed_names() or set()) == set(expected)
+        check_files(store, NEW if is_new else old)
+    assert states == {JobState.SUCCEEDED, JobState.FAILED}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
+def test_error_describes_the_folder_if_an_outage_outlasts_the_retraction(masters, old):  # noqa: F811
+    states = set()
+    for record, store in interrupted_commits(masters, old, lambda _: ("retract:", "concluded:")):
+        states.add(record.state)
+        if record.state is JobState.SUCCEEDED:
+            check_files(store, NEW)
+        elif old:
+            assert f"it is the new output if that file names the run {record.run}" in record.error
+            is_new = record.run.encode() in output(store)["/out/wc/_SUCCESS"]
+            check_files(store, NEW if is_new else old)
+        else:
+            assert "a part of its output may be visible and could not be removed" in record.error
+            if "/out/wc/_SUCCESS" in output(store):
+                assert all(output(store)[f"/out/wc/{name}"] == NEW[name] for name in NEW)
     assert states == {JobState.SUCCEEDED, JobState.FAILED}
