@@ -116,7 +116,7 @@ class AnswersNoClient(Node):
 
 
 FIRST_SEEDS: dict[type[Node], int] = {
-    WritesInOneRing: 81,
+    WritesInOneRing: 2,
     ReadsDuringBootstrap: 106,
     TrustsItsOldDisk: 6,
 }

@@ -397,7 +397,7 @@ FIRST_SEEDS: dict[object, int] = {
     DeletesHintsTooEarly: 6,
     NeverSyncs: 9,
     ReusesRequestIds: 17,
-    RestartsWithAnOldDisk: 79,
+    RestartsWithAnOldDisk: 56,
     KeepsItsActors: 9,
 }
 """Seeds that detect the rarer faults; the search continues from there."""
