@@ -433,6 +433,8 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> str | None:
     status = store_keys.status(record.name)
     store.multi_delete([key for key in keys_of(store, record.name) if key != status])
     store.delete(status)
+    if record.run and has_cached(store, record.run):  # kept if the stored record said "running"
+        eviction.forget_job(store, record.name)
     # Delete logs and history that servers stored during the removal. From now on, a server
     # sees that the record is gone and deletes its own late writes.
     store.multi_delete(filter(is_own, store.list(store_keys.past_run(record.name))))

@@ -6,9 +6,13 @@ The keys are defined in `mapreduce.engine.plan.store_keys`:
     job:RUN.backup:FILE     the manifest of an old output file, while a commit replaces it
     piece:cache:entry:...   msgpack with the `uploads` of a task result that is cached for reuse
     piece:cache:use:...     msgpack with the `uploads` of the cached results that a run reuses
+    piece:cache:run:RUN     `HAS_HOLD`, once the run has stored its hold
 
 A run owns the parts that its attempts write. Any master may publish them until the record says
 that the run has ended, however long that takes.
+
+A full store refuses that record, but accepts deletes. So a run that uses the cache also stores a
+*hold* (`hold_key`), which the leader deletes to tell the collector that the run has ended.
 """
 
 import contextlib
@@ -25,6 +29,9 @@ ENDED = ("succeeded", "failed", "killed")
 
 CACHE_ENTRIES = "piece:cache:entry:"
 CACHE_USES = "piece:cache:use:"
+CACHE_RUNS = "piece:cache:run:"
+HAS_HOLD = b"hold"
+"""Distinguishes a deleted hold from a hold that was never stored, as by release 0.6."""
 
 _BACKUP = re.compile(r"job:[^:]+\.backup:.+", re.DOTALL)
 
@@ -55,6 +62,21 @@ def _is_running(run: str, value: bytes) -> bool:
     except UNDECODABLE:
         return True  # treat an unreadable record as running, so that the run's chunks are kept
     return record.run == run and record.state not in ENDED
+
+
+def hold_key(run: str) -> str:
+    """Return the key of a run's hold, whose value is empty."""
+    # The key has the form of a use, so that backups by release 0.6 don't take it for user data.
+    return f"{CACHE_USES}{run}:{'0' * 16}"
+
+
+def released(store: Store, runs: Collection[str], r: int) -> set[str]:
+    """Return those of `runs` that have ended according to their deleted holds."""
+    # A run stores its hold before `HAS_HOLD`, so the two keys are read in the opposite order.
+    readings = calls.read_all(store, (CACHE_RUNS + run for run in sorted(runs)), r)
+    holders = [key.removeprefix(CACHE_RUNS) for key, read in readings if HAS_HOLD in read.values]
+    holds = dict(calls.read_all(store, map(hold_key, holders), r))
+    return {run for run in holders if hold_key(run) not in holds}
 
 
 def backup_keys(store: Store, r: int) -> Iterator[str]:

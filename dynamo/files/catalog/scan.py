@@ -91,7 +91,14 @@ class Scan:
     def _read_runs(self) -> None:
         owners = {upload: keys.owner_of(upload) for upload in self._findings.chunks}
         running = jobs.running(self._store, set(owners.values()) - {""}, self._r)
-        self._findings.in_progress |= {upload for upload, run in owners.items() if run in running}
+        released = jobs.released(self._store, running, self._r)
+        # Cached uploads have a sharing marker. A new leader may need a released run's other
+        # uploads to rebuild the final record.
+        self._findings.in_progress |= {
+            upload
+            for upload, run in owners.items()
+            if run in running and not (run in released and upload in self._findings.marks)
+        }
 
     def _read_cache(self) -> None:
         self._findings.of_cache = jobs.cached(self._store, self._r)

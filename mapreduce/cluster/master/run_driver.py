@@ -105,6 +105,7 @@ class RunDriver:
         self._run = run
         self._name = run.spec.name
         self._cache = StoreCache(leader.store, run, leader.cache_keeper.limits)
+        self._has_cached = False
         self._key_writer: KeyWriter | None = None
         self._rewritten = b""
         """The manifest of the list of rewritten parts, if there is such a list."""
@@ -285,9 +286,12 @@ class RunDriver:
             case requests.Sweep(has_pieces):
                 self._call(runs.sweep, self._record, has_pieces)
                 if has_pieces and leader.threads.call(has_cached, leader.store, self._run.id):
+                    self._has_cached = True
                     leader.cache_keeper.evict_soon()
             case requests.SaveEnd():
                 leader.save_end(self._record, self._write_end)
+                if self._has_cached:  # eviction keeps the run's key until the record is stored
+                    leader.cache_keeper.evict_soon()
             case requests.Forget():
                 leader.settle(self._run, self._call(runs.unneeded_keys, leader.journal))
                 self._history = {}

@@ -29,7 +29,7 @@ from mapreduce.engine.tasks.piece_store import PieceSink
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.record import as_status
 from mapreduce.features.reuse.cluster import eviction
-from mapreduce.features.reuse.cluster.entries import DAY_S, Limits
+from mapreduce.features.reuse.cluster.entries import DAY_S, ENTRIES, RUNS, USES, Limits
 from mapreduce.features.reuse.cluster.store_cache import StoreCache
 from mapreduce.features.reuse.contract import KEPT_S, Finished, Wanted
 from mapreduce.features.reuse.requests import UseCache
@@ -123,6 +123,28 @@ def test_a_run_saves_no_more_than_fits_and_keeps_it_while_it_runs() -> None:
     store = MemoryStore()
     assert Running(store, "large").save(*"abcdefg") == 5
     assert evict(store, day=100, limits=Limits(0, 0)) == ["large"]
+
+
+@pytest.mark.parametrize("has_hold", [True, False], ids=["with a hold", "begun by release 0.6"])
+def test_running_job_keeps_a_cached_part_that_has_lost_its_entry(has_hold: bool) -> None:
+    store = MemoryStore()
+    Running(store, "a").save("a")
+    if not has_hold:
+        store.multi_delete(store.list(USES))
+        store.put(RUNS + "a-1", b"")
+    store.multi_delete(store.list(ENTRIES))
+    evict(store, day=0)
+    assert len(list(files.chunks_of(store, "a-1"))) == 1
+
+
+def test_ended_run_without_a_final_record_loses_only_its_cached_uploads() -> None:
+    store = MemoryStore()
+    Running(store, "a").save("a")
+    with files.Writer(store, owner="a-1") as uncached:
+        uncached.write(DATA)
+    eviction.clear(store, lambda entry: True, ended=["a-1"])
+    evict(store, day=0)
+    assert list(files.chunks_of(store, "a-1")) == list(uncached.manifest.chunk_keys)
 
 
 def test_parts_are_neither_saved_nor_restored_for_an_output_at_a_url() -> None:

@@ -2,6 +2,7 @@
 
     piece:cache:entry:OWNER:FINGERPRINT   a `CacheEntry`
     piece:cache:use:RUN:RANDOM            a `Use`; it is deleted after the run
+    piece:cache:use:RUN:0000000000000000  the run's hold: see `dynamo.files.catalog.jobs`
     piece:cache:run:RUN                   the run has saved or used entries, so its own pieces are
                                           deleted by `eviction`, not with the run
 
@@ -21,12 +22,12 @@ from dynamo.config.model import CACHE_DAYS, CACHE_MB
 from dynamo.errors import UNDECODABLE
 from dynamo.files.catalog import calls
 from dynamo.files.catalog.jobs import CACHE_ENTRIES as ENTRIES
+from dynamo.files.catalog.jobs import CACHE_RUNS as RUNS
 from dynamo.files.catalog.jobs import CACHE_USES as USES
 from dynamo.store import Store
 
-__all__ = ["ENTRIES", "USES"]
+__all__ = ["ENTRIES", "RUNS", "USES"]
 
-RUNS = "piece:cache:run:"
 DAY_S = 24 * 3600.0
 
 Value = TypeVar("Value")

@@ -4,7 +4,8 @@ An entry is not removed while a run that saved or restored it is running. Evicti
 any master at any time, even on a former leader: see `StoreCache._use`.
 
 The argument `ended` names runs that have ended although their stored records may not say so yet,
-because a full store accepts no final record.
+because a full store accepts no final record. Their holds are deleted, so that the collector can
+free their cached files too.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -129,8 +130,11 @@ def _remove(store: Store, keys: Iterable[str], ended: Collection[str]) -> None:
     Reading them in the same order ensures that a reference is not missed while it moves.
     """
     _delete(store, keys)
-    runs = {key.removeprefix(RUNS) for key in store.list(RUNS)}
-    running = _running(store, runs.difference(ended))
+    holders = _holders(store)
+    _delete(store, map(jobs.hold_key, sorted(holders.intersection(ended))))
+    runs = holders | {key.removeprefix(RUNS) for key in store.list(RUNS)}
+    recorded_as_running = _running(store, runs)
+    running = recorded_as_running.difference(ended)
     kept = _heads(store, store.list(ENTRIES))
     referenced = {entry.origin for entry in kept.values()}
     referenced.update(origin for use in _uses(store).values() for origin in use.origins)
@@ -139,10 +143,18 @@ def _remove(store: Store, keys: Iterable[str], ended: Collection[str]) -> None:
         blocks = list(store.list(store_keys.pieces(run)))
         unreferenced = (key for key in blocks if store_keys.origin_of(key) not in referenced)
         piece_deletion.delete(store, unreferenced)
-        if run not in with_entries and not (
-            blocks and any(store.list(store_keys.pieces(run), limit=1))
-        ):
+        # Until the final record is stored, the collector needs the run's key to see the run's end.
+        if run in with_entries or run in recorded_as_running:
+            continue
+        if not (blocks and any(store.list(store_keys.pieces(run), limit=1))):
             store.delete(RUNS + run)
+            store.delete(jobs.hold_key(run))
+
+
+def _holders(store: Store) -> set[str]:
+    """Return the runs that have a hold."""
+    runs = {key: key.removeprefix(USES).partition(":")[0] for key in store.list(USES)}
+    return {run for key, run in runs.items() if key == jobs.hold_key(run)}
 
 
 def _heads(store: Store, keys: Iterable[str]) -> dict[str, CacheEntry]:

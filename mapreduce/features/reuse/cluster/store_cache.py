@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from dynamo import files
 from dynamo.errors import UNDECODABLE, CorruptData
 from dynamo.files import Manifest
-from dynamo.files.catalog import calls, contents, sharing
+from dynamo.files.catalog import calls, contents, jobs, sharing
 from dynamo.store import Store
 from mapreduce.data.locations import RUNS, is_url
 from mapreduce.data.outputs import Output, Part, is_main
@@ -228,7 +228,8 @@ class StoreCache:
 
     def _register(self) -> None:
         if not self.has_written:
-            self._store.put(entries.RUNS + self._run.id, b"")
+            self._store.put(jobs.hold_key(self._run.id), b"")
+            self._store.put(entries.RUNS + self._run.id, jobs.HAS_HOLD)
             self.has_written = True
 
     def _put(self, new: Mapping[str, CacheEntry]) -> None:

@@ -373,6 +373,47 @@ def test_takeover_after_success_keeps_the_end_time_and_writes_no_keys(masters, l
     assert list(store.list("n:")) == []
 
 
+def uploads_after_collection(trial: Trial) -> set[str]:
+    """Return the run's uploads that are left after two rounds of the collector."""
+    collector = Collector(trial.store, lease_s=FOREVER_S, keep_deleted_s=FOREVER_S)
+    for _ in range(2):
+        collector.collect(is_short_of_space=True)
+    return {u for u in Scan(trial.store).run().chunks if keys.owner_of(u) == trial.run_id}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("takes_over", [False, True])
+@pytest.mark.parametrize(
+    ("job", "kept_parts"),
+    [
+        (Job({"reuse": True, "last_task": "fail"}, JobState.FAILED), 0),
+        (Job({"reuse": True, "steps": (STEP, STEP)}), 2),
+    ],
+    ids=["failed", "succeeded"],
+)
+def test_clearing_the_cache_frees_cached_files_on_a_full_store(
+    masters, job, kept_parts, takes_over
+):
+    trial = ended_on_full_store(masters, job)
+    if takes_over:
+        trial.take_over()
+    run = trial.term.dispatcher.tracker.run(trial.run_id)
+    trial.work_until(lambda: run.is_swept, "the cleanup")
+    assert len(uploads_after_collection(trial)) > kept_parts
+
+    assert trial.term.requests.clear_cache(["*"], False).entries
+
+    assert len(uploads_after_collection(trial)) == kept_parts
+    assert records.read(trial.store, "job").state is JobState.RUNNING
+    trial.take_over()
+    trial.store.is_full = False
+    trial.work_until(trial.is_stored, "the final record")
+    trial.check_record()
+    trial.check_output()
+    trial.check_chunks()
+    yield_until(lambda: not any(trial.store.list("piece:")), "the cache's last keys to go")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("clears_cache_first", [False, True])
 @pytest.mark.parametrize(
@@ -393,19 +434,13 @@ def test_rm_frees_cached_files_on_a_full_store(
 ):
     trial = ended_on_full_store(masters, job)
     store = trial.store
-    collector = Collector(store, lease_s=FOREVER_S, keep_deleted_s=FOREVER_S)
-
-    def uploads_after_two_rounds():
-        for _ in range(2):
-            collector.collect(is_short_of_space=True)
-        return [u for u in Scan(store).run().chunks if keys.owner_of(u) == trial.run_id]
-
     if clears_cache_first:
         assert trial.term.requests.clear_cache(["*"], False).entries
-    assert len(uploads_after_two_rounds()) > kept_parts
+    else:
+        assert len(uploads_after_collection(trial)) > kept_parts
 
     trial.term.requests.remove_job("job", with_output)
 
-    assert len(uploads_after_two_rounds()) == kept_parts
+    assert len(uploads_after_collection(trial)) == kept_parts
     assert list(store.list("piece:")) == []
     assert [part.strip() for part in parts(store)] == [b"job"] * kept_parts
