@@ -78,6 +78,17 @@ def array(values: Sequence[Any], kind: Any = None, *, fit: Fit = Fit.EXACT) -> A
     return joined.take(pyarrow.compute.sort_indices(pyarrow.array(chain(*positions.values()))))
 
 
+def from_numpy(values: Any) -> Any:
+    """Convert a one-dimensional NumPy array to an Arrow array."""
+    code = values.dtype.kind
+    if code in "SU":  # pyarrow would truncate each string at its first zero byte
+        return pyarrow.array(values.tolist(), "binary" if code == "S" else "string")
+    if code in "Mm":  # pyarrow would ignore the 10 in datetime64[10s]
+        unit, _ = sys.modules["numpy"].datetime_data(values.dtype)
+        values = values.astype(f"{code}8[{unit}]", copy=False)
+    return pyarrow.array(values)
+
+
 def _are_alike_moments(values: Sequence[Any], classes: set[type]) -> bool:
     """Return whether the values are `datetime`s that are all aware or all naive."""
     if classes != {datetime}:
@@ -244,8 +255,8 @@ def _in_zone_of(moments: Sequence[Any], zone: str, kind: Any) -> Any:
 def _detected(values: Sequence[Any], first: Any) -> Any:
     numpy = sys.modules.get("numpy")
     # pyarrow accepts datetime64 in units of days only inside a NumPy array.
-    if numpy and isinstance(first, numpy.datetime64):
-        return pyarrow.array(numpy.array(values))
+    if numpy and isinstance(first, numpy.datetime64 | numpy.timedelta64):
+        return from_numpy(numpy.array(values))
     try:
         column = pyarrow.array(values)
     except OverflowError:  # ints become int64 by default

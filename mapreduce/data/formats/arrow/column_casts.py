@@ -74,19 +74,33 @@ def _cast_flat(column: Any, kind: Any) -> Any:
     if types.is_integer(column.type) and types.is_decimal(kind):
         # A direct cast would require enough precision for every possible integer.
         column = column.cast(pyarrow.decimal128(20, 0))
-    converted = column.cast(kind)  # Arrow rejects lossy casts, except of floats
+    converted = _nearest(column, kind)  # Arrow rejects lossy casts, except of floats
     if types.is_floating(column.type) or types.is_floating(kind):
-        before = column
-        after = converted.cast(column.type)
-        if types.is_float16(column.type):  # Arrow can't compare float16
-            before = before.cast("double")
-            after = after.cast("double")
-        differs = pyarrow.compute.or_(  # unlike not_equal, this is false for NaN
-            pyarrow.compute.less(before, after), pyarrow.compute.greater(before, after)
-        )
-        if differs.true_count:
-            raise ValueError(f"{type_name(kind)} would round {before.filter(differs)[0]}")
+        rounded = _changed_values(column, converted.cast(column.type))
+        if types.is_decimal(kind):  # the difference may come from Arrow's inexact cast back
+            rounded = _changed_values(rounded, _nearest(rounded.cast(kind), column.type))
+        if len(rounded):
+            raise ValueError(f"{type_name(kind)} would round {rounded[0]}")
     return converted
+
+
+def _nearest(column: Any, kind: Any) -> Any:
+    """Cast each value to the nearest value of the type `kind`."""
+    if types.is_decimal(column.type) and types.is_floating(kind):
+        # Arrow's direct cast turns the decimal 19.99 into 19.990000000000002.
+        column = column.cast(pyarrow.string())
+    return column.cast(kind)
+
+
+def _changed_values(before: Any, after: Any) -> Any:
+    """Return the numbers in `before` that differ from their counterparts in `after`."""
+    if types.is_float16(before.type):  # Arrow can't compare float16
+        before = before.cast("double")
+        after = after.cast("double")
+    differs = pyarrow.compute.or_(  # unlike not_equal, this is false for NaN
+        pyarrow.compute.less(before, after), pyarrow.compute.greater(before, after)
+    )
+    return before.filter(differs)
 
 
 # Nested columns from their children --------------------------------------------------------------

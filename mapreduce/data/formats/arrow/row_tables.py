@@ -278,7 +278,7 @@ def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
 
 def _nested(array: Any) -> Any:
     """Convert an n-dimensional array, such as vectors or images, to a column of nested lists."""
-    column = pyarrow.array(array.reshape(-1))
+    column = column_building.from_numpy(array.reshape(-1))
     for axis in range(array.ndim - 1, 0, -1):
         if size := array.shape[axis]:
             column = pyarrow.FixedSizeListArray.from_arrays(column, size)

@@ -84,10 +84,7 @@ class ReadCsv(ReadRows):
 
     def divides(self, size_bytes: int) -> bool:
         is_wanted = size_bytes > LARGE_BYTES if self.split == "large" else self.split
-        # With both `escapes` and `trim`, the escape converter and the parser would disagree
-        # about which quotes open a field.
-        is_possible = super().splittable and not (self.escapes and self.trim)
-        return is_wanted and is_possible and not self.splittable
+        return is_wanted and super().splittable and not self.splittable
 
     def sections(self, part: Slice, reader: Reader) -> list[tuple[int, int]]:
         return cells(part)
@@ -151,7 +148,7 @@ class ReadCsv(ReadRows):
 
     def _csv_reader(self, lines: Iterable[str], delimiter: str, *, strict: bool) -> Any:
         return csv.reader(
-            _with_doubled_quotes(lines, delimiter) if self.escapes else lines,
+            _with_doubled_quotes(lines, delimiter, trim=self.trim) if self.escapes else lines,
             delimiter=delimiter,
             quoting=csv.QUOTE_MINIMAL if self.quotes else csv.QUOTE_NONE,
             skipinitialspace=self.trim,  # otherwise a quote after a space does not open a field
@@ -360,9 +357,9 @@ def _escaped(line: str) -> str:
     )
 
 
-def _with_doubled_quotes(lines: Iterable[str], delimiter: str) -> Iterator[str]:
+def _with_doubled_quotes(lines: Iterable[str], delimiter: str, *, trim: bool) -> Iterator[str]:
     """Convert lines from Spark's dialect to that of Python."""
-    opening = re.compile(f'(?:^|{re.escape(delimiter)})"')
+    opening = re.compile(f'(?:^|{re.escape(delimiter)}){" *" * trim}"')
     is_open = False
     for line in lines:
         if not is_open and '"' not in line:

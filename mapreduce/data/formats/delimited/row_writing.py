@@ -159,15 +159,13 @@ class WriteRows(BlockFormat, ABC):
         """Encode pairs whose values are dicts. The first dict sets and writes the header."""
         names = columns.names
         head = b""
-        rows: list[Pair] = []
         for pair in pairs:
             if not isinstance(row := pair[1], dict) or (names and not row.keys() <= names.keys()):
                 raise _other_fields(row, list(names), pairs)
             if not names:
                 names.update(dict.fromkeys(row))
                 head = encoded([self.header_line(self.escaped(names))], [pair], self.errors)
-            rows.append((None, list(map(row.get, names))))
-        return head + self.write(rows)
+        return head + self.write([(None, list(map(row.get, names))) for _, row in pairs])
 
     def _write_without_header(self, columns: _Columns, pairs: list[Pair]) -> bytes:
         """Encode dict values without a header, ordering fields by their first appearance."""

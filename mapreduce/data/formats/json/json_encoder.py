@@ -7,6 +7,12 @@ import msgspec
 
 from mapreduce.data.formats.contract import shown
 
+_MISSING_TYPES = frozenset(["NAType", "NaTType", "MaskedConstant"])
+"""The class names of `pandas.NA`, `pandas.NaT` and `numpy.ma.masked`.
+
+Calling `tabular.is_missing` for each item of an array would be too slow.
+"""
+
 
 def _plain(value: Any) -> Any:
     """Convert a NumPy value or a built-in type's subclass to a type that msgspec supports.
@@ -16,6 +22,8 @@ def _plain(value: Any) -> Any:
     kind = getattr(getattr(value, "dtype", None), "kind", "")
     if kind and getattr(value, "ndim", 0):
         return list(value)
+    if type(value).__name__ in _MISSING_TYPES:
+        return None
     if kind == "f":
         return float(str(value))  # 0.1 for float32(0.1), as other formats write it
     if kind == "M":

@@ -7,6 +7,7 @@ import pytest
 
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_types import parse_types
+from mapreduce.data.formats.arrow.row_tables import as_table
 
 
 def picture(*shape):
@@ -40,3 +41,22 @@ def test_pixels_do_not_become_python_objects() -> None:
     finally:
         tracemalloc.stop()
     assert peak_bytes < 3 * sum(one.nbytes for one in pictures)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        numpy.array([b"\x89PNG\0\1", b"\0id"]),
+        numpy.array([["a\0b", "é"]]),
+        numpy.ma.array([b"a\0b", b"hidden"], mask=[False, True]),
+    ],
+)
+def test_strings_are_not_truncated_at_a_zero_byte(values) -> None:
+    assert as_table({"data": values})["data"].to_pylist() == values.tolist()
+
+
+@pytest.mark.parametrize("dtype", ["datetime64[10s]", "datetime64[7D]", "timedelta64[100ms]"])
+def test_times_in_multiples_of_a_unit_keep_their_values(dtype) -> None:
+    times = numpy.array([2000, "NaT"], dtype)
+    assert as_table({"time": times})["time"].to_pylist() == times.tolist()
+    assert array(list(times)).to_pylist() == times.tolist()

@@ -70,7 +70,9 @@ def test_any_cuts_give_the_rows_that_were_written(seed, monkeypatch):
     assert [list(row.values()) for one in tables for row in one.table.to_pylist()] == rows
 
 
-@pytest.mark.parametrize("options", ["", ":escapes=yes", ":trim=yes", ":delimiter=semicolon"])
+@pytest.mark.parametrize(
+    "options", ["", ":escapes=yes", ":trim=yes", ":escapes=yes:trim=yes", ":delimiter=semicolon"]
+)
 def test_any_bytes_give_the_rows_or_the_error_of_one_pass(options, monkeypatch):
     monkeypatch.setattr(row_borders, "CELL_BYTES", 6)
     name, valid = f"csv{options}", 0

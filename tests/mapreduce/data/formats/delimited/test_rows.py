@@ -327,3 +327,17 @@ def test_a_delimiter_is_one_character() -> None:
 def test_any_word_can_name_a_column_and_dicts_name_their_own():
     assert encoded("csv:header=auto:keys=no", [(1, "Fiat")]) == b"auto\nFiat\n"
     assert encoded("csv:dicts=yes:keys=no", [(1, {"auto": "Fiat"})]) == b"auto\nFiat\n"
+
+
+def test_escapes_are_decoded_in_a_quoted_field_after_spaces() -> None:
+    name = "csv:escapes=yes:trim=yes"
+    assert read(name, rb'1, "C:\\new"') == [(0, ["1", r"C:\new"])]
+    assert read(name, rb' "5\" wide", 2') == [(0, ['5" wide', "2"])]
+
+
+@pytest.mark.parametrize(("kind", "missing"), [("csv", ""), ("tsv", None)])
+def test_empty_dict_before_the_first_fields_is_written_as_a_row(kind, missing) -> None:
+    name = f"{kind}:dicts=yes:keys=no"
+    content = encoded(name, [(None, {}), (None, {"a": 1, "b": 2})])
+    rows = [row for _, row in decoded(name, content)]
+    assert rows == [{"a": missing, "b": missing}, {"a": "1", "b": "2"}]

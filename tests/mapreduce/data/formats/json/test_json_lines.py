@@ -164,3 +164,10 @@ def test_what_json_has_comes_back_as_it_was(pairs: list[Any]) -> None:
 def test_what_json_can_not_hold_is_refused_with_its_pair(bad: Any) -> None:
     with pytest.raises(BadRecord, match=r"the pair \('bad', .* can't be written as JSON: .*pickle"):
         encoded("jsonlines", [("a", 1), ("bad", bad)])
+
+
+def test_missing_values_of_pandas_and_numpy_are_written_as_null() -> None:
+    pandas = pytest.importorskip("pandas")
+    assert encoded("jsonlines", [("at", pandas.NaT)]) == b'["at",null]\n'
+    masked = np.ma.array([1, 2], mask=[False, True])
+    assert encoded("jsonlines", [(pandas.NA, masked)]) == b"[null,[1,null]]\n"

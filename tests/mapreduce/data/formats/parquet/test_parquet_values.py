@@ -305,3 +305,21 @@ def test_what_would_come_back_changed_is_refused(values, says, monkeypatch) -> N
 def test_what_a_column_of_times_can_not_hold_is_refused(kind: str, text: Any, says: str) -> None:
     with pytest.raises(BadRecord, match=says):
         encoded(f"parquet:types=int64,{kind}", [(1, text)])
+
+
+@pytest.mark.parametrize(
+    ("source", "column_type", "target"),
+    [(Decimal, "double", float), (float, "decimal(9,2)", Decimal)],
+)
+def test_prices_keep_their_digits_between_decimal_and_float(source, column_type, target) -> None:
+    prices = [f"19.{cents:02}" for cents in range(100)]
+    name = f"parquet:types=string,{column_type}"
+    content = encoded(name, [(price, source(price)) for price in prices])
+    assert decoded(name, content) == [(price, target(price)) for price in prices]
+
+
+def test_decimal_column_accepts_scaled_cents_but_no_further_digits() -> None:
+    name = "parquet:types=string,decimal(9,2)"
+    assert decoded(name, encoded(name, [("a", 1999 * 0.01)])) == [("a", Decimal("19.99"))]
+    with pytest.raises(BadRecord, match=r"would round 19\.995"):
+        encoded(name, [("a", 19.99), ("b", 19.995)])
