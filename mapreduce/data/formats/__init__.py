@@ -112,7 +112,7 @@ def table_reader(read_format: ReadFormat) -> TableReader:
     read: TableReader | None = getattr(read_format, "read_tables", None)
     if read is None:
         raise JobError(
-            "map_table can't read this input: it gets tables of the formats text, csv, tsv, "
+            "map_table can't read this input: it supports only the formats text, csv, tsv, "
             "jsonlines, json, parquet and pickle; define map or map_batch for others"
         )
     if not getattr(read_format, "header", True):

@@ -36,7 +36,7 @@ class ReadFixed(ReadFormat):
             if fitting % size:
                 raise BadRecord(
                     f"{place(part, position + fitting // size * size)}: the file ends after "
-                    f"{fitting % size} of the {size:,} bytes of a record; is that the size?"
+                    f"{fitting % size} of the {size:,} bytes of a record; check the option `size`"
                 )
             records = [data[at : at + size] for at in range(0, fitting, size)]
             if records:

@@ -129,8 +129,8 @@ def partitions_of(selection: object) -> Partitions:
         )
     except ValueError as error:
         raise JobError(
-            'partitions has a value or a list of values for each column, as in {"year": [2024, '
-            f"2025]}}, but {error}"
+            "`partitions` must be a dict with a value or a list of values for each column, as in "
+            f'{{"year": [2024, 2025]}}, but {error}'
         ) from None
 
 

@@ -44,7 +44,9 @@ def parse(kind: str, name: str, known: Mapping[str, type[Format]]) -> Format:
     options = {}
     for option in parts:
         field, equals, value = option.partition("=")
-        if field not in hints or not equals or field in options:
+        if field in options:
+            raise JobError(f"the {kind} format {name!r} sets the option `{field}` twice")
+        if field not in hints or not equals:
             raise JobError(_no_such_option(kind, first, option, hints))
         options[field] = _value(f"{kind} format {first}", field, value, hints[field])
     try:
@@ -121,7 +123,7 @@ def _option_types(format_type: type) -> Mapping[str, Any]:
 
 def _no_such_option(kind: str, name: str, option: str, hints: Mapping[str, Any]) -> str:
     existing = ", ".join(f"{field}={'|'.join(_choices(hint))}" for field, hint in hints.items())
-    return f"the {kind} format {name} has no option {option!r} (once); it has {existing or 'none'}"
+    return f"the {kind} format {name} has no option {option!r}; it has {existing or 'none'}"
 
 
 def _value(where: str, field: str, text: str, hint: Any) -> Any:
@@ -133,7 +135,7 @@ def _value(where: str, field: str, text: str, hint: Any) -> Any:
             return int(text)
     if str in kinds or text in _choices(hint):
         return text
-    raise JobError(f"{field} of the {where} is {' or '.join(_choices(hint))}, not {text!r}")
+    raise JobError(f"`{field}` of the {where} must be {' or '.join(_choices(hint))}, not {text!r}")
 
 
 def _choices(hint: Any) -> list[str]:

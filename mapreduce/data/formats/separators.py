@@ -40,7 +40,7 @@ def delimiter_name(delimiter: str) -> str:
 def check_key_fields(count: int) -> None:
     """Raise ValueError unless `count` is at least 1."""
     if count < 1:
-        raise ValueError(f"a key has at least 1 field, not {count}")
+        raise ValueError(f"`key_fields` must select at least 1 field, not {count}")
 
 
 def alternates(block: bytes, separator: bytes) -> bool:

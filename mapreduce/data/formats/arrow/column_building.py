@@ -219,6 +219,8 @@ def _of_numbers(numbers: Any, kind: Any, fit: Fit) -> Any:
 def _flat(values: Sequence[Any], first: Any, kind: Any, fit: Fit) -> Any:
     if isinstance(first, time) and first.tzinfo is not None:
         raise TypeError("a time of day can't have a time zone")
+    if isinstance(first, Decimal) and not all(map(Decimal.is_finite, filter(None, values))):
+        raise ValueError("a decimal column can't hold NaN or infinity, so use None instead")
     if kind is not None and types.is_temporal(kind) and isinstance(first, str):
         return _parsed(values, kind, fit)
     if fit is Fit.DECLARED and types.is_decimal(kind) and type(first) is int:

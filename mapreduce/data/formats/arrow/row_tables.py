@@ -267,7 +267,7 @@ def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
     if isinstance(values, pyarrow.Array | pyarrow.ChunkedArray):
         return values
     if isinstance(values, str | bytes | Mapping) or not hasattr(values, "__iter__"):
-        raise TypeError(f"{shown(values)} is one value, and a dict that is returned has columns")
+        raise TypeError(f"{shown(values)} is a single value, but a column must be a list or array")
     values = tabular.as_array(values) if tabular.is_array(values) else values
     if str(getattr(values, "dtype", "object")) == "object":
         if hasattr(values, "isna"):

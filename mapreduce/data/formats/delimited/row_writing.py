@@ -226,8 +226,8 @@ class WriteRows(BlockFormat, ABC):
         count = len(self._names)
         row, pair = next((r, p) for r, p in zip(rows, pairs) if len(r) != count)
         return BadRecord(
-            f"the pair {shown(pair)} has {len(row)} fields, and the header {self.header} names "
-            f"{count}"
+            f"the pair {shown(pair)} has {len(row)} fields, but `header={self.header}` names "
+            f"{count}: list a name for each field, or omit `header` to write no header row"
         )
 
 

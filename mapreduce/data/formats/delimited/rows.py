@@ -21,6 +21,7 @@ import io
 import itertools
 import re
 from abc import abstractmethod
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Literal, Self
@@ -91,7 +92,8 @@ class ReadRows(LineFormat):
             raise ValueError(f"the lines of a file are numbered from 1, not {self.header}")
         if isinstance(self.header, str) and "," not in self.header:
             raise ValueError(
-                "header is yes, no, a line number, or names with a comma, as in header=id,name"
+                "`header` must be yes, no, a line number, or names with a comma, as in "
+                "`header=id,name`"
             )
         names = self.given_names
         if not all(names) or len(set(names)) < len(names):
@@ -489,11 +491,14 @@ class ReadRows(LineFormat):
         names = _numbered(rows[0])
         header = positions[0]
         if len(set(names)) != len(names):
+            [(repeated, _)] = Counter(names).most_common(1)
             example = ",".join(f"c{at + 1}" for at in range(min(len(names), _MAX_ADVISED_NAMES)))
             raise BadRecord(
-                f"the header of {part.path!r} names a field twice: {shown(names)}; if the file has "
-                f"no header, give names, as in {self.advice(part, header=example)}; if the names "
-                f"are in another line, set its number, as in {self.advice(part, header='2')}"
+                f"the header of {part.path!r} names a field twice: {shown(repeated)}; rename one "
+                "of those columns in the file, or read all lines as lists with "
+                f"{self.advice(part, header='no')}. If the file has no header, give names, as in "
+                f"{self.advice(part, header=example)}. If the names are in another line, set its "
+                f"number, as in {self.advice(part, header='2')}"
             )
         if part.start == 0:
             batches = itertools.chain([(rows, positions)], batches)

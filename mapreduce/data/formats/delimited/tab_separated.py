@@ -75,7 +75,7 @@ class ReadTsv(ReadRows):
         if field := signs.quoted_field(data):
             raise self._other_dialect(part, f"the field {_shown(field)} is in quotes")
         if self.escapes is None and (field := signs.false_escape(data)):
-            raise self._other_dialect(part, f"a backslash in {_shown(field)} may be no escape")
+            raise self._other_dialect(part, f"a backslash in {_shown(field)} may be literal")
 
     def _other_dialect(self, part: Slice, sign: str) -> BadRecord:
         quoted = self.advice(part, "csv", delimiter="tab")

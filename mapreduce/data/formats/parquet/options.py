@@ -74,11 +74,11 @@ class ParquetOptions:
         try:
             types = parse_types(self.types)
         except (ValueError, RecursionError) as error:
-            raise ValueError(f"a type of types={self.types} does not exist: {error}") from None
+            raise ValueError(f"a type in `types={self.types}` does not exist: {error}") from None
         if len(types) != len(self.names):
             raise ValueError(
-                f"types has one type for each of the columns {', '.join(self.names)}; other "
-                "columns need their names, as in columns=id,size:types=int32,float32"
+                f"`types` must list one type for each of the columns {', '.join(self.names)}; for "
+                "other columns, also set their names, as in `columns=id,size:types=int32,float32`"
             )
         return dict(zip(self.names, types))
 

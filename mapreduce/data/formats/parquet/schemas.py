@@ -28,8 +28,8 @@ from mapreduce.data.formats.arrow.column_types import (
 from mapreduce.errors import JobError
 
 REMEDY = (
-    "convert the values to one type, set the columns' types, as in types=string,double, or write "
-    "the format pickle"
+    "convert the values, declare the column types as in `parquet:types=string,double`, or use the "
+    "output format `pickle`"
 )
 TABLE_REMEDY = "convert the new values, or write the whole table again with overwrite=True"
 NO_COLUMNS = "value:null\n"
@@ -69,8 +69,7 @@ def common(descriptions: Mapping[str, str], table: str = "") -> Schema:
             schema = common_schema(schema, {**columns, **dict.fromkeys(guessed, pyarrow.null())})
         except TypeError as error:
             raise JobError(
-                f"{file} and the parts before it have no common type for {error}; yield values of "
-                f"one type, {REMEDY}"
+                f"{file} and the parts before it have no common type for {error}; {REMEDY}"
             ) from None
     schema = _extend_schema(_columns(table), schema)
     for name, kind in schema.items():

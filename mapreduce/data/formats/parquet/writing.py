@@ -194,9 +194,11 @@ class ParquetEncoder:
                 for name, values in self._fields([pair]):
                     self._file.check(name, self._array(name, values))
             except UNFIT as reason:
+                field = name if name in ("key", "value") else f"field {name!r}"
+                of_type = f" of type {self._file.schema[name]}" if name in self._file.schema else ""
                 return BadRecord(
-                    f"{name} of the pair {shown(pair)} does not fit its column of "
-                    f"{self._file.schema.get(name, 'no type')}: {reason}; {REMEDY}"
+                    f"the {field} of the pair {shown(pair)} does not fit its column{of_type}: "
+                    f"{reason}; {REMEDY}"
                 )
         for name, values in self._fields(pairs):
             try:

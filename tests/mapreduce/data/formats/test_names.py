@@ -27,8 +27,8 @@ def test_unknown_formats_are_refused_with_what_there_is() -> None:
     [
         ("text:colour=red", r"has no option 'colour=red'.*; it has errors=strict\|replace"),
         ("text:errors", "has no option 'errors'"),
-        ("text:errors=strict:errors=strict", "has no option 'errors=strict' .once."),
-        ("text:errors=maybe", "errors of the input format text is strict or replace or"),
+        ("text:errors=strict:errors=strict", "sets the option `errors` twice"),
+        ("text:errors=maybe", "`errors` of the input format text must be strict or replace or"),
         ("pickle:size=1", "it has trust=yes"),
     ],
 )

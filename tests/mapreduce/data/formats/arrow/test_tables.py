@@ -229,7 +229,7 @@ def test_rows_are_those_that_map_gets(
     [
         (
             "pairs",
-            "it gets tables of the formats text, csv, tsv, jsonlines, json, parquet and pickle",
+            "it supports only the formats text, csv, tsv, jsonlines, json, parquet and pickle",
         ),
         ("csv", "add header=yes"),
     ],

@@ -238,7 +238,7 @@ def test_only_files_whose_quotes_hold_no_newlines_are_split() -> None:
             "byte 4: the header names 2 .* has 3",
         ),
         ("tsv:header=1", "\na\tb\n1\t2\n", "has no header: its first line is blank"),
-        ("csv:header=yes", "a,a\n1,2\n", "names a field twice"),
+        ("csv:header=yes", "id,a,a\n1,2,3\n", "names a field twice: 'a'; rename"),
         ("csv:pairs=yes", "a,b\nc\n", r"byte 4: with pairs=yes a row has at least two .*\['c'\]"),
     ],
 )
@@ -310,7 +310,7 @@ def test_a_header_stands_once_in_merged_files() -> None:
     [
         ("csv", ("a", b"x"), r"the pair \('a', b'x'\) contains bytes.*decode them"),
         ("tsv", (b"a", 1), "contains bytes"),
-        ("csv:header=a,b", ("a", (1, 2)), "has 3 fields, and the header a,b names 2"),
+        ("csv:header=a,b", ("a", (1, 2)), "has 3 fields, but `header=a,b` names 2"),
         ("csv", ("a", "\ud800"), "can't be written as UTF-8"),
     ],
 )

@@ -107,7 +107,7 @@ def test_wrong_columns_are_refused_with_the_job(name: str, says: str) -> None:
 
 
 def test_so_are_unknown_types() -> None:
-    with pytest.raises(JobError, match="a type of types=string,number does not exist"):
+    with pytest.raises(JobError, match="a type in `types=string,number` does not exist"):
         encoded("parquet:types=string,number", [])
 
 

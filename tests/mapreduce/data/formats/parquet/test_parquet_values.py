@@ -277,6 +277,8 @@ def test_decimals_may_grow_behind_the_first_pairs() -> None:
         ([datetime(2024, 1, 1), datetime(2024, 1, 1, tzinfo=UTC)], "with and without a time zone"),
         ([time(1, tzinfo=timezone(timedelta(hours=1)))], "can't have a time zone"),
         (["a", b"b"], "strings and bytes are in one column"),
+        ([Decimal(1), None, Decimal("NaN")], "its column: a decimal column can't hold NaN"),
+        ([Decimal("-Infinity")], "can't hold NaN or infinity"),
         ([2**64], "too large|too big"),
         ([-1, 2**63], "several types"),
     ],
