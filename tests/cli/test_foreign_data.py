@@ -213,13 +213,14 @@ def test_part_in_the_store_is_foreign_unless_a_commit_has_begun(store):
 def test_piece_cleanups_keep_application_keys(store, reported):
     run = "wc-1a2b3c4d"
     foreign = ["piece:cache:7", "piece:deleting:rook", "piece:dropping:rook", "piece:{wc:1}:rook"]
-    foreign += [f"job:{run}:owner", "rook:1"]
+    foreign += [f"job:{run}:owner", "rook:1", "piece:cache:entry:rook"]
     store.multi_put(dict.fromkeys(foreign, b"mine"))
     records.forget_latest_run(store, run)
     eviction.clear(store, lambda entry: True)
     piece_deletion.repeat_pending(store)
     assert [store.get(key).value for key in foreign] == [b"mine"] * len(foreign)
-    assert sorted(reported()) == ["piece:deleting:rook", "piece:dropping:rook"]
+    kinds = "cache:entry", "deleting", "dropping"
+    assert sorted(reported()) == [f"piece:{kind}:rook" for kind in kinds]
 
 
 def test_local_jobs_keep_the_files_beside_their_temporary_folders(tmp_path, monkeypatch):
@@ -276,7 +277,7 @@ def test_interrupted_commit_keeps_a_users_merged_file(monkeypatch, reported, mer
 
 @pytest.mark.parametrize(
     "prefix",
-    ["file-meta:lease:", "file-meta:beat:", "file-meta:deleted:/"],
+    ["file:{", "file-meta:lease:", "file-meta:beat:", "file-meta:shared:", "file-meta:deleted:/"],
 )
 def test_collector_warns_once_about_foreign_keys(store, reported, prefix):
     foreign = [prefix + name for name in ("knight", "pawn", "rook")]

@@ -9,6 +9,7 @@ marker, and the scan compares the markers at its start and its end.
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
+from dynamo import foreign
 from dynamo.files.catalog import calls, contents, jobs, keys, parts, sharing, trash
 from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.own_keys import is_own
@@ -74,7 +75,7 @@ class Scan:
         return self._findings
 
     def _list_chunks(self) -> None:
-        for key in filter(is_own, self._list(keys.CHUNKS)):
+        for key in self._list_own(keys.CHUNKS):
             self._findings.chunks.setdefault(keys.upload_of(key), set()).add(key)
 
     def _read_marks(self) -> None:
@@ -145,8 +146,11 @@ class Scan:
         }
 
     def _marks(self) -> dict[str, tuple[bytes, ...]]:
-        readings = calls.read_all(self._store, filter(is_own, self._list(keys.SHARED)), self._r)
+        readings = calls.read_all(self._store, self._list_own(keys.SHARED), self._r)
         return {key.removeprefix(keys.SHARED): reading.values for key, reading in readings}
+
+    def _list_own(self, prefix: str) -> Iterator[str]:
+        return foreign.skip(prefix, self._list(prefix), is_own)
 
     def _manifests(self, names: Iterable[str]) -> Iterator[tuple[str, list[Manifest]]]:
         """Yield each key with its manifests, newest first. Values that aren't files are skipped."""

@@ -13,7 +13,9 @@ from typing import NamedTuple
 
 import msgspec
 
+from dynamo import foreign
 from dynamo.files.catalog import calls, jobs
+from dynamo.own_keys import is_own
 from dynamo.store import Store
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs import piece_deletion
@@ -118,7 +120,7 @@ def _read(store: Store, ended: Collection[str] = ()) -> _Contents:
     running = _running(store, runs.difference(ended))
     in_use = {key for key, entry in heads.items() if entry.run in running}
     in_use.update(key for use in uses.values() if use.run in running for key in use.keys)
-    garbage = [key for key in keys if key not in heads]
+    garbage = list(foreign.skip(ENTRIES, (key for key in keys if key not in heads), is_own))
     garbage += [key for key, use in uses.items() if use.run not in running]
     return _Contents(heads, in_use, garbage)
 
