@@ -34,7 +34,7 @@ class Mapper(TaskObject):
     A record is a pair (key, value). Instead of `map`, a subclass may define one of these
     methods, which return or yield pairs as `map` does:
 
-    - `map_batch(records)` receives an iterable of many records.
+    - `map_batch(records)` receives an iterable of many records, all from the same file.
     - `map_all(records)` is called once per task, with an iterator over all the task's records.
     - `map_table(table)` receives a `pyarrow.Table` of many records. It may also return a table
       with two columns, the keys and the values.

@@ -130,7 +130,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
                 return returned
             results = iter((returned,))
         case "map_batch":
-            results = map(call, _join_batches(each))
+            results = map(call, _join_batches(each, context))
         case "map_table":
             results = map(call, each)
         case _ if getattr(method, "__func__", None) is Mapper.map:
@@ -165,14 +165,27 @@ def _is_whole_output(returned: Iterable[Pair], user: Any) -> TypeGuard[Iterator[
     return isinstance(returned, Results | TableStream) and _is_idle(user.cleanup)
 
 
-def _join_batches(batches: Iterator[Iterator[Pair]]) -> Iterator[Iterator[Pair]]:
-    """Join every `BATCHES_PER_CALL` batches into one, lazily.
+def _join_batches(batches: Iterator[Iterator[Pair]], context: Context) -> Iterator[Iterator[Pair]]:
+    """Join up to `BATCHES_PER_CALL` batches of the same file into one, lazily.
 
     A mapper that aggregates each batch, such as a word count, then emits fewer pairs in total.
     """
+    read_ahead: list[tuple[str, Iterator[Pair]]] = []
+
+    def joined(first: Iterator[Pair], path: str) -> Iterator[Iterator[Pair]]:
+        yield first
+        for batch in itertools.islice(batches, BATCHES_PER_CALL - 1):
+            if context.input != path:
+                read_ahead.append((context.input, batch))
+                break
+            yield batch
+        context.input = path  # The reader may have moved on, but the mapper's call has not ended.
+
     for batch in batches:
-        more = itertools.islice(batches, BATCHES_PER_CALL - 1)
-        yield Once(batch, itertools.chain.from_iterable(more))
+        read_ahead.append((context.input, batch))
+        while read_ahead:
+            context.input, first = read_ahead.pop(0)
+            yield Once.from_iterable(joined(first, context.input))
 
 
 def returns_values(reducer: Any) -> bool:
