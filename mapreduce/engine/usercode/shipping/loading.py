@@ -150,15 +150,19 @@ def _is_job(value: Any) -> bool:
 def _accepted_params(module: ModuleType, spec: JobSpec) -> Mapping[str, str]:
     """Return the job parameters that the job's factory function accepts.
 
-    The job may have further parameters, which the function itself has set.
+    The job may have further parameters, which the function itself has set. A parameter that
+    repeats an argument's default is left out, or `False` would arrive as the string "False".
     """
     value = _named(module, spec.code, spec.code.job)
     if _is_job(value):
         return {}
     parameters = inspect.signature(value).parameters
-    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
-        return spec.params
-    return {name: text for name, text in spec.params.items() if name in parameters}
+    accepts_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+    return {
+        name: text
+        for name, text in spec.params.items()
+        if (text != str(parameters[name].default) if name in parameters else accepts_any)
+    }
 
 
 def _call(make: Callable[..., Any], code: Code, params: Mapping[str, str]) -> Any:

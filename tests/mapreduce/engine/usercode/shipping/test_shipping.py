@@ -177,3 +177,18 @@ def test_parameters_that_a_function_job_can_not_take(params: dict[str, str], mes
     module = loading.load_source(PARAMETRISED, "job.py", "parametrised")
     with pytest.raises(SourceError, match=message):
         loading.job_in(module, code, params)
+
+
+@pytest.mark.parametrize("parameter", ["x=False", "x=3", "x=('a', 'b')", "x: int = None"])
+def test_default_argument_is_not_replaced_by_its_string_in_params(
+    parameter: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    source = (
+        "from mapreduce import Job\n"
+        f"def job({parameter}): print(repr(x)); return Job('j', params=dict(x=x))"
+    ).encode()
+    code = Code(job="job")
+    job = loading.job_in(loading.load_source(source, "job.py", loading.MODULE), code, {})
+    loading.load(job.spec(code, ["in"], "out"), source, "job")
+    in_command, in_task = capsys.readouterr().out.splitlines()
+    assert in_task == in_command
