@@ -200,7 +200,8 @@ class AttemptOutput:
         written: formats.WriteFormat,
         make_encoder: _MakeEncoder | None = None,
     ) -> "_PartStream":
-        is_first = self._attempt.task.index == 0 or not self._subjob.spec.merged
+        is_merged = self._subjob.spec.merged and not key  # Named outputs are never merged.
+        is_first = self._attempt.task.index == 0 or not is_merged
         writer = folder.open(name, str(self._attempt))
         if isinstance(written, WritePickle):
             writer = _HashingWriter(writer)
