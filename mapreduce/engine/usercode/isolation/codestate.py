@@ -129,11 +129,8 @@ class CodeState:
                 attributes.clear()
         for cached in self.caches:
             cached.cache_clear()
-        if self._changeable and self._pickled() != self._unchanged:
-            if self._saved.data is None:
-                self.uncopied = list(self.largest or self._sizes)
-            else:
-                self._put_copies()
+        if self._changeable and self._pickled() != self._unchanged and not self._put_copies():
+            self.uncopied = list(self.largest or self._sizes)
         return not self.uncopied
 
     def forget_modules(self, kept: Callable[[], Set[str]] = set) -> None:
@@ -156,7 +153,10 @@ class CodeState:
     def on_copies(self) -> Iterator[None]:
         """Let tasks work on copies of all objects, and put the originals back at the end."""
         originals = [(names, place, names.objects[place]) for names, place in self._changeable]
-        self._put_copies()
+        if not self._put_copies():
+            self._changeable = [entry for entry in self._changeable if self._can_copy(*entry)]
+            self._saved = self._unchanged = self._pickled()
+            self._put_copies()
         try:
             yield
         finally:
@@ -165,15 +165,30 @@ class CodeState:
             for names, place, value in originals:
                 names.put(place, value)
 
-    def _put_copies(self) -> None:
-        *copies, self._generators = Unpickler(
-            io.BytesIO(self._saved.data or b""), self._shared
-        ).load()
+    def _put_copies(self) -> bool:
+        """Replace the mutable objects by copies from the snapshot, or return False if it fails."""
+        if (loaded := self._unpickled(self._saved)) is None:
+            return False
+        *copies, self._generators = loaded
         for (names, place), value in zip(self._changeable, copies, strict=True):
             names.put(place, value)
         if self._unchanged is self._saved:
             # Compare with the copies from now on, because a copied set may pickle in another order.
             self._unchanged = self._pickled()
+        return True
+
+    def _can_copy(self, names: Names, place: int) -> bool:
+        pickled = SavedPickle(self._kept_bytes)
+        Pickler(cast(BinaryIO, pickled), self._is_shared).dump([names.objects[place]])
+        return self._unpickled(pickled) is not None
+
+    def _unpickled(self, pickled: SavedPickle) -> list[Any] | None:
+        """Load a pickled list. Return None if only its digest was kept, or if loading fails."""
+        # Some objects can be pickled but not loaded, such as most wrappers with `__getattr__`.
+        with contextlib.suppress(Exception):
+            if data := pickled.data:
+                return list(Unpickler(io.BytesIO(data), self._shared).load())
+        return None
 
     def _pickled(self) -> SavedPickle:
         """Pickle the current state of all mutable objects."""

@@ -8,6 +8,7 @@ import pickle
 import re
 import struct
 import sys
+import tempfile
 import types
 from collections.abc import Callable, Mapping
 from types import BuiltinFunctionType, CodeType, FunctionType, ModuleType
@@ -27,12 +28,15 @@ _SHARED = (
     *(ModuleType, CodeType, logging.Logger, enum.Enum, types.MappingProxyType),
     *(types.WrapperDescriptorType, types.MethodDescriptorType, types.ClassMethodDescriptorType),
     *(types.GetSetDescriptorType, types.MemberDescriptorType, type(vars(abc.ABC)["_abc_impl"])),
+    tempfile.TemporaryDirectory,  # Its folder would be deleted when a copy replaces it.
 )
 """Other types whose objects are never copied: they can't change, or Python refers to them."""
 
 
 def is_shared(value: Any) -> bool:
     """Return whether an object is of a kind that tasks share instead of copying, such as code."""
+    if type(value) is object:  # A sentinel is compared by identity.
+        return True
     if type(value) is BuiltinFunctionType:
         owner = value.__self__  # A bound method such as `items.append` is copied with its object.
         return owner is None or isinstance(owner, ModuleType | type) or type(owner) in PLAIN

@@ -1,6 +1,7 @@
 """Tasks that run one after the other in a process know nothing of each other."""
 
 import contextlib
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -23,10 +24,12 @@ Run = Callable[..., Any]
 
 
 @contextlib.contextmanager
-def tasks(source: str, **params: str) -> Iterator[Run]:
+def tasks(source: str, is_running: bool = False, /, **params: str) -> Iterator[Run]:
     """Gives what runs a task: it calls `task`, a function of the source file."""
     spec = job_spec(mapper="task", params=params)
-    code = TaskCode(spec, lambda: loading.load(spec, source.encode(), "taskcode"))
+    code = TaskCode(
+        spec, lambda: loading.load(spec, source.encode(), "taskcode"), is_running=is_running
+    )
 
     def run(index: int = 0, attempt: int = 1) -> Any:
         phase = SubjobSpec(name="job", spec=spec, run="taskcode")
@@ -89,6 +92,37 @@ def test_what_is_a_thread_s_own_is_new_and_locks_are_no_reason_to_load_again(
     with tasks(source) as run:
         assert [run() for _ in range(3)] == [1, 1, 1]
     assert (tmp_path / "loads").read_text() == "x"
+
+
+WRAPPER = """
+class Wrapper:
+    def __init__(self, inner):
+        self.inner = inner
+    def __getattr__(self, name):
+        return getattr(self.inner, name)
+settings = Wrapper({"on": True})
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_running", [False, True])
+@pytest.mark.parametrize(
+    ("definitions", "condition"),
+    [
+        ("MISSING = object(); limits = {'age': MISSING}", "limits['age'] is MISSING"),
+        ("import os, tempfile; work = tempfile.TemporaryDirectory()", "os.path.isdir(work.name)"),
+        (WRAPPER, "settings.get('on')"),
+    ],
+    ids=["sentinel", "temporary folder", "fails to unpickle"],
+)
+def test_global_still_works_after_another_global_is_restored(
+    definitions: str, condition: str, is_running: bool
+) -> None:
+    source = f"{definitions}\nseen = []\ndef task(): seen.append(1); return len(seen), {condition}"
+    with tasks(source, is_running) as run:
+        assert [run() for _ in range(3)] == [(1, True)] * 3
+    if work := getattr(sys.modules[loading.MODULE], "work", None):
+        work.cleanup()
 
 
 PROXY = """
