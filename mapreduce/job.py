@@ -455,11 +455,13 @@ class Job:
             *streaming.files_of(self.steps, graph.mappers_of(self.steps, inputs)[1:]),
         ]
         listed = items.side_files(items.paths_of(self.steps, inputs))
+        env = variables.resolved(self.env)
         return msgspec.structs.replace(
             spec,
+            steps=tuple(masking.masked_step(step, env) for step in spec.steps),
             files=sidefiles.joined(sidefiles.from_paths(sent), listed),
             modules=sidefiles.from_paths(self.modules),
-            env=variables.resolved(self.env),
+            env=env,
             requirements=required,
             depends_on=_dependencies(self.depends_on),
         )

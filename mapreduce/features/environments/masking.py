@@ -26,7 +26,9 @@ from urllib.parse import quote, quote_plus
 import msgspec
 from msgspec.structs import replace
 
+from mapreduce.engine.plan import options
 from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.features.outcomes import FullResult, Outcome
 
 S = TypeVar("S", bound=msgspec.Struct)
@@ -81,6 +83,18 @@ def masked_error(text: str, env: Mapping[str, str]) -> str:
     """
     users = re.sub(_OURS_IN_ERRORS, lambda ours: " " * len(ours[0]), text) if env else text
     return _hidden(text, [*_long_spans(text, env), *_short_spans(users, env)])
+
+
+def masked_step(step: StepSpec, env: Mapping[str, str]) -> StepSpec:
+    """Mask the values of `env` in the names of a `Job`'s code, which all users can read.
+
+    The name of a callable object is its `repr`, which may show its arguments.
+    """
+    for field in options.names(options.StepOptions, is_code=True):
+        name = getattr(step, field)
+        if isinstance(name, str) and not name.isidentifier():
+            step = replace(step, **{field: masked_ours(name, env)})
+    return step
 
 
 def counter_name(name: str, env: Mapping[str, str]) -> str:

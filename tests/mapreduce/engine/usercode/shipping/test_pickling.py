@@ -1,5 +1,6 @@
 """The code of a running program arrives whole where none of its files are."""
 
+import functools
 import importlib
 import site
 import subprocess
@@ -11,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce import Step
+from mapreduce import Job, Mapper, Step
 from mapreduce.engine.plan.specs import Code
 from mapreduce.engine.usercode.shipping import loading, pickling
 from mapreduce.engine.usercode.shipping.loading import Program
@@ -371,3 +372,29 @@ def test_what_can_not_go_along_for_a_late_import_is_told_when_it_is_missed(
     assert words().map(0, "to be") == "to be"
     with pytest.raises((ImportError, AttributeError), match=error):
         words().map(1, "to be")
+
+
+@pytest.mark.parametrize("name", ["random", "numpy.random"])
+def test_function_imported_from_random_uses_the_global_generator(name: str) -> None:
+    module = pytest.importorskip(name)
+    draw = module.random
+
+    def mapper(seed: int) -> Iterator[tuple[float, float]]:
+        unseeded = draw()
+        module.seed(seed)
+        yield unseeded, draw()
+
+    job = Job("draw", mapper=mapper)
+    assert list(job.run([7], processes=1)) == list(job.run([7], runner="inline"))
+
+
+def test_secret_argument_of_a_mapper_is_not_stored_in_its_name() -> None:
+    class Ask(Mapper):
+        def __init__(self, token: str) -> None:
+            self.token = token
+
+    token = "open" + str(12345)
+    job = Job("ask", mapper=functools.partial(Ask, token), env={"TOKEN": token})
+    spec, _ = job.pickled("in", output="out", as_objects=False)
+    assert "Ask" in spec.steps[0].mapper
+    assert token not in repr(spec.steps)
