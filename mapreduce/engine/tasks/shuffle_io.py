@@ -1,7 +1,6 @@
 """The shuffle in a task: a map task writes pairs as pieces, a reduce task reads them as groups."""
 
 import contextlib
-import dataclasses
 import functools
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -29,7 +28,7 @@ from mapreduce.engine.shuffle.tables.item_collector import ItemCollector
 from mapreduce.engine.tasks import output_types, piece_fetcher
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_all_losses
-from mapreduce.engine.usercode import calling, error_context
+from mapreduce.engine.usercode import calling, error_context, task_context
 from mapreduce.engine.usercode.executables.running import ExecutableTask
 from mapreduce.engine.usercode.executables.streaming import Executable
 
@@ -185,12 +184,11 @@ def _make_combiner(combiner: Any, context: Context) -> Combiner | None:
         return Fold(combiner)
     instance = calling.instantiate(combiner, context)
     if isinstance(instance, ExecutableTask):
-        # Copy the context, so the combiner does not overwrite the mapper's error location.
-        instance.context = dataclasses.replace(context, where=None)
+        instance.context = task_context.for_combiner(context)
         return CombineAll(instance.run_combiner)
     if not hasattr(instance, "reduce_all"):
         return calling.set_up_combiner(instance)
-    instance.context = dataclasses.replace(context, emitted=[], where=None)
+    instance.context = task_context.for_combiner(context)
     return CombineAll(functools.partial(_combine_all, instance))
 
 

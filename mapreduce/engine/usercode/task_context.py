@@ -4,6 +4,7 @@ Threads can emit and count. Other processes can't, because the task would never 
 """
 
 import contextlib
+import dataclasses
 import os
 import threading
 import weakref
@@ -87,6 +88,16 @@ class RunningContext(Context):
         """Make `emit` and `count` fail, by replacing their targets so that they need no check."""
         self.emitted, self.counters, self.write_named = _NoPairs(), _NoCounts(), _refuse
         self._counting = threading.RLock()  # Another thread may have held the old lock at the fork.
+
+
+def for_combiner(context: Context) -> Context:
+    """Copy a map task's context, without the mapper's emitted pairs and error location."""
+    # Pass these fields explicitly, because reads by `replace` would be recorded and prevent reuse.
+    description = {name: vars(context)[name] for name in _DESCRIPTION}
+    copy = dataclasses.replace(context, **description, emitted=[], where=None)
+    if isinstance(context, RunningContext):
+        vars(copy).update(noticed=context.noticed)
+    return copy
 
 
 def _add_lock(function: Callable[..., Any]) -> Callable[..., Any]:
