@@ -77,9 +77,10 @@ def _of_value(function: Callable[[Any], Any]) -> Callable[[Any, Any], Any]:
         async for pair in function(value):
             yield pair
 
-    if inspect.isasyncgenfunction(function):
+    called = function, type(function).__call__
+    if any(map(inspect.isasyncgenfunction, called)):
         return _named(yielding, function)
-    return _named(awaiting if inspect.iscoroutinefunction(function) else plain, function)
+    return _named(awaiting if any(map(inspect.iscoroutinefunction, called)) else plain, function)
 
 
 def _of_values(function: Callable[[Iterator[Any]], Any]) -> Callable[[Any, Any], Any]:

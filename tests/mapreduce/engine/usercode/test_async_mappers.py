@@ -395,3 +395,11 @@ def test_a_coroutine_from_a_lambda_is_not_taken_for_a_result(method):
 def test_an_async_factory_is_refused_before_the_job_runs():
     with pytest.raises(JobError, match="is async, but only a mapper's map"):
         Job("async", mapper=functools.partial(is_even, 1))
+
+
+def test_async_callable_object_may_take_only_the_value():
+    class Double:
+        async def __call__(self, value):
+            return [(value, 2 * value)]
+
+    assert list(Job("double", mapper=Double()).run([3], runner="inline")) == [(3, 6)]
