@@ -7,7 +7,7 @@ nothing for it, so a report arrives even while user code is busy.
 import contextlib
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from typing import Annotated
+from typing import Annotated, SupportsFloat
 
 import msgspec
 
@@ -87,7 +87,7 @@ class ProgressReporter:
         report = AttemptProgress(
             attempt=attempt,
             status=status,
-            progress=progress,
+            progress=float(progress) if isinstance(progress, SupportsFloat) else None,
             usage=usage,
             has_one_key=has_one_key(),
         )

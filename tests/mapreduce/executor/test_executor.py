@@ -277,12 +277,14 @@ def test_children_grandchildren_and_their_folders_go_with_their_parent(
     assert list(temporary.iterdir()) == []
 
 
-def test_a_running_attempt_tells_how_far_it_is(bench: Bench) -> None:
+@pytest.mark.parametrize("quarter", ["0.25", "Fraction(1, 4)"])
+def test_a_running_attempt_tells_how_far_it_is(bench: Bench, quarter: str) -> None:
     (bench.folder / "go on").unlink(missing_ok=True)
     bench.executor.start(
         *bench.order(
             "self.context.status = 'page 7'\n"
-            "self.context.progress = 0.25\n"
+            "from fractions import Fraction\n"
+            f"self.context.progress = {quarter}\n"
             f"while not os.path.exists({str(bench.folder / 'go on')!r}): time.sleep(0.01)"
         )
     )
