@@ -633,7 +633,7 @@ def _steps(steps: Sequence[Step] | None, arguments: Mapping[str, Any]) -> tuple[
     if one_step:
         raise JobError(f"give {', '.join(one_step)} to one of the steps, not beside `steps`")
     if not steps:
-        raise JobError("a job has one step at least")
+        raise JobError("`steps` is empty, but a job needs at least one step")
     if wrong := [step for step in steps if not isinstance(step, Step)]:
         raise JobError(f"`steps` has {wrong[0]!r}, which is not a Step: write Step(mapper=...)")
     return tuple(steps)

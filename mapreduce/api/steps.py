@@ -143,7 +143,7 @@ class Step:
 
     def _check_map_only_options(self) -> None:
         if self.combiner is not None:
-            raise JobError("a combiner without a reducer would change nothing; give it both")
+            raise JobError("a combiner without a reducer never runs: add a `reducer`, or remove it")
         for name in _REDUCE_OPTIONS:
             if getattr(self, name):
                 raise JobError(
@@ -180,8 +180,8 @@ def _resolve_names(reducer: Any, combiner: Any) -> tuple[Any, Any]:
     if isinstance(combiner, str):
         if combiner != reducer and (isinstance(reducer, str) or combiner not in COMBINERS):
             raise JobError(
-                f"the combiner {combiner!r} would give the reducer other values than it needs: "
-                'leave the combiner out; reducers with a name, such as "mean", need none'
+                f"the combiner {combiner!r} would change the result of this reducer: "
+                'leave the combiner out; built-in reducers, such as "mean", need none'
             )
         # "count", "mean" and "list" become None, because those reducers need no combiner.
         combiner = COMBINERS.get(combiner)
@@ -246,8 +246,8 @@ def _check_combiner(combiner: Any, reducer: Any) -> None:
         return
     if combiner is reducer or inspect.isgeneratorfunction(combiner):
         raise JobError(
-            f"the combiner {place_of(combiner)} is a reducer, but a function as combiner gets two "
-            "values and returns one, as operator.add does: write it so, or as a Reducer class"
+            f"the combiner {place_of(combiner)} is a reducer, but a `combiner` function must merge "
+            "two values into one, as `operator.add` does: rewrite it, or use a Reducer class"
         )
 
 

@@ -101,7 +101,7 @@ def _index_of(wanted: Step, steps: Sequence[Step], reader: int, label: Label) ->
         if steps[index] is wanted:
             return index
     raise JobError(
-        f"{label(reader)} reads a step that the job does not have: add that very Step object to "
+        f"{label(reader)} reads a step that the job does not have: add the same Step object to "
         "`steps`, before this one"
     )
 

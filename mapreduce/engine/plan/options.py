@@ -126,11 +126,11 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = False
 
     split_bytes: Annotated[int | None, Option(
-        TASKS, "The most input of a map task.", (1, 1 << 40),
+        TASKS, "Maximum input size of a map task.", (1, 1 << 40),
         default_text="what suits the input; at most 16 MiB for up to 8 GiB",
     )] = None
     least_split_bytes: Annotated[int, Option(
-        TASKS, "The least input of a map task.", (0, 1 << 40),
+        TASKS, "Minimum input size of a map task.", (0, 1 << 40),
     )] = 0
     task_per_file: Annotated[bool, Option(
         TASKS, "Run one map task per input file, whatever its size.",
@@ -146,11 +146,11 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         FAILURES, "Failed attempts of a task before the job fails.", (1, 100),
     )] = 4
     time_limit_s: Annotated[float, Option(
-        FAILURES, "An attempt that takes longer is killed and has failed.", (0, 10**9),
+        FAILURES, "An attempt fails if it runs longer than this.", (0, 10**9),
         default_text="0, no limit",
     )] = 0.0
     memory_limit_bytes: Annotated[int, Option(
-        FAILURES, "An attempt that needs more memory has failed.", (0, 1 << 50),
+        FAILURES, "An attempt fails if it uses more memory than this.", (0, 1 << 50),
         flag="--memory-limit", default_text="0, no limit",
     )] = 0
     skip_bad_records: Annotated[int, Option(
@@ -178,15 +178,15 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         flag="--label", metavar="KEY=VALUE", check=checked_labels,
     )] = {}
     priority: Annotated[float, Option(
-        SHARING, "The job's share of the slots: with 2 it gets twice as many as one with 1.",
+        SHARING, "The job's weight among your jobs: priority 2 gets twice the slots of priority 1.",
         (0.001, 1000),
     )] = 1.0
     max_running: Annotated[int, Option(
-        SHARING, "The most tasks that run at the same time.", (0, 10**9),
+        SHARING, "Maximum number of tasks that run at the same time.", (0, 10**9),
         default_text="0, no limit",
     )] = 0
     slow_start: Annotated[float, Option(
-        SHARING, "Reduces may start in idle slots when this fraction of the maps is done.", (0, 1),
+        SHARING, "Reduce tasks may start when this fraction of the map tasks is done.", (0, 1),
         metavar="PART",
     )] = 0.05
     backups: Annotated[bool | None, Option(
@@ -214,7 +214,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         "MyCombiner if defined",
     )] = None
     concurrency: Annotated[int, Option(
-        CODE, "The most calls of an async mapper that a task runs at the same time.", (0, 10_000),
+        CODE, "Maximum number of concurrent calls of an async mapper in each task.", (0, 10_000),
         default_text=str(CONCURRENCY),
     )] = 0
 
@@ -245,7 +245,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         default_text="0, all",
     )] = 0
     stable_splits: Annotated[bool, Option(
-        TASKS, "Cut the outputs of earlier steps at places that don't depend on their sizes.",
+        TASKS, "Split the output of earlier steps at boundaries that don't depend on its size.",
     )] = False
 
     cpus: Annotated[int, Option(
@@ -257,7 +257,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         metavar="SIZE", default_text="none",
     )] = 0
     gpus: Annotated[int, Option(
-        NEEDS, "GPUs that each task has for itself.", (0, 1000),
+        NEEDS, "GPUs that are reserved for each task.", (0, 1000),
     )] = 0
 
 

@@ -198,7 +198,7 @@ def _batches(
         prefix = store_keys.step_digests(subjob.run, subjob.step_spec.broadcast[index])
         digests = provenance.read_digests(environment.store, prefix)
         if not digests:
-            raise JobError(f"{folder} is gone: only a run that has failed keeps its steps' data")
+            raise JobError(f"{folder} is gone: intermediate data is kept only for failed runs")
     else:
         folder = anchored(folder, environment.folder)
     output = outputs.open_output(environment.files, folder, environment.store)

@@ -46,7 +46,8 @@ def check_not_async(method: Callable[..., Any]) -> None:
     if is_async(method):
         raise JobError(
             f"{place_of(method)} is async, but only a mapper's map, map_batch or map_table can be, "
-            "and then its setup and cleanup: use a plain def, and call asyncio.run(...) in it"
+            "along with that mapper's `setup` and `cleanup`: use a plain def, and call "
+            "asyncio.run(...) in it"
         )
 
 

@@ -150,6 +150,6 @@ def _check_count(name: Any, by: Any) -> tuple[str, int]:
         if isinstance(name, str) and int(by) == by:
             return str.__str__(name), int(by)
     raise JobError(
-        f"a counter has a string as its name and adds whole numbers, "
+        f"`count` takes a string as the counter's name and adds whole numbers, "
         f"not {name!r:.80} and {by!r:.80}"
     )

@@ -175,7 +175,7 @@ def test_a_function_like_reduce_is_refused_as_combiner() -> None:
         return [(key, max(words, key=len))]
 
     for combiner in longest, words:
-        with pytest.raises(JobError, match="gets two values and returns one"):
+        with pytest.raises(JobError, match="must merge two values into one"):
             Job("longest", reducer=longest, combiner=combiner)
 
 

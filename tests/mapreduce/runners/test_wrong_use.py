@@ -412,11 +412,11 @@ class NoMapper:
         (lambda: Job("wrong", mapper=Words, reducer="median"), "no reducer is called 'median'"),
         (
             lambda: Job("wrong", mapper=Words, reducer="mean", combiner="sum"),
-            "the combiner 'sum' would give the reducer other values .* leave the combiner out",
+            "the combiner 'sum' would change the result .* leave the combiner out",
         ),
         (
             lambda: Job("wrong", mapper=Words, reducer=Sum, combiner="count"),
-            "the combiner 'count' would give the reducer other values",
+            "the combiner 'count' would change the result",
         ),
         (lambda: pieces_with(reducer=NoOutput), "NoOutput lacks output: a PartitionReducer has"),
         (

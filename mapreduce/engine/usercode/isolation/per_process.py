@@ -93,7 +93,7 @@ def _check(function: Callable[..., Any]) -> None:
         )
     if isinstance(function, FunctionType) and function.__code__.co_varnames[:1] == ("self",):
         raise JobError(
-            f"{place_of(function)} is a method, and each task has another self: make it a function "
+            f"{place_of(function)} is a method, but `self` differs by task: make it a function "
             "outside the class, and pass what it needs as arguments"
         )
 
