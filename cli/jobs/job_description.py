@@ -231,6 +231,8 @@ def _with_job_options(spec: JobSpec, name: str, flags: dict[str, Any]) -> JobSpe
     changes["name"] = name
     changes["env"] = spec.env | variables.resolved(flags.get("env", ()))
     masking.warn_of_short(changes["env"])
+    if spec.code.job is not None:  # Other jobs find their code by these names.
+        changes["steps"] = tuple(masking.masked_step(step, changes["env"]) for step in spec.steps)
     files = flags.get("files", ())
     if "requirements" in flags:
         changes["requirements"] = requirements.read(flags["requirements"])

@@ -1,10 +1,12 @@
 """User code arrives as it was written, and what is wrong with it is said before it runs."""
 
 import traceback
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from dynamo.cli.jobs.job_description import describe
 from mapreduce import Mapper, Reducer, Step
 from mapreduce.engine.plan.specs import Code, StepSpec
 from mapreduce.engine.usercode.shipping import loading, source_check
@@ -192,3 +194,12 @@ def test_default_argument_is_not_replaced_by_its_string_in_params(
     loading.load(job.spec(code, ["in"], "out"), source, "job")
     in_command, in_task = capsys.readouterr().out.splitlines()
     assert in_task == in_command
+
+
+def test_secret_from_the_command_line_is_not_stored_in_a_mapper_name(tmp_path: Path) -> None:
+    (tmp_path / "job.py").write_text(
+        "import os\nfrom mapreduce import Executable, Job\n"
+        "job = Job('j', mapper=Executable(['grep', os.environ['WORD']]))"
+    )
+    spec, _ = describe("j", tmp_path / "job.py", ("in",), "out", env=("WORD=sesame",))
+    assert spec.steps[0].mapper == "grep ***"
