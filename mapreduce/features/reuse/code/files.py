@@ -69,6 +69,11 @@ def absolute(path: str) -> str:
     return os.path.abspath(path)  # noqa: PTH100
 
 
+def normalized(path: str) -> str:
+    """Remove redundant parts of a path, but keep "..", which may follow a symbolic link."""
+    return str(Path(path)) if ".." in path else os.path.normpath(path)
+
+
 def is_printable(path: str) -> bool:
     """Return whether a path is valid UTF-8, so that it can be sent in a message."""
     return path == path.encode(errors="replace").decode()

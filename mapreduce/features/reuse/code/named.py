@@ -24,10 +24,15 @@ MAX_FILES = 1000
 """A folder or glob pattern with more files than this is left out of the fingerprint."""
 _LEVELS = 3
 """How many folder levels of a path may be separate string literals, as in `root / "a" / "b"`."""
-_PATH = re.compile(r"[\w~*./-]*[./][\w*./-]*\w")
+_PATH = re.compile(r"(?<![\w*./-])[\w~*./-]*[./][\w*./-]*\w")
 """Matches a path inside a longer string, such as an SQL query."""
 _FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
-_PATTERN = re.compile(r"[\w~./-]*\*[\w*./-]*\.\w+|[\w~.-]*/[\w./-]*\w[\w./-]*\*")
+_QUOTED = re.compile(r"""(?<=['"])[^'"\n./]*[./][^'"\n]*(?=['"])""")
+"""Matches a path between quotes, which may contain characters that would end a `_PATH`."""
+_LOCAL_URL = re.compile(r"""(?<=\w:///)[^\s'"?]+""")
+"""Matches the path in a URL without a host, such as "sqlite:///rates.db"."""
+_PATTERN = re.compile(r"(?=.*[*?[])(.*\.\w+|[^*?[]*(\w/|/\w).*)")
+"""Matches a glob pattern that ends with a file extension or begins with a folder."""
 _LOGS = ("-wal", ".wal")
 """The suffixes of the write-ahead logs in which SQLite and DuckDB keep their latest changes."""
 _SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
@@ -64,30 +69,39 @@ class Files:
         self._sent = {file.path for file in spec.files}
         own = (spec.output, *(source.path for source in spec.inputs))
         self._busy = [str(Path.cwd()), tempfile.gettempdir(), str(cache_home())]
+        self._busy.append(os.path.expanduser("~"))  # noqa: PTH111
         self._busy += [files.absolute(path.removeprefix("file://")) for path in own]
         """Working paths. A folder that contains one is treated as a path prefix, not as data."""
         self._version = functools.cache(files.version)
 
-    def versions(self, texts: Collection[str], code: Iterable[str]) -> dict[str, str]:
+    def versions(
+        self,
+        texts: Collection[str],
+        code: Iterable[str],
+        scripts: str = "",
+        side_files: Iterable[Path] = (),
+    ) -> dict[str, str]:
         """Return the version of each existing file that the string literals `texts` refer to.
 
         Paths are also taken from the environment variables, SQL files and configuration files
-        that the strings name. `code` lists the job's source files, which are left out.
+        that the strings name, from such files among `side_files`, and from the source `scripts` of
+        executables. `code` lists the job's source files, which are left out.
         """
         code = {files.absolute(path) for path in code}
-        versions = self._named([*texts, *filter(os.path.exists, _values(texts).values())], code)
-        quoted = [path for file in versions for path in _paths_in(Path(file))]
+        versions = self._named([*texts, *filter(_is_location, _values(texts).values())], code)
+        contents = [scripts, *map(_read_settings, [*map(Path, versions), *side_files])]
+        quoted = [path for content in contents for path in _data_paths_in(content)]
         return self._named(quoted, code) | versions
 
     def _named(self, texts: Collection[str], code: Collection[str]) -> dict[str, str]:
-        names = {*texts, *(path for text in texts for path in _PATH.findall(text))}
+        names = {*texts, *(path for text in texts for path in _paths_in(text))}
         paths = [os.path.expanduser(name) for name in sorted(names) if _may_be_path(name)]  # noqa: PTH111
         starts = {*_origins(code), *_folders(paths, code)}
         starts = {start for start in starts if files.absolute(start) != self._busy[0]}
         ends = list(filter(_FILE.fullmatch, paths))
         joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
         versions: dict[str, str] = {}
-        for path in map(os.path.normpath, (*paths, *joined)):
+        for path in (*map(files.normalized, paths), *map(os.path.normpath, joined)):
             if inside := [file for file in self._files(path, code) if self._counts(file, code)]:
                 is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
                 version = self._version if is_small else files.stamp
@@ -98,10 +112,12 @@ class Files:
         """Expand a file, folder or glob pattern into a list of data files."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
             return with_logs(path)
-        if _PATTERN.fullmatch(path):
-            matches: Iterator[str] = glob.iglob(path)  # noqa: PTH207
-        elif os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
+        if os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
             matches = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
+        elif _PATTERN.fullmatch(path):
+            # Only data folders are searched recursively, because a home folder may be huge.
+            top = files.absolute(re.split(r"[^/]*[*?[]", path, maxsplit=1)[0])
+            matches = glob.iglob(path, recursive=self._is_data(top, code))  # noqa: PTH207
         else:
             return []
         paths = list(itertools.islice(matches, MAX_FILES + 1))
@@ -207,17 +223,34 @@ def _has_content(path: str) -> bool:
         return False
 
 
-def _paths_in(file: Path) -> list[str]:
-    """Return the data file paths in a small SQL or configuration file.
+def _is_location(value: str) -> bool:
+    """Return whether a variable's value is an existing path, a glob pattern or a local URL."""
+    exists = os.path.exists(os.path.expanduser(value))  # noqa: PTH110, PTH111
+    return exists or bool(_PATTERN.fullmatch(value) or _LOCAL_URL.search(value))
+
+
+def _paths_in(text: str) -> list[str]:
+    """Return the substrings that may be paths or glob patterns."""
+    # After three slashes, a database URL contains a relative path, and a file URL an absolute path.
+    in_urls = (root + path for path in _LOCAL_URL.findall(text) for root in ("", "/"))
+    return [*_PATH.findall(text), *_QUOTED.findall(text), *in_urls]
+
+
+def _data_paths_in(content: str) -> list[str]:
+    """Return the data file paths in the content of a script, SQL file or configuration file.
 
     Paths with no suffix or with ".log" are skipped, because output folders and logs change
     all the time.
     """
+    return [path for path in _paths_in(content) if Path(path).suffix not in ("", ".log")]
+
+
+def _read_settings(file: Path) -> str:
+    """Return the content of a small SQL or configuration file, or "" for any other file."""
     with contextlib.suppress(OSError):
         if file.suffix in _SETTINGS and file.stat().st_size <= _SETTINGS_BYTES:
-            paths = _PATH.findall(file.read_text(errors="replace"))
-            return [path for path in paths if Path(path).suffix not in ("", ".log")]
-    return []
+            return file.read_text(errors="replace")
+    return ""
 
 
 def _may_be_path(text: str) -> bool:

@@ -64,6 +64,10 @@ class SentFiles:
             read |= new
         return text
 
+    def paths(self, names: Collection[str]) -> list[Path]:
+        """Return the local paths of the side files whose names are among `names`."""
+        return [self._find(name) for name in self._files if name in names]
+
     def imports(self, executables: Collection[Executable]) -> set[str]:
         """Return the top-level modules that the commands' scripts import, except side files."""
         modules: set[str] = set()

@@ -52,8 +52,8 @@ def _hash_seed(reach: Reach) -> str:
 def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
     """Digest the main program's statements that configure `libraries`.
 
-    With the inline runner these affect tasks too. They are assignments to attributes, and
-    calls whose result is unused, such as `numpy.seterr(...)`.
+    With the inline runner these affect tasks too. They are assignments to attributes or items,
+    and calls whose result is unused, such as `numpy.seterr(...)`.
     """
     main = vars(import_module("__main__"))
     path = main.get("__file__", "")
@@ -62,7 +62,9 @@ def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
     statements: dict[str, list[str]] = {}
     for node in ast.walk(ast.parse("".join(linecache.getlines(path)))):
         match node:
-            case ast.Expr(value=ast.Call() as used) | ast.Assign(targets=[ast.Attribute() as used]):
+            case ast.Expr(ast.Call() as used) | ast.Assign(
+                [ast.Attribute(used) | ast.Subscript(used)]
+            ):
                 if (library := _library_of(used, main)) in libraries:
                     names = (child.id for child in ast.walk(node) if isinstance(child, ast.Name))
                     values = [
@@ -79,7 +81,7 @@ def _of_libraries(libraries: Collection[str]) -> dict[str, str]:
 
 def _library_of(used: ast.expr, space: Mapping[str, Any]) -> str:
     """Return the top-level module at the start of a chain of attributes and calls, or ""."""
-    while isinstance(used, ast.Call | ast.Attribute):
+    while isinstance(used, ast.Call | ast.Attribute | ast.Subscript):
         used = used.func if isinstance(used, ast.Call) else used.value
     first = space.get(used.id) if isinstance(used, ast.Name) else None
     name = first.__name__ if isinstance(first, ModuleType) else getattr(first, "__module__", "")

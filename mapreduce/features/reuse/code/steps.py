@@ -187,7 +187,7 @@ class _Job:
                 **self._declared,
                 "the seed of random numbers": Digests(repr).of("", self._seeds[stage.step]),
             }
-            named_files = self._named.versions(texts, followed)
+            named_files = self._named.versions(texts, followed, scripts, self._files.paths(texts))
         except (OSError, SyntaxError) as error:
             return CodePrint(never=str(error))
         properties = " ".join([scripts, *reach.texts])

@@ -12,7 +12,7 @@ import pickle
 import re
 import sys
 import types
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 from mapreduce.features.reuse.code import parts
@@ -27,6 +27,8 @@ _SCALARS = {*_ATOMS, decimal.Decimal, datetime.date, datetime.timedelta}
 _OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
 """Matches the folder of the sent modules. It differs in each run, so digests omit it."""
 _MAX_NOTED_LENGTH = 10_000
+_MAX_NOTED_ITEMS = 1000
+"""How many items of a value's large containers are searched for strings."""
 
 
 def _ignore(text: str) -> None:
@@ -39,7 +41,7 @@ class Digests:
     Sharing matters because a task can tell one list from two equal lists by modifying it.
 
     `refer` returns the label that represents a function, class or module. `note` is called
-    with each string, except long strings and those in large containers.
+    with each string, except long strings and those beyond `_MAX_NOTED_ITEMS`.
 
     >>> def digest(value):
     ...     return Digests(repr).of("x", value)
@@ -61,6 +63,7 @@ class Digests:
         """Return a value's digest. An object such as a socket raises the error of pickling it."""
         self._hash = hashlib.sha256()
         self._next_places = zip(itertools.repeat(name), itertools.count())
+        self._items_to_note = _MAX_NOTED_ITEMS
         known = len(self._places)
         try:
             self._add(value)
@@ -136,6 +139,10 @@ class Digests:
             pickler = pickle.Pickler(types.SimpleNamespace(write=self._hash.update), protocol=5)
             pickler.fast = True  # Disable the memo, so that object identity has no effect.
             pickler.dump(list(items))
+            for item in itertools.islice(_flattened(items), self._items_to_note):
+                self._items_to_note -= 1
+                if type(item) is str and len(item) <= _MAX_NOTED_LENGTH:
+                    self._note(item)
         else:
             for item in items:
                 self._add(item)
@@ -171,6 +178,15 @@ class _Ranks(Digests):
 
     def _sorted(self, items: Collection[Any]) -> list[Any]:
         return [len(items)]
+
+
+def _flattened(items: Iterable[Any]) -> Iterator[Any]:
+    """Yield the scalars in plain data, including the keys of dicts."""
+    for item in items:
+        if type(item) in (tuple, list, dict):
+            yield from _flattened(item.items() if type(item) is dict else item)
+        else:
+            yield item
 
 
 def _rank(item: Any) -> str:

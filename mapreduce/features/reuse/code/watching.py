@@ -54,10 +54,14 @@ class Watch:
         self._written: dict[str, None] = {}
 
     @functools.cached_property
-    def _known(self) -> set[str]:
-        """The task's own input and the side files."""
-        paths = [part.path for part in slices_of(self._task_spec)]
-        paths += [side.path for side in self._spec.files]
+    def _inputs(self) -> set[str]:
+        return self._absolute([part.path for part in slices_of(self._task_spec)])
+
+    @functools.cached_property
+    def _side_files(self) -> set[str]:
+        return self._absolute([side.path for side in self._spec.files])
+
+    def _absolute(self, paths: Collection[str]) -> set[str]:
         return {os.path.normpath(Path(self._folder, path)) for path in paths}
 
     def reads(self, context: Context) -> Reads:
@@ -90,15 +94,18 @@ class Watch:
         """Record that user code opened `path`. `flags` is None for a listing or an import."""
         whole = files.absolute(path)
         path = path if current_folder() == self._folder else whole
-        if path in self._read or path in self._written or not self._counts(whole):
+        if path in self._read or path in self._written or not self._counts(whole, frame):
             return
         if is_written(path, flags):
             self._written[path] = None
         elif flags is None or not Path(path).is_dir():
             self._add(path, frame)
 
-    def _counts(self, path: str) -> bool:
-        is_known = path in self._known or files.is_within(path, self._scratch)
+    def _counts(self, path: str, frame: FrameType) -> bool:
+        # Tasks with other inputs share the result of a `per_process` function.
+        if path in self._inputs and not frames.is_in_per_process(frame):
+            return False
+        is_known = path in self._side_files or files.is_within(path, self._scratch)
         return not is_known and files.is_data(path)
 
     def _add(self, path: str, frame: FrameType) -> None:
@@ -199,4 +206,4 @@ def _users_path(event: str, target: Any, frame: FrameType) -> str:
             return ""
     elif isinstance(target, int) or not frames.is_for_user(frame):
         return ""
-    return os.path.normpath(os.fsdecode("." if target is None else target))
+    return files.normalized(os.fsdecode("." if target is None else target))
