@@ -185,12 +185,16 @@ def _check_update(spec: JobSpec) -> None:
     if spec.overwrite_partitions and not spec.partition_by:
         raise JobError("to overwrite partitions, name their columns with partition_by")
     if spec.merged:
-        raise JobError("merged writes one file, and a table has many: leave out merged")
+        raise JobError(
+            "`append` and `overwrite_partitions` need separate files: leave out `merged`"
+        )
 
 
 def _check_files(spec: JobSpec) -> None:
     if formats.FILES in spec.outputs.values():
-        raise JobError("the format files is for the main output: give named outputs another")
+        raise JobError(
+            "the format files is for the main output: choose another format for named outputs"
+        )
     if spec.updates_table:
         raise JobError(
             "an output of files is replaced as a whole: to convert only new files, use overwrite "

@@ -59,8 +59,8 @@ def _scan_warnings(run: Run, path: str, counters: Counter[str]) -> Iterator[str]
         )
     if count := counters[OWN_KEYS_COUNTER]:
         yield (
-            f"{count:,} of the keys in {path} were left out, as they have the forms of the "
-            "cluster's own, such as job:NAME:status"
+            f"{count:,} of the keys in {path} were left out, as they are named like the "
+            "cluster's internal keys, such as job:NAME:status"
         )
     steps = range(len(run.spec.steps))
     count = sum(source.path == path for step in steps for source in {*run.plan.files(step)})

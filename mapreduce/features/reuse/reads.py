@@ -159,7 +159,7 @@ class Checker:
         if reads.never:
             yield reads.never
         if reads.has_rejects and self._using.run.spec.max_rejects is not None:
-            yield "max_rejects repeats the tasks that had rejects"
+            yield "with `max_rejects`, tasks that rejected items are not reused"
         if reads.max_skipped > self._using.run.spec.skip_bad_records:
             yield "more records were skipped than `skip_bad_records` now allows"
         now = _context(self._using.run)

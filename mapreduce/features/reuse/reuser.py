@@ -78,7 +78,7 @@ class Reuser(Hooks):
         try:
             self._lookup = yield from prepared(takes=self._run.spec.reuses)
         except Exception as error:
-            self._warn("nothing is reused or saved, as the job has no fingerprint", error)
+            self._warn("nothing is reused or saved, as the job can't be checked for changes", error)
         self._is_busy = False
 
     def run_begins(

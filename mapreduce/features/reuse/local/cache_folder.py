@@ -204,7 +204,8 @@ class CacheFolder:
 
 def _setting(variable: str, unit: float, default: float) -> float:
     text = os.environ.get(variable, "")
+    maximum = 1e9 / (unit if unit == _DAY_S else 1)
     with contextlib.suppress(ValueError):
-        if not text or 0 <= float(text) <= 1e9 / (unit if unit == _DAY_S else 1):
+        if not text or 0 <= float(text) <= maximum:
             return float(text) * unit if text else default
-    raise JobError(f"{variable} must be a number that is not negative or huge, not {text!r}")
+    raise JobError(f"{variable} must be a number from 0 to {maximum:,.0f}, not {text!r}")
