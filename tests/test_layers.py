@@ -35,6 +35,7 @@ ENGINE = (
 )
 FEATURES = (
     "mapreduce.features",
+    "mapreduce.features.findings",
     *named("mapreduce.features", "outcomes skipping environments diagnostics reuse.code reuse"),
     *named("mapreduce.features", "own_modules checks report"),
 )

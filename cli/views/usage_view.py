@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from dynamo.cli.views import show
 from mapreduce.engine.scheduling.usage import Usage
-from mapreduce.features.outcomes import HotLine
+from mapreduce.features.findings import HotLine
 from mapreduce.terminal import safe_name
 
 COLUMNS = "cpu", "memory", "records"

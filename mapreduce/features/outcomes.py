@@ -2,7 +2,7 @@
 
 The engine knows only the fields of `TaskResult`. Decode results as `FullResult`, or the other
 fields are lost. Journals and caches store them by name, so names must stay. Each feature's
-findings are defined here as plain data, so that reading a result imports no feature.
+findings are defined as plain data, so that reading a result imports no feature.
 """
 
 import hashlib
@@ -13,6 +13,8 @@ from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import IsolationCost, TaskResult
 from mapreduce.engine.scheduling.events import AttemptId, OutageKind, TaskId
 from mapreduce.engine.scheduling.usage import Usage
+from mapreduce.features.findings import HeavyKey as HeavyKey
+from mapreduce.features.findings import HotLine as HotLine
 
 RELOADS = "reloads"
 """The subject of the note about `FullResult.reload_seconds`."""
@@ -38,46 +40,12 @@ class Skipped(msgspec.Struct, frozen=True, kw_only=True):
     """The item's index among all items that reached `gate`."""
 
 
-class HeavyKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A key with more pairs than one partition of a total order should have."""
-
-    key: str
-    """The `repr` of the key, shortened."""
-    share: float
-    """The estimated fraction of all pairs that have this key."""
-
-
 class LargestKey(msgspec.Struct, frozen=True, array_like=True):
     """The key with the most values in a reduce task."""
 
     key: str
     """The `repr` of the key, shortened."""
     values: int
-
-
-class HotLine(msgspec.Struct, frozen=True, kw_only=True):
-    """A line of user code in a profile, with the time spent in it and in libraries it calls.
-
-    The entry without a `file` accounts for all other time: reading, shuffling, writing
-    and waiting.
-    """
-
-    file: str = ""
-    line: int = 0
-    function: str = ""
-    source: str = ""
-    """The text of the line, if it is known."""
-    seconds: float = 0.0
-
-    @property
-    def place(self) -> str:
-        """The line's location for display, such as "wc.py:12 in map"."""
-        if not self.file:
-            return "outside the job's code: reading, shuffle, writing"
-        return f"{self.file.rpartition('/')[2]}:{self.line} in {self.function}"
-
-    def __str__(self) -> str:
-        return f"{self.seconds:.2f} s  {self.place}  {self.source}".rstrip()
 
 
 class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -227,6 +195,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """
     keeps_results: bool = False
     """True if the process holds `per_process` results that later tasks of the run will need."""
+    has_pandas: bool = False
+    """True if the process has loaded pandas, so the program's next local run should preload it."""
     advice: tuple[Note, ...] = ()
     """Notes that tell the user what the program's next local run will have to load again."""
 

@@ -15,7 +15,7 @@ from mapreduce.engine.plan.notes import Note, advice_in
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus, StageStatus
 from mapreduce.engine.scheduling.usage import Usage
-from mapreduce.features.outcomes import HotLine
+from mapreduce.features.findings import HotLine
 from mapreduce.features.report.summary import SkippedRecord, StepSummary, Summary
 
 TASKS_LIMIT = 100

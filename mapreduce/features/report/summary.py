@@ -7,7 +7,7 @@ import msgspec
 
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.scheduling.usage import Usage
-from mapreduce.features.outcomes import HeavyKey, HotLine
+from mapreduce.features.findings import HeavyKey, HotLine
 
 
 class StageSummary(msgspec.Struct, frozen=True, omit_defaults=True):

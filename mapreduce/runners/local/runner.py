@@ -22,6 +22,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.scheduling.usage import in_words
+from mapreduce.engine.usercode import preloading
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.file_limit import slots_that_fit
@@ -167,6 +168,7 @@ def _run_tasks(
         try:
             outcome = done.get(timeout=_TICK_S)
             show(outcome.attempt, outcome.output, has_ended=True)
+            preloading.tasks_had_pandas |= outcome.has_pandas
             event = _event(outcome)
         except Empty:
             for attempt, output in executor.printed().items():

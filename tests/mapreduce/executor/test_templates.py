@@ -246,7 +246,7 @@ def test_the_template_has_what_the_program_has_imported_or_its_formats_need(tmp_
 
 
 @pytest.mark.slow
-def test_a_first_action_on_tables_does_not_wait_for_pandas(tmp_path: Path) -> None:
+def test_actions_on_tables_preload_pandas_only_after_a_task_imported_it(tmp_path: Path) -> None:
     printed = program(
         tmp_path,
         f"""
@@ -255,12 +255,15 @@ def test_a_first_action_on_tables_does_not_wait_for_pandas(tmp_path: Path) -> No
         pyarrow.parquet.write_table(pyarrow.table({{"n": [1.5]}}), path)
         sums = Dataset.read(path).aggregate("n", total=("n", "sum")).sort("total")
         def look(table):
-            return {{"has": ["pandas" in sys.modules]}}
-        for _ in range(2):
-            print(sums.map_batches(look, format="arrow").max("has"))
+            return table if "pandas" in sys.modules else table.slice(0, 0)
+        def convert(table):
+            table.to_pandas()
+            return look(table)
+        for function in (look, look, convert, look):
+            print(sums.map_batches(function, format="arrow").count())
         """,
     )
-    assert printed.split() == ["False", "True"]
+    assert printed.split() == ["0", "0", "1", "1"]
 
 
 @pytest.mark.slow
