@@ -8,6 +8,7 @@ import pytest
 pytestmark = [pytest.mark.slow, pytest.mark.spawns]
 
 SOURCE = """
+import typing
 from mapreduce import Job
 
 log = open({log!r}, "a")
@@ -16,6 +17,9 @@ log.write("loaded ")
 def note(line):
     log.write(line + " ")
     yield line, 1
+
+# A cache in `typing` now refers to the log, so freezing even older objects would lose its lines.
+typing.Annotated[str, note]
 
 job = Job("noting", mapper=note)
 """
