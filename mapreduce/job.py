@@ -50,6 +50,7 @@ from mapreduce.engine.usercode import async_mappers, calling, functions, method_
 from mapreduce.engine.usercode.executables import streaming
 from mapreduce.engine.usercode.shipping import items, loading, pickling, sidefiles, stored_code
 from mapreduce.errors import InputMissing, JobError
+from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
 from mapreduce.features.environments import masking, variables
 from mapreduce.features.environments import requirements as requirements_file
@@ -334,6 +335,7 @@ class Job:
             from mapreduce.runners.cluster.client import cluster_of
 
             return cluster_of(cluster).run(self, *inputs, output=output, progress=progress)
+        early.start_template(runner, has_env=bool(self.env))
         temp_folder = None
         if output is None:
             temp_folder = Path(

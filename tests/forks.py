@@ -79,7 +79,9 @@ TABLES: Modules = (
 LOCAL_RUNS: Modules = (
     *TASKS,
     "dynamo.cli.mapreduce",
+    "dynamo.cli.jobs.job_description",
     "dynamo.cli.jobs.run",
+    "dynamo.cli.views.job_view",
     "mapreduce.runners.local.runner",
     "psutil",
     "rich.progress",
@@ -177,6 +179,11 @@ class Parents:
     def choose_for_templates(self) -> None:
         """Give each template the parent that has most of its imports."""
         from mapreduce.executor import launching
+        from mapreduce.executor.templates import stock
+
+        def start_first(origin: launching.Origin) -> None:
+            if not self.are_used:  # A parent can be chosen only when the job's imports are known.
+                start_early(origin)
 
         def template(fd: int, mark: str, origin: launching.Origin) -> subprocess.Popen:
             if "cloudpickle" in origin.engine:
@@ -187,6 +194,7 @@ class Parents:
                 self._for_tasks = TASKS
 
         start, launching.template = launching.template, template
+        start_early, stock.start_first = stock.start_first, start_first
 
     def close(self) -> None:
         self.are_used = False

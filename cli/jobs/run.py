@@ -4,15 +4,10 @@ from typing import Any
 
 import click
 
-from dynamo.cli.jobs import executable_description, job_description
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_pairs
 from dynamo.cli.plain_options import details_option, local_files
-from dynamo.cli.views import job_view
 from dynamo.errors import RequestError
-from mapreduce.features.report.record import of_summary
-from mapreduce.runners import choice
-from mapreduce.runners.local import pipes
-from mapreduce.runners.local import runner as local
+from mapreduce.executor.templates import early
 from mapreduce.terminal import safe_text
 
 
@@ -82,6 +77,16 @@ def run(
         raise RequestError("--master and --conf need --runner spark")
     if processes and runner == "spark":
         raise RequestError("--processes is for this machine; for Spark use --master 'local[N]'")
+    if not dry_run:
+        early.start_template(runner, has_env=bool(options.get("env")))
+    # These modules are imported only now, so that the template process starts meanwhile.
+    from dynamo.cli.jobs import executable_description, job_description
+    from dynamo.cli.views import job_view
+    from mapreduce.features.report.record import of_summary
+    from mapreduce.runners import choice
+    from mapreduce.runners.local import pipes
+    from mapreduce.runners.local import runner as local
+
     source = job_description.source_in(inputs, options)
     if source is not None:
         inputs = inputs[1:]

@@ -16,18 +16,27 @@ def slots_that_fit(wanted: int) -> int:
     Prints a warning if the hard limit is too low for all of them. The limit is raised only
     when needed, because the program and its children may rely on a low limit for `select`.
     """
-    needed = wanted * FILES_PER_PROCESS + OTHER_FILES
-    # Leave a margin, because other threads may start runs too.
-    if needed > (open_files.limit() - _open_now()) // 2:
+    if is_too_low(wanted):
         open_files.allow_many_files()
     slots = min(wanted, max(1, (open_files.limit() - OTHER_FILES) // FILES_PER_PROCESS))
     if slots < wanted:
+        needed = _needed_files(wanted)
         print(
             f"warning: using {slots} of {wanted} processes, because only {open_files.limit():,} "
             f"files may be open; raise the hard limit (`ulimit -Hn`) to {needed:,} or more",
             file=sys.stderr,
         )
     return slots
+
+
+def is_too_low(processes: int) -> bool:
+    """Return whether the open file limit should be raised for this many processes."""
+    # Leave a margin, because other threads may start runs too.
+    return _needed_files(processes) > (open_files.limit() - _open_now()) // 2
+
+
+def _needed_files(processes: int) -> int:
+    return processes * FILES_PER_PROCESS + OTHER_FILES
 
 
 def _open_now() -> int:

@@ -1,9 +1,14 @@
 """The environment variables that set how many threads the libraries in a task start."""
 
+import itertools
 import os
+import re
+import sys
 from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
 
-from mapreduce.engine.plan.specs import JobSpec
+if TYPE_CHECKING:  # slow to import
+    from mapreduce.engine.plan.specs import JobSpec
 
 THREAD_COUNTS = (
     "OMP_NUM_THREADS",
@@ -33,7 +38,32 @@ def thread_counts(threads: int, users: Mapping[str, str]) -> dict[str, str]:
     return {name: users.get(name, default) for name in THREAD_COUNTS}
 
 
-def thread_warnings(spec: JobSpec, slot_cpus: int = 1) -> Iterator[str]:
+def counts_in(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that set a thread count to a plain number.
+
+    >>> counts_in({"OMP_NUM_THREADS": "4,2", "MKL_NUM_THREADS": "4", "COLUMNS": "80"})
+    {'MKL_NUM_THREADS': '4'}
+    """
+    values = {name: variables.get(name, "") for name in THREAD_COUNTS}
+    return {name: value for name, value in values.items() if re.fullmatch("[0-9]{1,5}", value)}
+
+
+def may_be_read_at_startup() -> bool:
+    """Return whether this Python loads a compiled third-party library before it runs a program.
+
+    LD_PRELOAD, `sitecustomize` or a .pth file can cause that. Such a library would ignore
+    thread counts that are set later.
+    """
+    # `sys.modules` is ordered by the end of each import, so `site` follows all that it imported.
+    modules = sys.modules.copy()
+    at_startup = set(itertools.takewhile(lambda name: name != "site", modules))
+    files = (
+        getattr(modules[name], "__file__", "") for name in at_startup - sys.stdlib_module_names
+    )
+    return bool(os.environ.get("LD_PRELOAD")) or any(str(file).endswith(".so") for file in files)
+
+
+def thread_warnings(spec: "JobSpec", slot_cpus: int = 1) -> Iterator[str]:
     """Yield a warning if the environment tells each task to start more threads than it has CPUs.
 
     Batch scripts often set the number of threads for one process that has the whole host.

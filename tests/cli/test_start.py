@@ -90,6 +90,13 @@ def test_the_list_of_commands_loads_none_of_them(tmp_path):
     assert among(loaded, IN_NO_PROCESS) == []
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["run", "status"])
+def test_command_begins_without_importing_job_specifications(command, tmp_path):
+    loaded = modules_of(tmp_path, command, "--help")
+    assert among(loaded, ["mapreduce.engine.plan.specs", "http.client"]) == []
+
+
 def test_a_command_that_is_not_loaded_yet_tells_its_options():
     worker = main.get_command(click.Context(main), "worker")
     assert "--join" in {flag for parameter in worker.params for flag in parameter.opts}

@@ -19,3 +19,5 @@ class Request(msgspec.Struct, frozen=True):
     imports: frozenset[str]
     scratch: str
     """The fork's scratch folder."""
+    thread_counts: dict[str, str]
+    """The environment variables to set before the imports."""

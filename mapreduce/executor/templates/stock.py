@@ -21,7 +21,7 @@ import msgspec
 
 from mapreduce.engine.processes import killing
 from mapreduce.engine.processes.launched import Ending
-from mapreduce.executor import launching
+from mapreduce.executor import launching, thread_counts
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.templates.fork import Fork
 from mapreduce.executor.templates.messages import Request
@@ -57,8 +57,16 @@ class _Template:
 
     def can_serve(self, origin: Origin) -> bool:
         """Return True if this template's forks would match those of a new one for `origin`."""
-        is_alike = dataclasses.replace(self.origin, libraries=origin.libraries) == origin
-        return is_alike and self.origin.libraries <= origin.libraries
+        variables = {**self.origin.variables, **self._counts_to_set(origin)}
+        adapted = dataclasses.replace(self.origin, variables=variables, libraries=origin.libraries)
+        return adapted == origin and self.origin.libraries <= origin.libraries
+
+    def _counts_to_set(self, origin: Origin) -> dict[str, str]:
+        """Return the thread counts of `origin`, or none if a library may have read the old ones."""
+        # An inheritance may name another Python, whose startup imports are unknown here.
+        if self.origin.libraries or origin.inheritance or thread_counts.may_be_read_at_startup():
+            return {}
+        return thread_counts.counts_in(origin.variables)
 
     def fork(self, origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         self.resume()
@@ -66,7 +74,8 @@ class _Template:
         writable.register(self._requests.fileno(), select.POLLOUT)
         if not writable.poll(_BUSY_WAIT_MS):
             raise TemplateBusy
-        self.origin = origin
+        imports = origin.engine | origin.libraries
+        request = msgspec.msgpack.encode(Request(imports, scratch, self._counts_to_set(origin)))
         with contextlib.ExitStack() as unless_sent, contextlib.ExitStack() as sent:
             status, their_status = _socket_pair()
             unless_sent.callback(status.close)
@@ -74,11 +83,11 @@ class _Template:
             output, their_output = os.pipe()
             unless_sent.callback(os.close, output)
             sent.callback(os.close, their_output)
-            request = msgspec.msgpack.encode(Request(origin.engine | origin.libraries, scratch))
             rights = array.array("i", [*fds, their_output, their_status.fileno()])
             ancillary = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, rights)]
             self._requests.sendmsg([request], ancillary, socket.MSG_NOSIGNAL)
             unless_sent.pop_all()
+        self.origin = origin
         self._forks.add(fork := Fork(self, status, output))
         return fork
 
@@ -142,8 +151,11 @@ def fork(origin: Origin, fds: Sequence[int], scratch: str) -> Fork:
         return best.fork(origin, fds, scratch)
 
 
-def is_empty() -> bool:
-    return not _templates
+def start_first(origin: Origin) -> None:
+    """Start a template process ahead of its first fork, unless there is one. Raises OSError."""
+    with _lock:
+        if not _templates:
+            _templates.append(_Template(origin))
 
 
 def _retire(template: _Template) -> None:

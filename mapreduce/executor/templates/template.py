@@ -96,6 +96,7 @@ class _Template:
             _exit()
         request = msgspec.msgpack.decode(data, type=Request)
         inherited = _Inherited(request.scratch, *fds)
+        os.environ.update(request.thread_counts)
         self._import(request.imports - self._imported)
         importlib.invalidate_caches()  # the user may have written a module since
         self._used_at = time.monotonic()

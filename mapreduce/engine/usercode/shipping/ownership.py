@@ -12,8 +12,8 @@ from collections.abc import Iterable, Set
 from pathlib import Path
 from types import ModuleType
 
-from mapreduce.engine.usercode.shipping import loading
-
+_LOADING = "mapreduce.engine.usercode.shipping.loading"
+"""The module that defines `SentModule`. Importing it would delay the first template process."""
 _PACKAGES = ("mapreduce", "dynamo")
 _INSTALLERS = ("site-packages", "dist-packages")
 """The names of folders into which pip, conda and apt install packages, in any environment."""
@@ -26,7 +26,7 @@ def is_own(name: str) -> bool:
     program on another machine.
     """
     module = sys.modules.get(name)
-    if module is None or name == "__main__" or type(module).__module__ == loading.__name__:
+    if module is None or name == "__main__" or type(module).__module__ == _LOADING:
         return True
     spec = getattr(module, "__spec__", None)
     is_source = spec is not None and spec.loader is None  # The job's source file has no loader.
