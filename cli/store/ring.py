@@ -94,7 +94,10 @@ def explain_key(config: ClusterConfig, key: str) -> tuple[dict[str, Any], list[d
 def copies_of(key: str, ring: GetRingReply) -> dict[str, Siblings | DynamoError]:
     """Return each replica's copy of a key, or its error, in preference list order."""
     owners = ring.ring.preference_list(key, ring.n)
-    return inspect.copies(key, {node: ring.addresses[node] for node in owners})
+    # A removed node has no address, but remains an owner until its partitions have been copied.
+    copies = inspect.copies(key, {n: ring.addresses[n] for n in owners if n in ring.addresses})
+    removed = Unreachable("it was removed from the cluster")
+    return {node: copies.get(node, removed) for node in owners}
 
 
 def look(config: ClusterConfig) -> dict[str, Any]:

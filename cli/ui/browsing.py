@@ -138,9 +138,11 @@ def _values(store: Store, key: str) -> list[Value]:
     reading = store.get(key)
     if key.startswith("/"):
         try:
-            return [_file(store, key, manifest) for manifest in files.manifests_in(key, reading)]
+            manifests = files.manifests_in(key, reading)
         except CorruptData:  # the key looks like a path, but holds a plain value
             pass
+        else:
+            return [_file(store, key, manifest) for manifest in manifests]
     return [_plain(key, value) for value in reading.values]
 
 

@@ -1,5 +1,6 @@
 """Prepares the server tables, ring picture and load charts of the dashboard's cluster page."""
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -63,6 +64,9 @@ def draw_ring(ring: Mapping[str, Any], chosen: str = "") -> RingPicture:
     names = [member["name"] for member in ring["members"]]
     colours = {name: ring_picture.colour(place) for place, name in enumerate(names)}
     step = max(1, len(owners) // SEGMENTS)
+    # Members may own partitions in turn, so a step with a common factor could skip members.
+    while math.gcd(step, len(set(owners))) > 1:
+        step += 1
     segments = []
     for position, partition in enumerate(range(0, len(owners), step)):
         holders = ring["preference_lists"][partition]
@@ -190,6 +194,7 @@ def summary(statuses: Mapping[str, Any], report: Mapping[str, Any] | None) -> st
     text = f"{len(node_view.answered(statuses))} of {show.number_of(len(statuses), 'node')} up."
     if report is None:
         return text
-    running, slots = (sum(w[key] for w in report["workers"]) for key in ("running", "slots"))
+    in_use = sum(map(servers_view.slots_in_use, report["workers"]))
+    slots = sum(worker["slots"] for worker in report["workers"])
     workers = show.number_of(len(report["workers"]), "worker")
-    return f"{text} {workers}, {running} of {slots} slots in use."
+    return f"{text} {workers}, {in_use} of {slots} slots in use."

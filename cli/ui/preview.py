@@ -51,7 +51,7 @@ def preview(name: str, content: bytes, size_bytes: int) -> Preview:
     if name.endswith(".json") and is_whole:
         return Preview(text=_indented(text))
     parsed = _csv(text) if name.endswith(".csv") else (x.split("\t") for x in text.splitlines())
-    rows = [list(map(_cut, row)) for row in itertools.islice(parsed, ROWS + 1) if row]
+    rows = [list(map(_cut, row)) for row in itertools.islice(filter(None, parsed), ROWS + 1)]
     if len({len(row) for row in rows}) == 1 and len(rows[0]) > 1:
         has_more = len(rows) > ROWS or not is_whole
         return Preview(rows=rows[:ROWS], note=f"The first {ROWS} lines." * has_more)

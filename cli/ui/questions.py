@@ -30,7 +30,7 @@ from mapreduce.data import outputs
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from mapreduce.features.report.record import JobRecord, of_reply
+from mapreduce.features.report.record import JobRecord, current_steps, of_reply
 from mapreduce.runners.cluster import logs
 from mapreduce.runners.cluster.logs import Log
 
@@ -144,8 +144,10 @@ class Question(Generic[Value]):
             answer = Answer(value)
             pause_s = self._every_s(value) if callable(self._every_s) else self._every_s
             pause_s = max(pause_s, min(MAX_INTERVAL_S, (time.monotonic() - began_at) / SHARE))
+        except JobError as failed:
+            answer = Answer[Value](None, str(failed), is_missing=True)
         except DynamoError as failed:
-            answer = Answer(last, str(failed), is_missing=isinstance(failed, JobError))
+            answer = Answer(last, str(failed))
         except Exception as failed:  # the page shows the error, and a retry may succeed
             answer = Answer(last, f"{type(failed).__name__}: {failed}")
         with self._changed:
@@ -279,7 +281,8 @@ class Questions:
             return [log._replace(text=log_end(log.text)) for log in stored if log.text]
 
         running = tuple(active.attempt for active in record.tasks[:LOGS_LIMIT])
-        return self._answer(("logs", record.run, task, running), ask)
+        steps = tuple((current.step, current.sampling) for current in current_steps(record))
+        return self._answer(("logs", record.run, task, steps, running), ask)
 
     # Data ----------------------------------------------------------------------------------------
 
@@ -363,10 +366,11 @@ def log_keys(store: Store, record: JobRecord, task: str) -> list[str]:
 
 
 def log_end(text: str) -> str:
-    """Shorten a log to the whole lines within its last `LOG_CHARACTERS` characters."""
+    """Shorten a log to its last `LOG_CHARACTERS` characters, in whole lines if possible."""
     if len(text) <= LOG_CHARACTERS:
         return text
-    return f"...\n{text[-LOG_CHARACTERS:].partition(chr(10))[2]}"
+    end = text[-LOG_CHARACTERS:]
+    return "...\n" + (end.partition("\n")[2] or end)
 
 
 def pause_s(seconds: float) -> float:

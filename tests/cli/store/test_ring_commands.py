@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.dynamo import main
-from dynamo.cli.store.ring import balance_line, describe, owner_lines
+from dynamo.cli.store.ring import balance_line, copies_of, describe, owner_lines
 from dynamo.cli.views import explanation, show
 from dynamo.cli.views.ring_picture import colour, draw
 from dynamo.errors import CorruptData, DynamoError, Unreachable
@@ -252,3 +252,11 @@ def test_a_mistake_is_told_before_any_node_is_asked(
     result = CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
     assert result.exit_code == 2
     assert complaint in result.stderr
+
+
+def test_explain_reports_an_owner_that_is_being_removed() -> None:
+    ring = ring_of(["n1", "n2"], n=1, r=1)
+    (owner,) = ring.ring.preference_list("colour", 1)
+    del ring.addresses[owner]
+    report = explanation.explain("colour", ring, copies_of("colour", ring), {})
+    assert f"{owner} (no answer): it was removed from the cluster" in explanation.lines(report)

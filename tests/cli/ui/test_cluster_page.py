@@ -1,6 +1,11 @@
 """The charts add the load of all nodes, and name those whose figures are missing."""
 
+import pytest
+
+from dynamo.cli.store import ring
 from dynamo.cli.ui import cluster_page
+from dynamo.protocol.messages import GetRingReply
+from dynamo.values.ring import claim
 
 BUSY = [10, 20, 1.5]
 IDLE = [0, 0, 0.0]
@@ -16,3 +21,15 @@ def test_charts_add_what_the_nodes_did_at_the_same_time() -> None:
 
 def test_charts_of_a_silent_cluster_are_empty() -> None:
     assert {chart.points for chart in cluster_page.charts({"n1": "no answer"})} == {""}
+
+
+@pytest.mark.parametrize("node_count", [2, 4])
+def test_picture_of_a_large_ring_shows_every_member(node_count: int) -> None:
+    owners = tuple(claim([f"n{number}" for number in range(node_count)], 1024, 3))
+    picture = cluster_page.draw_ring(ring.describe(GetRingReply(1, owners, 1, {}, 3, 2, 2, 1.0)))
+    assert len({segment.colour for segment in picture.segments}) == node_count
+
+
+def test_summary_counts_all_slots_that_a_task_occupies() -> None:
+    report = {"workers": [{"running": 1, "slots": 8, "claimed": {"slots": 4}}]}
+    assert "4 of 8 slots in use" in cluster_page.summary({"n1": {}}, report)

@@ -7,6 +7,7 @@ import pytest
 from dynamo import files
 from dynamo.cli.ui import browsing
 from dynamo.cli.ui.preview import PARQUET_BYTES, TEXT_BYTES, Preview, preview, wanted_bytes
+from dynamo.errors import CorruptData
 from dynamo.store import MemoryStore
 from mapreduce.data import formats
 
@@ -86,3 +87,17 @@ def test_a_long_text_is_cut_at_a_line() -> None:
     assert len(found.text) < TEXT_BYTES
     assert found.note == "The beginning of the file."
     assert shown("a.txt", "é".encode() * TEXT_BYTES).text.startswith("éé")
+
+
+def test_corrupt_file_is_not_shown_as_a_plain_value() -> None:
+    store = MemoryStore()
+    files.write(store, "/large", io.BytesIO(bytes(2 * files.CHUNK_BYTES)))
+    for key in list(store.list("file:")):
+        store.put(key, b"other bytes")
+    with pytest.raises(CorruptData):
+        browsing._values(store, "/large")
+
+
+def test_shortened_table_with_blank_lines_says_that_rows_are_omitted() -> None:
+    table = shown("a.csv", b"ann,7\n\n" * 100)
+    assert (len(table.rows), table.note) == (50, "The first 50 lines.")

@@ -1,13 +1,17 @@
 """Which logs a page shows: those of running tasks first, or those of the chosen task."""
 
+from contextlib import closing
+
 import pytest
 
 from dynamo.cli.ui import questions
 from dynamo.cli.ui.questions import log_end, log_keys
 from dynamo.store import MemoryStore
+from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.features.report.record import StageRecord, StepRecord, TaskRecord
 from mapreduce.runners.cluster import logs
 from tests.cli.ui.test_pages import record
+from tests.waiting import DEADLINE_S
 
 RECORD = record(step=2)
 
@@ -60,3 +64,17 @@ def test_a_command_reads_all_steps_unless_the_task_names_one(store: MemoryStore)
 def test_a_long_log_is_cut_at_a_line() -> None:
     assert log_end("a\nb\n") == "a\nb\n"
     assert log_end("first\n" + 4000 * "line\n" + "last\n").startswith("...\nline\n")
+
+
+@pytest.mark.parametrize("end", ["", "\n"])
+def test_end_of_a_very_long_last_line_is_shown(end: str) -> None:
+    progress_bar = "".join(f"\r{number} of 9999" for number in range(10_000))
+    assert log_end(progress_bar + end).endswith(f"9999 of 9999{end}")
+
+
+def test_logs_follow_the_job_to_its_next_step(store: MemoryStore, tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(questions, "FIRST_WAIT_S", DEADLINE_S)
+    with closing(questions.Questions(write_config(tmp_path))) as cache, monkeypatch.context() as m:
+        m.setattr(cache, "store", store)
+        for step in (1, 2):
+            assert {log.step for log in cache.logs(record(step=step), "").value} == {str(step)}

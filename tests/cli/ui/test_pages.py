@@ -290,3 +290,9 @@ def test_a_job_shows_its_skipped_records_and_its_labels(config: ClusterConfig) -
     assert f"step 2: the key 'be': {MARKUP}" in html.unescape(page)
     assert MARKUP not in page
     assert "<td>team=search</td>" in page
+
+
+def test_kill_dialog_says_that_written_keys_are_kept(config: ClusterConfig) -> None:
+    text = shown(Cluster(config, record(output="keys:count:")), "/jobs/wc").text
+    assert "Any keys that it has written stay in the store." in text
+    assert "None of its output" not in text

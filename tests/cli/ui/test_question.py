@@ -5,6 +5,7 @@ import threading
 from dynamo.cli.ui import questions
 from dynamo.cli.ui.questions import Answer, Question
 from dynamo.errors import Unreachable
+from mapreduce.errors import JobError
 from tests.waiting import DEADLINE_S, wait_until
 
 
@@ -85,3 +86,16 @@ def test_a_slow_answer_is_asked_for_less_often(monkeypatch) -> None:
     assert asked.answer().value == first
     now += 1.0
     assert asked.answer().value != first
+
+
+def test_removed_job_is_no_longer_shown() -> None:
+    jobs = ["wc"]
+
+    def ask() -> str:
+        if not jobs:
+            raise JobError("no job 'wc'")
+        return jobs.pop()
+
+    question = Question(ask, every_s=0.0)
+    wait_until(lambda: question.answer().is_missing, "the master's refusal")
+    assert question.answer().value is None
