@@ -195,9 +195,9 @@ def delete(
 ) -> None:
     """Delete KEY, or the file KEY if it begins with /.
 
-    Deleting a missing file is an error; deleting a missing plain key is not. `dynamo undelete`
-    restores files for keep_deleted_s of cluster.ini, unless space runs out. With -r it asks first
-    on a terminal, and the nodes log it.
+    Deleting a missing file is an error; deleting a missing plain key is not. `dynamo undelete` can
+    restore a file until `keep_deleted_s` (in cluster.ini) has passed or space runs out. With -r,
+    the command asks for confirmation on a terminal, and the nodes log the deletion.
 
     \b
     Examples:

@@ -44,5 +44,5 @@ version_option = click.option(
     is_eager=True,
     expose_value=False,
     callback=_show,
-    help="Show the version, whether the shuffle is compiled, and the numbers of the protocols.",
+    help="Show the version, whether the shuffle is compiled, and the protocol numbers.",
 )

@@ -18,7 +18,7 @@ import click
     metavar="FOLDER",
     help="Keep finished work in this shared folder, so that jobs with reuse continue next time.",
 )
-@click.option("--interface", metavar="NAME", help="The network between the hosts, such as ib0.")
+@click.option("--interface", metavar="NAME", help="The network interface to use, such as ib0.")
 def cluster(command: tuple[str, ...], keep: Path | None, interface: str | None) -> None:
     """Start a cluster, run COMMAND once, stop the cluster, and exit with the command's code.
 

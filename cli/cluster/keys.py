@@ -162,7 +162,7 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
 @click.option("--bucket", "buckets", multiple=True, metavar="BUCKET",
               help="Limit the tool NAME to this bucket. Repeatable.")  # fmt: skip
 @click.option("--role", type=click.Choice([Role.READER.value, Role.USER.value]),
-              help="With --bucket: a user may also write.  [default: reader]")  # fmt: skip
+              help="With --bucket: the role `user` can also write.  [default: reader]")  # fmt: skip
 @json_option
 @config_file_option
 def s3(
@@ -274,7 +274,7 @@ def require(over_ssh: bool, config: ClusterConfig) -> None:
 
 
 @keys_group.command(short_help="Change the servers' key.")
-@click.option("--now", is_flag=True, help="Finish immediately: the old key may be known to others.")
+@click.option("--now", is_flag=True, help="Switch at once, for example if the old key leaked.")
 @ssh_option
 @config_file_option
 def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:

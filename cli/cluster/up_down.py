@@ -52,7 +52,7 @@ def up(
     folder `log` in the cluster's data folder.
 
     Without a cluster.ini it offers to write one, as `mapreduce init` does; --init writes it without
-    a question.
+    asking.
 
     --workers N runs N workers on this machine until `mapreduce down`, distributed over its nodes.
     Call it again with another N to add workers, or to drain and stop some.

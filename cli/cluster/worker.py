@@ -46,21 +46,23 @@ def _explained(convert: Callable[[str], object]) -> Callable[[str], object]:
 )
 @click.option("--slots", type=click.IntRange(1), help="With --join: parallel tasks; default: CPUs.")
 @click.option("--cpus", type=click.IntRange(1), help="With --join: CPUs for tasks; default: all.")
-@click.option("--memory", metavar="SIZE", help="With --join: such as 64GiB; default: all.")
+@click.option(
+    "--memory", metavar="SIZE", help="With --join: memory for tasks, such as 64GiB; default: all."
+)
 @click.option("--gpus", type=click.IntRange(0), help="With --join: GPUs; default: all visible.")
 @click.option(
     "--set",
     "settings",
     metavar="KEY=VALUE",
     multiple=True,
-    help=f"With --join: a key of a worker's section: {', '.join(SETTINGS)}.",
+    help=f"With --join: a worker setting, as in cluster.ini: {', '.join(SETTINGS)}.",
 )
 @click.option(
     "--idle-exit",
     "idle_exit_s",
     metavar="SECONDS",
     type=_explained(seconds),
-    help="End after this time without a task.",
+    help="Exit after being idle for this long.",
 )
 @unread_config_option
 @ready_option

@@ -26,7 +26,7 @@ POLL_S = 0.2
 @click.argument("name", required=False)
 @click.option("--wait", is_flag=True, help="Wait until the job has ended.")
 @click.option("--details", is_flag=True,
-              help="Also name the job's keys in the store; with --wait, show all.")  # fmt: skip
+              help="Also list the job's store keys; with --wait, show all details.")  # fmt: skip
 @json_option
 @config_option
 def status(
@@ -68,7 +68,7 @@ def status(
 @click.option("--label", "labels", multiple=True, metavar="KEY[=VALUE]",
               help="Only jobs with this label; if repeated, with all of them.")  # fmt: skip
 @click.option("--limit", type=click.IntRange(1), help="Only the newest N.")
-@click.option("--all", "everything", is_flag=True, help="Also the actions that have succeeded.")
+@click.option("--all", "everything", is_flag=True, help="Include successful Dataset actions.")
 @json_option
 @config_option
 def jobs(
@@ -116,8 +116,8 @@ def _wanted_label(text: str) -> tuple[str, str | None]:
 def logs(name: str, task: str | None, follow: bool, servers: bool, config: ClusterConfig) -> None:
     """Print what the tasks of the job NAME wrote to stdout and stderr, or only TASK.
 
-    TASK is a stage, a task or an attempt: map, map-00003 or map-00003.1; 2/map-00003 is only that
-    of the second step. With --follow, Ctrl-C stops the output, not the job.
+    TASK is a stage, a task or an attempt: map, map-00003 or map-00003.1; 2/map-00003 selects that
+    task in the second step. With --follow, Ctrl-C stops the output, not the job.
 
     --servers prints what the masters and workers logged about the latest run instead, sorted by
     time; with TASK, only lines that name it.
@@ -358,7 +358,7 @@ def _matching(master: Connection, patterns: Iterable[str]) -> list[str]:
 
 @click.command()
 @click.argument("worker")
-@click.option("--undo", is_flag=True, help="Assign tasks to it again.")
+@click.option("--undo", is_flag=True, help="Assign tasks to WORKER again.")
 @click.option("--wait", is_flag=True, help="Wait until its running tasks have ended.")
 @config_option
 def drain(worker: str, undo: bool, wait: bool, config: ClusterConfig) -> None:

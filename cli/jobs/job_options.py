@@ -79,7 +79,7 @@ def flag_of(name: str) -> str:
 
 
 dry_run_option = click.option(
-    "--dry-run", is_flag=True, help="Only tell which tasks --reuse would skip, and why others run."
+    "--dry-run", is_flag=True, help="Only show which tasks --reuse would skip, and why others run."
 )
 
 
@@ -188,7 +188,7 @@ _RESOLVED_OPTIONS = (
               help="An environment variable of the tasks; without VALUE, as it is set here. "
                    "Other users can't see the value."),
     JobOption("--requirements", topic=options.NEEDS, metavar="FILE",
-              help="A requirements file of pip: each worker installs these libraries, once."),
+              help="A pip requirements file: each worker installs these libraries, once."),
 )  # fmt: skip
 """Hand-written options, whose files and variables are resolved before they enter the job spec."""
 

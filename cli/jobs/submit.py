@@ -70,8 +70,8 @@ def new_job(
     and writes lines `key TAB value`; a reducer program reads these sorted by key. Files named in
     the programs' command lines are sent with the job.
 
-    If SOURCE is an absolute path and no local file, it is taken from the store. Such a source never
-    runs on this machine, so it must have classes and no `job`.
+    If SOURCE is an absolute path but not a local file, it is taken from the store. Such a source
+    never runs on this machine, so it must have classes and no `job`.
 
     \b
     Examples:
@@ -120,7 +120,7 @@ def _suggest_upload(error: RequestError, input_path: str) -> None:
 @click.option("--wait", is_flag=True, help="Show progress until the job ends, then a summary.")
 @details_option
 @click.option("--update", is_flag=True,
-              help="Create the job again first, from its code as it is now.")  # fmt: skip
+              help="Recreate the job from its current code first.")  # fmt: skip
 @reuse_flags
 @dry_run_option
 @trust_option
@@ -141,12 +141,12 @@ def run_job(
     have changed since, the command reports that and still runs the old ones. With --update it runs
     the new ones, with the same inputs, output and options; a job that has succeeded runs again too,
     and its output is replaced when the new run succeeds. Local inputs stay as they were uploaded;
-    `submit --replace` takes the present ones.
+    `submit --replace` uploads the current files.
 
     The --reuse options apply to this run; a job that was created with --reuse always reuses.
 
-    With --wait, Ctrl-C stops waiting, and the job continues; press it again to kill the job, after
-    a question.
+    With --wait, Ctrl-C stops waiting, and the job continues; press it again to be asked whether to
+    kill the job.
 
     \b
     Examples:
@@ -272,7 +272,7 @@ def _shown(value: Any) -> str:
     "stored",
     multiple=True,
     metavar="/PATH",
-    help="Another input, which is not local: as for new_job.",
+    help="An additional input in the store or at a URL, as for new_job.",
 )
 @click.option(
     "-o",
@@ -315,7 +315,8 @@ def submit(
 
     INPUT is a local file, folder or glob, a path in the store, which begins with /, or a URL. An
     absolute path that exists both on this machine and in the store is refused. scan:PREFIX reads
-    the store's keys while they change, and keys:PREFIX a few unchanging ones in order.
+    keys in the store, which may change during the job. keys:PREFIX reads a small set of keys in
+    order; these must not change.
 
     Relative paths that SOURCE itself names as inputs are local too. SOURCE may be in the store, as
     for new_job.
@@ -325,7 +326,7 @@ def submit(
     stay until `mapreduce rm --uploads`, which deletes those that no job uses. --dry-run
     uploads them too, but creates no job.
 
-    Ctrl-C stops waiting, and the job continues; press it again to kill the job, after a question.
+    Ctrl-C stops waiting, and the job continues; press it again to be asked whether to kill the job.
 
     \b
     Examples:

@@ -48,12 +48,16 @@ CELLS: show.Cells = {
 @click.option(
     "--repair",
     is_flag=True,
-    help="Read what this backup shares with earlier ones, and write again what is damaged.",
+    help="Verify the data that is shared with earlier backups, and rewrite it if damaged.",
 )
 @click.option("--list", "lists", is_flag=True, help="Only list the backups at URL.")
 @click.option("--verify", is_flag=True, help="Only read all backups at URL, and report damage.")
 @click.option(
-    "--drop", metavar="NUMBER", type=click.IntRange(1), multiple=True, help="Only drop this backup."
+    "--drop",
+    metavar="NUMBER",
+    type=click.IntRange(1),
+    multiple=True,
+    help="Only delete this backup.",
 )
 @json_option
 @unread_config_option

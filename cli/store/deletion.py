@@ -164,10 +164,10 @@ def undelete(
 ) -> None:
     """Restore the deleted or replaced file PATH, or the deleted files of the folder PATH.
 
-    Deleted files are kept for keep_deleted_s of cluster.ini, unless space runs out. A file that is
-    now at PATH is replaced, and can be restored in turn. For a folder, the files that existed
-    together before the last delete are restored. Parts from different runs are never mixed in a
-    job's output or in a partition of a table.
+    Deleted files are kept until `keep_deleted_s` (in cluster.ini) has passed or space runs out. A
+    file that is now at PATH is replaced, and can be restored in turn. For a folder, the files that
+    existed together before the last delete are restored. Parts from different runs are never mixed
+    in a job's output or in a partition of a table.
 
     \b
     Examples:

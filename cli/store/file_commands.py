@@ -63,9 +63,9 @@ def _arguments(sources: Iterable[str], target: str) -> tuple[Any, Any]:
 def mv(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterConfig) -> None:
     """Move or rename files and folders in the store. Their contents are not copied.
 
-    SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. With a / at its
-    end, SOURCE stands for what it contains: that continues a move that was interrupted. Files at
-    the target are replaced; `dynamo undelete` restores them.
+    SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. If SOURCE ends with
+    /, the folder's contents are moved; use this to resume an interrupted move. Files at the target
+    are replaced; `dynamo undelete` restores them.
 
     \b
     Examples:
@@ -88,8 +88,8 @@ def cp(
 ) -> None:
     """Copy files in the store. A copy takes no space: it shares the contents of its source.
 
-    SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. With a / at its
-    end, SOURCE stands for what it contains. Files at the target are replaced; `dynamo undelete`
+    SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. If SOURCE ends with
+    /, the folder's contents are copied. Files at the target are replaced; `dynamo undelete`
     restores them.
 
     \b

@@ -31,7 +31,7 @@ CELLS: show.Cells = {
 @click.option("--owner", metavar="NAME", help="Set the owner; '' removes it.")
 @click.option("--allow", multiple=True, metavar="NAME", help="Add a writer; can be repeated.")
 @click.option("--deny", multiple=True, metavar="NAME", help="Remove a writer; can be repeated.")
-@click.option("--quota", metavar="SIZE", help="Such as 500GB or 2TiB; none for no quota.")
+@click.option("--quota", metavar="SIZE", help="A size such as 500GB or 2TiB, or `none`.")
 @click.option("--clear", is_flag=True, help="Remove the owner, the writers and the quota first.")
 @json_option
 @config_option

@@ -21,7 +21,7 @@ LISTING_TIMEOUT_S = 2.0
 
 @click.command("give-up", cls=DashedValues)
 @click.argument("key", required=False)
-@click.option("--partitions", is_flag=True, help="Give up what lost disks had, in place of a KEY.")
+@click.option("--partitions", is_flag=True, help="Accept the loss of data on lost disks. Omit KEY.")
 @click.option("--yes", is_flag=True, help="Confirm that the lost disks will not come back.")
 @config_option
 def give_up(key: str | None, partitions: bool, yes: bool, config: ClusterConfig) -> None:
@@ -98,7 +98,7 @@ def _losses(unknown: Mapping[int, list[str]], ring: Ring) -> Iterator[str]:
     if without_replica:
         share = without_replica / len(ring.owners)
         yield (
-            f"  {without_replica} with no intact replica: what these disks had of them is lost, "
+            f"  {without_replica} with no intact replica: their data on these disks is lost, "
             f"up to {share:.0%} of all keys and of the chunks of files"
         )
     if with_replica := len(unknown) - without_replica:

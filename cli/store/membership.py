@@ -49,7 +49,7 @@ def join(node: str, config: ClusterConfig) -> None:
 @click.argument("node")
 @config_file_option
 def leave(node: str, config: ClusterConfig) -> None:
-    """Plan that the member NODE hands its data to the others and leaves the cluster.
+    """Plan for NODE to hand its data to the other members and leave the cluster.
 
     Keep it running until `dynamo transfers` says that it may be stopped.
 
@@ -65,7 +65,7 @@ def leave(node: str, config: ClusterConfig) -> None:
 @click.argument("by")
 @config_file_option
 def replace(node: str, by: str, config: ClusterConfig) -> None:
-    """Plan that BY, which is running, replaces the member NODE and takes over its partitions.
+    """Plan to replace the member NODE with the running node BY, which takes its partitions.
 
     This moves less data than a leave and a join. If NODE is lost, use `dynamo remove` and
     `dynamo join` instead.
@@ -102,7 +102,7 @@ def remove(node: str, yes: bool, config: ClusterConfig) -> None:
 
 
 @click.command()
-@click.option("--clear", is_flag=True, help="Discard the planned changes of members.")
+@click.option("--clear", is_flag=True, help="Discard the planned membership changes.")
 @json_option
 @config_file_option
 def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
@@ -156,7 +156,7 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
 )
 @config_file_option
 def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
-    """Start the planned changes; with the name of a PLAN only if that is still the current plan.
+    """Start the planned changes. If you name a PLAN, it must still be the current plan.
 
     Returns when all members know of the change. `dynamo transfers` shows its progress. The cluster
     serves reads and writes during the change.

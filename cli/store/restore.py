@@ -43,7 +43,7 @@ MAX_LISTED = 5
     "number",
     metavar="NUMBER",
     type=click.IntRange(1),
-    help="Which backup; default: the latest.",
+    help="The backup to restore; default: the latest.",
 )
 @click.option(
     "--prefix",
@@ -55,8 +55,12 @@ MAX_LISTED = 5
 @click.option(
     "--overwrite", is_flag=True, help="Replace keys, files, jobs and outputs that differ."
 )
-@click.option("--keep-existing", is_flag=True, help="Keep what differs, and restore the rest.")
-@click.option("--skip-damaged", is_flag=True, help="Restore what is intact of a damaged backup.")
+@click.option(
+    "--keep-existing",
+    is_flag=True,
+    help="Keep the cluster's data where it differs from the backup.",
+)
+@click.option("--skip-damaged", is_flag=True, help="Restore the intact parts of a damaged backup.")
 @click.option("--ignore-space", is_flag=True, help="Begin even if the disks seem too small.")
 @click.option("--dry-run", is_flag=True, help="Check and compare; write nothing.")
 @json_option

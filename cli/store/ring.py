@@ -67,9 +67,9 @@ def explain(key: str, as_json: bool, config: ClusterConfig) -> None:
     The command reads each replica separately and repairs nothing. It also lists the hints that
     other nodes hold for KEY. A replica is behind if it was down, unreachable or slow during a
     write, or if the write asked for fewer replicas. Copies are concurrent if their writers did not
-    know of each other. A dot such as n1-2f-1:3 names one write: the actor that counted it, and its
-    count. The context of a copy has the highest count it knows of each actor. A key that begins
-    with / has the manifest of a file.
+    know of each other. A dot such as n1-2f-1:3 identifies one write by its actor (the coordinating
+    node) and a counter. A copy's context lists the highest counter that the copy has seen from each
+    actor. If KEY begins with /, its value is a file's manifest.
 
     \b
     Examples:

@@ -101,9 +101,9 @@ def stats(node: str | None, watch: bool, as_json: bool, config: ClusterConfig) -
 
     Latencies are of client requests in the last minute, from arrival at the node until the reply
     was ready. "commit ms" and "writes each" show the median and the 99th percentile of the duration
-    and size of commits to disk. Memory is without mapped files. A line below the tables names each
-    node on which bulk work yields to an application; its waits are not in the latencies. With
-    --watch --json, prints a line of JSON each second.
+    and size of commits to disk. Memory excludes memory-mapped files. A line below the tables names
+    each node that delays bulk work in favour of an application; the latencies exclude these delays.
+    With --watch --json, prints a line of JSON each second.
 
     \b
     Examples:

@@ -22,7 +22,7 @@ PACKAGES = ("jinja2", "starlette", "uvicorn")
 @click.option(
     "--url",
     metavar="URL",
-    help="Where browsers reach it through a proxy; default: `ui_url` in cluster.ini.",
+    help="The dashboard's public URL behind a proxy; default: `ui_url` in cluster.ini.",
 )
 @ready_option
 @config_file_option

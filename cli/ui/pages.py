@@ -167,7 +167,7 @@ class Pages:
         """Kill, pause, resume or start a job, and show it."""
         form = parse_qs((await request.body()).decode(errors="replace"))
         if form.get("form_token") != [request.state.form_token]:
-            return self._message(request, "This form is old", "Load the page again.", 403)
+            return self._message(request, "This form has expired", "Load the page again.", 403)
         name = request.path_params["name"]
         action = request.path_params["action"]
         if action not in ACTIONS:
@@ -176,7 +176,7 @@ class Pages:
         try:
             await run_in_threadpool(getattr(self._ask.master, ACTIONS[action]), name)
         except DynamoError as refused:
-            return self._message(request, f"Nothing was done to {name}", str(refused), 409)
+            return self._message(request, f"Could not {action} {name}", str(refused), 409)
         self._ask.changed(name)
         return RedirectResponse(f"/jobs/{quote(name, safe='')}", 303)
 

@@ -45,7 +45,7 @@ def preview(name: str, content: bytes, size_bytes: int) -> Preview:
     is_whole = len(content) == size_bytes
     text = _decoded(content)
     if text is None:
-        return Preview(note="These are not text, so they are not shown.")
+        return Preview(note="Binary data has no preview.")
     if not is_whole:
         text = text[: text.rfind("\n") + 1] or text
     if name.endswith(".json") and is_whole:

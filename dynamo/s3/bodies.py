@@ -97,7 +97,7 @@ class Body:
             pass
         trailer = self._checked_trailer(size_bytes)
         if self._sha256 and self._sha256 != sha256.hexdigest():
-            raise S3Error("XAmzContentSHA256Mismatch", f"the body does not have its {PAYLOAD}")
+            raise S3Error("XAmzContentSHA256Mismatch", f"the body does not match {PAYLOAD}")
         if sent_md5 := self._headers.get("content-md5"):
             checksums.check("Content-MD5", sent_md5, checksums.text_of(self.md5))
         for name, sent in (*self.checksums.items(), *trailer.items()):

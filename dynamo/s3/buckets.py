@@ -97,7 +97,7 @@ def create(call: Call) -> Steps[Reply]:
     if is_new and not _is_valid(bucket):
         raise S3Error(
             "InvalidBucketName",
-            f"{bucket!r} can't name a new bucket: use 3 to 63 small letters, digits, '-' and '.'",
+            f"{bucket!r} is not a bucket name: use 3 to 63 lowercase letters, digits, '-' and '.'",
         )
     if is_new:
         mark(call.store, bucket)

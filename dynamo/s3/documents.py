@@ -104,7 +104,7 @@ def receive(body: Body) -> Steps[bytes]:
     def write(block: bytes) -> None:
         data.extend(block)
         if len(data) > LIMIT_BYTES:
-            raise S3Error("MaxMessageLengthExceeded", f"XML may have {LIMIT_BYTES:,} bytes")
+            raise S3Error("MaxMessageLengthExceeded", f"XML is limited to {LIMIT_BYTES:,} bytes")
 
     yield from body.receive(write)
     return bytes(data)

@@ -65,9 +65,9 @@ class Gateway:
         except ValueError:
             raise S3Error("InvalidURI", "the header Host is invalid") from None
         if host.endswith((f".{self._host}", ".localhost")):
-            raise not_implemented("buckets in the name of the host: choose the path style")
+            raise not_implemented("bucket names in the host name: use path-style URLs")
         if self._is_local and host != "localhost" and not addresses.ip_of(host):
-            raise S3Error("AccessDenied", f"this cluster has no keys: call it as {self._host}")
+            raise S3Error("AccessDenied", f"this cluster has no keys: use the host {self._host}")
 
 
 def _without_signature(request: Request) -> Request:

@@ -110,5 +110,5 @@ def header_of(name: str, text: str) -> tuple[str, str]:
 
 def whole_number(text: str, what: str) -> int:
     if not re.fullmatch(r"[0-9]{1,19}", text):
-        raise S3Error("InvalidArgument", f"{what} must be a whole number from 0, not {text!r}")
+        raise S3Error("InvalidArgument", f"{what} must be a non-negative integer, not {text!r}")
     return int(text)

@@ -29,7 +29,7 @@ def writable_path(bucket: str, key: str) -> str:
     if path := path_of(bucket, key):
         return path
     if not _fits(f"/{bucket}/{key}{MARKER * key.endswith('/')}"):
-        raise S3Error("KeyTooLongError", f"/BUCKET/KEY may have {KEY_LIMIT_BYTES:,} bytes")
+        raise S3Error("KeyTooLongError", f"/BUCKET/KEY is limited to {KEY_LIMIT_BYTES:,} bytes")
     raise S3Error(
         "InvalidArgument",
         f"{key!r} can't name a file in the store: no part between slashes may be empty, '.', '..' "

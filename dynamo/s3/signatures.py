@@ -127,8 +127,8 @@ def _claim_from_header(request: Request, header: str, now: float) -> Claim:
     if abs(at - now) > SKEW_S:
         raise S3Error(
             "RequestTimeTooSkewed",
-            f"the request's time differs from the gateway's by {at - now:,.0f} s, and may by "
-            f"{SKEW_S}; set the clocks",
+            f"the request's time differs from the gateway's by {at - now:,.0f} s; the limit is "
+            f"{SKEW_S} s, so synchronize the clocks",
         )
     if PAYLOAD not in headers:
         raise S3Error("InvalidRequest", f"the request lacks the header {PAYLOAD}")

@@ -25,7 +25,7 @@ The gateway then answers 503. The client's retry may fail with 412 because of it
 def condition_of(headers: Mapping[str, str]) -> Iterator[Condition | None]:
     """Yield the request's write condition or None, and turn `Unmet` into the matching S3 error."""
     if headers.get(NONE_MATCH, "*").strip() != "*":
-        raise not_implemented("a write with another If-None-Match than *")
+        raise not_implemented("writes with an If-None-Match value other than *")
     condition = Condition(lambda file: _refusal(headers, file) is None, PATIENCE_S)
     try:
         yield condition if headers.keys() & HEADERS else None

@@ -46,7 +46,7 @@ from mapreduce.terminal import safe_text
     default=30,
     show_default=True,
     metavar="SECONDS",
-    help="How long a worker's tasks may take to end. Then they start again elsewhere.",
+    help="How long to wait for a worker's tasks before restarting them elsewhere.",
 )
 @click.option(
     "--timeout",
