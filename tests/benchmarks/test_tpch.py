@@ -6,7 +6,9 @@ import pytest
 
 from benchmarks import questions_data, tpch
 from mapreduce import Cluster
+from mapreduce.dataset.plan import filtered_joins, sizes
 
+SCALE = 0.02
 IN_CI = (1, 13, 21)
 """Sums of decimals; an outer join; and count_distinct with several joins."""
 QUERIES = [
@@ -18,12 +20,15 @@ QUERIES = [
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tpch")
-    questions_data.write_tpch(folder, 0.02, for_pandas=False)
+    questions_data.write_tpch(folder, SCALE, for_pandas=False)
     return folder
 
 
 @pytest.mark.parametrize("number", QUERIES)
-def test_our_answer_is_that_of_duckdb(number, folder, common_cluster, capsys):
+def test_our_answer_is_that_of_duckdb(number, folder, common_cluster, capsys, monkeypatch):
+    # Scale the thresholds with the data, so that the joins use the same methods as at full size.
+    monkeypatch.setattr(sizes, "SMALL_BYTES", int(sizes.SMALL_BYTES * SCALE))
+    monkeypatch.setattr(filtered_joins, "MIN_LARGE_BYTES", filtered_joins.MIN_LARGE_BYTES * SCALE)
     expected = tpch.duckdb_answer(number, folder)
     assert expected
     assert tpch.agree(tpch.our_answer(number, folder, processes=2), expected)

@@ -8,7 +8,7 @@ The stream has Arrow's IPC format. Its metadata has the table's size and shape a
 import ast
 import contextlib
 import functools
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
@@ -41,36 +41,40 @@ nulls = pyarrow.nulls
 # From the tables of files and of functions -------------------------------------------------------
 
 
-def rows_in(table: Any, *, in_pandas: bool) -> ItemTable:
+def rows_in(table: Any, *, in_pandas: bool, encoded: Collection[str] = ()) -> ItemTable:
     """Convert an Arrow table or record batch to an `ItemTable` of rows, or raise `NeedsRows`.
 
-    `in_pandas` is True if the action has times="pandas".
+    `in_pandas` is True if the action has times="pandas". For `encoded`, see `Wanted.encoded`.
     """
     names = table.schema.names
     if len(set(names)) != len(names) or not names:
         raise NeedsRows
-    row = carried_row(dict(zip(names, table.columns)), in_pandas=in_pandas)
+    row = carried_row(dict(zip(names, table.columns)), in_pandas=in_pandas, encoded=encoded)
     return ItemTable.of(row, table.num_rows)
 
 
-def carried_row(named: Mapping[str, Any], *, in_pandas: bool) -> dict[str, Column]:
+def carried_row(
+    named: Mapping[str, Any], *, in_pandas: bool, encoded: Collection[str] = ()
+) -> dict[str, Column]:
     row = {}
     for name, column in named.items():
         if in_pandas and columns.has_times(column.type):
             raise NeedsRows(f'the column {name!r} has times, and the action has times="pandas"')
-        row[name] = carried(name, column)
+        row[name] = carried(name, column, keeps_type=name in encoded)
     return row
 
 
-def carried(name: str, column: Any) -> Column:
+def carried(name: str, column: Any, *, keeps_type: bool = False) -> Column:
     """Normalize a column to one plain array that all kernels accept, decoding categories.
 
     Raises `NeedsRows` unless every value converts exactly to a Python object.
     """
+    if type(column) is pyarrow.NullArray:
+        return column
     try:
         if _is_refused(column.type):
             raise NeedsRows(f"the column {name!r} has the type {column.type}")
-        kind = canonical(column.type)
+        kind = column.type if keeps_type else canonical(column.type)
         if isinstance(column, pyarrow.ChunkedArray):
             chunks = [cast(chunk, kind) for chunk in column.chunks]
             column = chunks[0] if len(chunks) == 1 else pyarrow.concat_arrays(chunks)
@@ -81,6 +85,10 @@ def carried(name: str, column: Any) -> Column:
     if not all(map(columns.is_exact, columns.times_in(column))):
         raise has_time_strings(name)
     return column
+
+
+def decoded(column: Column) -> Column:
+    return column.dictionary_decode() if types.is_dictionary(column.type) else column
 
 
 def has_time_strings(name: str) -> NeedsRows:

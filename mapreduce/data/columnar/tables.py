@@ -26,7 +26,10 @@ DECODED_ITEMS = 4096
 """The maximum number of a table's items that are converted to Python objects at a time."""
 
 Column = Any
-"""A `pyarrow.Array` that `arrays.carried` has accepted."""
+"""A `pyarrow.Array` that `arrays.carried` has accepted.
+
+Only the keys on their way from a file to an aggregation can be dictionary arrays.
+"""
 Layout = Any
 """The structure of a table's items: a `Column`, `Same`, `Made`, or a tuple or dict of these."""
 Shape = Any
@@ -97,7 +100,9 @@ class ItemTable:
     @functools.cached_property
     def size_bytes(self) -> int:
         """The columns' size; at least a byte per item, so that budgets limit any table."""
-        return max(self.size, sum(int(column.nbytes) for column in self.columns))
+        # `nbytes` is slow even for blank columns, which have no buffers.
+        filled = (column for column in self.columns if column.get_total_buffer_size())
+        return max(self.size, sum(int(column.nbytes) for column in filled))
 
     @property
     def object_bytes(self) -> int:

@@ -87,7 +87,12 @@ def take(columns: Sequence[Column], places: Vector) -> list[Column]:
     """Select the values at the indexes `places` from each column. Index -1 gives null."""
     places = numpy.asarray(places, "int64")
     indices = column_of(places, places >= 0)
-    return [pyarrow.compute.take(column, indices, boundscheck=False) for column in columns]
+    return [
+        pyarrow.nulls(len(places))
+        if type(column) is pyarrow.NullArray
+        else pyarrow.compute.take(column, indices, boundscheck=False)
+        for column in columns
+    ]
 
 
 # Sizes -------------------------------------------------------------------------------------------

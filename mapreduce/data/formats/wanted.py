@@ -45,6 +45,8 @@ class Wanted(NamedTuple):
     """True if CSV and TSV should also be parsed into tables; see `item_tables.are_worthwhile`."""
     note: Callable[[Iterable[str]], None] = _ignore
     """A callback that receives the reasons why a reader returns rows despite `as_tables`."""
+    encoded: tuple[str, ...] = ()
+    """The fields that the mapper only groups by, and so accepts as dictionary arrays."""
 
     def includes(self, name: str) -> bool:
         if self.names is None:

@@ -7,7 +7,7 @@ from typing import cast
 
 from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
-from mapreduce.data.formats.wanted import ALL, Wanted
+from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.dataset.base import string_order
 from mapreduce.dataset.base.fields import names_in
 from mapreduce.dataset.base.operations import (
@@ -19,6 +19,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.base.records import Pairs, Values
 from mapreduce.dataset.plan import column_flow, gates, table_path
 from mapreduce.dataset.shuffles import key_kinds
+from mapreduce.dataset.shuffles.aggregation import PartialRows
 from mapreduce.dataset.shuffles.joins import LookupJoin
 from mapreduce.dataset.shuffles.key_filters import ToBitmaps
 from mapreduce.dataset.shuffles.portions import ToPortions
@@ -28,6 +29,7 @@ from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.inferred_types import Inferred
 from mapreduce.dataset.verbs.keying import KeyBy
+from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.usercode import current
 from mapreduce.engine.usercode.calling import OwnFactory, OwnMethod
@@ -150,8 +152,7 @@ def chains_of(step: Step) -> tuple[list[Chain], Chain | None]:
 
 def portion_records(step: Step) -> int:
     """Return the number of items per portion that a step writes, or 0 if it writes none."""
-    mappers, reducer = chains_of(step)
-    operations = (op for chain in ([reducer] if reducer else mappers) for op in chain.operations)
+    operations = (op for chain in _last_chains(step) for op in chain.operations)
     return next((op.per_task for op in operations if isinstance(op, ToPortions)), 0)
 
 
@@ -162,6 +163,22 @@ def is_second_pass(step: Step) -> bool:
 
 def builds_key_filter(step: Step) -> bool:
     return any(isinstance(operation, ToBitmaps) for operation in chains_of(step)[0][0].operations)
+
+
+def has_light_maps(step: Step) -> bool:
+    """Return whether a step's mappers only run kernels on tables, and feed a hash shuffle."""
+    mappers, reducer = chains_of(step)
+    if reducer is None or step.total_order or step.combiner is not None:
+        return False
+    earlier = (source.path for source in inputs_in(step.inputs) if isinstance(source.path, Step))
+    writers = [chain for writer in earlier for chain in _last_chains(writer)]
+    operations = (op for chain in (*mappers, *writers) for op in chain.operations)
+    return all(map(table_path.is_pure_kernel, operations))
+
+
+def _last_chains(step: Step) -> list[Chain]:
+    mappers, reducer = chains_of(step)
+    return [reducer] if reducer else mappers
 
 
 def _run(
@@ -214,7 +231,18 @@ def _wanted(operations: Sequence[Operation], wanted: Wanted, as_tables: bool) ->
         return Wanted(as_tables=as_tables)
     for operation in reversed(operations[1:]):
         wanted = operation.wanted(wanted)
-    return wanted._replace(as_tables=as_tables)
+    return wanted._replace(as_tables=as_tables, encoded=_only_grouped(operations))
+
+
+def _only_grouped(operations: Sequence[Operation]) -> tuple[str, ...]:
+    """Return the fields that pass untouched from a task's reader to the key of an aggregation."""
+    match operations:
+        case [_, *between, PartialRows() as last] if all(isinstance(o, UsesSql) for o in between):
+            used = functools.reduce(
+                Wanted.plus, (o.wanted(ONLY_NAMES) for o in between), ONLY_NAMES
+            )
+            return tuple(name for name in last.only_grouped if not used.includes(name))
+    return ()
 
 
 def _wanted_for_keys(operations: Sequence[Operation]) -> Wanted:

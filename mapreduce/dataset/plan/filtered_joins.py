@@ -13,12 +13,9 @@ from dynamo.store import Store
 from mapreduce.api import Input, Result, Step
 from mapreduce.data.locations import is_open_file, source_of
 from mapreduce.dataset.base.operations import Operation
-from mapreduce.dataset.base.records import RejectInvalid
 from mapreduce.dataset.plan import sizes, sources, table_path
 from mapreduce.dataset.plan.nodes import Apply, Join, Node, Source, Union, in_order
 from mapreduce.dataset.shuffles.joins import WithMatch
-from mapreduce.dataset.verbs.conditions import Where
-from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.sql_verbs import SqlFilter
 
 OPTION = "_key_sides"
@@ -102,7 +99,8 @@ def _mapped_sources(last: Node, broadcasts: Mapping[Join, int | None]) -> list[S
 
 def can_read_twice(origin: object, operations: Sequence[Operation]) -> bool:
     """Return whether a second step would compute the same items, and have no other effect."""
-    return isinstance(origin, Input) and _is_versioned(origin) and all(map(_is_pure, operations))
+    is_versioned = isinstance(origin, Input) and _is_versioned(origin)
+    return is_versioned and all(map(table_path.is_pure_kernel, operations))
 
 
 def _is_versioned(job_input: Input) -> bool:
@@ -117,12 +115,3 @@ def _is_versioned(job_input: Input) -> bool:
     path = origin.output if isinstance(origin, Result) else str(origin)
     is_plain = source_of("store", path) == "store" and not is_open_file(path)
     return is_plain or path.startswith(_VERSIONED_URLS)
-
-
-def _is_pure(operation: Operation) -> bool:
-    if isinstance(operation, RejectInvalid) or (isinstance(operation, Typed) and operation.rejects):
-        return False
-    if isinstance(operation, Where):  # a pyarrow expression may call `random` or a user's function
-        return False
-    varies = operation.may_change or operation.depends_on_split or operation.stops_early
-    return table_path.keeps_tables(operation) and not varies

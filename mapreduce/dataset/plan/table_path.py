@@ -11,12 +11,24 @@ from mapreduce.dataset.base.operations import (
     OnTables,
     Operation,
 )
+from mapreduce.dataset.base.records import RejectInvalid
 from mapreduce.dataset.verbs.batches import MapTables, ToRows
+from mapreduce.dataset.verbs.conditions import Where
 from mapreduce.dataset.verbs.field_types import Typed
 
 
 def keeps_tables(operation: Operation) -> bool:
     return operation.on_tables is not OnTables.MAKES_ROWS
+
+
+def is_pure_kernel(operation: Operation) -> bool:
+    """Return whether an operation runs on tables, without user code, rejects or randomness."""
+    if isinstance(operation, RejectInvalid) or (isinstance(operation, Typed) and operation.rejects):
+        return False
+    if isinstance(operation, Where):  # a pyarrow expression may call `random` or a user's function
+        return False
+    varies = operation.may_change or operation.depends_on_split or operation.stops_early
+    return keeps_tables(operation) and not varies
 
 
 def gains_from_tables(operations: Sequence[Operation]) -> bool:

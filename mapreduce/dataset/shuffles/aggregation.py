@@ -247,7 +247,14 @@ class PartialRows(MakesKeys):
             with _about_column(field):
                 column = None if field is None else row[field]
                 partials.append(columnar.folds.FOLDS[fold].partial(column, groups))
-        return ItemTable.of((groups.keys.layout[: len(keys)], tuple(partials)), groups.count)
+        key = tuple(map(columnar.arrays.decoded, groups.keys.layout[: len(keys)]))
+        return ItemTable.of((key, tuple(partials)), groups.count)
+
+    @property
+    def only_grouped(self) -> list[str]:
+        """The key fields from which no result is computed."""
+        keys, results = self._fields()
+        return [name for name in keys if name not in dict(results)]
 
     def _fields(self) -> tuple[list[str], list[tuple[str | None, str]]]:
         """Return the key's field names, and each result's input field and aggregate name."""

@@ -43,7 +43,7 @@ HARMLESS = {
 IN_CODE = {"name", "code", "files", "modules", "python"}
 IN_CODE.update(options.names(options.StepOptions, is_code=True))
 """The fields that the code's fingerprint covers, as far as a task can reach them."""
-OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files"}
+OF_SPLITS = {"split_bytes", "least_split_bytes", "task_per_file", "combine_files", "has_light_maps"}
 """The options that affect a task only by changing its split."""
 _APART = {
     *("inputs", "steps", "reads", "params", "env", "memory_bytes", "depends_on"),

@@ -1,7 +1,7 @@
 """Reads Parquet files. `mapreduce.data.formats.parquet` describes the format."""
 
 import functools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
 
@@ -69,9 +69,10 @@ class ReadParquet(ReadFormat):
 
         With `wanted.keeps_names`, columns that are not wanted are filled with None, not read.
         """
+        import mapreduce.data.formats.parquet.encoded_strings as encoded_strings
         from mapreduce.data.formats.parquet.times import check_zones, text_columns
 
-        file, selection = self._opened(part, reader, wanted, as_tables=False)
+        file, selection, reopen = self._opened(part, reader, wanted, as_tables=False)
         if file.metadata.num_rows and not any(groups_in(file, part)):
             # No row group begins in this slice. Return early, because deciding how to
             # represent times may read many pages.
@@ -87,7 +88,15 @@ class ReadParquet(ReadFormat):
         if known and not file.metadata.num_rows:
             yield Batch([]).with_types(known)
         as_tables = wanted.as_tables and not self.pairs
-        for rows, batch in _batches(file, part, selection, as_tables=as_tables):
+        decode = None
+        if as_tables and wanted.encoded:
+            with explained(part):
+                groups = [group for group, _ in groups_in(file, part)]
+                if keys := encoded_strings.choose(file, groups, wanted.encoded):
+                    file = reopen(read_dictionary=list(keys))
+                    decode = functools.partial(encoded_strings.decode_long, chosen=keys)
+            wanted = wanted._replace(encoded=tuple(keys))
+        for rows, batch in _batches(file, part, selection, as_tables=as_tables, decode=decode):
             own_types = known and types.known(batch)
             if as_tables:
                 for records in self._items(part, batch, texts, rows, wanted):
@@ -99,7 +108,7 @@ class ReadParquet(ReadFormat):
         """Read a slice as Arrow tables, limited to the option `columns` if that is set."""
         import pyarrow
 
-        file, selection = self._opened(part, reader, as_tables=True)
+        file, selection, _ = self._opened(part, reader, as_tables=True)
         with explained(part):
             types = self._file_types(file, selection, set())
         for rows, batch in _batches(file, part, selection, as_tables=True):
@@ -112,7 +121,8 @@ class ReadParquet(ReadFormat):
         With times=text, columns that contain times have the null type, which leaves their
         type open. Naive timestamps that stand for UTC have the marker zone `NAIVE_UTC`.
         """
-        return self._row_type(*self._opened(part, reader, as_tables=False))
+        file, selection, _ = self._opened(part, reader, as_tables=False)
+        return self._row_type(file, selection)
 
     def _row_type(self, file: Any, selection: "_Selection") -> Any:
         import pyarrow
@@ -138,8 +148,10 @@ class ReadParquet(ReadFormat):
 
     def _opened(
         self, part: Slice, reader: Reader, wanted: Wanted = ALL, *, as_tables: bool
-    ) -> tuple[Any, "_Selection"]:
+    ) -> tuple[Any, "_Selection", Callable[..., Any]]:
         """Open the slice's `ParquetFile`, and return it with the selection of columns.
+
+        The third result is a function that opens the file again, with further options.
 
         INT96 timestamps, which Spark and Hive write, are read as nanoseconds unless a
         selected value is out of that range. They are then read as microseconds, because
@@ -154,13 +166,19 @@ class ReadParquet(ReadFormat):
             metadata = ParquetFile(source()).metadata
             options = {"metadata": metadata, "page_checksum_verification": True}
             options |= _buffering(part, metadata)
-            file = ParquetFile(source(), coerce_int96_timestamp_unit="us", **options)
+            options["coerce_int96_timestamp_unit"] = "us"
+
+            def open_file(**further: Any) -> Any:
+                return ParquetFile(source(), **options, **further)
+
+            file = open_file()
             selection = self._selection(part, file.schema_arrow.names, as_tables=as_tables)
             if wanted.keeps_names and not self.pairs:
                 selection = selection.with_blanks(file.schema_arrow.names, wanted)
             if has_int96_for_nanoseconds(file, selection.stored):
-                file = ParquetFile(source(), **options)
-            return file, selection._replace(in_utc=in_utc(file))
+                del options["coerce_int96_timestamp_unit"]
+                file = open_file()
+            return file, selection._replace(in_utc=in_utc(file)), open_file
 
     def _items(
         self, part: Slice, batch: Any, texts: set[str], rows: range, wanted: Wanted
@@ -171,7 +189,8 @@ class ReadParquet(ReadFormat):
         try:
             if texts:
                 raise columnar.arrays.has_time_strings(min(texts))
-            table = columnar.arrays.rows_in(batch, in_pandas=self.times == "pandas")
+            in_pandas = self.times == "pandas"
+            table = columnar.arrays.rows_in(batch, in_pandas=in_pandas, encoded=wanted.encoded)
         except NeedsRows as reason:
             wanted.note(reason.args)
             size = min(BATCH_ROWS, fitting(len(rows), object_bytes(batch)))
@@ -249,11 +268,13 @@ def _buffering(part: Slice, metadata: Any) -> dict[str, Any]:
     """Return pyarrow options that stream very large row groups instead of prefetching them.
 
     By default pyarrow fetches a whole row group at once. That needs the fewest requests, but
-    a row group may be gigabytes in size.
+    a row group may be gigabytes in size. For local files, fewer requests save nothing.
     """
     chunks = max(1, metadata.num_row_groups * metadata.num_columns)
     is_large = part.file_bytes / chunks > 2 * BUFFER_BYTES
-    return {"buffer_size": BUFFER_BYTES, "pre_buffer": False} if is_large else {}
+    if is_large:
+        return {"buffer_size": BUFFER_BYTES, "pre_buffer": False}
+    return {"pre_buffer": False} if part.source == "local" else {}
 
 
 def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
@@ -274,12 +295,17 @@ def _chosen(part: Slice, names: list[str], columns: str) -> list[str] | None:
 
 
 def _batches(
-    file: Any, part: Slice, selection: _Selection, *, as_tables: bool
+    file: Any,
+    part: Slice,
+    selection: _Selection,
+    *,
+    as_tables: bool,
+    decode: Callable[[Any], Any] | None = None,
 ) -> Iterator[tuple[range, Any]]:
     """Yield (range of row numbers, record batch) for the row groups of a slice."""
     from mapreduce.data.formats.parquet.row_groups import RowGroups  # pyarrow is optional
 
-    row_groups = RowGroups(file, selection.stored, as_tables=as_tables)
+    row_groups = RowGroups(file, selection.stored, as_tables=as_tables, decode=decode)
     for group, numbers in groups_in(file, part):
         number = numbers.start
         rows = _table_rows(file.metadata.row_group(group)) if as_tables else BATCH_ROWS

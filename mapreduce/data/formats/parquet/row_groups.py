@@ -4,7 +4,7 @@ The footer records only the encoded size of a row group, in which a picture shar
 thousand rows is counted once. So rows are measured while they are read, starting with a few.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import pyarrow
@@ -23,9 +23,18 @@ class RowGroups:
     """Reads the columns `names` (None for all) of a `ParquetFile` within a memory budget.
 
     `as_tables` is False if the rows will become Python objects, which are measured differently.
+    `decode` is applied to each record batch before it is measured.
     """
 
-    def __init__(self, file: Any, names: Sequence[str] | None, *, as_tables: bool) -> None:
+    def __init__(
+        self,
+        file: Any,
+        names: Sequence[str] | None,
+        *,
+        as_tables: bool,
+        decode: Callable[[Any], Any] | None = None,
+    ) -> None:
+        self._decode = decode
         self._file = file
         self._names = names
         self._measure = decoded_bytes if as_tables else object_bytes
@@ -41,7 +50,10 @@ class RowGroups:
             return
         pending: list[Any] = []
         rows = size_bytes = 0
-        for read in self._file.iter_batches(min(count, self._next_rows), [group], self._names):
+        first_rows = min(count, self._next_rows)
+        use_threads = pyarrow.cpu_count() > 1  # handing the work to a single thread only costs time
+        reads = self._file.iter_batches(first_rows, [group], self._names, use_threads=use_threads)
+        for read in map(self._decode, reads) if self._decode else reads:
             pending.append(read)
             rows = rows + read.num_rows
             size_bytes = size_bytes + self._measure_read(read)
@@ -66,6 +78,8 @@ class RowGroups:
 
 def _joined(batches: list[Any]) -> list[Any]:
     if len(batches) < 2 or not batches[0].num_columns:
+        return batches
+    if any(batch.schema != batches[0].schema for batch in batches):  # only some were decoded
         return batches
     joined: list[Any] = pyarrow.Table.from_batches(batches).combine_chunks().to_batches()
     return joined
