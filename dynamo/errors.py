@@ -24,7 +24,9 @@ programs need not parse the text.
     └── NodeFailed        a node can't serve: its port is in use, or its disk fails
 """
 
+import copyreg
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 import msgspec
 
@@ -58,6 +60,12 @@ UNDECODABLE = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 
 class DynamoError(Exception):
     """Base class of all errors of the store."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # By default, unpickling passes the message to `__init__`, but many subclasses take other
+        # arguments. A `multiprocessing.Pool` hangs if it can't unpickle a worker's error.
+        create = copyreg.__newobj__  # type: ignore[attr-defined]
+        return create, (type(self),), {**vars(self), "args": self.args}
 
 
 class RequestError(DynamoError, ValueError):
