@@ -432,7 +432,12 @@ class Store:
         """
         check_resolver(resolver)
         originals = _distinct_keys("multi_get", keys)
-        readings = self._read_many([*originals], ReadOptions(n, r, timeout_s))
+        try:
+            readings = self._read_many([*originals], ReadOptions(n, r, timeout_s))
+        except BatchFailed as error:
+            done = cast(Mapping[str, Reading], error.done)
+            error.done = {key: resolved(reading, resolver) for key, reading in done.items()}
+            raise
         return {originals[key]: resolved(reading, resolver) for key, reading in readings.items()}
 
     def multi_get_versions(
@@ -947,11 +952,12 @@ class MemoryStore(Store):
             self._check_condition(key, copy, options, now)
             actor = self._actor(copy, options.ephemeral, value)
             context = copy.context if options.if_absent else options.seen
-            written_at = options.written_at or now
+            # A test's clock may stand still, but each write of a key needs a later timestamp.
+            written_at = options.written_at or max(now, register.time_after(copy))
             if newest := versions.overtaken_by(copy, context, value, written_at):
                 if options.written_at:
                     raise Overtaken(key, newest)
-                written_at = newest + 2e-6  # the clock was set back
+                written_at = newest + 2e-6  # the context comes from a store with a faster clock
             self._copies[key] = versions.update(
                 copy, context, actor, value, written_at, options.expires_at(now)
             )

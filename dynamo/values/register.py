@@ -44,7 +44,7 @@ def is_version(text: object) -> bool:
 
 def written(copy: Siblings, value: bytes | None, clock: float, expires_at: float = 0.0) -> Siblings:
     """Return `copy` after a write that replaces all its versions, even if `clock` is slow."""
-    return versions.update(copy, None, "", value, max(clock, _time_after(copy)), expires_at)
+    return versions.update(copy, None, "", value, max(clock, time_after(copy)), expires_at)
 
 
 def without_expired(copy: Siblings, wall: float) -> Siblings:
@@ -60,10 +60,11 @@ def without_expired(copy: Siblings, wall: float) -> Siblings:
     # Some siblings are still live. Removing the expired versions while keeping the context makes
     # other replicas treat them as replaced.
     kept = tuple(version for version in copy.versions if version in visible.versions)
-    at = _time_after(copy)
+    at = time_after(copy)
     actor = f"expiry-{clock_count(None, at):x}"
     return versions.update(copy._replace(versions=kept), NOTHING_SEEN, actor, None, at)
 
 
-def _time_after(copy: Siblings) -> float:
+def time_after(copy: Siblings) -> float:
+    """Return a timestamp just after that of the newest write in `copy`."""
     return clock_time(versions.newest_write(copy)) + TICK_S

@@ -1,10 +1,11 @@
 """The store in memory does what every store must."""
 
+import itertools
 import warnings
 
 import pytest
 
-from dynamo.errors import RequestError
+from dynamo.errors import BatchFailed, RequestError, Unreachable
 from dynamo.store import MemoryStore, Store
 from dynamo.update import update
 from tests.dynamo.store_battery import StoreBattery
@@ -80,3 +81,31 @@ def test_compare_and_set_names_the_version_attribute() -> None:
 def test_multi_put_asks_for_a_mapping_instead_of_pairs() -> None:
     with pytest.raises(RequestError, match=r"not list; convert pairs with dict\(pairs\)"):
         MemoryStore().multi_put([("a", b"1")])
+
+
+@pytest.mark.parametrize("now", [0.0, 1000.0, 1.8e9])
+def test_last_write_wins_while_the_clock_stands_still(now: float) -> None:
+    writes = itertools.product([b"on", b"off", None], [False, True])
+    for history in itertools.product(writes, repeat=3):
+        store = MemoryStore(lambda: now)
+        for value, has_context in history:
+            context = store.get("switch").context if has_context else None
+            if value is None:
+                store.delete("switch", context=context)
+            else:
+                store.put("switch", value, context=context)
+            assert store.get("switch").values == ((value,) if value else ()), history
+
+
+def test_resolver_applies_to_the_readings_of_a_failed_multi_get() -> None:
+    class PartlyDown(MemoryStore):
+        def _read_many(self, keys, options):
+            done = super()._read_many(keys[:1], options)
+            raise BatchFailed("get", done, dict.fromkeys(keys[1:], Unreachable("down")))
+
+    store = PartlyDown()
+    store.put("cart", b"book", context={})
+    store.put("cart", b"lamp", context={})
+    with pytest.raises(BatchFailed) as raised:
+        store.multi_get(["cart", "other"], resolver=lambda values: b" ".join(sorted(values)))
+    assert raised.value.done["cart"].values == (b"book lamp",)
