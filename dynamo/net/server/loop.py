@@ -493,9 +493,12 @@ class NodeLoop:
 
     def _submit(self, address: str, envelopes: list[Envelope], caller: Caller = ANYONE) -> Session:
         """Queue a caller's new requests for the node, and return the caller's session."""
+        # The replies for callers that are gone must not use up the capacity of the others.
+        is_crowded = self._answers.used_bytes > self._answers.limit_bytes // 2
+        if is_crowded or address not in self._sessions:
+            self._drop_idle_sessions()
         session = self._sessions.get(address)
         if session is None:
-            self._drop_idle_sessions()
             session = self._sessions[address] = Session(
                 self.metrics,
                 of_client=not address.startswith(OWN) and address not in self.node.view.members,

@@ -321,6 +321,18 @@ def test_callers_that_never_fetch_their_answers_share_one_bound(
     assert isinstance(read, GetReply)
 
 
+def test_replies_for_a_dead_caller_are_dropped_although_no_new_caller_arrives(bench: Bench) -> None:
+    bench.exchange(put(1, value=bytes(1 << 20)))
+    bench.loop._answers.limit_bytes = 4 << 20
+    gets = [Envelope("dead", "n1", Get(id, ("key 1",))) for id in range(1, 6)]
+    dead = bench.loop._submit("dead", gets)
+    yield_until(lambda: not dead.in_progress, "all replies")
+    dead.heard_at -= loop.SESSION_TIMEOUT_S + 1
+
+    replies = bench.exchange(Get(2, ("key 1",)), Get(3, ("key 1",)))
+    assert [type(reply) for reply in replies] == [GetReply, GetReply]
+
+
 def test_past_the_limit_the_answer_is_overloaded_at_once(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
