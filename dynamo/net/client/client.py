@@ -302,7 +302,8 @@ class Client(Store):
     ) -> RemoteResult[Written]:
         """Start a `put` without waiting for it.
 
-        `close` and a normal exit of the program wait for unfinished puts.
+        `close` and a normal exit of the program wait for unfinished puts. Unfinished puts take
+        effect in any order, so wait for the future before you put or delete the same key again.
 
         Args:
             key: The key to write.
