@@ -98,9 +98,5 @@ class EnvelopeQueue:
         """Return when the queue has an envelope, or after `timeout_s`."""
         self._filled.wait(timeout_s)
 
-    def wake(self) -> None:
-        """Make `wait` return, even if the queue is empty."""
-        self._filled.set()
-
     def __len__(self) -> int:
         return len(self._items)
