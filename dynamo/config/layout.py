@@ -123,7 +123,7 @@ def _limits(section: Section, slots: int) -> LimitsConfig:
     if mode == "limits" and not limits:
         raise section.error("sandbox", f"there are no limits; add any of {', '.join(LIMITS)}")
     if section.has("memory") and "memory_mb" in limits:
-        raise section.error("memory", "memory_mb says how much tasks have; leave one of them out")
+        raise section.error("memory", "`memory_mb` also sets the memory; leave one of them out")
     if mode == "bwrap" and section.get("gpus"):
         raise section.error("gpus", "tasks in a sandbox see no devices; use sandbox = limits")
     for key, min_mb in MIN_MB_PER_SLOT.items():

@@ -26,7 +26,7 @@ def ensure_free_descriptors() -> None:
     except OSError as error:
         gc.collect()  # for the next try
         raise Unreachable(
-            f"this process can make no further client ({error.strerror}; its limit is {limit:,}): "
+            f"this process can't create another client ({error.strerror}; its limit is {limit:,}): "
             "share one client between all threads and requests, or raise `ulimit -n`"
         ) from None
 

@@ -20,7 +20,7 @@ from dynamo.net.transport.failures import closest, failure
 from dynamo.protocol.messages import ErrorReason, ErrorReply, KeyRequest, Put, RoundReply
 
 NAME = "compare-and-set"
-_ON_FULL_DISKS = "until there is room, a plain get reads a lock, and a plain delete releases it"
+_ON_FULL_DISKS = "until space is freed, a plain get reads a lock, and a plain delete releases it"
 
 
 class NoMajority(QuorumFailed, Overloaded):

@@ -110,7 +110,7 @@ def _objection(
     if removes_marker or keys.upload_of(key) in marked:
         return NotPermitted(
             f"{user} may not change the chunks of a file that may be in a folder with an owner, "
-            "nor their mark; replace or delete the file by its path"
+            "or the marker that protects them; replace or delete the file by its path"
         )
     return None
 

@@ -283,8 +283,8 @@ class Connection:
             )
         if event in OTHER_KEY:
             return KeyRefused, (
-                f"the server at {self._address} has no keys, or other ones than {key} names; "
-                "name the right key file, or for a cluster without keys unset DYNAMO_KEY"
+                f"the server at {self._address} has no keys, or its key is not listed in {key}; "
+                "use this cluster's key file, or unset DYNAMO_KEY if the cluster has no keys"
             )
         self._context.handshakes_failed.pop(self._address, None)
         if event is Event.CLOSED:

@@ -44,7 +44,7 @@ def failure(failed: ErrorReply, operation: str, key: str) -> DynamoError:
             return CorruptData(
                 f"{what}: the copy is corrupt and not repaired yet; `dynamo explain` shows all "
                 "replicas; if none is intact, `dynamo give-up` drops the value; `dynamo check` "
-                "names the files that are hurt"
+                "lists the damaged files"
             )
         case ErrorReason.KEY if failed.limit_bytes:
             return TooLarge("siblings", failed.size_bytes, failed.limit_bytes)
