@@ -124,8 +124,9 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
     ring_state = survey.cluster.ring_state
     if clear:
         admin.clear(survey)
-        words = ", ".join(map(str, ring_state.staged))
-        click.echo(f"discarded: {words}" if words else "nothing was planned")
+        discarded = list(map(str, ring_state.staged))
+        line = f"discarded: {', '.join(discarded)}" if discarded else "nothing was planned"
+        show.answer(as_json, {"discarded": discarded}, [line])
         return
     if (wanted := plan_of(survey.cluster, config)).changes:
         planned = _planned(wanted, survey, config)
@@ -173,6 +174,7 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
         raise RequestError("nothing is planned; see `dynamo join --help` and `dynamo transfers`")
     if plan and plan != wanted.name:
         raise RequestError(f"plan {plan} was replaced by {wanted.name}; see `dynamo plan`")
+    _check_still_lost(survey)
     planned = _planned(wanted, survey, config)
     # A user who commits a join or a leave may have an outdated cluster.ini, so lowering the
     # number of replicas along with it must be confirmed by naming the plan.
@@ -272,6 +274,16 @@ def _check_joins(survey: ClusterReport, name: str, config: ClusterConfig) -> Non
 def _has_old_copies(survey: ClusterReport, name: str) -> bool:
     status = admin.statuses({name: survey.addresses[name]})[name]
     return isinstance(status, dict) and bool(status["transfer"]["has_old_copies"])
+
+
+def _check_still_lost(survey: ClusterReport) -> None:
+    """Raise if a node has come back since its removal was planned."""
+    for change in survey.cluster.ring_state.staged:
+        if change.kind is ChangeKind.REMOVE and change.node in survey.by_node:
+            raise RequestError(
+                f"{change.node} answers again, and removing it could lose data. Discard the plan "
+                f"with `dynamo plan --clear`, or stop {change.node} to remove it anyway"
+            )
 
 
 def _check_commit(planned: dict[str, Any], is_confirmed: bool) -> None:

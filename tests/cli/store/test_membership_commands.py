@@ -205,6 +205,22 @@ def test_a_plan_names_who_is_down_and_would_hold_it_up(own: Growing) -> None:
     assert "is in progress: see `dynamo transfers`" in own.call("leave", "n1").stderr
 
 
+def test_commit_refuses_to_remove_a_node_that_has_returned(own: Growing) -> None:
+    own.signal("n3", signal.SIGKILL)
+    own.run("remove", "n3", "--yes")
+    own.up()
+    result = own.call("commit")
+    assert result.exit_code == 2
+    assert "n3 answers again" in result.stderr
+    assert "discarded: remove n3" in own.run("plan", "--clear")
+
+
+def test_clearing_a_plan_prints_json(cluster: Growing) -> None:
+    cluster.run("join", "n4")
+    assert cluster.found("plan", "--clear") == {"discarded": ["join n4"]}
+    assert cluster.found("plan", "--clear") == {"discarded": []}
+
+
 # Who can't join ----------------------------------------------------------------------------------
 
 
