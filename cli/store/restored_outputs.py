@@ -6,13 +6,14 @@ compared too. An output is in *conflict* if one of its files differs, or if the 
 cluster each contain a file that the other lacks, unless the cluster's files are provably appended.
 """
 
-import io
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
+
+import msgspec
 
 from dynamo import files
 from dynamo.backup.comparing import Found
@@ -22,6 +23,7 @@ from dynamo.backup.restoring import Plan, Restore
 from dynamo.errors import CorruptData, FileMissing
 from dynamo.files import outputs
 from dynamo.files.catalog import calls
+from dynamo.files.manifest import of_small_file
 from dynamo.files.paths import parents
 from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
 from dynamo.store import Reading, Store
@@ -89,7 +91,9 @@ def remove_outdated(store: Store, conflict: Conflict) -> None:
     `_FILES` is deleted last, because a repeated restore needs it to recognize the other files.
     """
     if conflict.keeps_merged:
-        files.write(store, f"{conflict.folder}/{_KEEPS_MERGED}", io.BytesIO())
+        # `files.write` would check the quota, from which an administrator's restore is exempt.
+        empty_file = msgspec.msgpack.encode(of_small_file(b"", store.person))
+        store.put(f"{conflict.folder}/{_KEEPS_MERGED}", empty_file)
     for is_list in (False, True):
         readings = {
             path: reading

@@ -8,6 +8,7 @@ import pytest
 from dynamo import files
 from dynamo.backup.restoring import Restore
 from dynamo.errors import Unreachable
+from dynamo.files.catalog import folders
 from mapreduce.data.outputs import listed
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import back_up, contents, local, write
@@ -101,6 +102,14 @@ def test_resumed_overwrite_keeps_a_users_merged_file(store, prepare, restore, mo
             assert restore("--overwrite").exit_code
             assert part not in output(store)
     assert "/out keeps 1 file" in done(restore("--overwrite")).stderr
+    assert output(store) == {"part-00000": b"old", "merged.csv": b"mine"} | MARKER
+
+
+def test_overwrite_keeps_a_merged_file_in_a_folder_over_quota(store, prepare, restore, monkeypatch):
+    prepare({"part-00000": b"old"}, {"part-00001": b"new", "merged.csv": b"mine"})
+    folders.change(store, "/out", lambda _: folders.Rule(quota_bytes=0))
+    monkeypatch.setattr(type(store), "person", "admin")
+    done(restore("--overwrite"))
     assert output(store) == {"part-00000": b"old", "merged.csv": b"mine"} | MARKER
 
 
