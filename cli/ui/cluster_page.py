@@ -168,15 +168,18 @@ def warnings(statuses: Mapping[str, Any], report: Mapping[str, Any] | None) -> l
     return [*node_view.warnings(statuses), *(scoreboard.concerns(report) if report else ())]
 
 
-def is_available(ring: Mapping[str, Any], silent: Sequence[str]) -> bool:
-    """Return whether every partition still has its quorums without the `silent` nodes.
-
-    >>> ring = {"preference_lists": [["n1", "n2", "n3"]], "read_quorum": 2, "write_quorum": 2}
-    >>> is_available(ring, ["n1"]), is_available(ring, ["n1", "n2"])
-    (True, False)
-    """
+def is_available(ring: Mapping[str, Any], statuses: Mapping[str, Any]) -> bool:
+    """Return whether every partition has its data, and quorums of nodes that accept writes."""
+    answered = node_view.answered(statuses)
+    if node_view.unknown_partitions(answered):
+        return False
+    writable = {
+        name
+        for name, status in answered.items()
+        if not status.get("read_only") and status.get("disk", {}).get("space") != "full"
+    }
     needed = max(ring["read_quorum"], ring["write_quorum"])
-    return all(len(set(nodes).difference(silent)) >= needed for nodes in ring["preference_lists"])
+    return all(len(writable.intersection(nodes)) >= needed for nodes in ring["preference_lists"])
 
 
 def details(statuses: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iterable[str]:

@@ -205,7 +205,7 @@ class Pages:
             warnings=[*cluster_page.warnings(statuses, report), *(quotas.value or ())],
             details=cluster_page.details(statuses, ring.value),
             silent=silent,
-            is_available=ring.value and cluster_page.is_available(ring.value, silent),
+            is_available=ring.value and cluster_page.is_available(ring.value, statuses),
             silent_states=cluster_page.SILENT_STATES,
             picture=cluster_page.draw_ring(ring.value, chosen) if ring.value else None,
             chosen=chosen,

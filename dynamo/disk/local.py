@@ -325,7 +325,7 @@ class LocalDisk(ABC):
             # its space twice until the next compaction.
             self._apply(self._ledger.upgrade(move=self._free_space.space == "ok"), use_reserve=True)
         if not self._ledger.is_upgrading:
-            log.info("the data in %s has been upgraded", self._folder)
+            log.info("finished counting the records in %s", self._folder)
         return True
 
     def _free_dead_space(self) -> bool:

@@ -160,3 +160,13 @@ def test_write_probe_keeps_a_foreign_file(engine, folder):
     with closing(engine(folder)) as disk:
         disk._probe()
     assert (folder / "probe").read_text() == "mine"
+
+
+def test_recount_after_a_loss_is_not_logged_as_an_upgrade(engine, folder, caplog):
+    caplog.set_level("INFO", "dynamo.disk")
+    delete_log(folder)
+    with closing(engine(folder)) as disk:
+        while disk.tidy():
+            pass
+    assert "upgraded" not in caplog.text
+    assert "finished counting the records" in caplog.text
