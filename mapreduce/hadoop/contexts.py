@@ -1,5 +1,6 @@
 """The context objects through which Hadoop-style mappers and reducers read and write pairs."""
 
+import contextvars
 import functools
 import itertools
 import threading
@@ -139,6 +140,7 @@ class TaskContext:
         an exception is raised in `run`, and any pairs that it writes afterwards are lost.
         """  # noqa: D401
         running = greenlet.greenlet(run)
+        running.gr_context = contextvars.copy_context()  # a greenlet inherits no context variables
         thread = threading.get_ident()
 
         def pause() -> None:

@@ -157,7 +157,9 @@ class CombineTask(_Task):
 
     def setup(self) -> None:
         self._combiner = self.user()
-        self._combiner.setup(self._context_for([]))
+        self._setup_context = self._context_for([])
+        self._combiner.setup(self._setup_context)
+        self._setup_context.taken()  # a combiner can write only to the key that it is combining
 
     def _with_partition(self, key: Any, values: Iterator[Any]) -> list[Pair]:
         partition, key = key
@@ -170,7 +172,8 @@ class CombineTask(_Task):
         method: Callable[..., object] = self._combiner.reduce
         if method(context.current_key, context.values, context) is not None:
             raise _returned(method)
-        return context.taken()
+        # Hadoop passes one context to all methods, so a combiner may have kept that of `setup`.
+        return context.taken() + self._setup_context.taken()
 
     def _context_for(self, groups: Iterable[tuple[Any, Iterable[Any]]]) -> ReduceContext:
         return ReduceContext(

@@ -142,8 +142,8 @@ def _by_less(key: Any, other: Any) -> int:
 def reader_of(kind: type[Writable]) -> Callable[[Any], Any]:
     """Return the fastest function that deserializes `kind`: its constructor or `read_fields`."""
     is_plain = issubclass(kind, _Box) and kind.__init__ is _Box.__init__
-    override = vars(kind).get("read_fields")
-    return kind if is_plain and override is None else kind.read_fields
+    read = inspect.getattr_static(kind, "read_fields")
+    return kind if is_plain and read is vars(_Box)["read_fields"] else kind.read_fields
 
 
 _Fields = tuple[tuple[str, type[Writable] | None], ...]
@@ -223,7 +223,8 @@ class _Box(WritableComparable):
         return cls(written)
 
     def output(self) -> Any:
-        return self.write()
+        has_own_text = type(self).__str__ not in (_Box.__str__, NullWritable.__str__)
+        return str(self) if has_own_text else self.write()
 
     def _raise_wrong_value(self, wanted: str) -> typing.NoReturn:
         kind = type(self).__name__
@@ -308,9 +309,6 @@ class BooleanWritable(_Box):
     __slots__ = ()
     default = False
     holds = bool
-
-    def output(self) -> Any:
-        return str(self)
 
     def __str__(self) -> str:
         return "true" if self.value else "false"

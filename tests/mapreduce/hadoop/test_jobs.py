@@ -618,3 +618,28 @@ def test_values_of_other_classes_than_the_output(book: Path) -> None:
     job.set_map_output_value_class(IntWritable)
     job.set_output_value_class(DoubleWritable)
     assert output(job)[0] == ("be", "1.0")
+
+
+def test_combiner_can_write_to_the_context_that_setup_received(book: Path) -> None:
+    class KeepsContext(Reducer):
+        def setup(self, context):
+            self.write = context.write
+
+        def reduce(self, key, values, context):
+            self.write(key, IntWritable(sum(value.get() for value in values)))
+
+    job = counting(book, reducer=KeepsContext)
+    job.set_combiner_class(KeepsContext)
+    assert output(job) == COUNTS
+
+
+def test_second_pass_over_values_is_counted_and_warns_once(book: Path, capsys) -> None:
+    class ReadsTwice(Reducer):
+        def reduce(self, key, values, context):
+            list(zip(values, range(100)))
+            list(values)
+
+    job = counting(book, reducer=ReadsTwice)
+    output(job)
+    assert job.get_counters()["empty_second_passes"] == len(COUNTS)
+    assert capsys.readouterr().err.count("reads them again") == 1

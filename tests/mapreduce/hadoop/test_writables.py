@@ -111,3 +111,28 @@ def test_a_class_that_says_not_what_it_holds_is_told_what_to_do() -> None:
         JobError, match=r"Bare does not define its fields: make it a dataclass, or define write"
     ):
         Bare().write()
+
+
+def test_inherited_read_fields_is_used() -> None:
+    class Descending(IntWritable):
+        def write(self):
+            return -self.value
+
+        @classmethod
+        def read_fields(cls, written):
+            return cls(-written)
+
+    class Score(Descending):
+        pass
+
+    assert reader_of(Score)(Score(7).write()) == Score(7)
+
+
+def test_text_output_uses_the_str_method_of_a_subclass() -> None:
+    class Price(DoubleWritable):
+        def __str__(self):
+            return f"{self.value:.2f}"
+
+    assert Price(1 / 3).output() == "0.33"
+    assert DoubleWritable(0.5).output() == 0.5
+    assert NullWritable.get().output() is None
