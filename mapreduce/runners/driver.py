@@ -19,7 +19,7 @@ import msgspec
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data import outputs
-from mapreduce.data.locations import KEYS
+from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs import Part, turns
 from mapreduce.data.outputs.snapshots import Success
 from mapreduce.engine.plan import store_keys
@@ -219,13 +219,16 @@ class Driver:
             late = msgspec.to_builtins(distinct(late_notes))
             self._summary["notes"] = [*self._summary.get("notes", ()), *late]
         is_own = functools.partial(_is_success_of, run.unique_id, self._summary)
-        own_files = ResultFiles(self._output, None, run.output_names(), is_own)
+        # The program may change its working directory before it reads the result.
+        path = spec.output if is_url(spec.output) else str(Path(spec.output).absolute())
+        output = run.open_output(self._store, path)
+        own_files = ResultFiles(output, None, run.output_names(), is_own)
         return RunResult(
             spec.output,
             spec.output_format,
             self._summary,
             run.output_names(),
-            self._output.read,
+            output.read,
             sum(part.records for part in run.visible if outputs.is_main(part.name)),
             OutputDecoder(spec.output, spec.output_format, run.last.digests),
             None if spec.updates_table else own_files,

@@ -57,3 +57,13 @@ def test_without_pandas_it_says_what_to_install(result, monkeypatch):
     monkeypatch.setitem(sys.modules, "pandas", None)
     with pytest.raises(JobError, match="pip install pandas"):
         result.to_pandas()
+
+
+def test_result_reads_its_own_files_after_a_change_of_directory(tmp_path, monkeypatch):
+    results = []
+    for number in "12":
+        (tmp_path / number).mkdir()
+        (tmp_path / number / "in").write_text(number)
+        monkeypatch.chdir(tmp_path / number)
+        results.append(Job("numbers", mapper=Numbers).run("in", output="out", runner="inline"))
+    assert [list(result) for result in results] == [[("1", "1")], [("2", "2")]]
