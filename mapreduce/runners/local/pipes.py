@@ -25,6 +25,8 @@ from mapreduce.errors import JobError
 from mapreduce.runners.bars import copy_bar
 
 _BLOCK_BYTES = 1 << 20
+_consumed_stdin: set[IO[bytes]] = set()
+"""The stdin streams from which a run has read data."""
 
 
 @contextlib.contextmanager
@@ -67,6 +69,8 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
     try:
         with _opened(path) as pipe, (folder / name).open("wb") as file:
             block = pipe.read(_BLOCK_BYTES)
+            if path == STDIN:
+                _record_stdin_use(pipe, has_data=bool(block))
             end = "" if codec_of(name) or archive_of(name) else packed_as(block)
             while block:
                 file.write(block)
@@ -78,6 +82,17 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
             f"{error.strerror}; if the disk is full, set TMPDIR to a folder on a larger one"
         ) from error
     return (folder / name).rename(folder / (name + end))
+
+
+def _record_stdin_use(stdin: IO[bytes], *, has_data: bool) -> None:
+    """Raise `JobError` if stdin is empty only because an earlier run has consumed its data."""
+    if has_data:
+        _consumed_stdin.add(stdin)
+    elif stdin in _consumed_stdin:
+        raise JobError(
+            "the input '-' can't be read again, because an earlier run has read all of stdin: "
+            "save the data to a file, and use that file as the input"
+        )
 
 
 @contextlib.contextmanager

@@ -1,6 +1,7 @@
 """Input through pipes, which tasks could not read twice."""
 
 import gzip
+import io
 import os
 import threading
 from collections.abc import Iterator
@@ -85,3 +86,20 @@ def test_unless_a_file_is_called_so(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 def test_a_cluster_says_how_to_give_it_a_pipe(path: str) -> None:
     with pytest.raises(JobError, match="put it there first, as in `dynamo put - /input"):
         inputs.check("store", [InputSpec(path)], MemoryStore())
+
+
+def test_second_run_does_not_take_consumed_stdin_for_empty_input(monkeypatch) -> None:
+    stdin = io.TextIOWrapper(io.BytesIO(b"to be\n"))
+    monkeypatch.setattr("sys.stdin", stdin)
+    job = Job("names", mapper=Names, reducers=0)
+    assert list(job.run("-", runner="inline")) == [("stdin", "to be")]
+    with pytest.raises(JobError, match="an earlier run has read all of stdin"):
+        job.run("-", runner="inline")
+    stdin.seek(0)
+    assert list(job.run("-", runner="inline")) == [("stdin", "to be")]
+
+
+def test_empty_stdin_can_be_read_twice(monkeypatch) -> None:
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO()))
+    job = Job("names", mapper=Names, reducers=0)
+    assert list(job.run("-", runner="inline")) == list(job.run("-", runner="inline")) == []
