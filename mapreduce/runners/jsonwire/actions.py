@@ -70,6 +70,8 @@ class Group(Action, frozen=True):
     groups: list[str]
     scratch: str
     """A folder for temporary files."""
+    mapped_files: list[str] = []
+    """The inputs of the sort tasks, which are only checked for `FilesDone.missing`."""
 
 
 class CopyOutput(Action, frozen=True):

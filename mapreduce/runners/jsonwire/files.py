@@ -60,7 +60,8 @@ def work_on(
             case actions.Group(job=job):
                 present, missing = _split_missing(action.sorted_files)
                 group(present, action.groups, action.scratch)
-                report(actions.FilesDone(job, missing))
+                _, missing_maps = _split_missing(action.mapped_files)
+                report(actions.FilesDone(job, missing_maps + missing))
             case actions.CopyOutput(job=job):
                 present, missing = _split_missing(action.files)
                 copy(present, Path(action.folder))
@@ -111,7 +112,7 @@ def older(files: list[str], folder: Path) -> tuple[str, ...]:
 
 def _split_missing(files: list[str]) -> tuple[list[str], tuple[str, ...]]:
     present = [file for file in files if Path(file).is_file()]
-    return present, tuple(file for file in files if file not in set(present))
+    return present, tuple(sorted(set(files) - set(present)))
 
 
 # The group phase ---------------------------------------------------------------------------------

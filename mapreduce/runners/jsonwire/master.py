@@ -201,7 +201,8 @@ class Master:
             self._start_phase(job, Phase.GROUP, tasks)
         elif job.phase is Phase.GROUP:
             job.phase = Phase.SPLIT
-            self._actions.append(actions.Group(job.id, job.outputs, job.groups, job.folder))
+            mapped = [file for task in job.tasks for file in task.input_files]
+            self._actions.append(actions.Group(job.id, job.outputs, job.groups, job.folder, mapped))
         elif job.phase is Phase.REDUCE:
             job.phase = Phase.COPY
             folder = job.request.output_directory

@@ -121,3 +121,10 @@ def test_output_that_can_t_be_copied_fails() -> None:
     write("out")
     [failed] = work_on(CopyOutput(0, ["red/input_0"], "out"))
     assert isinstance(failed, FilesFailed)
+
+
+def test_missing_map_output_is_reported() -> None:
+    write("mapped_0", "a\t1\n")
+    write("sorted_0", "a\t1\n")
+    group = Group(0, ["sorted_0"], ["input_0"], ".", ["mapped_0", "mapped_1"])
+    assert work_on(group) == [FilesDone(0, missing=("mapped_1",))]

@@ -111,7 +111,7 @@ class TestAJob:
         [group] = play.tell(answer(*sorting[1]))
         sorted_files = ["var/job-0/grouper-output/sorted_0", "var/job-0/grouper-output/sorted_1"]
         groups = ["var/job-0/grouper-output/input_0", "var/job-0/grouper-output/input_1"]
-        assert group == Group(0, sorted_files, groups, "var/job-0")
+        assert group == Group(0, sorted_files, groups, "var/job-0", files)
 
         reducing = orders(play.tell(FilesDone(0)))
         first = reducing[0][0]
