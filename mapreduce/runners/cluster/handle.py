@@ -197,7 +197,9 @@ class JobHandle:
                 since, its files are kept, with a warning.
 
         Raises:
-            JobError: The job is still running.
+            JobError: The job is still running, or does not exist. With `output`, also if the job
+                has written keys or updated a table, because these may include other jobs' data.
+            NotPermitted: The job belongs to another user, or you may not delete its output.
 
         Examples:
             >>> trial = cluster.submit(job, Items(["dream"]), name="trial")
