@@ -13,7 +13,7 @@ import threading
 import warnings
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from dynamo.cpus import usable_cpus
 from mapreduce.engine.plan.specs import JobSpec
@@ -21,9 +21,13 @@ from mapreduce.errors import JobError
 from mapreduce.executor.thread_counts import thread_counts
 
 if TYPE_CHECKING:
-    from pyspark import SparkConf, SparkContext
+    from pyspark import RDD, SparkConf, SparkContext
 
 Settings = Mapping[str, str]
+T = TypeVar("T")
+
+_context_lock = threading.RLock()
+_environment_lock = threading.Lock()
 
 _ONLY_OURS = {
     "skip_bad_records": "catch the errors of bad records in the mapper",
@@ -57,6 +61,27 @@ def check(spec: JobSpec) -> None:
     for field, remedy in _ONLY_OURS_OF_STEPS.items():
         if any(getattr(step, field) for step in spec.steps):
             raise JobError(f"the runner spark does not support {field}: leave it out; {remedy}")
+
+
+@contextlib.contextmanager
+def taking_turns() -> Iterator[None]:
+    """Let only one job at a time run the block, unless the program has its own `SparkContext`.
+
+    A process can have only one context, and a job that starts a context also stops it.
+    """
+    _check_installed()
+    with _context_lock:
+        if not _has_context():
+            yield
+            return
+    yield
+
+
+def _has_context() -> bool:
+    import pyspark
+
+    # The client-only package for Spark Connect has no `SparkContext`.
+    return bool(getattr(getattr(pyspark, "SparkContext", None), "_active_spark_context", None))
 
 
 @contextlib.contextmanager
@@ -97,7 +122,6 @@ def _check_not_connect(master: str | None, settings: Settings) -> None:
     import pyspark
 
     url = master or settings.get("spark.master", "")
-    has_context = getattr(getattr(pyspark, "SparkContext", None), "_active_spark_context", None)
     signs = {
         f"the master is {url.partition(';')[0]}": url.startswith("sc://"),  # a token may follow
         "spark.remote is set": "spark.remote" in settings,
@@ -105,32 +129,33 @@ def _check_not_connect(master: str | None, settings: Settings) -> None:
         "this program uses it": "SPARK_CONNECT_MODE_ENABLED" in os.environ,
         "only its client is installed": not hasattr(pyspark, "SparkContext"),
     }
-    if not has_context and (clues := [sign for sign, holds in signs.items() if holds]):
+    if not _has_context() and (clues := [sign for sign, holds in signs.items() if holds]):
         raise JobError(
             f"the runner spark does not support Spark Connect ({clues[0]}), which has no RDDs: use "
             "a master such as spark://host:7077 or yarn, or start the program with spark-submit"
         )
 
 
-@contextlib.contextmanager
-def own_processes(spark: "SparkContext", spec: JobSpec) -> Iterator[None]:
-    """Run the block's RDDs in Python processes that the program's own RDDs don't use.
+def in_own_processes(rdd: "RDD[T]", spec: JobSpec) -> "RDD[T]":
+    """Make a new RDD run in Python processes that the program's own RDDs don't use.
 
     The program's RDDs must not see a job's modules. Spark reuses a process only for tasks with
     the same environment variables, so setting a variable separates them. It also keeps the
     job's variables and libraries from other jobs.
     """
-    before = dict(spark.environment)
+    spark = rdd.context
     threads = int(spark.getConf().get("spark.task.cpus") or 1)
-    users = {**before, **spec.env}
     libraries = hashlib.sha256(spec.requirements.encode()).hexdigest()
-    spark.environment.update(spec.env, **thread_counts(threads, users))
-    spark.environment[_OWN_PROCESSES] = libraries
-    try:
-        yield
-    finally:
-        spark.environment.clear()
-        spark.environment.update(before)
+    with _environment_lock:
+        before = dict(spark.environment)
+        try:
+            spark.environment.update(spec.env, **thread_counts(threads, {**before, **spec.env}))
+            spark.environment[_OWN_PROCESSES] = libraries
+            _ = rdd._jrdd  # creates the Java RDD, which copies the context's variables
+        finally:
+            spark.environment.clear()
+            spark.environment.update(before)
+    return rdd
 
 
 @contextlib.contextmanager

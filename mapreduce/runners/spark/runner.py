@@ -34,7 +34,7 @@ from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runners.spark.context import own_processes
+from mapreduce.runners.spark.context import in_own_processes
 from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.scheduler import SparkJob, SparkScheduler, explained
 from mapreduce.runners.spark.stages import SparkStages
@@ -62,6 +62,7 @@ def run(
         tempfile.TemporaryDirectory(prefix="mapreduce-") as folder,
         SparkDriver(spec, code, Path(folder), progress) as driver,
         driver.keep_work_on_error(),
+        spark_context.taking_turns(),
         _opened(driver, master, settings or {}) as spark,
     ):
         driver.run_on(spark)
@@ -79,7 +80,7 @@ def _opened(
     `SparkContext` can't turn speculation off, so the mappers are checked first.
     """
     spec = driver.spec
-    with spark_context.opened(spec, master, settings) as spark, own_processes(spark, spec):
+    with spark_context.opened(spec, master, settings) as spark:
         may_repeat_calls = spec.backups is None and spark_context.speculates(spark.getConf())
         if not (may_repeat_calls and driver.has_async_mapper(spark)):
             yield spark
@@ -88,7 +89,7 @@ def _opened(
     # is raised if the user has turned it on.
     steps = tuple(msgspec.structs.replace(step, concurrency=CONCURRENCY) for step in spec.steps)
     as_async = msgspec.structs.replace(spec, steps=steps)
-    with spark_context.opened(as_async, master, settings) as spark, own_processes(spark, spec):
+    with spark_context.opened(as_async, master, settings) as spark:
         yield spark
 
 
@@ -124,7 +125,8 @@ class SparkDriver(Driver):
         ask = partial(spark_tasks.has_async_mapper, Common(subjob, {}, str(Path.cwd())))
         task_spec = Task(attempt=AttemptId(TaskId(name, "map", 0), 1))
         try:
-            return any(spark.parallelize([task_spec], 1).map(ask).collect())
+            answers = spark.parallelize([task_spec], 1).map(ask)
+            return any(in_own_processes(answers, self.spec).collect())
         except Exception as error:
             raise JobFailed(self.spec.name, "failed", explained(error)) from None
 
@@ -151,6 +153,7 @@ class SparkDriver(Driver):
         common = Common(msgspec.structs.replace(subjob, spec=spec), {}, str(Path.cwd()), output)
         stages = SparkStages(spark, f"{self._id}.{subjob.name}", len(tasks), 0)
         results = spark.parallelize(tasks, len(tasks)).map(partial(spark_tasks.run_alone, common))
+        results = in_own_processes(results, spec)
 
         def compute() -> list[Ended]:
             spark.setJobGroup(stages.group, spec.name, interruptOnCancel=True)
@@ -225,10 +228,11 @@ class SparkDriver(Driver):
         run_reduce = partial(spark_tasks.run_reduce, shared, rejects)
         mapped = spark.parallelize(tasks, len(tasks)).flatMap(run_map)
         if subjob.reducers:
-            shuffled = _shuffled(mapped, subjob.reducers)
+            shuffled = _shuffled(mapped, subjob.reducers, spec)
             results = shuffled.mapPartitionsWithIndex(run_reduce)
         else:
             results = mapped.values()
+        results = in_own_processes(results, spec)
 
         def compute() -> list[Ended]:
             spark.setJobGroup(stages.group, spec.name, interruptOnCancel=True)
@@ -262,7 +266,7 @@ def _add_file(spark: "SparkContext", path: Path) -> str:
     return name
 
 
-def _shuffled(mapped: "RDD[tuple[int, Record]]", partitions: int) -> "RDD[Record]":
+def _shuffled(mapped: "RDD[tuple[int, Record]]", partitions: int, spec: JobSpec) -> "RDD[Record]":
     """Shuffle the records to their partitions.
 
     `RDD.partitionBy` does the same, but holds up to a thousand blocks of a map task in memory.
@@ -274,6 +278,6 @@ def _shuffled(mapped: "RDD[tuple[int, Record]]", partitions: int) -> "RDD[Record
     java = spark._jvm
     pickled = mapped.mapPartitions(partial(spark_tasks.pickled, partitions), True)
     pickled._bypass_serializer = True
-    pairs = java.PairwiseRDD(pickled._jrdd.rdd()).asJavaPairRDD()
+    pairs = java.PairwiseRDD(in_own_processes(pickled, spec)._jrdd.rdd()).asJavaPairRDD()
     shuffled = pairs.partitionBy(java.PythonPartitioner(partitions, 0))
     return RDD(java.PythonRDD.valueOfPair(shuffled), spark, BatchedSerializer(CPickleSerializer()))

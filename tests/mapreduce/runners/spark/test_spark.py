@@ -373,3 +373,31 @@ def in_session(leader: int) -> bool:
     except ProcessLookupError:
         return False
     return True
+
+
+IN_THREADS = """
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pyspark import SparkContext
+from mapreduce import Items, Job
+
+def check_context(status):
+    assert "OWNER" not in SparkContext._active_spark_context.environment
+
+def run(owner):
+    job = Job("owner", mapper=lambda item: [(os.environ["OWNER"], item)], env={"OWNER": owner},
+              reducer=lambda key, items: [(key, os.environ["OWNER"])], reducers=1)
+    return list(job.run(Items([1]), runner="spark", progress=check_context))
+
+with ThreadPoolExecutor() as threads:
+    results = list(threads.map(run, ["alice", "carol"]))
+assert results == [[("alice", "alice")], [("carol", "carol")]]
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@spark.needs_spark
+def test_jobs_in_threads_succeed_and_keep_their_variables_apart(tmp_path: Path) -> None:
+    (tmp_path / "program.py").write_text(IN_THREADS)
+    run_command(tmp_path, sys.executable, "program.py")
