@@ -169,7 +169,7 @@ def _separator(configuration: Configuration, name: str) -> str:
     separator = {character: word for word, character in NAMES.items()}.get(value, value)
     if not separator or ":" in separator:
         raise JobError(
-            f"{name} is {value!r}: use one or more characters, and no colon next to others"
+            f"{name} is {value!r}: use one or more characters; a colon is allowed only by itself"
         )
     return separator
 

@@ -97,7 +97,7 @@ class Driver:
         spec, notes = _make_output_local(spec)
         check_spec(spec)
         if limit is not None and spec.reuses:
-            raise JobError("a run with a limit of records can't reuse tasks: leave out one of them")
+            raise JobError("a run with a limit of records can't reuse: omit `limit` or `reuse`")
         self._is_partial = limit is not None
         self._cache_folder = CacheFolder.default() if spec.reuses else None
         self._code = code

@@ -147,7 +147,7 @@ def _run_tasks(
     worker: events.WorkerReported,
     idle: IdleWatch,
 ) -> None:
-    printed = Printed(len(driver.spec.steps), "the runner inline shows all")
+    printed = Printed(len(driver.spec.steps), "use the `inline` runner to see all lines")
 
     def show(attempt: AttemptId, output: str, *, has_ended: bool) -> None:
         step = attempt.task.job.removeprefix(f"{driver.spec.name}.")
