@@ -1,4 +1,11 @@
-"""`dynamo delete` for files, and `dynamo undelete`."""
+"""`dynamo delete` for files, and `dynamo undelete`.
+
+For a folder, `undelete` restores the most recently deleted file, and the other deleted files that
+existed at the same time. It assumes that each file was in the folder from its modification time
+until it was deleted. Moving a file does not change its modification time. So a file that was
+written on Monday and moved into the folder on Friday is treated as if it had been there since
+Monday.
+"""
 
 import sys
 import time

@@ -1,4 +1,8 @@
-"""`dynamo mv`, `cp` and `du`."""
+"""`dynamo mv`, `cp` and `du`.
+
+When a job's output is moved, all of its files are copied to the target before any is deleted from
+the source.
+"""
 
 from collections.abc import Iterable
 from itertools import chain

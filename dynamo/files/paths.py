@@ -5,6 +5,10 @@
 A folder has no key: it exists while a path begins with it. The store has no transactions, so
 writers check the rule before they write, and two that write at the same moment can break it. They
 skip the check while too few nodes answer it, because the store must stay writable.
+
+The store's `put` method does not check paths, so a program can create a key that is not a valid
+path, such as `/books/../a`. Until you delete that key, every download of the folder `/books` fails,
+without writing any local file.
 """
 
 import os

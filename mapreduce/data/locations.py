@@ -7,6 +7,9 @@ scan:PREFIX                   the same keys while they change: see `mapreduce.da
 range:COUNT                   numbers: see `mapreduce.data.inputs.numbers`
 items:COUNT:...               a list that is sent with the job: see there, too
 SCHEME://...                  an fsspec URL; also a chained one, SCHEME://...::SCHEME://...
+
+If a local file or folder is literally named `scan:user:`, commands and calls that accept local
+inputs read it instead of scanning the store. For example, `mapreduce submit` uploads the file.
 """
 
 import glob

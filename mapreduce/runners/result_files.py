@@ -1,4 +1,11 @@
-"""The files behind a `RunResult`, whose folder other jobs may change while the result exists."""
+"""The files behind a `RunResult`, whose folder other jobs may change while the result exists.
+
+One pass over a result reads the files of one commit. If the output was replaced before the pass
+began, a result and `mapreduce output` warn and read the new files, but a result fails if one of its
+file names no longer exists. After an append, the result of the job that created the table warns
+too, and still reads only its own files. At a URL, a replaced file is recognized by its size and its
+ETag or time.
+"""
 
 import sys
 from collections.abc import Callable, Sequence

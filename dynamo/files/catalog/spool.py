@@ -3,6 +3,9 @@
 A delete or a move reads all manifests first, so that a refusal changes nothing and files
 written later are left alone. The manifests may not fit in memory, because they include the
 contents of small files.
+
+The file is in `TMPDIR`. If that disk is more than 90% full, the manifests are kept in memory
+instead. In addition, `mv`, `cp` and fsspec's `rm` need about 1 KB of memory for each path.
 """
 
 import os

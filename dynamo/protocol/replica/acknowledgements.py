@@ -6,6 +6,9 @@ resolve puts that meet a later timestamp; see `dynamo.protocol.overtaken`.
 
 A replica acknowledges a write when it merges it, but a coordinator does so only when it
 answers the client. That delay lets a racing writer prove that the two writes were concurrent.
+
+A replica loses the acknowledgement times in a restart. It may also discard a time after 80,000
+other keys have been written, or 10,000 values have been overwritten.
 """
 
 import math

@@ -1,4 +1,8 @@
-"""The interface of byte formats: they read records from slices and write pairs as bytes."""
+"""The interface of byte formats: they read records from slices and write pairs as bytes.
+
+Several tasks may read byte ranges of one file. A record that crosses the boundary between two
+ranges is read by the task whose range contains its first byte.
+"""
 
 import importlib.util
 import operator

@@ -6,6 +6,10 @@
 A tar archive is read as a stream. A zip archive has its index at the end, so it is first copied to
 a temporary file, unless its source can read ranges. A large one that is stored in another zip
 archive without compression is read in place.
+
+Hidden members are skipped, and no glob can select them. A link inside an archive fails the job.
+Where a slash would be ambiguous in a URL, `#!/` precedes the member's name, as in
+`old.zip?dl=1#!/c.txt`.
 """
 
 import contextlib

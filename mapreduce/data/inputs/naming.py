@@ -11,6 +11,8 @@ and unfinished output of jobs (`_SUCCESS`, `_temporary`), and files of editors a
 (`.ipynb_checkpoints`, `._a.txt`). A glob matches a hidden name only if it contains the first
 character: `/out/_*`. Partition folders (`_year=2024`, as in Spark) and Python's special modules
 (`__init__.py`) are not hidden.
+
+Hadoop's placeholders for folders, which are named `NAME_$folder$`, are hidden too.
 """
 
 import re

@@ -2,6 +2,15 @@
 
 Each partition of the ring is one split, so planning reads no key. A record is a key and its newest
 value. See `dynamo.store.scan` for which keys are returned during concurrent writes.
+
+A dataset scans each prefix once per action. Only `take`, and the sampling that precedes a `sort`,
+may read keys from the store a second time. Two different prefixes are always scanned separately,
+even if they overlap.
+
+If a scan's map task is repeated, all reduce tasks of the step restart. A map task may have to run
+again if its output is lost, or if another master takes over. The new attempt scans its keys again,
+and may read newer values. Without the restart, some reducers would use the old values and others
+the new ones.
 """
 
 from collections import Counter

@@ -5,6 +5,10 @@ sums. So they must not depend on replicas, slots or folders. They should also su
 addition of a file, but filling splits in order would move every later boundary. Instead,
 each candidate boundary has a *rank*, a hash of its file name and offset. Boundaries are
 removed in order of rank, so a change rarely affects more than the neighbouring splits.
+
+A dataset's joins and aggregations of Parquet files and of earlier steps use splits of about 4 MiB
+or more, if their map tasks run only table operations and no user function. This does not apply if
+the job sets a split size, a time limit or a memory limit.
 """
 
 import hashlib

@@ -3,6 +3,9 @@
 The size that a server reports is only a hint for planning. A read that reaches the reported
 end continues to the real end, and a file that is not split is read whole, however long it
 is. Any other size mismatch fails the read, so that no job succeeds on partial input.
+
+If the connection is lost, the download resumes where it stopped, provided that the server supports
+range requests.
 """
 
 import contextlib

@@ -12,6 +12,9 @@ fast clock, and would outlive the results of every job. The first try of a frame
 value with a *raised* time. Retries don't, because by then the value may have replaced the result.
 
 The progress is stored before each frame, so the next leader repeats at most one frame.
+
+With `overwrite=True`, the master needs disk space for a temporary list of all keys in the result,
+without their values. It uses this list to tell which keys are stale.
 """
 
 from collections.abc import Sequence

@@ -4,6 +4,10 @@ A job's files are recognized by name (see `parts`). Users choose names such as m
 too, so only `part-*` is sufficient by itself; other names need evidence that a job wrote the
 folder. For the "files" format, the list in `_FILES` decides instead (see `listed`). Hidden
 files are ignored and kept.
+
+If another program creates a file with the name of one of the job's parts during the run, the job
+fails and keeps that file, unless the job is replacing an output. Undoing a failed commit keeps a
+`merged.csv` that the user has added, unless the old or the new output has a file of that name.
 """
 
 import re

@@ -1,4 +1,11 @@
-"""Workarounds for the ways in which object stores, such as S3, differ from file systems."""
+"""Workarounds for the ways in which object stores, such as S3, differ from file systems.
+
+An object in Google Cloud Storage or Azure that has `Content-Encoding: gzip` is not divided among
+tasks. One task reads the whole object into memory.
+
+s3fs's option `fixed_upload_size` uploads a file in parts of equal size, which limits the file to
+78 GiB.
+"""
 
 import gzip
 import time

@@ -1,4 +1,8 @@
-"""Preserves the category order of a table's ordered categoricals when its rows become items."""
+"""Preserves the category order of a table's ordered categoricals when its rows become items.
+
+A column does not become categorical again if the batch contains a value that is not one of the
+categories, if the sources disagree on the order, or if the column is a partition column.
+"""
 
 import contextlib
 from typing import Any

@@ -1,6 +1,8 @@
 """Reproducible random numbers for the items of `sample`, `shuffle` and `split`.
 
 Each number is a hash of the item's value, because an item's position depends on the plan.
+
+`shuffle` takes two steps, because it must find the copies of an item before it can spread them.
 """
 
 import hashlib

@@ -1,4 +1,8 @@
-"""Records and reports the items that an operation with `on_error="reject"` has rejected."""
+"""Records and reports the items that an operation with `on_error="reject"` has rejected.
+
+When an operation first rejects an item, the exception's traceback is printed while the job runs. On
+Spark, look for the traceback in the executors' logs.
+"""
 
 import sys
 import traceback

@@ -1,4 +1,14 @@
-"""The options `retries` and `on_error`: repeating failed calls, and finding the items to reject."""
+"""The options `retries` and `on_error`: repeating failed calls, and finding the items to reject.
+
+Each delay between retries is shortened at random by up to a quarter. An async call that is waiting
+to retry still counts towards `concurrency`, the limit on a task's simultaneous calls. The other
+calls continue until about 32 MiB of their results wait behind that call.
+
+To find the items to reject, a failed batch is halved. The function is called once for each half,
+without retries, and a half that fails is halved again. When only one item is left, that item is
+retried up to `retries` times before it is rejected. Finding one bad item in a batch of n takes
+about 2 * log2(n) extra calls, which process 2n items in total.
+"""
 
 import random
 import time

@@ -1,4 +1,8 @@
-"""Warns when numbers in a CSV field are sorted as strings, because `types=` omits the field."""
+"""Warns when numbers in a CSV field are sorted as strings, because `types=` omits the field.
+
+Each task checks its first 1,000 rows, and warns only if comparing their values as numbers would
+give a different order.
+"""
 
 import contextlib
 import itertools

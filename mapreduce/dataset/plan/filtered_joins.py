@@ -2,6 +2,23 @@
 
 `as_options` estimates where a filter pays, once for each job. The compiler then adds the filter
 only where `can_read_twice` proves that it is safe.
+
+Actions and job files add a filter if all of the following hold; `to_job` never adds one.
+
+- The join drops the larger side's unmatched rows, and `broadcast` is not set.
+- Both sides come from tables. The larger side is read without a shuffle or a user function, and is
+  estimated at more than 128 MiB. Parquet files are estimated at five times their size.
+- The smaller side has passed a SQL `filter`, and its sources are estimated at 16 GiB or less. It is
+  less than half as large as the other side, or is the result of a shuffle.
+- Reading the smaller side again calls no user function and rejects no rows.
+- The smaller side can't change unnoticed. It is an earlier step's result, or files that `read`
+  names on a local disk, in the store or on S3. If a file changes between the two reads, the job
+  reads the earlier version or fails.
+- The job uses neither `skip_bad_records` nor `reuse_despite_changes`.
+
+The filter drops rows only if each key field has integers on both sides, or strings on both sides.
+It lets more unmatched rows pass as the smaller side grows, and saves little beyond five million
+distinct keys.
 """
 
 import functools

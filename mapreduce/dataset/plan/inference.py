@@ -3,6 +3,8 @@
 The client infers the types before it compiles a pipeline, and the job stores them. So all tasks use
 the same types, whatever rows they read. The types travel as JSON, because the tasks of a job file
 compile the pipeline again.
+
+With `reuse`, cached results remain valid when a file is added, unless that file changes the types.
 """
 
 import itertools

@@ -1,6 +1,14 @@
 """Column pruning: finds the fields that later tasks need, so readers can leave others as None.
 
 The search walks backward through the compiled steps, so it needs no schema and opens no file.
+
+A plain `count` needs no columns, so it reads only the row counts in the Parquet footers. If a
+column's last use is in a SQL expression on tables, the column is read, but is not shuffled after
+that expression.
+
+A step that ran without `reuse` may have skipped unused columns that `reuse` would have cached. If a
+failed run is continued with `reuse`, such a step runs again, along with the steps that depend on
+it.
 """
 
 from collections.abc import Sequence

@@ -2,6 +2,17 @@
 
 Tables begin at a source or at `ToRows`, and end at the first operation that needs rows. They
 are used only if an operation in between benefits. Tasks and `explain` share this rule.
+
+A task also switches from tables to rows when it encounters:
+
+- a column of time values that become strings, or any column of time values with `times="pandas"`;
+- a `float16` column, or an extension type such as UUID;
+- a table that differs from the previous table in its columns, or in a column's kind of value
+  (floats after integers, for example);
+- NaN or nested values in a key;
+- a `count_distinct` group whose values take more than half of the reduce task's memory budget,
+  `memory_bytes`;
+- sums that may overflow 64 bits or a decimal's precision.
 """
 
 import itertools

@@ -2,6 +2,10 @@
 
 Map tasks fold blocks of items into partial results, which reduce tasks fold in the same way. All
 folds are exact, so no result depends on where blocks and tasks begin.
+
+A narrow column type such as int8 is kept in two cases. The grouping key keeps its type if it is
+given as a field name. So does the result of `min` or `max`, if it has the name of its input field,
+as in `age=("age", "max")`.
 """
 
 import contextlib

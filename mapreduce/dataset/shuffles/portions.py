@@ -6,6 +6,8 @@
 
 A portion contains items of only one earlier task, and is named after that task's split. So no
 other split can affect the portion's boundaries, random numbers or fingerprint for reuse.
+
+With the output format `files`, the tasks of step 2 also write the files, so there is no step 3.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,9 @@
-"""The operation that converts the fields that `Dataset.read(types=)` names."""
+"""The operation that converts the fields that `Dataset.read(types=)` names.
+
+A column declared as `datetime` takes its time zone from its values. If the column is None in every
+row of a group, `map_groups` may pass it as a timezone-naive column, even though it is
+timezone-aware in other groups.
+"""
 
 import functools
 import re

@@ -2,6 +2,9 @@
 
 The scheduler learns of an outage only from the attempts that it interrupts. So for each job, an
 outage lasts from the first such attempt until one of the job's tasks succeeds.
+
+The time starts again after a change of master, and up to three times after ten minutes without an
+interruption.
 """
 
 from dataclasses import dataclass

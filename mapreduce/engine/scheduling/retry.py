@@ -1,4 +1,8 @@
-"""The retry policy: backoff, exclusion of failing workers, and when a job gives up."""
+"""The retry policy: backoff, exclusion of failing workers, and when a job gives up.
+
+A retry runs before tasks that have not run yet, even if the free worker is far from the task's
+input.
+"""
 
 from mapreduce.engine.scheduling import reservations
 from mapreduce.engine.scheduling.policy import Policy

@@ -1,4 +1,8 @@
-"""The warning that a dataset without `types` or `infer_types` reads CSV numbers as strings."""
+"""The warning that a dataset without `types` or `infer_types` reads CSV numbers as strings.
+
+Each task checks its first 200 rows for numeric and nearly numeric fields. The warning appears only
+once for each input, however many actions the program runs.
+"""
 
 import itertools
 from collections.abc import Iterator

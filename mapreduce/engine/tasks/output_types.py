@@ -3,6 +3,23 @@
 Dataset operations track the types. A plain `Job` does not, so the types of its Parquet output
 are taken from the tables that `map_table` returned, or else from the job's first input file.
 docs/reference/formats.md describes these rules.
+
+The reducer determines which of the types from `map_table` the output keeps:
+
+- Without a reducer, or with a built-in reducer that only selects values, such as `"max"`: all
+  types.
+- With `"sum"`, `"count"` or `"mean"`: only the type of the key column.
+- With the user's own reducer: only `float32` and `float16`, provided that they can represent the
+  reducer's results exactly.
+
+When the types come from the first input file:
+
+- The input option `pairs=yes` reads each row as a key and a value, without column names. The types
+  are then copied by position, counting from the right, so the last output column takes the type of
+  the last input column.
+- A time column is written with its original type, even if the job's code received it as strings
+  because `datetime` could not represent its values.
+- If the job's code converted times to another zone, they are written in the new zone.
 """
 
 import contextlib

@@ -3,6 +3,9 @@
 The record of a job outlives its files: they may be deleted or moved, and another job may write to
 their folder. A reader who asks for the output by the job's name has to be told. Contents are not
 compared, except for pickles (`mapreduce.runners.output_decoder`).
+
+For an output of over 100 parts, only the total size of the files is known. So a missing part can't
+be told from a named output that was deleted on purpose.
 """
 
 from collections.abc import Mapping

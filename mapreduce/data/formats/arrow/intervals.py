@@ -1,6 +1,9 @@
 """Converts between Arrow durations and SQL intervals, including in nested columns.
 
 A duration is one number. An interval consists of months, days and nanoseconds.
+
+DuckDB intervals become `timedelta`s in `from_arrow`. No output format can store an interval that
+contains months, so convert such intervals in DuckDB, for example to days.
 """
 
 from importlib import import_module

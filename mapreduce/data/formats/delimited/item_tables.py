@@ -1,4 +1,11 @@
-"""Decides whether a `Dataset` parses CSV and TSV into Arrow tables, and which columns."""
+"""Decides whether a `Dataset` parses CSV and TSV into Arrow tables, and which columns.
+
+A task uses Python rows if it needs more than `MAX_COLUMNS` columns, or if more than 500 columns are
+converted by `types` or `infer_types`. While reading a file, a task switches from tables to Python
+rows if a row has the wrong number of fields, or if a column's values fit no single Arrow type. For
+example, no single type fits decimals with different numbers of places, times with different UTC
+offsets, or integers beyond 64 bits.
+"""
 
 import functools
 import importlib.util
