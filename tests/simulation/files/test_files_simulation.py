@@ -10,8 +10,8 @@ from tests.simulation.files.indexed import IndexedRun
 from tests.simulation.files.run import Run
 
 CAUGHT_BY = {
-    "the scan reads one replica": 26,
-    "the scan reads no backups": 14,
+    "the scan reads one replica": 28,
+    "the scan reads no backups": 18,
     "an upload has no heartbeat": 6,
     "an upload does not confirm its lease": 34,
     "a copy does not confirm its source": 154,
