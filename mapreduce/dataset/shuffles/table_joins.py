@@ -1,11 +1,4 @@
-"""The columnar implementation of `MergeJoin`, which joins a range of keys at a time.
-
-A join normally uses Python rows if either input does. However, if the smaller input is broadcast
-(sent whole to every task), the join can convert it from Python rows to a table, so that the larger
-input stays in tables. To be converted, the smaller input must have at most 20,000 rows, with plain
-values such as numbers and strings. The plan that `explain` prints still shows `[rows]` for this
-join.
-"""
+"""The columnar implementation of `MergeJoin`, which joins a range of keys at a time."""
 
 import contextlib
 import itertools

@@ -1,4 +1,8 @@
-"""Translates an Arrow schema, as `Dataset.schema` returns it, for `Dataset.read(types=)`."""
+"""Translates an Arrow schema, as `Dataset.schema` returns it, for `Dataset.read(types=)`.
+
+Each Arrow type stands for its Python type, so `int8` means `int`. Types that have no such
+conversion, such as lists, are refused.
+"""
 
 import sys
 from datetime import date, datetime, time

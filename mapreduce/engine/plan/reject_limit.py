@@ -2,6 +2,9 @@
 
 Each attempt counts its own rejects, so that it can stop early. The run counts the rejects of all
 winning attempts, and checks their total before every commit.
+
+The job fails without further attempts as soon as one running task, or all finished tasks together,
+exceed the limit.
 """
 
 from collections import Counter

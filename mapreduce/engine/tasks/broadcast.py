@@ -1,4 +1,9 @@
-"""Gives a task the whole output of the earlier steps that its step names in `broadcast`."""
+"""Gives a task the whole output of the earlier steps that its step names in `broadcast`.
+
+A join can convert its broadcast side from Python rows to a table, so that the larger side stays in
+tables. The broadcast side must have at most `CONVERTED_PAIRS` rows, with plain values such as
+numbers and strings. `explain` still shows `[rows]` for such a join.
+"""
 
 import contextlib
 import functools

@@ -1,4 +1,8 @@
-"""Opens the Parquet file of a slice, and finds the row groups that belong to the slice."""
+"""Opens the Parquet file of a slice, and finds the row groups that belong to the slice.
+
+Some Parquet files have a name such as `sales.parquet.gz` although only the data inside them is
+compressed, not the file as a whole. These files are recognised, and read as ordinary Parquet.
+"""
 
 import contextlib
 import io
