@@ -33,15 +33,6 @@ CLASS_BYTES = 64 << 10
 """Larger classes of the user's program are sent only if the job's code refers to them."""
 
 _CODE = (FunctionType, type, ModuleType, functools._lru_cache_wrapper)
-_PROCESS_OBJECTS = (
-    *(("os", "environ"), ("os", "environb")),
-    *(("random", "_inst"), ("numpy.random.mtrand", "_rand")),
-)
-"""The objects that are pickled by name, as (module, attribute), so that tasks use their own.
-
-A copy of the environment would leak the user's secrets. A copy of the generator behind
-`from random import choice` would ignore `random.seed`.
-"""
 _Names = set[tuple[str, str]]
 """Pairs of a module's name and a name in it."""
 
@@ -206,9 +197,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 self.sources[name] = "".join(linecache.getlines(name))
             make, parts = self.dispatch_table[CodeType](value)
             return loading.make_code, (name, make, parts)
-        for module, attribute in _PROCESS_OBJECTS:
-            if value is getattr(sys.modules.get(module), attribute, None):
-                return getattr, (sys.modules[module], attribute)
+        if value is os.environ or value is os.environb:  # A copy would leak the user's secrets.
+            return getattr, (os, "environ" if value is os.environ else "environb")
         if lazy := self._reduced_lazy(value):
             return lazy
         if isinstance(value, _CODE):

@@ -14,6 +14,7 @@ import pytest
 
 from mapreduce import Job, Mapper, Step
 from mapreduce.engine.plan.specs import Code
+from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.shipping import loading, pickling
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.errors import JobError
@@ -375,17 +376,17 @@ def test_what_can_not_go_along_for_a_late_import_is_told_when_it_is_missed(
 
 
 @pytest.mark.parametrize("name", ["random", "numpy.random"])
-def test_function_imported_from_random_uses_the_global_generator(name: str) -> None:
+def test_function_imported_from_random_follows_the_seed_of_the_program(name: str) -> None:
     module = pytest.importorskip(name)
     draw = module.random
+    job = Job("draw", mapper=lambda item: [(item, draw())])
 
-    def mapper(seed: int) -> Iterator[tuple[float, float]]:
-        unseeded = draw()
-        module.seed(seed)
-        yield unseeded, draw()
+    def run(seed: int) -> list[tuple[int, float]]:
+        with randomness.kept():
+            module.seed(seed)
+            return list(job.run([7], processes=1))
 
-    job = Job("draw", mapper=mapper)
-    assert list(job.run([7], processes=1)) == list(job.run([7], runner="inline"))
+    assert run(1) == run(1) != run(2)
 
 
 def test_secret_argument_of_a_mapper_is_not_stored_in_its_name() -> None:
