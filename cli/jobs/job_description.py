@@ -58,7 +58,12 @@ def describe(
     code, defined = _read(source)
     if _is_complete(defined, flags):
         pipeline: dict[str, Any] = {plan_version.KEY: str(plan_version.LATEST)}
-        code_spec = Code(filename=str(source), job=source_check.JOB, pipeline=pipeline)
+        code_spec = Code(
+            filename=str(source),
+            job=source_check.JOB,
+            explicit_params=tuple(sorted(flags.get("params", ()))),
+            pipeline=pipeline,
+        )
         env = variables.resolved(flags.get("env", ()))
         with variables.applied(env), masked_output(env):
             job = _complete_job(code, code_spec, flags, env)

@@ -150,18 +150,20 @@ def _is_job(value: Any) -> bool:
 def _accepted_params(module: ModuleType, spec: JobSpec) -> Mapping[str, str]:
     """Return the job parameters that the job's factory function accepts.
 
-    The job may have further parameters, which the function itself has set. A parameter that
-    repeats an argument's default is left out, or `False` would arrive as the string "False".
+    The job may have further parameters, which the function itself has set. Such a parameter is
+    left out if it repeats an argument's default, or `False` would arrive as the string "False".
     """
     value = _named(module, spec.code, spec.code.job)
     if _is_job(value):
         return {}
     parameters = inspect.signature(value).parameters
     accepts_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+    explicit = spec.params if spec.code.explicit_params is None else spec.code.explicit_params
+    defaults = {name: str(p.default) for name, p in parameters.items() if name not in explicit}
     return {
         name: text
         for name, text in spec.params.items()
-        if (text != str(parameters[name].default) if name in parameters else accepts_any)
+        if (accepts_any or name in parameters) and text != defaults.get(name)
     }
 
 

@@ -181,19 +181,34 @@ def test_parameters_that_a_function_job_can_not_take(params: dict[str, str], mes
         loading.job_in(module, code, params)
 
 
-@pytest.mark.parametrize("parameter", ["x=False", "x=3", "x=('a', 'b')", "x: int = None"])
-def test_default_argument_is_not_replaced_by_its_string_in_params(
-    parameter: str, capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize(
+    ("parameter", "params"),
+    [
+        ("x=False", {}),
+        ("x=3", {}),
+        ("x=('a', 'b')", {}),
+        ("x: int = None", {}),
+        ("x=3", {"x": "3"}),
+        ("x=None", {"x": "None"}),
+    ],
+)
+def test_job_function_receives_the_same_argument_in_the_command_and_in_tasks(
+    parameter: str, params: dict[str, str], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    source = (
+    source = tmp_path / "job.py"
+    source.write_text(
         "from mapreduce import Job\n"
         f"def job({parameter}): print(repr(x)); return Job('j', params=dict(x=x))"
-    ).encode()
-    code = Code(job="job")
-    job = loading.job_in(loading.load_source(source, "job.py", loading.MODULE), code, {})
-    loading.load(job.spec(code, ["in"], "out"), source, "job")
+    )
+    loading.load(*describe("j", source, ("in",), "out", params=params), "job")
     in_command, in_task = capsys.readouterr().out.splitlines()
     assert in_task == in_command
+
+
+def test_job_stored_by_an_earlier_release_passes_all_its_params() -> None:
+    source = b"from mapreduce import Job\ndef job(x=3): return Job('j', mapper=lambda line: x)"
+    spec = job_spec(code=Code(job="job"), params={"x": "3"})
+    assert loading.load(spec, source, "job").steps[0].mapper("line") == "3"
 
 
 def test_secret_from_the_command_line_is_not_stored_in_a_mapper_name(tmp_path: Path) -> None:
