@@ -28,7 +28,7 @@ _OF_THIS_RUN = re.compile(r"^/.*/\.modules(?=/)")
 """Matches the folder of the sent modules. It differs in each run, so digests omit it."""
 _MAX_NOTED_LENGTH = 10_000
 _MAX_NOTED_ITEMS = 1000
-"""How many items of a value's large containers are searched for strings."""
+"""How many items of a value's large containers are searched for paths."""
 
 
 def _ignore(text: str) -> None:
@@ -41,7 +41,7 @@ class Digests:
     Sharing matters because a task can tell one list from two equal lists by modifying it.
 
     `refer` returns the label that represents a function, class or module. `note` is called
-    with each string, except long strings and those beyond `_MAX_NOTED_ITEMS`.
+    with each string, except long strings. In large containers, only possible paths are noted.
 
     >>> def digest(value):
     ...     return Digests(repr).of("x", value)
@@ -141,7 +141,9 @@ class Digests:
             pickler.dump(list(items))
             for item in itertools.islice(_flattened(items), self._items_to_note):
                 self._items_to_note -= 1
-                if type(item) is str and len(item) <= _MAX_NOTED_LENGTH:
+                # Skip plain words, because a word list often contains the name of a folder.
+                is_short_string = type(item) is str and len(item) <= _MAX_NOTED_LENGTH
+                if is_short_string and ("." in item or "/" in item):
                     self._note(item)
         else:
             for item in items:

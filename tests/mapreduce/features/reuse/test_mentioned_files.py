@@ -120,6 +120,14 @@ def test_path_among_many_settings_of_a_program_is_checked():
         assert run_program(setup, "duckdb.read_csv(SETTINGS['rates']).fetchall()[0][0]") == rate
 
 
+def test_word_list_does_not_mention_a_folder_that_is_named_like_a_word():
+    setup = "import time\nSTOP_WORDS = {'out', *map(str, range(50))}"
+    Path("out").mkdir()
+    computed_at = run_program(setup, "len(STOP_WORDS) + time.time()")
+    Path("out/report.txt").write_text(computed_at)
+    assert run_program(setup, "len(STOP_WORDS) + time.time()") == computed_at
+
+
 def test_item_assignment_in_a_library_reruns_inline_tasks():
     for codes in "f", "fd":
         setup = f"import numpy\nnumpy.typecodes['Ours'] = {codes!r}"
