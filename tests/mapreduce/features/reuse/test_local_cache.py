@@ -176,3 +176,15 @@ def test_a_dry_run_tells_what_would_run_and_changes_nothing(tmp_path: Path, cach
     project.book("a").write_text("new\n")
     expected = f"1 of 7 map tasks and 2 of 2 reduce tasks would run: {project.book('a')} is new"
     assert dry_run()[0].endswith(expected)
+
+
+@pytest.mark.parametrize(("hours", "is_kept"), [(23, True), (25, False)])
+def test_unfinished_file_is_deleted_after_a_day(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hours: int, is_kept: bool
+) -> None:
+    unfinished = tmp_path / "writing-abcd1234"
+    unfinished.touch()
+    later = time.time() + hours * 3600
+    monkeypatch.setattr(time, "time", lambda: later)
+    CacheFolder(tmp_path, Limits()).trim()
+    assert unfinished.exists() == is_kept
