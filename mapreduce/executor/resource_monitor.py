@@ -65,7 +65,10 @@ class ResourceMonitor:
 
     def _check(self, now: float) -> float:
         """Measure all processes and enforce the limits. Returns the time until the next check."""
-        trees = {p: process_tree.processes_of(p.pid) for p in self._cpu_s if p.alive}
+        # Read each `pid` only once, because it becomes 0 when the slot's thread reaps the process.
+        # A signal to process 0 would reach this worker's own process group.
+        pids = {process: process.pid for process in self._cpu_s if process.alive}
+        trees = {process: process_tree.processes_of(pid) for process, pid in pids.items() if pid}
         if self._allowance.cpu_share:
             self._check_cpu(trees, now)
         if now >= self._next_sizes:
@@ -86,21 +89,21 @@ class ResourceMonitor:
         throttle.spend(sum(used.values()), now - self._measured_at)
         self._measured_at = now
         if throttle.stopped:
-            for process in trees:
-                process_tree.stop(process.pid)
+            for leader, *_ in trees.values():
+                process_tree.stop(leader)
         elif was_stopped:
-            self._resume(trees)
+            self._resume(trees.values())
         if throttle.evaded and used:
             worst = max(used, key=used.__getitem__)
             worst.fail(self._allowance.exceeded("cpu_share", throttle.owed_s))
             # Don't pause the other tasks for the killed task's excess CPU time.
             self._throttle = self._new_throttle()
-            self._resume(process for process in trees if process is not worst)
+            self._resume(tree for process, tree in trees.items() if process is not worst)
 
     @staticmethod
-    def _resume(processes: Iterable[TaskProcess]) -> None:
-        for process in processes:
-            process_tree.resume(process.pid)
+    def _resume(trees: Iterable[list[int]]) -> None:
+        for leader, *_ in trees:
+            process_tree.resume(leader)
 
     def _used_s(self, process: TaskProcess, tree: list[int]) -> float:
         """Return the CPU time that a process tree has used since the last measurement.

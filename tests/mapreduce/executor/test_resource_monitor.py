@@ -41,6 +41,7 @@ class Task:
     def end(self) -> None:
         self._process.kill()
         self._process.wait()
+        self.pid = 0
 
 
 @pytest.fixture
@@ -69,3 +70,24 @@ def test_other_tasks_run_on_after_one_that_evades_its_stops_is_killed(
         assert not other.failed
     finally:
         monitor.close()
+
+
+def test_task_that_ends_during_a_measurement_does_not_stop_the_worker(
+    tasks: tuple[Task, Task], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    task, _ = tasks
+    stopped: list[int] = []
+
+    def measure_while_task_ends(tree: list[int]) -> float:
+        task.end()
+        return 100.0
+
+    monkeypatch.setattr(process_tree, "cpu_s", measure_while_task_ends)
+    monkeypatch.setattr(process_tree, "stop", stopped.append)
+    monitor = ResourceMonitor(WorkerLimits(worker="w1", cpu_share=0.5))
+    try:
+        monitor.add(task)
+        wait_until(lambda: not task.alive, "the measurement")
+    finally:
+        monitor.close()
+    assert 0 not in stopped  # Process ID 0 means the caller's own process group.
