@@ -271,6 +271,9 @@ class Slots:
         for slot in (*self._idle, *self._busy):
             slot.forget(runs)
         self._idle = [slot for slot in self._idle if slot not in idle]
+        for slot in idle:
+            if slot.devices:  # `take` may assign these GPUs to other slots before the `release`.
+                slot.change(PLAIN)
         return idle
 
     def withdraw(self, slot: Slot) -> None:

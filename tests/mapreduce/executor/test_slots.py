@@ -9,8 +9,11 @@ import msgspec
 import pytest
 
 from mapreduce.engine.processes.worker_limits import WorkerLimits
+from mapreduce.engine.scheduling.resources import Resources
 from mapreduce.executor import executor
+from mapreduce.executor.messages import ChildConfig
 from mapreduce.executor.process import TaskProcess
+from mapreduce.executor.slots import Setup, Slot, Slots
 from mapreduce.executor.thread_counts import THREAD_COUNTS
 from mapreduce.features.environments import installations
 from tests.mapreduce.bench import Bench, alive
@@ -151,3 +154,24 @@ def test_a_task_that_takes_several_slots_may_use_their_memory(tmp_path):
         assert "allows a task 200 MiB" in bench.done.get(timeout=DEADLINE_S).error
         start(bench, "bytearray(260 << 20)", "large", memory=300 << 20)
         assert bench.done.get(timeout=DEADLINE_S).error == ""
+
+
+def test_gpu_is_not_shared_with_a_slot_that_was_cleaning_up(bench):
+    slots = Slots(msgspec.structs.replace(LARGE, slots=2))
+    config = ChildConfig(b"", "local", "this machine")
+    setup = Setup(Resources(gpus=1))
+    for _ in range(2):
+        slots.release(Slot(config, None, None))
+    subjob, _ = bench.order("pass")
+    slot = slots.take(setup, subjob.run)
+    try:
+        slot.process_for(subjob)
+        slots.release(slot)
+        assert slots.forget([subjob.run]) == [slot]
+        first = slots.take(setup, "next.1")
+    finally:
+        slot.end()
+    slots.release(slot)
+    second = slots.take(setup, "next.1")
+
+    assert {first.devices, second.devices} == {("4",), ("7",)}
