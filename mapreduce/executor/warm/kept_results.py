@@ -69,8 +69,12 @@ class _Kept:
     """The random generators' states before the call, if the function drew random numbers."""
     settings: Changes
     """The process settings that the function changed, such as the environment or log levels."""
-    instances: list[Any] | None = None
-    """The instances of `classes` inside the result, or None until they have been found."""
+    instances: list[list[Any]] | None = None
+    """For each of `classes`, its instances inside the result. None until they have been found.
+
+    An instance's type can't identify its class later, because a result that shares the instance
+    may have converted it.
+    """
     is_in_use: bool = True
     """Whether the current run has used this result."""
 
@@ -257,8 +261,11 @@ class KeptResults:
         if not kept.sources.is_current():
             return _HAS_SOURCES
         if kept.instances is None:  # the search is slow, so it is done only once
-            kept.instances = own_objects.instances(kept.value, kept.classes, kept.markers)
-        return _HOLDS_CODE if kept.instances is None else ""
+            objects = own_objects.instances(kept.value, kept.classes, kept.markers)
+            if objects is None:
+                return _HOLDS_CODE
+            kept.instances = [[obj for obj in objects if type(obj) is cls] for cls in kept.classes]
+        return ""
 
 
 @contextlib.contextmanager
@@ -331,10 +338,10 @@ def _adopt(kept: _Kept, spec: JobSpec, classes: list[type], named: dict[str, str
         return f"{min(changed, default='a file')}, which it names or has read, has changed"
     if not kept.seeds.items() <= randomness.states().items():
         return "it draws random numbers, and the job has other seeds"
-    new_classes = dict(zip(kept.classes, classes, strict=True))
     try:
-        for instance in kept.instances or ():
-            object.__setattr__(instance, "__class__", new_classes[type(instance)])
+        for new_class, instances in zip(classes, kept.instances or (), strict=True):
+            for instance in instances:
+                object.__setattr__(instance, "__class__", new_class)
     except TypeError:  # the class has a base class that is implemented in C
         return f"its result holds a {type(instance).__name__}; use a dataclass or a plain type"
     kept.classes = classes

@@ -251,3 +251,15 @@ def test_reuse_learns_of_the_files_of_a_result_from_an_earlier_action(
     assert notebook.run("load()", reuse=True) == first
     notebook.write(notebook.home / "table", "new")
     assert notebook.run("load()", reuse=True)[1][1] == "new"
+
+
+def test_two_kept_results_may_share_an_instance(notebook: Notebook) -> None:
+    notebook.cell(MODELS)
+    notebook.cell("@per_process(keep=True)\ndef model(): return Model()")
+    define(notebook, "model()")
+    check = "load()[0], load()[1] is model() and type(model()) is Model"
+    process, (loaded_at, _) = notebook.run(check)
+
+    assert notebook.run(check) == (process, (loaded_at, True))
+    assert notebook.run("type(model()) is Model") == (process, True)
+    assert notebook.run(check) == (process, (loaded_at, True))
