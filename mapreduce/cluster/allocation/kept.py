@@ -45,7 +45,8 @@ class Kept:
                 ) from None
             except OSError as error:
                 raise RequestError(
-                    f"{self.lock} can't be locked ({error.strerror}): --keep needs locks"
+                    f"{self.lock} can't be locked ({error.strerror}): give `--keep` a folder on "
+                    "a file system that supports locks"
                 ) from error
             yield
 

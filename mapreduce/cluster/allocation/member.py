@@ -78,7 +78,10 @@ class Member:
         kept = self._kept
         shares = self._shares()
         if not shutil.which(words[0]):
-            raise RequestError(f"{words[0]!r} is no program: write, for example, `python job.py`")
+            raise RequestError(
+                f"{words[0]!r} is not an executable program: to run a script, put its interpreter "
+                "first, as in `python job.py`"
+            )
         if kept:
             self._stack.enter_context(kept.locked())
         layout = Layout(shares, kept.node_count() if kept else 0)
@@ -131,7 +134,8 @@ class Member:
         meeting.post(topic, self._step.rank, message)
         self._watch.until(
             lambda: len(meeting.names(topic)) == size,
-            f"all {size} tasks of srun: do all run this, and share {meeting.folder.parent}?",
+            f"all {size} tasks of srun: check that each task runs `mapreduce cluster`, and that "
+            f"all hosts share {meeting.folder.parent}",
         )
         return [meeting.read(topic, rank) for rank in range(size)]
 
@@ -145,7 +149,10 @@ class Member:
         hold = self._stack.enter_context
         data = str(self._kept.data if self._kept else self._scratch)
         if re.search(r"\s[#;]|[\r\n]", data):
-            raise RequestError(f"cluster.ini can't name {data!r}: use a folder without # and ;")
+            raise RequestError(
+                f"the cluster can't store its data in {data!r}: set `--keep` or TMPDIR to a path "
+                "without '#', ';' or line breaks"
+            )
         addresses = {
             name: f"{ip}:{hold(servers.reserved_port(ip)).getsockname()[1]}"
             for name in layout.servers_of(self._step.rank)

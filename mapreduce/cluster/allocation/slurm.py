@@ -42,7 +42,7 @@ def own_step() -> Step:
     if not size and hosts > (1 if slurm_cpus() else 0):
         raise RequestError(
             f"without srun the cluster would be on {socket.gethostname()} alone, and not on the "
-            f"{hosts} of this Slurm job: write `srun mapreduce cluster ...`"
+            f"{hosts} host(s) of this Slurm job: write `srun mapreduce cluster ...`"
         )
     if size <= 1:
         return Step(secrets.token_hex(4))

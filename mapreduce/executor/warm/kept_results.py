@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from mapreduce.features.reuse.code.reach import Reach
 
 _NOT_ASKED = (
-    "to keep what it loads, do that in a function with @mapreduce.per_process(keep=True). It must "
-    "stay right, and tasks must only read it"
+    "to keep what it loads, do that in a function with @mapreduce.per_process(keep=True), "
+    "provided that the result does not go out of date and tasks don't modify it"
 )
 _HAS_LOOP = "the job has async functions, and the result may belong to their event loop"
 _CHANGES_CODE = "it changes a global, or imports a module of yours; do either outside of it"

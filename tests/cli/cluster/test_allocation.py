@@ -61,7 +61,7 @@ def test_keep_takes_no_folder_that_is_in_use():
 def test_mistakes_are_refused_before_any_server_starts():
     assert "write `srun" in refusal("true", JOB_NUM_NODES=2, CPUS_ON_NODE=4)
     assert "write `srun" in refusal("true", JOB_NUM_NODES=1)  # salloc's shell on the login host
-    assert "'job.py' is no program" in refusal("job.py")
+    assert "'job.py' is not an executable program" in refusal("job.py")
     assert "no interface nil0" in refusal("--interface", "nil0", "true")
     assert not any(Path().iterdir())
 
