@@ -58,6 +58,14 @@ def test_keep_takes_no_folder_that_is_in_use():
     assert "has other files" in refusal("--keep", "kept", "true")
 
 
+def test_keep_discards_data_of_a_cluster_that_never_formed():
+    kept = Kept(Path("kept"))
+    with kept.locked():
+        (kept.data / "n0").mkdir(parents=True)
+        kept.move_to("")
+    assert list(Path("kept").iterdir()) == [kept.lock]
+
+
 def test_mistakes_are_refused_before_any_server_starts():
     assert "write `srun" in refusal("true", JOB_NUM_NODES=2, CPUS_ON_NODE=4)
     assert "write `srun" in refusal("true", JOB_NUM_NODES=1)  # salloc's shell on the login host
