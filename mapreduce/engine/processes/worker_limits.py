@@ -160,8 +160,10 @@ def _mib(size_bytes: float) -> str:
 
 
 def _chain(error: BaseException | None) -> Iterator[BaseException]:
-    """Yield an exception and the chain of its causes."""
-    while error is not None:
+    """Yield an exception and the chain of its causes, which may be circular."""
+    seen = set()
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
         yield error
         error = error.__cause__ or error.__context__
 

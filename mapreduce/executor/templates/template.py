@@ -70,6 +70,7 @@ class _Template:
         self._signals[1].setblocking(False)
         signal.set_wakeup_fd(self._signals[1].fileno(), warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGCHLD])  # The mask is inherited.
         killing.adopt_orphans()
         killing.resume_on_parent_death()
 

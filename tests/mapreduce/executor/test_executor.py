@@ -307,3 +307,29 @@ def test_any_error_in_the_thread_of_a_slot_fails_only_its_task(bench: Bench, bro
         patch.setattr(f"mapreduce.executor.{broken}", lambda *arguments: 1 / 0)
         assert "ZeroDivisionError" in bench.run("pass").error
     assert bench.run("print('next')", number=2).output == "next\n"
+
+
+@pytest.mark.parametrize("statement", ["raise error from error", "raise error.__cause__"])
+def test_error_with_circular_causes_is_reported(bench: Bench, statement: str) -> None:
+    code = (
+        "try: raise KeyError('outer') from ValueError('inner')\n"
+        f"except KeyError as error: {statement}"
+    )
+    assert "KeyError: 'outer'" in bench.run(code).error
+
+
+def test_error_with_undecodable_file_name_is_reported(bench: Bench) -> None:
+    outcome = bench.run(r"raise ValueError(os.fsdecode(b'caf\xe9.txt'))")
+    assert r"ValueError: caf\udce9.txt" in outcome.error
+
+
+@pytest.mark.slow
+@pytest.mark.spawns
+def test_job_ends_in_program_that_blocks_sigchld() -> None:
+    program = (
+        "import signal, mapreduce\n"
+        "signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])\n"
+        "print(mapreduce.Dataset.range(1).map(str).collect())"
+    )
+    output = subprocess.check_output([sys.executable, "-c", program], timeout=DEADLINE_S)
+    assert output == b"['0']\n"
