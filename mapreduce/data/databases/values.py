@@ -1,5 +1,7 @@
 """Converts the values of rows to types that database drivers know."""
 
+import re
+import sys
 from typing import Any
 
 import msgspec
@@ -7,12 +9,16 @@ import msgspec
 from mapreduce.data.formats import tabular
 from mapreduce.errors import JobError
 
+_STRING_OR_NON_FINITE = re.compile(r'("(?:[^"\\]|\\.)*+")|-?(?:s?NaN\d*|Infinity)')
+
 
 def built_in(value: Any) -> Any:
-    """Convert enums, records and the values of NumPy and pandas to Python's own types.
+    """Convert enums, records, Arrow scalars and NumPy and pandas values to built-in types.
 
     Drivers mishandle some of these silently. For example, sqlite3 stores a NumPy integer as bytes.
     """
+    if isinstance(value, getattr(sys.modules.get("pyarrow"), "Scalar", ())):
+        value = value.as_py()
     value = tabular.plain(value)
     if not tabular.is_array(value):
         return value
@@ -36,4 +42,9 @@ _encoder = msgspec.json.Encoder(enc_hook=_encodable, decimal_format="number")
 
 def json_of(value: Any) -> str | None:
     """Return a value's JSON text, or None for None, which stands for SQL's NULL."""
-    return None if value is None else _encoder.encode(value).decode()
+    if value is None:
+        return None
+    text = _encoder.encode(value).decode()
+    if "NaN" in text or "Infinity" in text:  # msgspec writes null for floats, but not for decimals
+        return _STRING_OR_NON_FINITE.sub(lambda match: match[1] or "null", text)
+    return text

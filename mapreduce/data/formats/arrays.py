@@ -1,4 +1,4 @@
-"""Converts NumPy arrays to text without losing data.
+"""Converts arrays to text without losing data.
 
 By default, `str` replaces all but six items of a long array by "...", rounds to eight digits,
 and breaks lines. This module avoids importing NumPy, which loads slowly.
@@ -14,8 +14,8 @@ _ROW_BREAK = re.compile(r"(\],?)\n+ +(?=\[)")
 
 
 def may_exist() -> bool:
-    """Return whether NumPy is imported. If it is not, no value can be an array."""
-    return "numpy" in sys.modules
+    """Return whether an array library is imported. If none is, no value can be an array."""
+    return "numpy" in sys.modules or "pyarrow" in sys.modules or "polars" in sys.modules
 
 
 @contextlib.contextmanager
@@ -41,9 +41,25 @@ def in_full() -> Iterator[None]:
 def in_one_line(value: Any) -> Any:
     """Return `str(value)` without the line breaks between the rows of matrices.
 
-    No NumPy option removes those breaks. A value that can't contain a matrix is returned
-    unchanged.
+    No NumPy option removes those breaks. Arrow arrays and Polars series are printed as lists,
+    because their own `str` omits items. A value that can't contain an array is returned unchanged.
     """
+    with contextlib.suppress(RecursionError):  # a list may contain itself
+        value = _with_lists(value)
     if isinstance(value, list | tuple | dict) or getattr(value, "ndim", 0) > 1:
         return _ROW_BREAK.sub(r"\1 ", str(value))
+    return value
+
+
+def _with_lists(value: Any) -> Any:
+    """Replace Arrow arrays and Polars series by lists, also inside built-in containers."""
+    kind = type(value)
+    if kind is list or kind is tuple:
+        return kind(map(_with_lists, value))
+    if kind is dict:
+        return {name: _with_lists(part) for name, part in value.items()}
+    if kind.__module__.startswith("pyarrow.") and hasattr(kind, "to_pylist"):
+        return value.to_pylist()
+    if kind.__module__.startswith("polars.") and hasattr(kind, "to_list"):
+        return value.to_list()
     return value

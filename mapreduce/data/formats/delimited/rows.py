@@ -107,6 +107,11 @@ class ReadRows(LineFormat):
         return 0 if isinstance(self.header, str) else int(self.header)
 
     @property
+    def pads_blank_lines(self) -> bool:
+        """True if a blank line below the header becomes a row of empty fields."""
+        return False
+
+    @property
     def given_names(self) -> Row:
         """The names in header=a,b,c. A single name is followed by a comma."""
         if not isinstance(self.header, str):
@@ -295,7 +300,8 @@ class ReadRows(LineFormat):
             top.names, batches = self._names(part, batches, head)
         for rows, positions in batches:
             if self.header and not _all_fit(rows, top.names):
-                rows, positions = _not_blank(rows, positions)
+                if not self.pads_blank_lines:
+                    rows, positions = _not_blank(rows, positions)
                 if self.pad:
                     rows = [row + [""] * (len(top.names) - len(row)) for row in rows]
                 if not keeps_ragged:

@@ -50,6 +50,10 @@ class ReadTsv(ReadRows):
     escapes: bool | None = None
     blank: bool = False
 
+    @property
+    def pads_blank_lines(self) -> bool:
+        return self.blank and self.pad
+
     def as_written(self) -> Self:
         escapes = self.escapes is not False
         return dataclasses.replace(super().as_written(), escapes=escapes, blank=True)

@@ -51,7 +51,8 @@ class WriteText(BlockFormat):
 
     def write(self, pairs: list[Pair]) -> bytes:
         data = self._lines(pairs)
-        if arrays.may_exist() and b"\n " in data:  # numpy indents the further rows of a matrix
+        # NumPy and Arrow indent an array's further lines with spaces, and Polars with tabs.
+        if arrays.may_exist() and (b"\n " in data or b"[\n\t" in data):
             return self._lines([(key, arrays.in_one_line(value)) for key, value in pairs])
         return data
 

@@ -11,6 +11,7 @@ import uuid
 
 import numpy
 import pandas
+import pyarrow
 import pytest
 
 from mapreduce import Dataset
@@ -36,6 +37,9 @@ def test_other_values_become_numbers_or_text(db):
         (numpy.float32(0.5), 0.5),
         (http.HTTPStatus.OK, 200),
         (pandas.NA, None),
+        (pyarrow.scalar(None, "int64"), None),
+        (pyarrow.scalar(5), 5),
+        ([decimal.Decimal("NaN"), '"NaN', decimal.Decimal("-Inf")], r'[null,"\"NaN",null]'),
         (bytearray(b"x"), b"x"),
         (decimal.Decimal("1.10"), "1.10"),
         (uuid.UUID(int=0), "00000000-0000-0000-0000-000000000000"),

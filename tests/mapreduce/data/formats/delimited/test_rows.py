@@ -280,6 +280,13 @@ def test_blank_lines_are_rows_of_tsv_if_the_job_says_so() -> None:
     assert read("tsv:blank=yes", content, [2]) == [(0, ["a"]), (2, [""]), (3, ["b"])]
 
 
+def test_blank_tsv_lines_are_padded_only_if_they_are_rows() -> None:
+    content = b"a\tb\n1\t2\n\n"
+    first = (4, {"a": "1", "b": "2"})
+    assert read("tsv:header=yes:pad=yes", content) == [first]
+    assert read("tsv:header=yes:pad=yes:blank=yes", content) == [first, (8, {"a": "", "b": ""})]
+
+
 def test_tsv_escapes() -> None:
     pairs = [("a\tb\\", None), ("\\N", "\r\n"), (1.5, [True, "x"])]
     content = b"a\\tb\\\\\t\\N\n\\\\N\t\\r\\n\n1.5\tTrue\tx\n"
