@@ -45,19 +45,19 @@ def in_one_line(value: Any) -> Any:
     because their own `str` omits items. A value that can't contain an array is returned unchanged.
     """
     with contextlib.suppress(RecursionError):  # a list may contain itself
-        value = _with_lists(value)
+        value = with_lists(value)
     if isinstance(value, list | tuple | dict) or getattr(value, "ndim", 0) > 1:
         return _ROW_BREAK.sub(r"\1 ", str(value))
     return value
 
 
-def _with_lists(value: Any) -> Any:
+def with_lists(value: Any) -> Any:
     """Replace Arrow arrays and Polars series by lists, also inside built-in containers."""
     kind = type(value)
     if kind is list or kind is tuple:
-        return kind(map(_with_lists, value))
+        return kind(map(with_lists, value))
     if kind is dict:
-        return {name: _with_lists(part) for name, part in value.items()}
+        return {name: with_lists(part) for name, part in value.items()}
     if kind.__module__.startswith("pyarrow.") and hasattr(kind, "to_pylist"):
         return value.to_pylist()
     if kind.__module__.startswith("polars.") and hasattr(kind, "to_list"):

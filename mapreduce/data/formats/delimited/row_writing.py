@@ -19,6 +19,7 @@ from mapreduce.api import Pair
 from mapreduce.data import columnar
 from mapreduce.data.codecs import Compressor
 from mapreduce.data.columnar.tables import Column
+from mapreduce.data.formats.arrays import with_lists
 from mapreduce.data.formats.contract import (
     BlockEncoder,
     BlockFormat,
@@ -204,7 +205,10 @@ class WriteRows(BlockFormat, ABC):
             raise self._other_length(rows, pairs)
         if self.formulas == "escape":
             rows = list(map(self.escaped, rows))
-        return encoded(self.lines(rows), pairs, self.errors)
+        data = encoded(self.lines(rows), pairs, self.errors)
+        if b"[\n" in data or rb"[\n" in data:  # Arrow and Polars print an array's start like this
+            return encoded(self.lines(with_lists(rows)), pairs, self.errors)
+        return data
 
     @property
     def _names(self) -> Row:

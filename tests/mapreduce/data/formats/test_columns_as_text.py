@@ -3,7 +3,7 @@
 import pytest
 
 from mapreduce import Dataset
-from tests.mapreduce.data.formats.reads import encoded
+from tests.mapreduce.data.formats.reads import decoded, encoded
 
 NUMBERS = [*range(100), None]
 
@@ -17,6 +17,11 @@ def column(request):
 def test_job_writes_every_item_of_a_column(column):
     text = encoded("text", [("a", column), ("b", {"n": [column]})]).decode()
     assert text.splitlines() == [f"a\t{NUMBERS}", "b\t" + str({"n": [NUMBERS]})]
+
+
+@pytest.mark.parametrize("name", ["csv", "tsv"])
+def test_field_contains_every_item_of_a_column(column, name):
+    assert decoded(name, encoded(name, [("a", column)])) == [("a", str(NUMBERS))]
 
 
 def test_dataset_writes_every_item_of_a_column(column, tmp_path):
