@@ -246,6 +246,22 @@ def test_the_template_has_what_the_program_has_imported_or_its_formats_need(tmp_
 
 
 @pytest.mark.slow
+def test_action_with_memory_limit_preloads_pandas(tmp_path: Path) -> None:
+    printed = program(
+        tmp_path,
+        """
+        import pyarrow.parquet
+        pyarrow.parquet.write_table(pyarrow.table({"n": [1.5]}), "in.parquet")
+        def keep_if_preloaded(table):
+            return table if "pandas" in sys.modules else table.slice(0, 0)
+        rows = Dataset.read("in.parquet").map_batches(keep_if_preloaded, format="arrow")
+        print(rows.count(), rows.count(memory_limit_bytes=4 << 30))
+        """,
+    )
+    assert printed.split() == ["0", "1"]
+
+
+@pytest.mark.slow
 def test_actions_on_tables_preload_pandas_only_after_a_task_imported_it(tmp_path: Path) -> None:
     printed = program(
         tmp_path,
