@@ -1,4 +1,8 @@
-"""Raises the open file limit to fit the pipes and sockets of an executor's processes."""
+"""Raises the open file limit to fit the pipes and sockets of an executor's processes.
+
+Each process needs eight open files. If the hard limit is too low, a local run or a worker warns and
+uses fewer processes.
+"""
 
 import os
 import sys

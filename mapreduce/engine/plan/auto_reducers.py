@@ -2,6 +2,10 @@
 
 The number determines the output files, so it depends on the size of the step's input and
 never on the available slots. It is a power of two, so it rarely changes when the input grows.
+
+A compressed file counts with its compressed size, and each item of a range or a list counts as 100
+bytes. `max_for_size` does not apply to a job with a time or memory limit, which larger tasks might
+exceed.
 """
 
 from collections.abc import Iterable

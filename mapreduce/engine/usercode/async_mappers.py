@@ -2,6 +2,10 @@
 
 The output is that of the same mapper without `async`: each call collects its pairs, and the task
 takes them in the order of the records.
+
+If a job can't tell in advance that its mapper is async, the input is divided as for an ordinary
+mapper, and backup attempts stay on until the first async task finishes. If the step also has an
+ordinary mapper, whose tasks finish first, an async task looks slow and can get a backup attempt.
 """
 
 import dataclasses

@@ -2,6 +2,9 @@
 
 The default is limited by the available memory, because a container often sees all CPUs of its
 host, but may use only a small part of the memory.
+
+A cgroup's `memory.high` (systemd's `MemoryHigh`) lowers this number too, but a step may still
+reserve more memory than that.
 """
 
 from numbers import Integral

@@ -5,6 +5,10 @@ change the objects. `CodeState` finds all names that the job's code can reach th
 user. It saves their objects, and a pickle of those that can change. Classes and functions are not
 copied, so objects of the job's classes stay valid in the next task. The state of installed packages
 is neither saved nor restored.
+
+If the globals together exceed 64 MiB, no pickle is kept, so a change is undone by reloading the
+whole job file. If a global can't be pickled, changes can't be detected, so the job file is reloaded
+for every task.
 """
 
 import contextlib

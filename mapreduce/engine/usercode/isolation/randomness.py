@@ -3,6 +3,11 @@
 Each task gets different numbers, but all its attempts get the same numbers in every runner.
 This matters because a map may rerun after some reducers have read its first output, and the
 new output must match.
+
+Each task computes its seed from the job file's name, the job's parameters, the step's number and
+the name of the step's mapper. The seed also includes something that differs between tasks. For a
+reduce task, this is the task's number. For a map task, it is the offset at which the task's input
+begins, plus the file's name if there are several input files.
 """
 
 import contextlib

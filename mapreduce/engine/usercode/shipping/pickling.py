@@ -2,6 +2,14 @@
 
 This is the only module that imports cloudpickle. `mapreduce.engine.usercode.shipping.loading` loads
 the pickles.
+
+Three kinds of definition need care when they are sent by value:
+
+- For a recursive `type` alias, tasks receive only the name, not the definition.
+- If a pydantic model refers to a class that is defined after it, call the model's `model_rebuild()`
+  before you start the job.
+- A function with `functools.singledispatch` can't be sent by value, so list its module in
+  `modules=`.
 """
 
 import contextlib

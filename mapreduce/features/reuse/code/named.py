@@ -2,6 +2,27 @@
 
 They cannot all be observed at run time: C libraries open files without telling Python, and
 reading a variable raises no audit event.
+
+To find the files that a job mentions, reuse examines:
+
+- The strings in the code (including SQL queries), the job's parameters, and the values of the
+  environment variables whose names appear in the code. A local URL, such as `sqlite:///rates.db`,
+  mentions its file. In a list, set or dict of 32 or more items, only strings with `.` or `/` among
+  the first 1,000 elements are examined, counting keys and values separately.
+- Paths that the code builds from several strings, as in `root / "data" / "rates.db"`, provided that
+  the file name has an extension. Reuse does not know the value of `root`, so it looks for
+  `rates.db` in the likely folders: the current folder and the code's folder, their parents and
+  grandparents, and the home folder. In each of these folders, it also searches subfolders whose
+  names appear in the code, such as `data`, up to three levels deep. It looks only at the first
+  10,000 entries of each folder.
+- The contents of SQL files and configuration files (such as JSON, YAML or TOML) of up to 64 KiB, if
+  the job mentions these files. For example, if the code mentions `query.sql`, and that file
+  mentions `rates.parquet`, both files are checked for changes. A path inside an SQL or
+  configuration file is ignored if it has no extension or ends with `.log`, because output folders
+  and logs change all the time.
+- The commands and scripts of executables, with the same exception for paths without an extension
+  and for logs. Reuse can't tell which files an executable writes, so a script that changes a file
+  that it mentions always runs again.
 """
 
 import contextlib
