@@ -1,37 +1,42 @@
-"""A pytest plugin that applies budget.toml by marking rows of tests as `slow` or `long`."""
+"""A pytest plugin that applies the mark `max_cases` to the cases of a parametrized test.
 
-import tomllib
+`max_cases(quick=2)` keeps two of the quick cases in `make test`, and marks the others `slow`.
+`max_cases(slow=2)` keeps two of the slow cases in CI, and marks the others `long`.
+"""
+
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Iterable, Iterator, Sequence
 
 import pytest
-
-_BUDGET = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
-PROMISES = {promise: f"tests/{test}" for promise, test in _BUDGET["promises"].items()}
-ROWS_IN_CI = {f"tests/{test}": count for test, count in _BUDGET["rows_in_ci"].items()}
-QUICK_ROWS = {f"tests/{test}": count for test, count in _BUDGET["quick_rows"].items()}
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m and -k select
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    # In this order, so that a row that leaves `make test` never leaves CI.
-    for item in _surplus(items, "slow", ROWS_IN_CI):
+    # In this order, so that a case that leaves `make test` never leaves CI.
+    for item in _surplus(items, "slow"):
         item.add_marker(pytest.mark.long)
-    for item in _surplus(items, "quick", QUICK_ROWS):
+    for item in _surplus(items, "quick"):
         item.add_marker(pytest.mark.slow)
 
 
-def _surplus(
-    items: Iterable[pytest.Item], length: str, limits: Mapping[str, int]
-) -> list[pytest.Item]:
-    """Return the rows of the given length that exceed their test's limit."""
+def _surplus(items: Iterable[pytest.Item], length: str) -> Iterator[pytest.Item]:
+    """Yield the cases of the given length that exceed their test's limit."""
     by_test = defaultdict(list)
     for item in items:
-        test = item.nodeid.partition("[")[0]
-        if test in limits and _length(item) == length:
-            by_test[test].append(item)
-    return [row for test, rows in by_test.items() for row in _without(rows, limits[test])]
+        limits = _limits(item)
+        if length in limits and _length(item) == length:
+            by_test[item.nodeid.partition("[")[0], limits[length]].append(item)
+    for (_, limit), cases in by_test.items():
+        yield from _without(cases, limit)
+
+
+def _limits(item: pytest.Item) -> dict[str, int]:
+    mark = item.get_closest_marker("max_cases")
+    if mark is None:
+        return {}
+    if mark.args or mark.kwargs.keys() - {"quick", "slow"}:
+        raise pytest.UsageError(f"{item.nodeid}: max_cases takes only quick=N and slow=N")
+    return mark.kwargs
 
 
 def _length(item: pytest.Item) -> str:
@@ -41,7 +46,7 @@ def _length(item: pytest.Item) -> str:
     return "slow" if marks & {"slow", "faults", "systems"} else "quick"
 
 
-def _without(rows: Sequence[pytest.Item], count: int) -> list[pytest.Item]:
-    """All rows but `count`, which are spread from the first to the last."""
-    kept = {round(number * (len(rows) - 1) / max(1, count - 1)) for number in range(count)}
-    return [row for place, row in enumerate(rows) if place not in kept]
+def _without(cases: Sequence[pytest.Item], count: int) -> list[pytest.Item]:
+    """Return all cases except `count` that are evenly spread from the first to the last."""
+    kept = {round(number * (len(cases) - 1) / max(1, count - 1)) for number in range(count)}
+    return [case for place, case in enumerate(cases) if place not in kept]

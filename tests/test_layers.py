@@ -285,6 +285,7 @@ def sources_in(layers: Iterable[str]) -> dict[str, str]:
 # What must hold ----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_every_import_goes_downward() -> None:
     found = [
         line
@@ -303,6 +304,7 @@ def test_every_module_is_in_a_layer() -> None:
     assert lost == []
 
 
+@pytest.mark.slow
 def test_nothing_imports_an_old_name() -> None:
     targets = set().union(*import_graph().values())
     assert [name for name in targets if current_name(name) != name] == []
@@ -322,10 +324,12 @@ def test_the_diagram_has_the_folders_in_the_order_of_their_layers() -> None:
     assert leaves == sorted(leaves, key=LAYERS.index, reverse=True)
 
 
+@pytest.mark.slow
 def test_no_cycles() -> None:
     graphlib.TopologicalSorter(import_graph()).prepare()
 
 
+@pytest.mark.slow
 def test_the_engine_names_features_only_at_the_border() -> None:
     found = {
         module: names

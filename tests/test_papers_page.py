@@ -64,6 +64,7 @@ def test_a_path_exists_and_has_the_stated_length(paper: str) -> None:
     assert stated(chapter(paper), "path has") == pytest.approx(lines_on_path(paper), rel=TOLERANCE)
 
 
+@pytest.mark.slow
 def test_what_the_path_leaves_out_has_the_stated_length() -> None:
     files = {file for file, _ in rows("MapReduce")}
     assert stated(PAGE, "path have") == pytest.approx(lines_in(files), rel=TOLERANCE)

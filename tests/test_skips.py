@@ -5,6 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[1]
 TESTS = """
 import pytest
@@ -49,6 +51,7 @@ def run_pytest(folder, *options):
     )
 
 
+@pytest.mark.slow
 def test_skips_print_their_reasons(tmp_path):
     done = run_pytest(tmp_path)
     assert done.returncode == 0, done.stdout
@@ -56,6 +59,7 @@ def test_skips_print_their_reasons(tmp_path):
         assert reason in done.stdout
 
 
+@pytest.mark.slow
 def test_strict_skips_fail_unless_they_are_unavoidable(tmp_path):
     done = run_pytest(tmp_path, "--strict-skips")
     assert done.returncode == 1, done.stdout
@@ -64,6 +68,7 @@ def test_strict_skips_fail_unless_they_are_unavoidable(tmp_path):
         assert f"forbids this skip: {reason}" in done.stdout
 
 
+@pytest.mark.slow
 def test_only_compiled_parts_may_be_lacking_on_request(tmp_path):
     done = run_pytest(tmp_path, "--strict-skips", "--may-lack-compiled")
     assert "1 failed, 2 skipped, 1 xfailed, 3 errors" in done.stdout

@@ -7,6 +7,7 @@ from benchmarks.contest import one_round
 from benchmarks.programs import our_everyday
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", everyday.WORKS)
 def test_our_pipeline_writes_what_the_program_by_hand_writes(name, tmp_path):

@@ -61,6 +61,7 @@ def test_maps_whose_pieces_are_lost_run_again_together(running, monkeypatch):
     assert status.reduce.lost_attempts <= 2 * lost_pieces.REDUCERS
 
 
+@pytest.mark.long
 def test_tiny_jobs_give_what_they_should_and_each_step_is_timed(running, monkeypatch):
     monkeypatch.setattr(warm, "WARM", 0)
     [steps] = tiny.run(running.config.path, 1)
@@ -69,6 +70,7 @@ def test_tiny_jobs_give_what_they_should_and_each_step_is_timed(running, monkeyp
     assert all(seconds > 0 for seconds in steps)
 
 
+@pytest.mark.long
 def test_jobs_on_the_cluster_give_what_they_do_here(running, monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(jobs, "ROUNDS", 1)
     loads = (
@@ -81,6 +83,7 @@ def test_jobs_on_the_cluster_give_what_they_do_here(running, monkeypatch, tmp_pa
     assert lines[4:6][1].startswith("words: CPU seconds on the cluster: child ")
 
 
+@pytest.mark.long
 def test_the_shapes_of_large_sorts_run_with_few_bytes(running, monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(large_plan, "PAUSE_S", 0.3)
     large_plan.report(running, 40 << 20)
@@ -114,6 +117,7 @@ def test_the_cost_of_a_death_is_the_ratio_of_the_seconds_in_the_table(capsys):
     assert rows == ["| undisturbed | 4.0 | 1.00 |", "| a worker dies | 7.0 | 1.75 |"]
 
 
+@pytest.mark.long
 def test_a_slow_worker_changes_no_output_and_its_cost_is_told(running, monkeypatch, capsys):
     monkeypatch.setattr(straggler, "ROUNDS", 1)
     took = straggler.rounds(running, maps=2, reduces=2, task_s=0.01)
@@ -137,6 +141,7 @@ def test_others_tell_what_their_jobs_took_and_absent_ones_are_named(monkeypatch,
     assert warm.tail(warm.said_seconds(INSTALLED, "tiny", 3)) == (2.0, 2.0)
 
 
+@pytest.mark.long
 def test_each_page_of_the_dashboard_is_loaded_and_its_cost_is_told(monkeypatch, capsys):
     monkeypatch.setattr(dashboard, "PAUSE_S", 0.1)
     dashboard.measure(tasks=200, size=4, loads=1, turns=1, turn_s=0.5)

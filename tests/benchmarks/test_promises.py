@@ -5,7 +5,7 @@ import pytest
 from benchmarks import promises
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_each_promise_is_measured(monkeypatch, capsys):
     monkeypatch.setattr(promises, "ROUNDS", 1)
     promises.main()

@@ -34,6 +34,7 @@ def contents(result):
     return {part: b"".join(result._read_part(part)) for part in result.parts}
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("name", OF_PARQUET)
 def test_our_answer_is_that_of_duckdb(name, folder, tmp_path, monkeypatch):
     monkeypatch.delattr(ReadParquet, "_records")
@@ -69,6 +70,7 @@ def test_runners_write_the_same_bytes(runner, folder, tmp_path, request):
     assert contents(other) == contents(inline)
 
 
+@pytest.mark.long
 @pytest.mark.faults
 @pytest.mark.parametrize(
     "names", [["tpch6", "tpch1", "tpch3"], pytest.param(OF_PARQUET, marks=pytest.mark.long)]

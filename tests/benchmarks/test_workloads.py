@@ -44,6 +44,7 @@ def by_hand(data, tmp_path_factory):
     return folder
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in our_jobs.JOBS if name != "events"])
 def test_our_job_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp_path):

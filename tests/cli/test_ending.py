@@ -83,7 +83,7 @@ def test_a_job_that_is_ended_can_be_run_again(tmp_path: Path, start, number: int
     assert (tmp_path / "out" / "part-00000").read_text() == "a\t1\n"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_terminal_that_closes_ends_a_job_which_leaves_nothing(tmp_path: Path, start) -> None:
     terminal, its_end = pty.openpty()
     script = "import os, sys, fcntl, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); "
@@ -132,7 +132,7 @@ def test_servers_that_were_being_started_are_stopped(tmp_path: Path, start) -> N
     assert cluster.running() == {}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_server_whose_terminal_closes_ends_as_by_sigterm(tmp_path: Path, start) -> None:
     write_config(tmp_path, nodes=1, masters=0, workers=0)
     server = start("dynamo.cli.dynamo", "serve", "n1")

@@ -57,6 +57,7 @@ def lines_of(part: Path) -> list[str]:
     return part.read_text().splitlines()
 
 
+@pytest.mark.guarantee("examples of the last release")
 @pytest.mark.parametrize("commit", first(reversed(releases.VERSIONS), in_ci=1))
 def test_the_examples_write_the_same(commit, tmp_path, tmp_path_factory):
     old = releases.earlier(commit, tmp_path_factory)

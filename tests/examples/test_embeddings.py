@@ -60,6 +60,7 @@ def table(folder: Path) -> pyarrow.Table:
     return run(folder)
 
 
+@pytest.mark.long
 def test_each_paragraph_is_a_row_with_a_vector_of_float32(table: pyarrow.Table) -> None:
     places = [(Path(row["file"]).name, row["paragraph"]) for row in table.to_pylist()]
     assert places == [("a.txt", 0), ("a.txt", 1), ("b.txt", 0), ("b.txt", 1), ("b.txt", 2)]
@@ -76,6 +77,7 @@ def test_the_vectors_are_those_of_the_model(table: pyarrow.Table) -> None:
     assert (cosines - numpy.eye(5)).argmax(axis=1)[1:].tolist() == [3, 4, 1, 2]
 
 
+@pytest.mark.long
 def test_the_model_may_be_a_folder(table: pyarrow.Table, folder: Path, tmp_path: Path) -> None:
     [model] = (folder / "hub").glob("*/snapshots/*")
     for name in ("examples", "books"):
@@ -84,6 +86,7 @@ def test_the_model_may_be_a_folder(table: pyarrow.Table, folder: Path, tmp_path:
     assert not (tmp_path / "hub").exists()
 
 
+@pytest.mark.long
 def test_the_vectors_feed_a_training_loop(
     folder: Path, table: pyarrow.Table, tmp_path: Path
 ) -> None:

@@ -55,7 +55,7 @@ def test_the_command_lists_the_photos_and_keeps_the_faces(
             assert recognize.similarity(target, face) > recognize.THRESHOLD
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_answer_is_the_same_however_it_is_parted_and_as_one_process_finds_it(
     folder: Path,
 ) -> None:
@@ -102,6 +102,7 @@ def test_the_figure_shows_each_run_by_its_time() -> None:
     assert "1.25 of single" in drawn
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_the_page_can_be_repeated_on_a_cluster(tmp_path: Path) -> None:
     """Line by line in a shell, in a folder with a cluster.ini."""
@@ -111,6 +112,7 @@ def test_the_page_can_be_repeated_on_a_cluster(tmp_path: Path) -> None:
     assert [line.split("\t")[0] for line in listed] == answer
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_the_experiment_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     seconds = experiment.measured(tmp_path, count=12, rounds=1)

@@ -51,6 +51,7 @@ def page_ranks(links: dict[str, list[str]], rounds: int, damping: float) -> dict
     return {page: rank * len(pages) for page, rank in zip(pages, ranks)}
 
 
+@pytest.mark.max_cases(slow=2)
 @lengths.each(damping=[0.85, 0.5], links={**GRAPHS, "random": random_links(40)})
 def test_page_rank(tmp_path: Path, links: dict[str, list[str]], damping: float) -> None:
     check_page_rank(tmp_path, links, "inline", rounds=6, damping=damping)

@@ -9,6 +9,7 @@ from tests.examples.running import EXAMPLES, commands_of, on_a_cluster
 PAGE = (EXAMPLES.parent / "docs/guides/hadoop.md").read_text("utf-8")
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_one_program_runs_in_three_ways_with_one_output(tmp_path: Path) -> None:
     on_a_cluster(commands_of(PAGE), tmp_path)

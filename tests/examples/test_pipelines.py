@@ -72,6 +72,7 @@ def test_texts_without_near_duplicates_give_no_group() -> None:
     assert near_duplicates.groups(texts, runner="inline").collect() == []
 
 
+@pytest.mark.long
 def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
     (tmp_path / "texts.tsv").write_text("b\tTo be or not\na\tto be or NOT\nc\tthe question\n")
     command = [sys.executable, str(EXAMPLES / "near_duplicates.py"), "texts.tsv", "out/"]
@@ -79,6 +80,7 @@ def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
     assert sorted(Dataset.read(tmp_path / "out").collect(runner="inline")) == ["a\ta", "b\ta"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["visits", "near_duplicates"])
 def test_dask_writes_the_same_and_needs_no_fewer_lines(name: str, tmp_path: Path) -> None:
     inputs = [benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)]

@@ -118,6 +118,7 @@ def wait_for_uploads(store, is_expected, what):
     wait_until(look, what)
 
 
+@pytest.mark.guarantee("an upload is killed or stopped")
 def test_slow_and_stopped_uploads_stay_while_a_node_restarts_and_a_killed_one_goes(cluster):
     config, processes, store = cluster
     with (
@@ -144,6 +145,7 @@ def test_slow_and_stopped_uploads_stay_while_a_node_restarts_and_a_killed_one_go
     assert [b"".join(files.read(store, path)) for path in store.list("/")] == [2 * DATA] * 3
 
 
+@pytest.mark.long
 def test_neither_a_forked_child_nor_another_upload_keeps_chunks(cluster):
     config, _, store = cluster
     with (
@@ -159,6 +161,7 @@ def test_neither_a_forked_child_nor_another_upload_keeps_chunks(cluster):
     assert b"".join(files.read(store, "/a")) == DATA
 
 
+@pytest.mark.long
 def test_a_stopped_upload_stays_while_all_nodes_restart(cluster):
     config, processes, store = cluster
     with dynamo(config, "put", "-", "/piped") as piped:
@@ -188,6 +191,7 @@ with open(sys.argv[3], "rb") as source:
 """
 
 
+@pytest.mark.long
 def test_when_the_patience_ends_a_file_is_uploaded_again_and_a_pipe_fails(
     cluster, tmp_path, capfd, monkeypatch
 ):
@@ -223,6 +227,7 @@ def test_a_recursive_delete_through_fsspec_is_logged(cluster):
         assert "2 files, 5 bytes" in line
 
 
+@pytest.mark.long
 def test_a_recursive_delete_is_logged_and_frees_space_while_the_first_node_is_down(cluster):
     config, processes, store = cluster
     with dynamo(config, "put", "-", "/d/a") as upload:

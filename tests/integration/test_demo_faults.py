@@ -23,7 +23,7 @@ ROOT = Path(__file__).parents[2]
 JOB = "wordcount"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("worker", "node"),
     [("w2", "n3"), pytest.param("w1", "n1", marks=[pytest.mark.faults, pytest.mark.long])],
@@ -96,7 +96,7 @@ def test_the_demo_itself_says_that_its_output_is_right(capsys, monkeypatch) -> N
     assert re.search(r"reduce +2 of 2 tasks", printed)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_ctrl_c_stops_the_demo_and_leaves_no_process(tmp_path: Path) -> None:
     with subprocess.Popen(
         [sys.executable, "-m", "examples.demo"],

@@ -75,6 +75,7 @@ class Writer:
         return True
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_all_first_nodes_go_and_nothing_is_lost(growing: Growing) -> None:
     seeds = list(growing.config.node_addresses.values())
@@ -126,7 +127,7 @@ def test_all_first_nodes_go_and_nothing_is_lost(growing: Growing) -> None:
         wait_until(lambda: set(client.locate("kept/1")) == members, "the client to follow")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_node_that_is_removed_while_a_change_waits_for_it_lets_the_change_go_on(
     growing: Growing,
 ) -> None:

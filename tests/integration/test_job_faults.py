@@ -89,6 +89,8 @@ CELLS = [
 ]
 
 
+@pytest.mark.guarantee("a worker or the leading master dies")
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "phase"), CELLS)
 def test_a_server_is_killed(cluster: JobCluster, tmp_path: Path, kind: str, phase: str) -> None:
@@ -119,7 +121,7 @@ class Second(Held, Reducer):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "kind", ["worker", pytest.param("master", marks=[pytest.mark.faults, pytest.mark.long])]
 )
@@ -195,6 +197,7 @@ def test_no_disk_keeps_a_piece_of_a_job_that_ends_while_a_node_is_down(
 # One worker is slow, or has no room ---------------------------------------------------------------
 
 
+@pytest.mark.guarantee("a task is slow")
 @pytest.mark.slow
 def test_a_task_that_stands_still_is_overtaken_by_its_copy(
     cluster: JobCluster, tmp_path: Path
@@ -213,7 +216,7 @@ def test_a_task_that_stands_still_is_overtaken_by_its_copy(
     wait_until(lambda: processes.start_time(pid) is None, "the end of the slow one")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_worker_that_stands_still_does_no_harm_when_it_goes_on(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
@@ -227,7 +230,7 @@ def test_a_worker_that_stands_still_does_no_harm_when_it_goes_on(
     job.check_end()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_worker_whose_disk_is_full_hands_its_tasks_on(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
@@ -301,7 +304,7 @@ def test_records_that_crash_a_task_are_left_out_and_told(
     job.check_nothing_is_left()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_record_that_crashes_its_task_fails_the_job_if_none_may_be_left_out(
     cluster: JobCluster, tmp_path: Path, poison: str
 ) -> None:

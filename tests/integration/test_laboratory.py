@@ -148,6 +148,7 @@ def sequential(source: Path, books: dict[str, str], whole: bool = False) -> list
 # The output is that of a sequential run -----------------------------------------------------------
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "source",
@@ -163,14 +164,14 @@ def test_the_output_is_that_of_a_sequential_run(jobs: dict[str, HeldJob], source
 # Tasks really run at once -------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_maps_run_at_once_in_several_workers(jobs: dict[str, HeldJob]) -> None:
     seen = [line.split("\t") for line in lines_of(jobs["mtiming"])]
     assert len(seen) >= 2
     assert all(worker.startswith("worker-") and int(count) >= 2 for worker, count in seen)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_reduces_run_at_once_in_several_workers(jobs: dict[str, HeldJob]) -> None:
     seen = [line.split("\t") for line in lines_of(jobs["rtiming"])]
     assert [letter for letter, _ in seen] == list("abcdefghij")
@@ -180,7 +181,7 @@ def test_reduces_run_at_once_in_several_workers(jobs: dict[str, HeldJob]) -> Non
 # How often they run -------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_map_runs_once_if_nothing_fails_though_it_takes_up_to_five_seconds(
     jobs: dict[str, HeldJob],
 ) -> None:
@@ -193,6 +194,7 @@ def test_a_map_runs_once_if_nothing_fails_though_it_takes_up_to_five_seconds(
     }
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_the_page_s_run_by_hand_counts_eight(
     jobs: dict[str, HeldJob], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -210,7 +212,7 @@ def test_the_page_s_run_by_hand_counts_eight(
 # The end ------------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_when_anybody_says_that_it_is_the_end_the_output_is_final(jobs: dict[str, HeldJob]) -> None:
     job = jobs["early_exit"]
     wait_until(lambda: job.record()["reduce"]["done"] > 0, "the reduces that are quick")
@@ -251,7 +253,7 @@ def looks(job: HeldJob) -> None:
 # Exits and stalls ---------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_tasks_that_exit_or_stall_at_random_do_not_change_the_output(
     jobs: dict[str, HeldJob],
 ) -> None:
@@ -315,6 +317,7 @@ def test_maps_run_once_where_they_wait_for_one_another_too(
         assert lines_of(job) == ["maps\t8"]
 
 
+@pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.parametrize("victim", lengths.first(["worker", "task"], in_ci=1))
 @pytest.mark.parametrize("seed", lengths.first([1, 2], in_ci=1))

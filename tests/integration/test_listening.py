@@ -66,7 +66,7 @@ def counts_lines(folder, text):
     assert printed.split() == ["a", "2", "b", "1"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_job_runs_on_servers_that_are_called_through_forwarded_ports(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     ports, text = iter(free_ports(12)), "[cluster]\nkeys = keys\n"
@@ -81,7 +81,7 @@ def test_a_job_runs_on_servers_that_are_called_through_forwarded_ports(tmp_path,
         counts_lines(tmp_path, text)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_job_runs_on_ipv6(tmp_path, monkeypatch):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()

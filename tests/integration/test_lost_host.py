@@ -28,6 +28,8 @@ def cluster(tmp_path):
         yield cluster
 
 
+@pytest.mark.guarantee("a host or a zone is lost")
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("comes_back", [True, pytest.param(False, marks=pytest.mark.faults)])
 def test_the_output_is_right_and_no_key_is_lost(cluster, tmp_path, comes_back):

@@ -209,6 +209,7 @@ def test_workers_install_a_wheel_that_is_sent_with_the_job(cluster, tmp_path):
         assert list(handle.results()) == [(0, "4.0")]
 
 
+@pytest.mark.long
 def test_workers_with_other_versions_of_a_library_are_named(tmp_path, monkeypatch):
     def install(version):
         folder = tmp_path / version / "site-packages"

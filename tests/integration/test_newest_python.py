@@ -20,6 +20,7 @@ TESTS = (
 )
 
 
+@pytest.mark.long
 def test_the_code_that_reads_bytecode_works_there(tmp_path):
     python = package.new_python(tmp_path / "venv", package.find_python(package.PYTHONS[-1]))
     install = "-m", "pip", "install", "--constraint", package.CONSTRAINTS

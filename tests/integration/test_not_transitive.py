@@ -54,7 +54,7 @@ def job_of(cluster: JobCluster, folder: Path, held: str = "") -> HeldJob:
     return HeldJob(cluster, folder / "job", "wc", held=held)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_job_goes_on_when_its_leader_and_a_worker_lose_sight_of_each_other(
     network: Network, tmp_path: Path
 ) -> None:
@@ -73,6 +73,7 @@ def test_a_job_goes_on_when_its_leader_and_a_worker_lose_sight_of_each_other(
         assert board["gone"] == []
 
 
+@pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.parametrize("moment", lengths.first(["map", "setup", "reduce"], in_ci=2))
 def test_what_two_hosts_hold_for_each_other_comes_through_the_third(
@@ -89,6 +90,7 @@ def test_what_two_hosts_hold_for_each_other_comes_through_the_third(
         assert record["map"]["lost_attempts"] == 0
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_a_host_that_another_one_does_not_hear(network: Network, tmp_path: Path) -> None:
     """What it sends there is lost, and so no connection comes about either way."""
@@ -100,7 +102,7 @@ def test_a_host_that_another_one_does_not_hear(network: Network, tmp_path: Path)
 # What status says --------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_status_names_the_servers_that_do_not_reach_each_other(
     network: Network, tmp_path: Path
 ) -> None:
@@ -141,7 +143,7 @@ def test_status_names_the_servers_that_do_not_reach_each_other(
 # The election ------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_master_that_does_not_reach_the_leader_does_not_take_the_lead(
     network: Network, tmp_path: Path
 ) -> None:

@@ -134,6 +134,8 @@ OTHERS = [
 ]
 
 
+@pytest.mark.guarantee("the installed package")
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("row", lengths.first(IN_CI + OTHERS, in_ci=len(IN_CI)), ids="-".join)
 def test_an_installed_package_runs_jobs(
     row: tuple[str, str, str, str],

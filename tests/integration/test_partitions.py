@@ -61,6 +61,7 @@ def trial(network: Network, tmp_path: Path) -> Iterator[Trial]:
         yield trial
 
 
+@pytest.mark.guarantee("the network is partitioned")
 @pytest.mark.slow
 def test_both_sides_of_a_partition_take_writes_and_agree_again(
     network: Network, trial: Trial
@@ -74,7 +75,7 @@ def test_both_sides_of_a_partition_take_writes_and_agree_again(
     assert trial.judge() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_nodes_that_hear_nobody_are_not_heard_or_miss_each_other_catch_up(
     network: Network, trial: Trial
 ) -> None:
@@ -100,6 +101,7 @@ def test_nodes_that_hear_nobody_are_not_heard_or_miss_each_other_catch_up(
     assert trial.judge() == []
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_kills_and_pauses_in_the_middle_of_a_partition(network: Network, trial: Trial) -> None:
     network.separate(["n1", "n2"], ["n3", "n4", "n5"])
@@ -119,7 +121,7 @@ def test_kills_and_pauses_in_the_middle_of_a_partition(network: Network, trial: 
     assert trial.judge() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_client_that_reaches_a_node_that_reaches_nobody_is_served_by_others(
     network: Network, tmp_path: Path
 ) -> None:

@@ -170,6 +170,7 @@ def test_every_section_has_a_test():
         assert f"test_{title.lower().replace(' ', '_')}" in globals()
 
 
+@pytest.mark.long
 def test_a_disk_is_full(site):
     with ExitStack() as stack:
         try:
@@ -213,6 +214,7 @@ class OneSlowDisk(SlowDiskProcesses):
         )
 
 
+@pytest.mark.long
 def test_a_disk_is_slow(site):
     site.start("abc", ["node"], OneSlowDisk)
     before, folder = site.fill(), site.folder / "var/n1"
@@ -232,6 +234,7 @@ def test_a_disk_is_slow(site):
     assert site.data() == before
 
 
+@pytest.mark.long
 def test_a_disk_was_not_mounted(site):
     site.start("abc", ["node"])
     before = site.fill()
@@ -247,6 +250,7 @@ def test_a_disk_was_not_mounted(site):
     assert site.data() == before
 
 
+@pytest.mark.long
 def test_several_disks_are_lost(site):
     site.start("abc", ["node"])
     before = site.fill()
@@ -259,6 +263,7 @@ def test_several_disks_are_lost(site):
     assert site.data() == before
 
 
+@pytest.mark.long
 def test_a_host_is_lost(site):
     site.start("abc")
     before = site.fill()
@@ -271,6 +276,7 @@ def test_a_host_is_lost(site):
     wait_until(lambda: "succeeded" in site.shell("mapreduce", "jobs").stdout, "a new leader")
 
 
+@pytest.mark.guarantee("a recovery procedure")
 def test_a_host_is_lost_for_good(site):
     site.start("abc", ["node"])
     before = site.fill()
@@ -283,6 +289,7 @@ def test_a_host_is_lost_for_good(site):
     assert site.data() == before
 
 
+@pytest.mark.long
 def test_masters_are_replaced(site):
     site.start("abc")
     with site.during_a_job():
@@ -294,6 +301,7 @@ def test_masters_are_replaced(site):
         site.follow("Masters are replaced", 1)
 
 
+@pytest.mark.long
 def test_everything_is_lost(site):
     site.start("abc")
     before = site.fill()

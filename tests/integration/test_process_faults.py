@@ -22,6 +22,7 @@ def trial(tmp_path: Path) -> Iterator[Trial]:
         yield trial
 
 
+@pytest.mark.guarantee("a store node dies")
 @pytest.mark.slow
 def test_nodes_are_killed_one_by_one_then_all_at_once_and_nothing_is_lost(trial: Trial) -> None:
     nodes = list(trial.config.node_addresses)
@@ -35,7 +36,7 @@ def test_nodes_are_killed_one_by_one_then_all_at_once_and_nothing_is_lost(trial:
     assert trial.judge() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_nodes_suspended_until_others_miss_them_come_back_and_nothing_is_lost(trial: Trial) -> None:
     for name, other in (("n2", "n3"), ("n4", "n1")):
         trial.work.go_on(operations=60)
@@ -47,7 +48,7 @@ def test_nodes_suspended_until_others_miss_them_come_back_and_nothing_is_lost(tr
     assert trial.judge() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_node_that_was_away_long_gets_all_it_missed_before_anybody_reads(trial: Trial) -> None:
     trial.work.go_on(operations=60)
     trial.kill("n2")
@@ -58,7 +59,7 @@ def test_a_node_that_was_away_long_gets_all_it_missed_before_anybody_reads(trial
     assert trial.judge(known_to=trial.config.replicas) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_node_restored_from_an_old_copy_of_its_disk_uses_no_version_twice(
     trial: Trial, tmp_path: Path
 ) -> None:
@@ -77,7 +78,7 @@ def test_a_node_restored_from_an_old_copy_of_its_disk_uses_no_version_twice(
     assert {found.rule for found in trial.judge()} <= {"lost write", "thin write"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_writes_that_really_are_lost_are_seen_by_the_checkers(trial: Trial) -> None:
     trial.work.go_on(operations=60)
     trial.work.stop()
@@ -88,7 +89,7 @@ def test_writes_that_really_are_lost_are_seen_by_the_checkers(trial: Trial) -> N
     assert {found.rule for found in trial.judge()} >= {"lost write", "thin write"}
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_trial_that_fails_leaves_no_node_not_even_a_suspended_one(tmp_path: Path) -> None:
     config = write_config(tmp_path, nodes=3, masters=0, workers=0)
     processes = ClusterProcesses(config)

@@ -88,6 +88,7 @@ class Trouble:
         return True
 
 
+@pytest.mark.long
 @pytest.mark.faults
 @pytest.mark.timeout(LONGEST_S + 120.0)
 @pytest.mark.parametrize("tasks", lengths.first(TASKS, in_ci=1))

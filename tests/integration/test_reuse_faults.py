@@ -77,6 +77,7 @@ def test_the_work_of_an_interrupted_job_outlasts_a_takeover_and_a_restart(
     assert tasks_that_ran(job) == (0, 0)
 
 
+@pytest.mark.long
 def test_a_kill_deletes_work_that_nobody_asked_to_keep(cluster: JobCluster, tmp_path: Path) -> None:
     job = with_finished_maps(cluster, tmp_path, "killed")
     cluster.master.interrupt_job(job.name)
@@ -91,6 +92,7 @@ def test_a_kill_deletes_work_that_nobody_asked_to_keep(cluster: JobCluster, tmp_
     assert job.record()["state"] == "killed"
 
 
+@pytest.mark.long
 def test_a_job_with_reuse_keeps_its_work_while_it_runs_and_after_a_kill(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
@@ -107,6 +109,7 @@ def test_a_job_with_reuse_keeps_its_work_while_it_runs_and_after_a_kill(
     assert tasks_that_ran(job) == (1, REDUCES)
 
 
+@pytest.mark.long
 def test_ctrl_c_in_a_program_keeps_the_finished_work(cluster: JobCluster, tmp_path: Path) -> None:
     go_on = tmp_path / "go on"
 

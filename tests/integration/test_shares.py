@@ -46,7 +46,7 @@ def processes(tmp_path: Path) -> Iterator[ClusterProcesses]:
         processes.down(say=lambda line: None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_slot_is_taken_back_by_login_name_under_the_next_leader(
     processes: ClusterProcesses, tmp_path: Path
 ) -> None:

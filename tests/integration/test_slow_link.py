@@ -14,6 +14,7 @@ from tests.integration.test_not_transitive import HOSTS, ClusterOnHosts
 pytestmark = pytest.mark.systems
 
 
+@pytest.mark.long
 def test_a_job_at_5_mbit_with_300_ms_and_losses_through_a_standby(tmp_path):
     if reason := why_not():
         pytest.skip(reason)

@@ -41,7 +41,7 @@ def run(network: Network, host: str, folder: Path, *words: str, **environment: s
     return ended.stdout
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_cluster_runs_with_keys_and_without_a_trusted_network(
     network: Network, tmp_path: Path
 ) -> None:

@@ -102,6 +102,7 @@ def new_site(tmp_path, tmp_path_factory):
         THIS.run(tmp_path, "mapreduce", "down")
 
 
+@pytest.mark.guarantee("an upgrade")
 @pytest.mark.parametrize(
     ("commit", "nodes", "engine"),
     [
@@ -173,6 +174,7 @@ for folder in map(pathlib.Path, sys.argv[1:]):
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("engine", first(ENGINES, in_ci=1))
 def test_the_last_release_refuses_each_folder_that_this_one_has_written_to(new_site, engine):
     site = new_site(masters=0, engine=engine)

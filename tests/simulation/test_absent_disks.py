@@ -38,6 +38,7 @@ class TakesEmptyForComplete(Node):
         return super().step(*arguments)
 
 
+@pytest.mark.long
 def test_writes_are_missed_if_empty_owners_call_their_partitions_complete():
     assert any(r in ("lost write", "wrong list") for r in rules_broken_by(TakesEmptyForComplete))
 
@@ -48,5 +49,6 @@ class DistrustsItsOwnDisk(Node):
         self.gossip._start_bootstrap = self.gossip._start_rebuild
 
 
+@pytest.mark.long
 def test_partitions_stay_unknown_if_a_disk_that_returns_counts_as_an_old_copy():
     assert "no answer" in rules_broken_by(DistrustsItsOwnDisk)

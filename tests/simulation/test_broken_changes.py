@@ -148,6 +148,7 @@ def test_a_correct_node_passes_the_schedule() -> None:
     assert not schedules.a_write_follows_the_bootstrap.broken_rules()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "node_type", "world"),
@@ -166,6 +167,7 @@ def test_a_broken_node_is_detected(rule: str, node_type: type[Node], world: Any)
     pytest.fail(f"no {rule!r} in 200 seeds, although the node is broken on purpose")
 
 
+@pytest.mark.max_cases(slow=1)
 @lengths.seeds(in_ci=3, long=10)
 @pytest.mark.parametrize("world", [changing, restoring])
 def test_a_correct_node_breaks_no_rule_there(world: Any, seeds: range) -> None:

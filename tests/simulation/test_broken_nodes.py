@@ -429,6 +429,7 @@ def test_a_schedule_shows_the_fault(broken: type) -> None:
     assert not SCHEDULES[broken].broken_rules()
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("rule", "node_type", "machine_type"),

@@ -235,6 +235,7 @@ def name_of(part: Any) -> str:
     return part if isinstance(part, str) else part.__name__
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "node_type", "world"), BROKEN, ids=name_of)
 def test_a_broken_node_is_detected(
@@ -243,6 +244,7 @@ def test_a_broken_node_is_detected(
     expect(rule, lambda seed: simulate(world(seed), node_type), FIRST_SEEDS.get(node_type, 1))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "put_type", "world"), BROKEN_PUTS, ids=name_of)
 def test_a_broken_conditional_put_is_detected(
@@ -277,6 +279,7 @@ def expect(rule: str, run: Callable[[int], Run], first: int) -> None:
     pytest.fail(f"no {rule!r} in 200 seeds, although the node is broken on purpose")
 
 
+@pytest.mark.max_cases(slow=1)
 @lengths.seeds(in_ci=2, long=8)
 @pytest.mark.parametrize(
     "world", [ephemeral_without_crashes, partitioned, colliding, missing, without_conflicts]
@@ -287,6 +290,7 @@ def test_a_correct_node_breaks_no_rule_there(world: Callable[[int], Plan], seeds
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))
 
 
+@pytest.mark.long
 @lengths.seeds(in_ci=4, long=10)
 def test_expiry_and_conditions_occur_and_break_no_rule(seeds: range) -> None:
     runs = [simulate(world(seed)) for world in (ephemeral, conditional) for seed in seeds]

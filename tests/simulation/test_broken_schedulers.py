@@ -413,6 +413,7 @@ FIRST_SEEDS = {
 """Seeds that detect the rarest faults; the search continues from there."""
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("scheduler", DETECTED, ids=lambda scheduler: scheduler.__name__)
 def test_a_broken_scheduler_is_detected(scheduler: type[Scheduler]) -> None:

@@ -55,12 +55,14 @@ def test_a_repeated_put_that_passes_for_a_first_try_is_detected(monkeypatch):
     expect("read again", map(racing, range(1, 201)), monkeypatch)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("verdict", [Verdict.REWRITE, Verdict.UNKNOWN])
 def test_a_write_that_a_slow_clock_loses_silently_is_detected(verdict, monkeypatch):
     replace_verdict(monkeypatch, verdict, Verdict.DONE)
     expect("resurrected", (racing(seed, skew_s=60.0) for seed in range(1, 201)), monkeypatch)
 
 
+@pytest.mark.long
 def test_a_margin_for_writes_that_came_just_before_a_put_is_detected(monkeypatch):
     age_s = Acknowledgements.age_s
     monkeypatch.setattr(Acknowledgements, "age_s", lambda *asked: max(0.0, age_s(*asked) - 0.05))

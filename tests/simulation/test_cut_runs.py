@@ -70,7 +70,7 @@ def test_a_run_ends_rightly_wherever_its_leader_is_cut_off(scenario, deposes):
     assert {run.world.records["job"].state.value for run in runs} <= ENDS[scenario]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @lengths.each(first=[3, 25, 45, 70], deposes=DEPOSES)
 def test_a_takeover_can_be_cut_off_too(first, deposes):
     for run in cut(succeeding, before=(first,), deposes=deposes):
@@ -144,6 +144,7 @@ FIRST_RUNS = {
 """Runs that show the rarest faults; the search begins with them."""
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_fault_in_the_life_of_a_run_is_found(fault, monkeypatch):

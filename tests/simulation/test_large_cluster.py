@@ -18,6 +18,7 @@ def is_balanced(ring_state: RingState) -> bool:
     return all(shares[member] in (least, least + 1) for member in ring_state.members)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", lengths.first([250, 1000], in_ci=1))
 def test_hundreds_of_new_nodes_agree_and_share_the_partitions_evenly(nodes: int) -> None:
     cluster = LargeCluster(nodes, partitions=nodes * 2048 // 1000)
@@ -28,7 +29,7 @@ def test_hundreds_of_new_nodes_agree_and_share_the_partitions_evenly(nodes: int)
     assert is_balanced(cluster.table)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_join_to_a_hundred_nodes_moves_only_what_equal_shares_require() -> None:
     cluster = LargeCluster(nodes=100, partitions=1024)
     cluster.until(cluster.has_settled)
@@ -48,7 +49,7 @@ def test_a_join_to_a_hundred_nodes_moves_only_what_equal_shares_require() -> Non
     assert taken[cluster.spare] == 3 * 1024 // 101
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_an_idle_node_does_not_send_more_in_a_larger_cluster() -> None:
     def messages_per_node_and_s(nodes: int) -> float:
         cluster = LargeCluster(nodes, partitions=16 * nodes)

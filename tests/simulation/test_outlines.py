@@ -1,11 +1,14 @@
 """The simulation with disks on which every record is large, so that outlines have no values."""
 
+import pytest
+
 from dynamo.disk.contract import MemoryDisk
 from dynamo.simulation.run import simulate
 from tests import lengths
 from tests.simulation.worlds import report
 
 
+@pytest.mark.long
 @lengths.seeds(in_ci=6, long=20)
 def test_no_outline_is_taken_for_its_record(seeds, monkeypatch):
     monkeypatch.setattr(MemoryDisk, "large_bytes", 0)

@@ -145,6 +145,8 @@ SCENARIOS = {
 }
 
 
+@pytest.mark.guarantee("a former leader continues")
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_a_former_leader_changes_nothing(masters, scenario):

@@ -81,13 +81,14 @@ CASES = {
 }
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 def test_only_what_depends_on_a_change_runs(case: Case) -> None:
     run = case.run()
     assert case.is_right(run), (run.violations, run.world.tasks_that_ran())
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @lengths.each(name=["lost entries", "evictions", "a failure without the option"], deposes=DEPOSES)
 def test_the_leader_can_be_cut_off(name: str, deposes: bool) -> None:
     for run in CASES[name].cut(deposes, every=17):
@@ -110,6 +111,7 @@ FAULTS = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
 def test_a_fault_is_found(fault, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -43,7 +43,7 @@ def test_no_seed_breaks_a_rule(seeds: range) -> None:
         assert not run.violations, run.report
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_seed_with_ten_thousand_tasks_breaks_no_rule() -> None:
     plan = Plan.drawn(BIG_EVERY)
     assert sum(step.maps + step.reduces for step in plan.jobs[0].steps) >= 10_000
@@ -128,7 +128,7 @@ def test_shares_hold_while_people_compete_for_slots(seeds: range) -> None:
     assert all(counted[event] for event in ("turns between people", "taken back", "leaders"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_trouble_occurs() -> None:
     """Seeds without trouble would prove little."""
     missing = {
@@ -149,6 +149,7 @@ def test_trouble_occurs() -> None:
 # A broken worker, and a result that can't be stored ----------------------------------------------
 
 
+@pytest.mark.guarantee("a worker is broken")
 @lengths.seeds(in_ci=8, long=100)
 def test_neither_a_broken_worker_nor_a_job_that_is_too_wide_stops_other_jobs(seeds: range) -> None:
     for seed in seeds:

@@ -96,6 +96,7 @@ def faults(done):
     return found
 
 
+@pytest.mark.guarantee("a disk is slow")
 @lengths.seeds(in_ci=2, long=40)
 @pytest.mark.parametrize("fsync_s", [1.0, math.inf])
 def test_clients_go_on_and_each_update_counts_once(fsync_s, seeds):

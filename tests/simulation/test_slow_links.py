@@ -75,13 +75,13 @@ def sent_for_each_missed_byte(nodes, node_type):
     return float("inf") if cluster.lacking("n3") else link.carried_bytes["in"] / missed_bytes
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, 4], ids=["by anti-entropy", "with hints"])
 def test_a_node_catches_up_with_few_bytes_to_spare(nodes):
     assert 1 <= sent_for_each_missed_byte(nodes, Node) <= 1.3
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_it_does_not_if_nodes_ignore_progress():
     assert sent_for_each_missed_byte(3, IgnoresProgress) > 2
 

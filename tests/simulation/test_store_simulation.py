@@ -24,12 +24,14 @@ from tests.simulation.worlds import hard, report, single
 from tests.waiting import DEADLINE_S
 
 
+@pytest.mark.max_cases(slow=10)
 @pytest.mark.parametrize("seed", lengths.first(range(1, 51), quick=2, in_ci=50))
 def test_no_seed_breaks_a_rule(seed: int) -> None:
     run = simulate(seed)
     assert not run.violations, report(run)
 
 
+@pytest.mark.long
 @lengths.seeds(in_ci=5, long=25)
 @pytest.mark.parametrize("world", [hard, single])
 def test_no_hard_plan_breaks_a_rule(world: Callable[[int], Plan], seeds: range) -> None:
@@ -38,7 +40,7 @@ def test_no_hard_plan_breaks_a_rule(world: Callable[[int], Plan], seeds: range) 
         assert not run.violations, report(run)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_faults_occur() -> None:
     """Seeds without faults would prove little."""
     missing = {"failure", "siblings", "delivered twice", "lost", "cut off", NODE_DOWN}
@@ -107,6 +109,7 @@ class RunsAllComponents(Node):
         return tuple(map(AlwaysTicks, super()._tickers()))
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("seed", lengths.first([16, 20, 40], in_ci=2))
 def test_a_component_that_a_step_skips_has_no_work(seed: int) -> None:
     assert simulate(seed).fingerprint == simulate(seed, RunsAllComponents).fingerprint
@@ -144,7 +147,7 @@ def test_many_seeds_stop_after_a_number_of_failures(capsys: pytest.CaptureFixtur
     assert shown.count("repeat with: make simulate") == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_many_seeds_run_in_several_processes() -> None:
     """Started like by a user, because that determines what a spawned process can import."""
     done = subprocess.run(

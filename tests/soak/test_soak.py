@@ -17,6 +17,7 @@ def test_a_seed_draws_the_same_faults_and_spares_those_kept(tmp_path: Path) -> N
     assert {f.kind for f in faults[0] if f.server.name in KEPT} == {"stop"}
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_a_short_soak_finds_nothing_wrong(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]

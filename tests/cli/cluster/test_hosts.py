@@ -173,7 +173,7 @@ def test_ssh_is_for_all_hosts(tmp_path: Path, arguments: list[str]) -> None:
     failed(result, 2, "--ssh starts or stops all servers of all hosts; don't combine it")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_up_and_down_of_all_hosts_through_ssh(
     tmp_path: Path, server: SshServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -216,7 +216,7 @@ def test_up_and_down_of_all_hosts_through_ssh(
                 mapreduce(place / "cluster.ini", "down")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_start_that_is_ended_leaves_nothing_on_any_host(
     tmp_path: Path, server: SshServer
 ) -> None:
@@ -242,7 +242,7 @@ def test_a_start_that_is_ended_leaves_nothing_on_any_host(
     wait_until(lambda: not any(c.exists() and running(c) for c in configs), "their end")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_what_a_bashrc_prints_is_no_answer(tmp_path: Path) -> None:
     greeting = "trap 'echo Bye' EXIT; echo Hello; printf 'no line end'; printf 'Error: oops' >&2"
     with ssh_server(tmp_path / "sshd", bashrc=greeting) as server:
@@ -273,7 +273,7 @@ def test_a_host_that_ssh_cannot_reach_is_one_clear_line(tmp_path: Path) -> None:
     assert "Connection refused" in result.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_what_is_wrong_on_a_host_is_said_before_anything_starts(
     tmp_path: Path, server: SshServer
 ) -> None:
@@ -304,6 +304,7 @@ def test_what_is_wrong_on_a_host_is_said_before_anything_starts(
     assert not any((tmp_path / place / "var").exists() for place in ("a", "b", "c", "here"))
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_jobs_on_two_hosts_and_a_start_that_fails_on_one_leaves_the_others_as_they_were(
     tmp_path: Path, server: SshServer

@@ -84,6 +84,7 @@ class Shell:
         self._process.communicate()
 
 
+@pytest.mark.long
 @pytest.mark.skipif(SSHD is None or not shutil.which("ssh"), reason="needs ssh and sshd")
 def test_the_page_is_true(tmp_path: Path) -> None:
     page = translated(PAGE, tmp_path)

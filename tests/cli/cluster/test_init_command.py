@@ -161,7 +161,7 @@ def test_up_without_a_file_names_init(folder: Path) -> None:
     assert list(folder.iterdir()) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_up_with_init_writes_a_file_and_starts_its_servers() -> None:
     try:
         printed = done(mapreduce("up", "--init")).stdout

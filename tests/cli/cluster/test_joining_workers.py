@@ -96,7 +96,7 @@ def site(keyed, tmp_path):
         yield site
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_slurm_script_hands_back_its_task_and_the_next_worker_finishes_the_job(site):
     with Client(site.config.node_addresses.values(), key=site.key) as store:
         for path, text in {"/in": f"{site.folder}\n", "/greeting": "hello"}.items():

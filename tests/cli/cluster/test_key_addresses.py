@@ -43,7 +43,7 @@ def elsewhere(
     return protected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_key_file_stands_for_cluster_ini(elsewhere: ClusterConfig) -> None:
     Path("cluster.ini").unlink()
     add(elsewhere, "kim")

@@ -57,7 +57,7 @@ def no_key_of_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("DYNAMO_KEY", raising=False)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
     config = write_config(tmp_path, workers=0, settings=SETTING)
     with running(config):
@@ -84,7 +84,7 @@ def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
         failed(mapreduce("keys", "rotate", *at, key=ann), 2, "needs the role server")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_gets_keys_while_people_write(tmp_path: Path) -> None:
     config = write_config(tmp_path, workers=0)
     with running(config):

@@ -253,7 +253,7 @@ def test_ctrl_c_undoes_only_its_own_drain(config, monkeypatch) -> None:
     assert is_draining(config)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.spawns
 def test_a_host_finishes_its_step_if_the_command_is_killed(config: ClusterConfig) -> None:
     old = pids(config)["n1"]

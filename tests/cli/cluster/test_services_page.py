@@ -95,7 +95,7 @@ def served(start: Start, commands: list[list[str]], *request: str) -> str:
     return printed
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> None:
     """Both on the same data folder, so the containers find what the units have stored."""
     path = tmp_path / "cluster.ini"

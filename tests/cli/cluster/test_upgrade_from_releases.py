@@ -126,6 +126,7 @@ def three_hosts(old, tmp_path):
         yield load(path)
 
 
+@pytest.mark.guarantee("a rolling upgrade")
 def test_no_request_of_old_clients_fails_and_there_is_a_way_back(three_hosts, old, tmp_path):
     with load_from(old, tmp_path):
         result = done(mapreduce(three_hosts, "restart", "--ssh", "--json"))

@@ -170,6 +170,7 @@ def versions(python: Path) -> list[str]:
     return [server["version"] for server in json.loads(mapreduce(python, "status", "--json"))]
 
 
+@pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.parametrize(
     ("hosts", "servers_in_a_step"),

@@ -24,7 +24,7 @@ def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
     yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3, patient=False)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_page_is_true(
     config: ClusterConfig, mapreduce: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -105,7 +105,7 @@ no request
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_examples_run_on_a_cluster_without_a_change(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path
 ) -> None:
@@ -133,6 +133,7 @@ def test_examples_run_on_a_cluster_without_a_change(
     )
 
 
+@pytest.mark.guarantee("a task fails")
 def test_a_job_that_fails_shows_the_users_traceback(mapreduce: Call, tmp_path: Path) -> None:
     source = tmp_path / "failing.py"
     source.write_text(FAILING)
@@ -163,7 +164,7 @@ def MyMapper(key, value):
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -189,7 +190,7 @@ def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
     assert "sesame" not in talks.stdout + talks.stderr + echoes.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) -> None:
     source = tmp_path / "failing.py"
     source.write_text(FAILING)
@@ -221,7 +222,7 @@ def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) 
     done(mapreduce("rm", "redone", "--output"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_job_of_a_program_has_no_files_to_update(mapreduce: Call, config: ClusterConfig) -> None:
     with Cluster(config.path) as cluster:
         cluster.run(Job("inside", mapper=Mapper, reducers=0), "/texts", output="/out/inside")
@@ -243,6 +244,7 @@ def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
     failed(mapreduce("kill_job", "slow"), 2, "is not running")
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "exit_code"), [(signal.SIGINT, 1), (signal.SIGTERM, -signal.SIGTERM)]
@@ -552,7 +554,7 @@ def test_a_job_is_named_after_its_file() -> None:
     assert default_name(Path("/x/---.py"), {}) == "job"
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_task_of_a_later_step_has_one_name_in_all_commands(
     mapreduce: Call, tmp_path: Path
 ) -> None:

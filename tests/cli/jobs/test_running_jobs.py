@@ -53,7 +53,7 @@ def folder(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> Path:
 # The pages ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_pages_are_true(folder: Path, config: ClusterConfig, mapreduce: Call) -> None:
     done(mapreduce("rm", "*", "--yes", "--output"))
     for language, text in blocks(PAGE):
@@ -141,7 +141,7 @@ def test_history_and_logs_of_a_job_that_never_ran(patient: str, mapreduce: Call)
     failed(mapreduce("drain", "w1", "--undo", "--wait"), 2, "can't be combined with --undo")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_second_ctrl_c_kills_the_job_after_asking(
     patient: str, mapreduce: Call, config: ClusterConfig
 ) -> None:

@@ -109,6 +109,7 @@ class Load:
             self.acknowledged[key] = number
 
 
+@pytest.mark.guarantee("the whole cluster is lost")
 def test_a_backup_under_load_restores_into_another_cluster_and_compares_equal(old, new, tmp_path):
     fill(old.store)
     (hold := tmp_path / "hold").touch()
@@ -174,6 +175,7 @@ def test_a_restore_overwrites_nothing_unasked(old, new, tmp_path):
     failed(new.dynamo("restore", tmp_path, "--prefix", "/clash"), 2, "is a folder")
 
 
+@pytest.mark.long
 def test_a_job_and_its_output_are_replaced_or_kept_as_a_whole(old, new, tmp_path):
     old.run("twice", tmp_path, "ab\n", "--reducers", 2)
     new.run("twice", tmp_path, "cd\nef\ngh\n", "--reducers", 3)
@@ -192,6 +194,7 @@ def test_a_job_and_its_output_are_replaced_or_kept_as_a_whole(old, new, tmp_path
     assert "0 files and 0 other keys written" in done(new.dynamo(*restore)).stdout
 
 
+@pytest.mark.long
 def test_a_reader_can_back_up_and_a_user_is_told_first_that_jobs_need_more(
     old, new, tmp_path, monkeypatch
 ):
@@ -209,6 +212,7 @@ def test_a_reader_can_back_up_and_a_user_is_told_first_that_jobs_need_more(
     assert new.store.get("roles").values
 
 
+@pytest.mark.long
 def test_a_killed_backup_is_refused_and_continues(old, new, tmp_path):
     write(old.store, "/killed", data := os.urandom(MIB) * 40)
     # It dies after its first extent.
@@ -242,6 +246,7 @@ main()
     assert contents(new.store, "/killed") == {"/killed": data}
 
 
+@pytest.mark.long
 def test_backups_in_a_bucket_are_kept_listed_and_dropped(old, new):
     pytest.importorskip("moto")
     from tests.mapreduce import s3
@@ -258,6 +263,7 @@ def test_backups_in_a_bucket_are_kept_listed_and_dropped(old, new):
     assert contents(new.store, "/bucket") == {"/bucket": b"\1" * MIB}
 
 
+@pytest.mark.long
 def test_the_page_is_true(new, tmp_path):
     for _, block in blocks(PAGE.replace("/mnt/backups", str(tmp_path))):
         for (_, *arguments), printed in commands(block):

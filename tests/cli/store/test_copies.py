@@ -57,6 +57,7 @@ def copy(original, tmp_path):
     cluster.down()
 
 
+@pytest.mark.guarantee("a copy of a cluster starts")
 def test_a_copy_starts_only_when_it_is_detached_and_then_changes_only_itself(original, copy):
     with pytest.raises(DynamoError, match=r"does not start.*`dynamo detach n[12]`"):
         copy.up()

@@ -75,6 +75,7 @@ def test_rotten_files_are_named_and_written_again(tmp_path):
         done(dynamo(config, "check"))
 
 
+@pytest.mark.long
 def test_a_small_corrupt_chunk_that_fails_listings_is_traced_to_its_file(tmp_path):
     config, backups, data = cluster(tmp_path), tmp_path / "backups", os.urandom(5000)
     with running(config), client(config) as store:

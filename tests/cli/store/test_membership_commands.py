@@ -253,6 +253,7 @@ def test_a_member_of_another_cluster_can_not_join(
         other.down()
 
 
+@pytest.mark.long
 def test_a_node_that_was_removed_as_dead_joins_without_what_it_held_only(own: Growing) -> None:
     own.add("n4")
     own.up()

@@ -94,6 +94,7 @@ def press(page: Page, action: str) -> None:
     page.get_by_role("dialog", name=action).get_by_role("button", name=action, exact=True).click()
 
 
+@pytest.mark.long
 def test_a_job_is_watched_from_start_to_end(config: ClusterConfig) -> None:
     with dashboard(config) as link, chromium() as browser:
         page = browser.new_page()

@@ -28,6 +28,7 @@ def test_an_error_names_its_step(tmp_path: Path) -> None:
         failing.collect(processes=1, max_attempts=1)
 
 
+@pytest.mark.slow
 def test_the_short_ending_joins_what_steps_say_of_reuse(tmp_path: Path) -> None:
     def run(output: str) -> JobRecord:
         result = pairs.write(tmp_path / output, name="steps", reuse=True, processes=1)

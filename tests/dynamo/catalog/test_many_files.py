@@ -57,7 +57,7 @@ def peaks(store, count):
     return found
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_memory_does_not_grow_with_the_contents(tmp_path, monkeypatch):
     config = write_config(tmp_path, nodes=1, masters=0, workers=0, settings="fsync = no")
     with running(config), Client(config.node_addresses.values(), timeout_s=DEADLINE_S) as store:

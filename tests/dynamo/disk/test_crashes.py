@@ -89,6 +89,8 @@ def runs(engine, tmp_path, monkeypatch):
     return Runs(engine, tmp_path)
 
 
+@pytest.mark.guarantee("a node crashes in a commit")
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 def test_a_crash_at_any_call_loses_and_leaks_nothing(runs):
     calls = runs.calls()
@@ -100,6 +102,7 @@ def test_a_crash_at_any_call_loses_and_leaks_nothing(runs):
     runs.check(runs.run()[0])
 
 
+@pytest.mark.long
 @pytest.mark.faults
 def test_an_error_of_any_call_loses_and_leaks_nothing(runs):
     for place, call in enumerate(runs.calls()):

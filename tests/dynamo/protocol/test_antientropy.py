@@ -52,6 +52,7 @@ def agree(benches: Benches, *names: str) -> bool:
 # Rounds ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee("a replica missed writes")
 def test_owners_that_missed_writes_get_them_though_nobody_reads() -> None:
     benches = Benches()
     for number in range(100):
@@ -473,6 +474,7 @@ def filled(benches: Benches, name: str) -> bool:
     return not benches[name].node.bootstrap.pending
 
 
+@pytest.mark.guarantee("a disk is lost")
 def test_a_lost_disk_is_filled_from_the_others_and_then_whole() -> None:
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=0.0))
     for number in range(100):

@@ -2,6 +2,8 @@
 
 from dataclasses import replace
 
+import pytest
+
 from dynamo.disk.contract import Write, copy_key
 from dynamo.protocol.messages import (
     Envelope,
@@ -127,6 +129,7 @@ def test_of_two_values_of_one_key_the_later_in_the_batch_stands() -> None:
     assert bench.copy(A).values == (b"3",)
 
 
+@pytest.mark.guarantee("a node is paused")
 def test_a_batch_that_arrives_again_changes_nothing() -> None:
     bench, _ = written()
     bench.hears(PUT)

@@ -17,6 +17,7 @@ def set_ahead(bench):
     bench.node.step = lambda envelopes, now, wall: step(envelopes, now, wall + 1e8)
 
 
+@pytest.mark.guarantee("a node's clock is fast")
 @pytest.mark.parametrize("n", [1, 3])
 def test_a_value_is_reaped_only_when_it_has_expired_by_the_clocks_of_all_members(n):
     benches = Benches(3, replace(SETTINGS, n=n, r=1, w=1, reap_after_s=100.0))

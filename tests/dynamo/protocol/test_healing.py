@@ -302,6 +302,7 @@ def test_the_scrub_waits_for_repairs_so_that_it_forgets_no_copy(monkeypatch) -> 
     assert benches["n1"].node.corruption.repaired == len(keys)
 
 
+@pytest.mark.guarantee("a copy is corrupt")
 def test_two_copies_that_are_damaged_at_once_are_healed_from_the_third() -> None:
     benches = Benches()
     benches.hold(KEY, OURS, "n1", "n2", "n3")

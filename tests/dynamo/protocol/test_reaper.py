@@ -193,7 +193,7 @@ def test_what_a_node_has_told_at_a_look_survives_a_loss_of_power() -> None:
     assert bench.step(Envelope("n2", "n1", find)).sync
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_room_of_ten_thousand_deleted_keys_is_given_back() -> None:
     benches = Benches(3, REAPING)
     benches.run(1.0)

@@ -133,6 +133,7 @@ def test_a_restarted_node_writes_under_a_new_actor() -> None:
     assert actors(copy) == ["n1-1-1", "n1-2-1"]
 
 
+@pytest.mark.guarantee("a disk is an old copy")
 def test_a_node_on_an_old_copy_of_its_disk_loses_no_write() -> None:
     """Riak lost acknowledged writes so (riak_kv issue 679)."""
     bench, peer = Bench(incarnation=1), Bench("n2").node.replica

@@ -97,6 +97,7 @@ def test_reads_fail_and_say_why_until_the_disks_return(nodes, n, absent):
     assert all(cluster.get(node) == (b"kept",) for node in cluster.benches)
 
 
+@pytest.mark.guarantee("several disks are absent")
 def test_one_of_two_absent_disks_is_enough_also_after_restarts():
     cluster = Cluster()
     disks = cluster.unmount("n1", "n2")

@@ -57,6 +57,7 @@ def test_a_copy_has_that_of_its_source_or_the_one_that_it_asks_for(s3, bucket):
         s3.copy_object(Bucket=bucket, Key="b", CopySource=f"{bucket}/a", ChecksumAlgorithm="X")
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("is_sent", [False, True])
 @pytest.mark.parametrize("kind", ["COMPOSITE", "FULL_OBJECT"])
 def test_that_of_a_multipart_upload_follows_from_its_parts(s3, bucket, kind, is_sent):

@@ -67,6 +67,7 @@ def runner(cluster, gateway, *who):
     return run
 
 
+@pytest.mark.max_cases(slow=1)
 def test_boto3(cluster, gateway, bucket):
     with cluster.client(gateway) as s3:
         sent = []
@@ -78,6 +79,7 @@ def test_boto3(cluster, gateway, bucket):
     assert any("X-Amz-Trailer" in headers for headers in sent) == (gateway == "tls")
 
 
+@pytest.mark.long
 def test_s3fs(cluster, gateway, bucket):
     fs = s3fs.S3FileSystem(
         key=cluster.ann[0],
@@ -97,6 +99,7 @@ def test_s3fs(cluster, gateway, bucket):
     assert not fs.exists(bucket)
 
 
+@pytest.mark.long
 def test_pyarrow(cluster, gateway, bucket):
     fs = pyarrow.fs.S3FileSystem(
         access_key=cluster.ann[0],
@@ -123,6 +126,7 @@ def aws_of_version_2():
     pytest.skip("needs version 2 of aws")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("gateway", lengths.first(["plain", "tls"], in_ci=1))
 def test_aws_copies_and_moves_within_the_store(run, cluster, gateway, s3, bucket, tmp_path):
     options = "--endpoint-url", cluster.url(gateway), "--ca-bundle", cluster.certificate
@@ -139,6 +143,7 @@ def test_aws_copies_and_moves_within_the_store(run, cluster, gateway, s3, bucket
         assert (got["Body"].read(), got["Metadata"]) == (data, {"by": "ann"})
 
 
+@pytest.mark.long
 def test_rclone_syncs_and_checks(run, s3, bucket, tmp_path):
     (tmp_path / "a b").mkdir()
     contents = {"a b/é+%&.txt": b"text", "empty": b"", "large": LARGE, "old": b"old"}
@@ -168,6 +173,7 @@ def test_rclone_and_aws_work_in_the_one_bucket_of_a_tool(cluster, s3, bucket, tm
         aws("ls", f"s3://{bucket}")
 
 
+@pytest.mark.long
 def test_rclone_uploads_what_a_job_counts_and_polars_reads(
     run, cluster, bucket, tmp_path, monkeypatch
 ):

@@ -162,6 +162,7 @@ def test_a_connection_without_a_whole_request_is_closed(monkeypatch):
         assert mute.sock.recv(1) == b""
 
 
+@pytest.mark.guarantee("a client of the S3 gateway is silent")
 @pytest.mark.slow
 def test_silent_transfers_end_and_leave_nothing(narrow, monkeypatch):
     monkeypatch.setattr(exchange, "SILENCE_S", 0.3)

@@ -51,6 +51,7 @@ def environment(config, gateway):
     }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("rounds", lengths.first([1, 6], in_ci=1))
 def test_each_acknowledged_row_is_in_the_table_once(config, servers, tmp_path, rounds):
     def run(command):

@@ -31,6 +31,7 @@ def upload(s3, bucket, key):
         s3.put_object(**where, Body=data_of(key))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("victim", ["s3-plain", "node-n2"])
 def test_a_kill_loses_nothing_acknowledged_and_leaves_no_half_file(cluster, s3, bucket, victim):
     acknowledged, enough = [], Event()

@@ -103,6 +103,7 @@ def random_call(chance, bucket, moto):
     return f"{name} {at} {source} {span} {version} {listing}", key, calls[name]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [11, 13])
 def test_the_replies_are_those_of_moto(s3, moto, bucket, seed):
     moto.create_bucket(Bucket=bucket)

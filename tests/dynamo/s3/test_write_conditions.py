@@ -52,6 +52,7 @@ def code_of(write, *arguments, **condition):
     return ""
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("write", [put, copy, complete])
 def test_of_racing_writers_one_wins_and_the_others_get_412(cluster, s3, store, bucket, write):
     def race(header, **condition):

@@ -153,7 +153,7 @@ def test_every_machine_computes_the_same_lists():
     assert len(outputs) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_thousand_nodes_share_4096_partitions():
     present = new_lists(alike(999), 4096, 3)
     changed = rebalance(present, alike(1000), 3)

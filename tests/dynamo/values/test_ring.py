@@ -33,6 +33,7 @@ def test_the_first_braces_hold_the_routing_part(key: str, part: str) -> None:
     assert routing_part(key) == part
 
 
+@pytest.mark.slow
 @given(MEMBERS, PARTITIONS, N, st.text())
 def test_a_key_has_n_distinct_nodes_or_all_members(
     members: list[str], partitions: int, n: int, key: str

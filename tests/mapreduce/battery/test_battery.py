@@ -122,6 +122,8 @@ def spelled(value: Any) -> str:
 # On this machine ---------------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee("the runner inline")
+@pytest.mark.max_cases(slow=10)
 @pytest.mark.parametrize(
     "case",
     [
@@ -134,6 +136,8 @@ def test_inline_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "inline")
 
 
+@pytest.mark.guarantee("the runner local")
+@pytest.mark.max_cases(slow=10)
 @pytest.mark.parametrize(
     "case",
     [*ON_LOCAL[:1], *(pytest.param(case, marks=pytest.mark.slow) for case in ON_LOCAL[1:])],
@@ -196,6 +200,8 @@ def store(ini: Path) -> Iterator[Client]:
         yield client
 
 
+@pytest.mark.guarantee("the runner cluster")
+@pytest.mark.max_cases(slow=10)
 @pytest.mark.slow
 @pytest.mark.parametrize("case", ON_CLUSTER, ids=lambda case: case.name)
 def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -> None:

@@ -107,6 +107,7 @@ def pairs_of(folder: Path, kind: str = "list", runner: Any = "inline", **parts: 
     )
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("mapper", [Refills, Returns, Emits, RefillsPairs, RefillsKeys])

@@ -137,6 +137,7 @@ def test_equal_group_keys_meet():
     assert sorted(map(repr, found)) == sorted(repr((keys[0], len(keys))) for keys in KEYS)
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("nan", NANS)
 @pytest.mark.parametrize(
@@ -183,6 +184,7 @@ VALUE_COLUMNS = {
 }
 
 
+@pytest.mark.max_cases(slow=8)
 @pytest.mark.parametrize("reducer", REDUCERS)
 @pytest.mark.slow
 @pytest.mark.parametrize("value_type", VALUE_COLUMNS, ids=str)

@@ -89,6 +89,7 @@ def test_a_new_file_leaves_the_other_tasks_their_random_numbers(tmp_path):
     assert len(before - after) <= 1
 
 
+@pytest.mark.long
 def test_nor_do_replicas_and_chunks(tmp_path):
     books = write_books(tmp_path / "books", "abcdef")
     (books / "long").write_text("".join(f"{number:012} {'x' * 777}\n" for number in range(4000)))

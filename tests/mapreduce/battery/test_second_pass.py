@@ -69,6 +69,7 @@ def test_a_second_pass_fails(parts: dict[str, Any], tmp_path: Path) -> None:
     refused(tmp_path, "inline", **parts)
 
 
+@pytest.mark.long
 def test_it_fails_in_other_processes(tmp_path: Path) -> None:
     refused(tmp_path, "local", reducer=Means)
 

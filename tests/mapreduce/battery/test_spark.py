@@ -38,6 +38,8 @@ def spark() -> Iterator[None]:
     stop_java()
 
 
+@pytest.mark.guarantee("the runner spark")
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "case",
     [case if case in ON_SPARK else pytest.param(case, marks=pytest.mark.long) for case in BATTERY],
@@ -66,6 +68,7 @@ def test_second_pass_of_shuffle_runs_on_spark() -> None:
     pipelines.check_shuffle(runner="spark")
 
 
+@pytest.mark.long
 def test_take_and_sample_on_spark(given: str) -> None:
     pipelines.check_actions(given, runner="spark")
 
@@ -75,6 +78,7 @@ def test_cleaning_on_spark(given: str, tmp_path: Path) -> None:
     pipelines.check_cleaning(given, f"{tmp_path}/out", runner="spark")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "case", lengths.first(dict.fromkeys([*reference.SAMPLE, *reference.CASES]), in_ci=1)
 )
@@ -82,10 +86,12 @@ def test_spark_reads_our_tables_and_we_read_its(case: str, tmp_path: Path) -> No
     reference.check(tools.Spark(), [case], tmp_path)
 
 
+@pytest.mark.long
 def test_spark_finds_its_moments_again(tmp_path: Path) -> None:
     reference.check_moments_return(tools.Spark(), tmp_path)
 
 
+@pytest.mark.long
 def test_own_modules_mean_the_same_on_spark(tmp_path, monkeypatch, capsys) -> None:
     with contextlib.closing(Notebook(tmp_path, monkeypatch)) as notebook:
         check_both_ways(notebook, capsys, runner="spark")
@@ -112,6 +118,7 @@ def test_programs_and_hadoops_classes_run_on_spark(job: Job, tmp_path: Path) -> 
         assert (tmp_path / "out" / part).read_bytes() == (tmp_path / "expected" / part).read_bytes()
 
 
+@pytest.mark.long
 def test_lists_broadcasts_and_partition_folders_work_on_spark(tmp_path: Path) -> None:
     check_sales(output=tmp_path / "out", runner="spark")
 

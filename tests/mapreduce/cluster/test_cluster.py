@@ -284,7 +284,7 @@ class TestJobs:
 
 
 class TestServers:
-    @pytest.mark.slow
+    @pytest.mark.long
     def test_a_worker_that_is_told_to_end_ends_its_tasks_and_says_goodbye(self, cluster, tmp_path):
         marker = tmp_path / "pids"
         cluster.start_worker("w4")

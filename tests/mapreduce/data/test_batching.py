@@ -192,6 +192,7 @@ def test_a_named_output_holds_few_pictures(tmp_path):
 # Columns that change after the first row group ---------------------------------------------------
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "rows",
     [

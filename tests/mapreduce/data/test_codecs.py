@@ -35,6 +35,7 @@ def compressed(suffix: str, *data: bytes) -> bytes:
     return b"".join([*map(compressor.add, data), compressor.finish()])
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("suffix", EVERY)
 @pytest.mark.parametrize("block_size", [1, 1000, 1 << 20])
 def test_all_members_are_read(suffix: str, block_size: int) -> None:
@@ -96,6 +97,7 @@ def test_a_file_that_is_cut_off_is_refused(suffix: str) -> None:
             content(suffix, data[:kept])
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("suffix", EVERY)
 def test_what_grows_a_thousandfold_does_not_fill_memory(suffix: str) -> None:

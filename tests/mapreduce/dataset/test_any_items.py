@@ -154,6 +154,7 @@ def source(kind, plan, folder):
     return Dataset.read(folder), rows
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("seed", lengths.first(range(3 * len(KINDS)), in_ci=len(KINDS)))
 def test_every_plan_gives_what_lists_give(seed, tmp_path):
     kind, operations = KINDS[seed % len(KINDS)], random.Random(seed).sample(OPERATIONS, 4)
@@ -213,6 +214,7 @@ class Size(pydantic.BaseModel, frozen=True):
     unit: str = "m"
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("keys", [[Name("a", 1), Name("A", 2)], [Size(), Size(unit="m")]])
 def test_keys_are_one_if_their_class_says_so(keys):
     counts = Dataset.from_items(keys, per_task=1).count_by(reducers=7).collect(**INLINE)

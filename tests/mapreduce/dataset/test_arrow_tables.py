@@ -33,6 +33,7 @@ def in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("count", [0, 3])
 def test_a_table_comes_back_with_its_types(count):
     table = STAFF.append_column("seen", pa.array([1, 2, 3], pa.timestamp("ns")))[:count]
@@ -57,6 +58,7 @@ def test_a_large_table_is_no_small_side():
     assert large.join(large, on="id").small_sides() == [None]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("verbs", "ids"),
     [
@@ -99,6 +101,7 @@ def test_a_key_keeps_its_left_name():
         staff.join(staff, on={"boss": "id"}).collect(**INLINE)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("broadcast", [True, False])
 @pytest.mark.parametrize(
     "keys",
@@ -115,6 +118,7 @@ def test_a_join_warns_of_keys_that_only_look_alike(keys, broadcast, capsys):
     assert "never match" in capsys.readouterr().err
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("key", ["id", "seen"])
 @pytest.mark.parametrize(
     "verb",
@@ -145,6 +149,7 @@ def test_a_join_measures_each_nested_value_that_it_may_repeat(wrap, kind):
     assert (vectors.widths_of([column], 3) // 100).tolist() == [50, 0, 0]
 
 
+@pytest.mark.max_cases(quick=1)
 @HAS_VIEWS
 @pytest.mark.parametrize("through_batches", [False, True])
 def test_views_pass_the_sample_of_a_sort(through_batches):

@@ -128,6 +128,7 @@ def in_pandas(column):
     return values, [getattr(value, "hour", None) for value in values], order
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("way", WAYS)
 def test_each_dtype_of_pandas_has_the_same_values_or_is_named(way, tmp_path, capsys):
     kinds = {
@@ -138,6 +139,7 @@ def test_each_dtype_of_pandas_has_the_same_values_or_is_named(way, tmp_path, cap
     assert named == {"complex", "sparse", "cut", "period", "interval"}
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("way", WAYS)
 def test_each_kind_of_named_index_is_a_column_or_is_named(way, tmp_path, capsys):
     levels = pandas.MultiIndex.from_arrays(list(INDEXES.values()), names=list(INDEXES))
@@ -235,6 +237,7 @@ def in_arrow(column):
     return values, [getattr(value, "hour", None) for value in values], order
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize("way", WAYS)
 def test_each_type_of_arrow_has_the_same_values_or_is_named(way, tmp_path, capsys):
     tables = {name: pa.table({name: column}) for name, column in arrow_types().items()}

@@ -42,6 +42,7 @@ def warnings_of(capsys):
     return run
 
 
+@pytest.mark.max_cases(quick=1)
 def test_numbers_warn_once_per_program_and_input(path, warnings_of):
     assert not warnings_of(Dataset.read(path).select("k", "zip"))
     [warning] = warnings_of(Dataset.read(path).sort("N"))
@@ -72,6 +73,7 @@ def test_inputs_with_the_same_fields_share_a_note(tmp_path):
     assert sum("infer_types" in note.text for note in result.notes) == 1
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("operation", ORDERINGS)
 def test_ordering_an_undeclared_field_warns(path, warnings_of, operation):
     [warning] = warnings_of(ORDERINGS[operation](Dataset.read(path, types={"k": str})))
@@ -90,6 +92,7 @@ def test_the_advice_orders_numbers(path, warnings_of):
     assert eval(f"Dataset.read(path, {arguments})").max("N", **HERE) == 10
 
 
+@pytest.mark.max_cases(quick=1)
 def test_strings_that_the_user_has_chosen_do_not_warn(path, warnings_of):
     pandas.read_csv(path, dtype=str).to_parquet(parquet := path.with_suffix(".parquet"))
     strings = Dataset.read(path, infer_types=False)

@@ -75,6 +75,7 @@ def test_all_ends_show_the_same_columns_without_rows(source, verbs, capsys):
     assert not capsys.readouterr().err
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("ending", ["parquet", "csv"])
 def test_the_schema_of_a_file_without_rows(ending):
     trips(ending, 0)
@@ -100,6 +101,7 @@ def test_a_limit_of_0_shows_the_columns():
     assert written_types(data.limit(0)) == written_types(data)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("how", ["left", "outer"])
 @pytest.mark.parametrize("by_rows", [False, True])
 def test_an_empty_side_adds_the_fields_that_the_other_lacks(how, by_rows):
@@ -110,6 +112,7 @@ def test_an_empty_side_adds_the_fields_that_the_other_lacks(how, by_rows):
     assert written_types(joined)[-1] == ("cents", "int16")
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "without",
     [
@@ -153,6 +156,7 @@ def shuffled_bytes(data, **options):
     return result.summary["counters"]["map_output_bytes"]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("is_delta", [False, pytest.param(True, marks=pytest.mark.slow)])
 @pytest.mark.parametrize(
     "verbs",
@@ -174,6 +178,7 @@ def test_an_unused_column_is_not_read():
     assert data.top(1, "id").drop("page").collect(**INLINE) == [{"id": 99, "box": 2}]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("verbs", "message"),
     [
@@ -189,6 +194,7 @@ def test_mistakes_about_unused_columns_keep_their_errors(verbs, message):
         verbs(scans()).select("id").collect(**INLINE)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "use",
     [

@@ -123,6 +123,7 @@ def test_pyarrow_is_loaded_only_if_it_helps(rows, missing):
 # Errors ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("name", "says"),
     [
@@ -147,6 +148,7 @@ def test_a_header_that_nearly_fits_is_named(name, says, rows):
         assert any(says in str(note) for note in result.notes)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("text", "kind"), [("19,99", float), ("1.019,99", Decimal), ("01.03.2024", datetime)]
 )

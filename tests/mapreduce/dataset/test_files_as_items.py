@@ -53,6 +53,7 @@ def test_a_task_gets_unaltered_private_copies_that_end_with_it(scans):
         assert Path(copy).name == Path(name).name and not Path(copy).parent.exists()
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("given", "name"), [("scans/x/y/z", "z"), ("scans/x/*/z", "y/z")])
 def test_a_name_begins_at_the_first_wildcard(given, name):
     assert Dataset.read(given, format="files").map(loaded).take(2, runner="inline") == [(name, b"")]
@@ -96,6 +97,7 @@ def test_each_kind_of_output_replaces_the_other_and_hidden_files_stay():
     assert tree("other") == {"z": b""}
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("names", "error"),
     [
@@ -193,6 +195,7 @@ def test_reuse_notices_a_change_of_a_returned_file():
 HIDDEN = ["_SUCCESS", "._b.raw", "_rejected-m-00000.jsonl", "_temporary/_a.raw", "x/_DSC1.raw"]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("given", ["scans", "scans/**", "scans/*/*.raw", "file://scans"])
 def test_hidden_data_is_named_with_an_input_that_reads_it(given, capsys):
     put("scans", dict.fromkeys(HIDDEN, b"1"))

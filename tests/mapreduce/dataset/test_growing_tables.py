@@ -39,6 +39,7 @@ def files_in(table):
     return {path: path.read_bytes() for path in table.rglob("*") if path.is_file()}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "jsonlines:compress=gzip", "csv:compress=gzip"])
 def test_a_table_has_the_rows_of_a_dict_of_lists(table, format):
@@ -61,6 +62,7 @@ def test_lines_are_appended_to_an_output_without_partitions(table):
     assert read(table) == ["a", "a", "b"]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("no", "yes"), [("", "1"), (None, "yes"), ("0", "True")])
 def test_overwrite_and_append_may_come_from_an_environment_variable(table, no, yes):
     load(table, [{"day": 1, "n": 1}], overwrite=no)
@@ -94,6 +96,7 @@ def test_new_files_get_the_header_of_the_table(table):
     assert [file.read_text().split() for file in table.glob("day=2/*")] == [["a,b,c", ",4,3"]]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("row", "how", "said"),
     [
@@ -189,6 +192,7 @@ def test_a_partition_is_not_added_again_under_another_name(tmp_path, old, new):
     assert [row["sold"] for row in Dataset.read(tmp_path).collect(runner="inline")] == [1]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("name", ["csv", "tsv"])
 @pytest.mark.parametrize("is_update", [False, True])
 def test_files_without_a_header_are_not_added_to_files_with_one(name, is_update, tmp_path):

@@ -158,6 +158,7 @@ def test_ragged_rows_are_rejected_and_not_sampled(both_paths):
     assert columns(read("in.csv", on_error="reject")) == {"a": [1, 3], "b": [2, 4]}
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("usual", "late", "fixed"),
     [
@@ -233,6 +234,7 @@ def test_a_cluster_job_samples_stored_and_local_files(common_cluster):
     assert repr(rows) == repr([{"a": 1.0, "b": 0.5}, {"a": 0.5, "b": 1.0}])
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("kind", strict_types.BY_NAME.values(), ids=strict_types.BY_NAME)
 def test_arrow_accepts_and_converts_exactly_what_python_does(kind):
     rng = random.Random(1)

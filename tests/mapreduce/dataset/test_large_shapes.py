@@ -37,6 +37,7 @@ def test_the_content_of_a_file_decides_a_broadcast(name, rows, small_side, tmp_p
     assert joined.small_sides() == [small_side]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("chosen", "kind"), [(None, "SpilledTable"), (True, "Table")])
 def test_a_side_that_functions_have_made_large_is_kept_on_the_disk(chosen, kind, monkeypatch):
     monkeypatch.setattr(joins, "BROADCAST_BYTES", 1000)
@@ -57,6 +58,7 @@ def united(count, function_for):
     return dataset
 
 
+@pytest.mark.slow
 def test_a_task_of_a_union_compares_only_its_own_code(monkeypatch):
     compared, restore = [], CodeState.restore
     monkeypatch.setattr(
@@ -72,6 +74,7 @@ def test_a_task_of_a_union_compares_only_its_own_code(monkeypatch):
     assert work(60) < 4 * work(20)
 
 
+@pytest.mark.slow
 def test_the_tasks_of_a_large_union_see_nothing_of_each_other():
     shared, calls = [], 0
 

@@ -36,6 +36,7 @@ def test_so_many_files_with_the_items_in_order(count, files, tmp_path):
     assert [row["value"] for part in parts for row in part.to_pylist()] == [*range(count)][::-1]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("format", ["parquet", "csv", "jsonlines:compress=gzip", "pickle"])
 def test_files_have_about_the_size(format, tmp_path):
     def row(n):  # later ones are larger

@@ -67,6 +67,7 @@ CALLS = {
 }
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("call", CALLS)
 def test_each_operation_gets_portions_and_gives_the_same_items_in_one_file(call):
     data = lines(range(10))
@@ -86,6 +87,7 @@ ORIGINS = {
 }
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("origin", ORIGINS)
 def test_only_the_last_portion_of_each_earlier_task_is_shorter(origin):
     data = ORIGINS[origin]()

@@ -103,6 +103,7 @@ def test_take_reads_only_the_beginning(wanted: Any, most_calls: int, tmp_path: P
     assert parse.call_count <= most_calls
 
 
+@pytest.mark.long
 def test_take_stops_operations_with_needs_of_their_own_too() -> None:
     async def fetch(number: int) -> int:
         assert number < 200
@@ -199,6 +200,7 @@ def test_keys_with_more_values_than_a_block(how: Any, monkeypatch: pytest.Monkey
     assert Counter(joined.collect(**INLINE)) == expected
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("hot_side", [0, 1])
 def test_a_hot_key_need_not_fit_into_memory(hot_side: int) -> None:
     """400 MB of one key, in a task that may use 150."""

@@ -128,6 +128,7 @@ def refuse_rows(writer, items):
     yield from ()
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=60))
 def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
@@ -144,6 +145,7 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     assert export.outcome(tmp_path / "by tables") == expected
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("form", "lines"),
     [

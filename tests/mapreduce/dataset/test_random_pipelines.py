@@ -218,6 +218,7 @@ def pipeline(draw: random.Random, folder: Path, operations: Operations) -> Both:
     return made[-1]
 
 
+@pytest.mark.max_cases(slow=5)
 @pytest.mark.parametrize("seed", lengths.first(range(90), quick=1, in_ci=20))
 def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
@@ -245,6 +246,7 @@ def by_borders(draw: random.Random, one: Both, _: Both) -> Both:
     return one._replace(dataset=draw.choice([batches, batches, one.dataset.sample(0.7)]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", lengths.first(range(60), quick=1, in_ci=8))
 def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)

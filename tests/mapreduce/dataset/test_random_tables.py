@@ -253,6 +253,7 @@ def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(runs, "_MIN_BLOCK_BYTES", 1)
 
 
+@pytest.mark.max_cases(quick=2, slow=30)
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=70))
 def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(joins, "BLOCK_VALUES", 3)
@@ -292,6 +293,7 @@ class ByNames(Drawing):
         return data
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("seed", lengths.first(range(300), quick=4, in_ci=25))
 def test_an_emptied_input_gives_the_same_columns(seed, tmp_path):
     def schema(most_rows):

@@ -34,6 +34,7 @@ def rows_of(path, **options):
     return Dataset.read(path, **options).to_arrow(**HERE).to_pylist()
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("text", "options"),
     [

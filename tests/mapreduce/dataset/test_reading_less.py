@@ -35,6 +35,7 @@ def damage(path, column):
         file.write(b"\xff" * chunk.total_compressed_size)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("format", [None, "parquet"])
 def test_columns_that_no_verb_names_are_not_read(tmp_path, format):
     path = stored(tmp_path / "day=1/a.parquet", {"a": [1, 1], "b": [0.5, 2.0], "c": ["x", "y"]})

@@ -33,12 +33,14 @@ def refilled(wrapper="dict", batch_format="numpy"):
     return Dataset.range(9, per_task=9).map_batches(refill, size=3, format=batch_format)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 @pytest.mark.parametrize("batch_format", ["numpy", "list"])
 def test_each_kind_of_table_is_copied(wrapper, batch_format):
     assert list(refilled(wrapper, batch_format).write("out.parquet", **INLINE)) == ROWS
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     "verb",
     [
@@ -61,6 +63,7 @@ def test_before_each_verb(verb):
     assert list(verb(refilled()).write("out.parquet", **INLINE)) == ROWS
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "rows_of",
     [
@@ -77,6 +80,7 @@ def test_before_each_output(rows_of):
     assert [{"n": int(row["n"])} for row in rows_of(refilled())] == ROWS
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 def test_in_map_groups(wrapper):
     array, wrap = numpy.zeros(3, "int64"), WRAPPERS[wrapper]

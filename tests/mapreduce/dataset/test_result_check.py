@@ -46,6 +46,7 @@ def run(capsys):
     return run
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("way", "function"),
     [
@@ -66,11 +67,13 @@ def test_nan_of_pandas_becomes_none(way, kind, run):
     assert run(spreads, "") == [{"sd": 0}, {"sd": None}]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("way", [in_groups, in_batches, in_lists, in_pairs, awaited])
 def test_the_labels_of_describe_warn(way, run):
     assert run(way(lambda frame: frame.describe()), "reset_index")[0] == {"sold": 2}
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("function", "warning"),
     [
@@ -88,6 +91,7 @@ def test_an_index_warns_only_if_data_is_lost(function, warning, run):
     run(in_groups(function), warning)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("way", [in_groups, in_lists, in_pairs, awaited])
 @pytest.mark.parametrize("kind", [list, iter])
 def test_frames_among_items_stay_and_warn(way, kind, run):

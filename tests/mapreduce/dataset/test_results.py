@@ -93,6 +93,7 @@ class YieldingModel(Model):
             yield -n
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     ("kind", "runner"),
     [(Model, "local"), *((kind, "inline") for kind in (Model, AsyncModel, YieldingModel))],

@@ -57,6 +57,7 @@ def run(dataset: Dataset[Any], folder: Path, **options: Any) -> tuple[list[Any],
     return items, lines_of(*output.glob("_rejected-*"))
 
 
+@pytest.mark.max_cases(quick=1)
 @both_kinds
 def test_each_try_and_the_record_get_the_unmodified_item(is_async: bool, tmp_path: Path) -> None:
     def invert(values):
@@ -94,6 +95,7 @@ def test_without_reject_the_last_error_fails_the_task(is_async: bool) -> None:
         numbers().map(of_kind(lambda n: 1 / n, is_async), retries=1).collect(runner="inline")
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("form", ["list", "async", "arrow", "numpy", "pandas"])
 def test_a_batch_is_retried_and_then_bisected(form: str, tmp_path: Path) -> None:
     is_list = form in ("list", "async")

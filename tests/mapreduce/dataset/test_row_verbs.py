@@ -78,6 +78,7 @@ def random_rows(seed, count, **choices):
     return [{name: chance.choice(own) for name, own in choices.items()} for _ in range(count)]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("how", "broadcast"),
     [

@@ -43,6 +43,7 @@ def computed(dataset, text, **values):
 # Types -------------------------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
@@ -63,6 +64,7 @@ def test_the_type_of_a_result(text, expected):
         assert repr(computed(source, text, rate=Decimal("0.5"), most=19.99)) == repr([expected])
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -107,6 +109,7 @@ def test_a_missing_time_keeps_its_type_through_a_join():
     assert computed(joined, "hour(seen)") == [5, None]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("text", "warnings"),
     [
@@ -149,6 +152,7 @@ def test_a_default_for_a_missing_field_can_be_added_to_a_date():
         assert computed(rows({"billed": date(2023, 5, 1), **missing}), due) == [date(2023, 5, 31)]
 
 
+@pytest.mark.slow
 def test_a_difference_has_the_same_parts_in_a_column_as_in_duckdb():
     ends = [None, datetime(2024, 2, 15, 3, 0, 0, 7), datetime(2023, 12, 29, 23), datetime(1, 1, 1)]
     trips = table(a=[datetime(2024, 1, 1)] * 4, b=ends)
@@ -254,6 +258,7 @@ def test_what_a_row_lacks_is_null(capsys):
     assert "warning" not in capsys.readouterr().err
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("pipeline", "message"),
     [
@@ -294,6 +299,7 @@ def survey(answer=2):
     return Dataset.from_items(items, per_task=len(items))
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("term", "answer", "total"),
     [
@@ -339,6 +345,7 @@ def test_a_long_sum(count):
     assert computed(table(**days), text) == [sum(range(count))]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("term", "count", "message"),
     [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 20_000, "the limit is 25,000")],

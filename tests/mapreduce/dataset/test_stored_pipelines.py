@@ -31,6 +31,7 @@ STORED = {
 }
 
 
+@pytest.mark.guarantee("pickles of earlier releases")
 @pytest.mark.parametrize(
     ("commit", "action"), [(commit, one) for commit in STORED for one in STORED[commit]["jobs"]]
 )

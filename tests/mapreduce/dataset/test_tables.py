@@ -126,6 +126,7 @@ def test_pyarrow_alone_works_by_rows(sales):
 # Expressions -------------------------------------------------------------------------------------
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "condition",
     [
@@ -156,6 +157,7 @@ def test_an_expression_leaves_other_fields_alone():
     assert kept.collect(**INLINE) == items[::2]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("condition", "message"),
     [

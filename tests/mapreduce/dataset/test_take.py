@@ -72,6 +72,7 @@ def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return path
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", TAILS)
 def test_take_is_the_beginning_of_collect(name: str, path: Path, monkeypatch: Any) -> None:
     # As in a large input, the size of splits depends on that of all files.

@@ -211,6 +211,7 @@ SETTLED: dict[str, tuple[Callable[[], Any], type, dict[str, Any]]] = {
 }
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("name", SETTLED)
 def test_times_are_not_scanned_once_their_type_is_settled(name: str, remote: Remote) -> None:
     column, kind, options = SETTLED[name]

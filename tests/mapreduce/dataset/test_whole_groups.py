@@ -18,6 +18,7 @@ RAIN = pandas.DataFrame({"town": list("abcabca"), "day": [7, 3, 5, 1, 4, 2, 6], 
 SOURCES = pytest.mark.parametrize("source", [Dataset.from_arrow, Dataset.from_pandas])
 
 
+@pytest.mark.max_cases(quick=1)
 @SOURCES
 @pytest.mark.parametrize(
     ("batch_format", "running"),
@@ -79,6 +80,7 @@ def with_gaps(seed):
     return pyarrow.table({"k": n // 3, **gaps})
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("seed", range(3))
 def test_groups_with_gaps_are_converted_together_as_each_would_be_alone(seed):
     def function(k, frame):
@@ -100,6 +102,7 @@ def test_gaps_do_not_keep_frames_from_being_converted_back_together():
     assert others == [first] * 19
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("offset", ["", "+02:00"])
 @pytest.mark.parametrize("reducers", [1, 4])
 def test_a_group_without_times_has_their_dtype_and_fits_the_others(offset, reducers, tmp_path):

@@ -156,7 +156,7 @@ def test_all_that_is_printed_is_kept_from_c_code_and_processes_too(bench: Bench)
     assert bench.run("pass").output == ""
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_of_much_output_the_end_is_kept(bench: Bench) -> None:
     outcome = bench.run("for n in range(100000): print('line', n)")
     assert outcome.error == ""

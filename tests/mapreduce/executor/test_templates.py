@@ -54,6 +54,7 @@ def lower_a_limit(notebook: Notebook) -> None:
     resource.setrlimit(resource.RLIMIT_MSGQUEUE, (soft - 1, hard))
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.parametrize(
     "change",
     [
@@ -228,7 +229,7 @@ def test_a_job_finds_no_library_that_only_another_job_has_asked_for(bench, monke
     assert [has_numpy("a"), has_numpy("b", "numpy"), has_numpy("c")] == [False, True, False]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_the_template_has_what_the_program_has_imported_or_its_formats_need(tmp_path: Path) -> None:
     printed = program(
         tmp_path,
@@ -282,7 +283,7 @@ def test_actions_on_tables_preload_pandas_only_after_a_task_imported_it(tmp_path
     assert printed.split() == ["0", "0", "1", "1"]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_variables_and_thread_counts_apply_before_a_library_is_imported(tmp_path: Path) -> None:
     pytest.importorskip("threadpoolctl")
     printed = program(
@@ -301,7 +302,7 @@ def test_variables_and_thread_counts_apply_before_a_library_is_imported(tmp_path
     assert int(printed.split()[2]) > 1 or len(os.sched_getaffinity(0)) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_each_library_computes_in_forks_and_draws_its_own_numbers(tmp_path: Path) -> None:
     pytest.importorskip("sklearn")
     printed = program(

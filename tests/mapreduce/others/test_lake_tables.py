@@ -93,6 +93,7 @@ def test_a_table_may_be_in_the_store_or_at_a_url(kind, table, changed):
     assert names == {uri.rpartition("/")[2] for uri in deltalake.DeltaTable(table).file_uris()}
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("scheme", ["", "file://"])
 def test_the_folder_of_a_table_may_look_like_a_partition(table, changed, scheme):
     table = table.rename(table.with_name("shop=x"))
@@ -147,6 +148,7 @@ def empty(request, table):
     return table.with_name("new")
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("options", [{}, {"format": "parquet"}, {"partitions": {"town": "Rome"}}])
 def test_an_empty_table_tells_its_types(empty, options, tmp_path):
     Dataset.read(empty, **options).sort("id").write(tmp_path / "out", format="parquet", **INLINE)
@@ -166,6 +168,7 @@ def test_an_empty_table_is_like_an_empty_parquet_file(empty, tmp_path):
     assert list(seen(empty)) == list(seen(tmp_path / "none.parquet"))
 
 
+@pytest.mark.max_cases(quick=1)
 def test_an_empty_table_has_no_records_in_any_way(empty, monkeypatch):
     assert (
         read(f"file://{empty}") == read(empty, format="files") == read(empty, columns=["id"]) == []

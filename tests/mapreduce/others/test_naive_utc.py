@@ -59,6 +59,7 @@ class Tables(Mapper):
         return pa.table({"key": table["id"], "value": table.to_struct_array()})
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("mapper", "reducers"), [(None, 0), (None, 5), (Tables, 0), (Tables, 2)])
 def test_so_does_a_job(mapper, reducers, events, tmp_path):
     formats = {"input_format": "parquet", "output_format": "parquet:keys=no"}
@@ -79,6 +80,7 @@ def test_parts_that_are_written_again_keep_their_moments(events, tmp_path, monke
     assert [row["at"] for row in read(tmp_path / "out")] == [None, AT, AT, AT]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("begins_naive", [False, True])
 def test_a_table_that_grows_keeps_its_type(begins_naive, events, tmp_path):
     both = [Dataset.read(events), Dataset.from_items(ROWS)]

@@ -66,6 +66,7 @@ def test_null_is_none_only_among_integers(folders, values, tmp_path):
 MAY = "2024-05-01"
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("value", "same", "others"),
     [

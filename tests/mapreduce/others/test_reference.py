@@ -7,6 +7,7 @@ from tests.mapreduce.others import reference, tools
 TOOLS = pytest.mark.parametrize("tool", [tools.PyArrow, tools.Polars, tools.DuckDB])
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @TOOLS
 def test_a_sample_of_tables_keeps_its_values(tool, tmp_path):

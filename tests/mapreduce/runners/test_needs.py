@@ -197,6 +197,7 @@ def installer(request, monkeypatch):
     return request.param
 
 
+@pytest.mark.long
 @slow
 def test_requirements_are_installed_once_for_each_content(installer, tmp_path, capfd):
     def result(edition):
@@ -213,6 +214,7 @@ def test_requirements_are_installed_once_for_each_content(installer, tmp_path, c
     assert "greet" not in sys.modules
 
 
+@pytest.mark.long
 @slow
 @pytest.mark.parametrize(
     "line",
@@ -235,6 +237,7 @@ def test_a_rebuilt_wheel_is_used_with_its_extras_offline(line, installer, tmp_pa
         assert list(job.run("in.txt", runner="inline")) == [(edition, int(edition))]
 
 
+@pytest.mark.max_cases(slow=1)
 @slow
 @pytest.mark.parametrize("has_pip", [True, False])
 def test_packages_come_from_where_the_settings_of_pip_say(has_pip, tmp_path, monkeypatch, capfd):
@@ -251,6 +254,7 @@ def test_packages_come_from_where_the_settings_of_pip_say(has_pip, tmp_path, mon
     assert f"with {'pip' if has_pip else 'uv'} into" in capfd.readouterr().err
 
 
+@pytest.mark.long
 @slow
 def test_tasks_share_one_installation_and_other_jobs_do_not_see_it(tmp_path, capfd):
     lines = ["--no-index", str(wheel(tmp_path, "greet", "2.0"))]
@@ -262,6 +266,7 @@ def test_tasks_share_one_installation_and_other_jobs_do_not_see_it(tmp_path, cap
         Job("other", mapper=version_of_greet, max_attempts=1).run("in.txt")
 
 
+@pytest.mark.long
 @slow
 def test_programs_and_job_files_find_the_requirements(tmp_path):
     Path("r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '3.0').name}\n")
@@ -286,6 +291,7 @@ def test_a_failed_installation_shows_why_and_leaves_nothing():
     assert installations() == []
 
 
+@pytest.mark.long
 @slow
 @pytest.mark.spawns  # a forked command has a child from its start
 def test_after_a_killed_installation_the_next_one_starts_afresh(tmp_path):

@@ -70,6 +70,7 @@ def notebook(tmp_path_factory):
 each_runner = pytest.mark.parametrize("runner", ["inline", "local", "cluster"])
 
 
+@pytest.mark.max_cases(slow=1)
 @each_runner
 def test_a_quick_action_has_one_bar_that_goes_away(notebook, runner):
     end, [shown] = notebook.run(f"Dataset.range(9).sort().count(**RUNNERS[{runner!r}])")
@@ -78,6 +79,7 @@ def test_a_quick_action_has_one_bar_that_goes_away(notebook, runner):
     assert shown[-1] == {"text/plain": ""}
 
 
+@pytest.mark.max_cases(slow=1)
 @each_runner
 def test_an_interrupted_action_says_so(notebook, runner):
     """Python drops an interrupt that arrives in a finalizer, so it is sent while the task waits."""
@@ -87,6 +89,7 @@ def test_an_interrupted_action_says_so(notebook, runner):
     assert shown[-1]["text/plain"].startswith("interrupted")
 
 
+@pytest.mark.long
 def test_a_failure_stays_and_a_bar_can_be_refused(notebook):
     end, [shown] = notebook.run("Dataset.range(1).map(len).count(runner='inline')")
     assert (end, shown[-1]["text/plain"].split()[0]) == ("TypeError", "failed")

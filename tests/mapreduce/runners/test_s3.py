@@ -38,7 +38,7 @@ class DiesOnce(Reducer):
             os._exit(9)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_job_reads_and_writes_s3_and_an_attempt_that_died_leaves_no_trace(tmp_path: Path) -> None:
     folder, out = s3.new_folder(), s3.new_folder()
     contents = {"a.txt": LONG, "b.txt": b"be\n", "c.txt.gz": gzip.compress(LONG), "d.csv": b"no\n"}

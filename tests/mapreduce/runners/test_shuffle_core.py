@@ -7,6 +7,7 @@ from tests.mapreduce.battery.jobs.common import Sum, Words
 from tests.mapreduce.engine.shuffle.paths import compiled_core
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("core", ["compiled", "python"])
 def test_the_summary_counts_tasks_by_their_shuffle(core, tmp_path, monkeypatch):

@@ -21,6 +21,7 @@ def all_pairs(meanings, wrap):
     return itertools.product(spelled, repeat=2)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("wrap", WRAPPERS)
 def test_only_spellings_of_one_key_are_equal(wrap):

@@ -29,12 +29,13 @@ def test_nothing_is_lost_and_nothing_is_left(seed):
     assert Run(seed).run() == []
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("seed", lengths.first(range(3), in_ci=2))
 def test_nothing_is_lost_while_nodes_are_down(seed):
     assert Run(seed, on_nodes=True).run() == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
 def test_nothing_is_lost_of_files_with_an_index(seed):
     assert IndexedRun(seed, on_nodes=seed % 4 == 3).run() == []
@@ -46,6 +47,7 @@ def test_a_scan_must_follow_indexes(monkeypatch):
     assert any(IndexedRun(seed, Hasty).run() for seed in range(20))
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BROKEN)
 def test_each_rule_is_needed(name):
@@ -54,11 +56,13 @@ def test_each_rule_is_needed(name):
     assert Run(seed, Hasty, on_nodes="replica" in name).run() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
 def test_clients_of_gateways_lose_nothing_when_they_race(seed):
     assert GatewayRun(seed).run() == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("name", "violation", "first"),
     [

@@ -57,7 +57,7 @@ def test_what_is_put_can_be_read_by_another_client(client: Client, cluster: Clus
     assert len(reading.nodes) >= cluster.read_quorum
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_hundred_threads_share_one_client(client: Client) -> None:
     def use(number: int) -> None:
         for turn in range(20):
@@ -87,7 +87,7 @@ def test_a_put_without_a_context_replaces_what_was_there(client: Client) -> None
     assert client.get("plain").values == ()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_batches_of_thousands_and_pages_of_a_listing(client: Client) -> None:
     items = {f"page/{number:05d}": b"%d" % number for number in range(3500)}
     client.multi_put(items)
@@ -365,7 +365,7 @@ with Client(sys.argv[1:]) as store, FileWriter(store, "/forks") as file:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_forked_child_connects_again_and_its_end_harms_nothing(cluster: ClusterConfig) -> None:
     command = [sys.executable, "-W", "ignore", "-c", FORKING, *addresses(cluster)]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)

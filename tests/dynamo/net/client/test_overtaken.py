@@ -71,6 +71,7 @@ def test_writes_that_were_read_and_replaced_while_their_client_waited_stay_repla
     assert values(other, keys) == [None, None, b"back", None, None]
 
 
+@pytest.mark.guarantee("a writer's clock is slow")
 def test_a_slow_clock_gives_a_later_time_to_the_overtaken_keys_only(cluster, connect):
     store, keys = connect(cluster, "n1"), ["{slow}overtaken", "{slow}other"]
     with clock_ahead():

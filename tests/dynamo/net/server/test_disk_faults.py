@@ -207,6 +207,7 @@ def without_room(config):
     return load(config.path)
 
 
+@pytest.mark.long
 def test_a_purge_helps_a_join_that_waits_for_a_full_node(second_volume, configure):
     config = configure(nodes=2, reserve_mb=8, reap_after_s=11)
     both = config.path.read_text()

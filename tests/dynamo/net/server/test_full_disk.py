@@ -128,6 +128,7 @@ def why_read_only(client: Client, config: ClusterConfig, node: str) -> str:
     return str(status["read_only"]) if isinstance(status, dict) else ""
 
 
+@pytest.mark.guarantee("a disk is full")
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_second_requests")
 def test_a_full_node_refuses_writes_goes_on_reading_and_recovers(
@@ -224,7 +225,7 @@ def test_a_disk_that_is_full_to_the_last_byte_loses_nothing_acknowledged(
         ClusterProcesses(config).down(say=lambda line: None)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("restarted", [False, True])
 def test_a_full_node_warns_deletes_and_then_accepts_writes_again(
     tmp_path: Path, volume: Volume, restarted: bool

@@ -86,6 +86,7 @@ def cut_unsynced_files(folder):
     return set(map(key_of_copy, marks.values()))
 
 
+@pytest.mark.long
 def test_an_idle_node_frees_the_space_of_small_values(config):
     values = {f"key {number}": os.urandom(10_000) for number in range(500)}
 

@@ -58,7 +58,7 @@ def outcomes(futures: list["Future[Written]"]) -> Counter[str]:
     )
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize(
     "cluster_of", ["one_node", pytest.param("own_cluster", marks=pytest.mark.faults)]
 )
@@ -86,7 +86,7 @@ def test_2000_callers_with_a_mebibyte_each_are_served_in_bounded_memory(
             assert clients[0].get(f"key {number}").value == value
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_2000_readers_of_a_mebibyte_are_served_in_bounded_memory(
     one_node: ClusterConfig,
 ) -> None:

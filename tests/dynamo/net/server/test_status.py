@@ -96,7 +96,7 @@ def log_of(config: ClusterConfig, name: str) -> list[str]:
     return [line for line in lines if f" {name}: " in line and "ring epoch" not in line]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_death_and_a_return_are_a_line_each_in_the_logs_of_the_others(
     own_cluster: ClusterConfig,
 ) -> None:

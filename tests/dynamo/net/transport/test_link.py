@@ -293,7 +293,7 @@ def test_a_request_is_prepared_when_its_turn_comes_and_not_sent_if_nobody_waits_
         caller.close()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.alone
 def test_tries_to_reach_a_dead_node_leave_nothing(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch

@@ -90,7 +90,7 @@ def greenlets() -> int:
     return sum(each.parent is gevent.get_hub() and not each.dead for each in found)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_call_leaves_no_greenlet_however_it_ends(client: Client, service: Service) -> None:
     client("echo", 1)
     before = greenlets()
@@ -139,7 +139,7 @@ def test_a_closed_client_leaves_nothing_to_the_garbage_collector(
         gc.enable()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets(service: Service) -> None:
     before = greenlets()
     address = f"127.0.0.1:{free_ports(1)[0]}"
@@ -274,7 +274,7 @@ def connections(port: int) -> int:
     return sum([ours.endswith(f":{port:04X}") and state == "01" for ours, _, state in ends])
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_no_message_is_kept_until_the_next_one_comes(client: Client) -> None:
     def messages() -> int:
         gc.collect()

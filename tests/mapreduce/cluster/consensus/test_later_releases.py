@@ -117,7 +117,7 @@ def test_another_error_in_the_election_is_logged_once_and_passes(masters, caplog
     assert caplog.text.count("by chance") == 1 and not leader.failure
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_master_exits_on_an_unknown_command_and_up_shows_the_reason(masters, tmp_path):
     three = masters(3)
     three.cluster = "later"

@@ -203,6 +203,7 @@ def go_down_at(store, ending):
     store.before_put = before_put
 
 
+@pytest.mark.guarantee("a call of the master to the store fails")
 @pytest.mark.usefixtures("patiently")
 @pytest.mark.parametrize("key", ["/_PUBLISHING", "/part-00001", "/_SUCCESS", ":status"])
 @pytest.mark.parametrize("overwrite", [False, True])
@@ -238,6 +239,7 @@ def test_a_job_that_is_killed_while_it_waits_leaves_no_output(term, worker, stor
 # Programs that are gone --------------------------------------------------------------------------
 
 
+@pytest.mark.guarantee("a program exits during its action")
 def test_only_an_attached_run_that_nobody_waits_for_is_killed(masters, term, worker, store):
     for name in ("gone", "waiting"):
         start(term, worker, name, is_attached=True)

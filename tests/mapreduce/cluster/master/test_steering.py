@@ -88,6 +88,8 @@ HANGS = {
 }
 
 
+@pytest.mark.guarantee("a job is killed")
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("hangs", HANGS.values(), ids=HANGS.keys())
 def test_a_killed_job_leaves_no_process_and_no_piece(cluster, tmp_path, hangs, request):
     """The last of its eight maps hangs, so that there are pieces of the others."""

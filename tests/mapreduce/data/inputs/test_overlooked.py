@@ -19,6 +19,7 @@ def folder_with(folder, *names):
     return folder
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("container", ["", "zip", "gztar"])
 @pytest.mark.parametrize(
     ("visible", "hidden", "warns"),

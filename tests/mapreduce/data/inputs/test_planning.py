@@ -147,6 +147,7 @@ def one_for_each_file(
     return [(os.path.basename(part.path), part.size_bytes) for part in parts]  # noqa: PTH119
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("format", ["text", "csv", "pickle"])
 def test_each_file_can_be_a_split_however_small_or_large(tmp_path: Path, format: str) -> None:
     sizes = {"a": 1, "b": 0, "c": 17 << 20, "d.gz": 90, "e": 1}

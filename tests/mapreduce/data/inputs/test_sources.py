@@ -59,6 +59,7 @@ CONTENTS = {
 }
 
 
+@pytest.mark.max_cases(slow=6)
 @pytest.mark.parametrize("split_bytes", [1 << 20, 7001, 1500])
 def test_every_line_is_read_once_whatever_the_size_of_splits(
     place: StorePlace, split_bytes: int
@@ -103,6 +104,7 @@ def read_names(place: StorePlace, name: str) -> list[str]:
     return [path for path, _, _ in lines(place, plan(place, name))]
 
 
+@pytest.mark.max_cases(slow=6)
 def test_hidden_files_are_read_only_where_an_input_names_them(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
         pytest.skip("does not apply: keys are no files")

@@ -124,6 +124,7 @@ SIZES = {
 }
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @lengths.each(split_bytes=[None, 2 * MIB], kind=list(SIZES))
 def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, split_bytes):
@@ -142,7 +143,7 @@ def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, spl
     assert sum(lost) / len(lost) <= 2
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_one_of_100_files_that_is_added_changed_or_removed_changes_a_tenth_at_most(tmp_path):
     """In bytes, with files like those of benchmarks/reuse.py."""
     folder, dice = tmp_path / "in", random.Random(0)

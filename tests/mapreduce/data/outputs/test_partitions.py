@@ -114,6 +114,7 @@ def test_what_cannot_be_partitioned_is_refused(options: dict[str, Any], message:
         Job("rows", **{"partition_by": "year", **options})
 
 
+@pytest.mark.max_cases(slow=0)
 @pytest.mark.parametrize(
     "place", ["local", "store", "url", pytest.param("s3", marks=pytest.mark.slow)]
 )

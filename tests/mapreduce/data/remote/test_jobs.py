@@ -41,6 +41,7 @@ def write(output, format, **how):
     job.run(ROWS, output=output, **how)
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @lengths.each(format=["jsonlines", "parquet"], kind=[*WRITTEN, *SERVERS])
 def test_partitions_are_read_as_they_were_written(kind, format, tmp_path):

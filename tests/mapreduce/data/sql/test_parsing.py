@@ -41,6 +41,7 @@ REFUSED = {
 }
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("remedy", REFUSED)
 def test_a_refusal_names_the_remedy(remedy):
     for text in REFUSED[remedy]:
@@ -76,6 +77,7 @@ def test_an_expression_has_a_copy_of_its_own_values():
     assert evaluate(expression, {}, 1).to_pylist() == [True]
 
 
+@pytest.mark.slow
 def test_any_text_gives_a_value_for_each_row_or_a_job_error():
     words = [*"a()[].,;+*'\"1\0é", "a", "a.b", "[1]", "['b']", "$v", "--", "->", "::int", "len(a)"]
     words += ["lambda x: x", "list_apply(a,", "not", "null", "from", "default", "{'a': a}"]

@@ -129,6 +129,7 @@ IN_SYSTEMS = (
 """Each begins the process anew; others show the same."""
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize(
     "attempt",
     [pytest.param(n, marks=[pytest.mark.systems] if n in IN_SYSTEMS else []) for n in TOO_MUCH],
@@ -237,6 +238,7 @@ def test_tasks_that_take_more_than_their_share_are_stopped_and_go_on(tmp_path: P
         assert bench.done.get(timeout=DEADLINE_S).error == ""
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_who_has_an_accomplice_that_continues_it_is_ended(tmp_path: Path) -> None:
     bench = Bench(tmp_path, allowance=WorkerLimits(worker="w1", sandbox="limits", cpu_share=0.05))
@@ -252,6 +254,7 @@ def test_who_has_an_accomplice_that_continues_it_is_ended(tmp_path: Path) -> Non
     assert "cpu_share = 5%" in error
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.systems
 @pytest.mark.parametrize("sandbox", ["limits", pytest.param("bwrap", marks=needs_bwrap)])
 @pytest.mark.parametrize("forks", [0, 2])

@@ -124,7 +124,7 @@ def test_unchanged_columns_keep_their_types_and_changed_ones_get_one(runner, rea
     assert_parsed(tmp_path / "out")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @needs_spark
 def test_spark_writes_one_schema(readings, tmp_path):
     try:
@@ -134,7 +134,7 @@ def test_spark_writes_one_schema(readings, tmp_path):
     assert_parsed(tmp_path / "out")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_cluster_writes_one_schema(readings, tmp_path):
     (tmp_path / "out").mkdir()
     with LocalCluster(nodes=1, workers=1) as cluster, readings.open("rb") as file:

@@ -110,6 +110,7 @@ def listed(pieces, fetch, **options):
     return groups
 
 
+@pytest.mark.max_cases(slow=19)
 @pytest.mark.parametrize("memory_bytes", [SMALL, LARGE])
 @pytest.mark.parametrize("partition", [None, by_length])
 def test_groups_are_partitioned_and_in_order_whatever_the_memory(job, partition, memory_bytes):

@@ -319,6 +319,7 @@ def test_the_core_stops_at_the_pair_that_makes_it_much_larger(ordering):
     assert len(taken) == 1
 
 
+@pytest.mark.max_cases(slow=1)
 @lengths.each(combine=[total, CombineAll(totals), Fold(operator.add)], ones=[0, 70_000])
 def test_sums_of_floats_are_equal_to_the_last_digit_after_spills(combine, ones):
     draw = random.Random(1)
@@ -430,6 +431,7 @@ def test_usual_pairs_stay_bytes():
 # Safety ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.long
 def test_no_reference_and_no_memory_is_leaked():
     key, value = ("leak", 2**70, "\ud800"), ("text" * 9, 1e9, [b"x"])
 
@@ -495,6 +497,7 @@ def five_texts(n):
     return tuple(f"{letter}{n}" for letter in "abcde")
 
 
+@pytest.mark.max_cases(slow=2)
 @lengths.each(key={**KEY_MAKERS, "tuple": five_texts}, shape=SHAPES)
 def test_the_budget_counts_real_bytes(key, shape):
     combine, repeats, size = shape
@@ -504,12 +507,14 @@ def test_the_budget_counts_real_bytes(key, shape):
     assert least < share < 1.3  # an array grows by a quarter
 
 
+@pytest.mark.max_cases(slow=1)
 @lengths.each(key=KEY_MAKERS, shape=SHAPES)
 def test_plain_python_needs_no_more(key, shape):
     combine, repeats, size = shape
     assert 0.5 < used_share("objects", combine, key, repeats, size) < 1.3
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
 def test_except_for_the_objects_in_tuples(combine, repeats, size):
     assert used_share("objects", combine, five_texts, repeats, size) < 2.5

@@ -67,6 +67,7 @@ GIVEN = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
 @pytest.mark.parametrize(("name", "given"), GIVEN.items(), ids=GIVEN.keys())

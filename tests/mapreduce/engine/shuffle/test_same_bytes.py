@@ -42,6 +42,7 @@ STEPS = {
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "steps"), STEPS.items(), ids=STEPS)
 def test_pickled_output_and_the_users_counters_are_equal(name, steps, tmp_path):

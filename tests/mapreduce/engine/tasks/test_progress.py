@@ -38,7 +38,7 @@ def test_of_a_single_record_nothing_is_known(tmp_path):
     assert told(tmp_path / "a", input_format="whole") == [0.0]
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_compressed_files_count_as_they_are_stored(tmp_path):
     (tmp_path / "a.gz").write_bytes(gzip.compress(b"to be\n" * 4))
     (tmp_path / "b.gz").write_bytes(gzip.compress(b"to be\n" * 4))

@@ -104,6 +104,7 @@ def test_partitions_of_a_file_are_even(
     assert largest(write(tmp_path / "lines", make()), reducers=reducers) < 1.3
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("make", [numbers, shuffled])
 def test_they_are_if_only_some_places_are_read(
     tmp_path: Path, make: Callable[[int], Iterator[str]]

@@ -35,6 +35,7 @@ def define(notebook: Notebook, value: str, keep: bool | None = True) -> None:
     notebook.cell(f"@per_process({keep=})\ndef load(*given): return time.monotonic_ns(), ({value})")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", [None, False])
 def test_without_keep_each_action_makes_its_own_result(notebook, keep):
     notebook.cell("import email.utils, tempfile, time, uuid")
@@ -44,6 +45,7 @@ def test_without_keep_each_action_makes_its_own_result(notebook, keep):
     assert [len(set(part)) for part in zip(*values)] == [3, 3, 3]
 
 
+@pytest.mark.long
 def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recognise(
     notebook: Notebook,
 ) -> None:
@@ -70,6 +72,7 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
         assert len({made for _, (made, _, _) in runs}) == (1 if is_kept else 3), value
 
 
+@pytest.mark.long
 def test_only_the_function_and_its_files_are_checked(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     value = "open('table').read(), time.time(), os.system('true'), hashlib.md5()"
@@ -83,6 +86,7 @@ def test_only_the_function_and_its_files_are_checked(notebook: Notebook) -> None
     assert notebook.run("load()[1][:2]")[1] != first[1]
 
 
+@pytest.mark.long
 def test_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     define(notebook, "Model()")
@@ -90,6 +94,7 @@ def test_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
     assert [is_equal for _, is_equal in answers] == [True]
 
 
+@pytest.mark.long
 def test_its_warning_filters_join_those_of_the_later_task(notebook: Notebook) -> None:
     notebook.cell("""
         import time, warnings
@@ -103,6 +108,7 @@ def test_its_warning_filters_join_those_of_the_later_task(notebook: Notebook) ->
     assert notebook.run("ask('second')")[1] == (made, filters)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", [None, False])
 def test_what_is_made_from_a_result_without_keep_is_not_kept(notebook: Notebook, keep) -> None:
     notebook.cell("import time; derived = per_process(lambda: load()[0], keep=True)")
@@ -112,6 +118,7 @@ def test_what_is_made_from_a_result_without_keep_is_not_kept(notebook: Notebook,
         assert first[0] == first[1] != second[0] == second[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("base", "derived"),
     [
@@ -127,6 +134,7 @@ def test_a_result_lasts_no_longer_than_one_that_it_has_used(notebook: Notebook, 
     assert ask(params={"n": 2})[1] == ask(params={"n": 2}, is_warm=False)[1]
 
 
+@pytest.mark.long
 def test_but_as_long_whatever_other_results_do(notebook: Notebook) -> None:
     notebook.cell("import time; base, fresh = per_process(list, keep=True), per_process(dict)")
     define(notebook, "base()")
@@ -161,6 +169,7 @@ def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Noteboo
     assert made != first[1][0]
 
 
+@pytest.mark.long
 def test_a_class_in_map_batches_gets_a_new_object_which_may_hold_a_kept_result(notebook) -> None:
     define(notebook, "0")
     notebook.cell("""
@@ -173,6 +182,7 @@ def test_a_class_in_map_batches_gets_a_new_object_which_may_hold_a_kept_result(n
     assert [len(set(part)) for part in zip(*notebook.names["made"])] == [2, 1]
 
 
+@pytest.mark.long
 def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(notebook) -> None:
     notebook.cell("""
         import time, mapreduce.executor.warm.resting
@@ -186,6 +196,7 @@ def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(noteboo
     assert (process, result != first[1]) == (first[0], True)
 
 
+@pytest.mark.long
 def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
     notebook.cell("import time")
     define(notebook, "0")
@@ -193,6 +204,7 @@ def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
     assert [made.index(one) for one in made] == [0, 0, 0, 3, 3]
 
 
+@pytest.mark.long
 def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:
     notebook.cell("import time")
     define(notebook, "os.environ['MODE']")
@@ -200,6 +212,7 @@ def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:
         assert notebook.run(f"os.environ.update(MODE={mode!r}) or load()[1]")[1] == mode
 
 
+@pytest.mark.long
 def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     notebook.cell(
@@ -212,6 +225,7 @@ def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None
     assert notebook.run("load('a.db')[1]")[1] == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["data/rates_{}.parquet", "rates_{}", "{}.parquet"])
 def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> None:
     notebook.cell("import os, time, pyarrow, pyarrow.parquet as pq; os.mkdir('data')")
@@ -223,6 +237,7 @@ def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> No
         assert notebook.run("load(2024)") == first
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["'7.parquet'", "f'{given[0]}.parquet'", "''"])
 def test_so_does_one_whose_path_is_joined_beside_the_current_folder(
     notebook: Notebook, end: str
@@ -240,6 +255,7 @@ def test_so_does_one_whose_path_is_joined_beside_the_current_folder(
         assert notebook.run("load(7)") == first
 
 
+@pytest.mark.long
 def test_reuse_learns_of_the_files_of_a_result_from_an_earlier_action(
     notebook: Notebook, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -103,7 +103,7 @@ def restored() -> Iterator[None]:
     resource.setrlimit(resource.RLIMIT_NOFILE, limit)
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_after_each_change_a_warm_action_gives_what_a_cold_one_gives(
     notebook: Notebook, restored: None
 ) -> None:

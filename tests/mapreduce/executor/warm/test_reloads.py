@@ -36,6 +36,7 @@ def notes(notebook: Notebook, capsys):
     return run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("keep", "value", "reason"),
     [
@@ -55,16 +56,19 @@ def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value,
     assert reason in said
 
 
+@pytest.mark.long
 def test_who_follows_the_advice_hears_of_the_next_obstacle(notes):
     notes(None, "context().params")
     assert "it calls mapreduce.context()" in notes(True, "context().params")[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("keep", "value"), [(False, "0"), (True, "0"), (True, "words.learn(1)")])
 def test_nothing_is_said_if_the_user_gets_what_was_asked_for(notes, keep, value):
     assert notes(keep, value) == ["", "", ""]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("task", ["0", "per_process(list, keep=True)()"])
 def test_a_slow_import_is_named_once_unless_a_kept_result_keeps_it(notebook, capsys, task):
     notebook.patch.setattr(result, "_reloads", Counter())

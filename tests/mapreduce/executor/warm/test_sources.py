@@ -32,6 +32,7 @@ def kept_value(notebook: Notebook):
     return first[1][1]
 
 
+@pytest.mark.long
 def test_a_path_that_was_tested_counts(notebook: Notebook):
     for test in ("os.path.exists(path)", "pathlib.Path(path).is_file()", "os.access(path, 0)"):
         define(notebook, "pathlib", test)
@@ -42,6 +43,7 @@ def test_a_path_that_was_tested_counts(notebook: Notebook):
         assert kept_value(notebook) is False
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("library", "call", "file"),
     [

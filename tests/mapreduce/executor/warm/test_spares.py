@@ -59,6 +59,7 @@ def has_ended(process: int) -> bool:
         return True
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("end", "code"), [("exits", 0), ("killed", -signal.SIGKILL)])
 def test_they_end_with_the_program_and_a_fork_has_its_own(
     tmp_path: Path, end: str, code: int

@@ -156,6 +156,7 @@ class Sleeps(Reducer):
         yield key, sum(values)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("runner", RUNNERS)
 def test_the_profile_has_the_lines_that_compute_and_those_that_wait(runner, line):
     job = Job("profiled", mapper=Loops, reducer=Sleeps, profile=True)
@@ -180,6 +181,7 @@ class Fetches(Mapper):
         yield key, value
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("runner", RUNNERS)
 @pytest.mark.parametrize(
     "job",
@@ -198,6 +200,7 @@ def test_the_profile_has_the_lines_of_async_functions(job, runner):
     assert sum(one.seconds for one in profile) < 1.5 * result.summary["seconds"]
 
 
+@pytest.mark.long
 def test_the_profile_is_the_sum_of_all_tasks_and_steps(tmp_path):
     class Burns(Mapper):
         def map(self, key, value):

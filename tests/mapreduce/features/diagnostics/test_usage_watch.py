@@ -43,6 +43,7 @@ def test_at_the_time_limit_only_that_attempt_counts(sandboxed, tmp_path):
     assert 0 < killed.usage.cpu_seconds < 1
 
 
+@pytest.mark.long
 def test_a_crash_has_the_peak_of_its_last_moment(bench, monkeypatch):
     own_mib = peak_memory.maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF)) // MIB
     monkeypatch.setattr(peak_memory, "of_process", lambda pid: 0)  # no measurement comes in time

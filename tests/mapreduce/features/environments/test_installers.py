@@ -40,6 +40,7 @@ def test_an_index_in_the_requirements_overrides_that_of_pip_for_uv_too(monkeypat
     assert installers.for_machine("-i file:///other\ngreet").variables == {}
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("folder", ["HOME/.pip", "XDG_CONFIG_HOME/pip", "XDG_CONFIG_DIRS/pip"])
 def test_the_files_are_those_that_pip_reads(folder, tmp_path, monkeypatch):

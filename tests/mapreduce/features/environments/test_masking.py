@@ -93,6 +93,7 @@ class Nothing(Reducer):
         return [(0, sum(values))]
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("total_order", [False, True])
 def test_no_summary_has_a_value_in_its_counters_or_keys(total_order, monkeypatch):
     monkeypatch.setattr(FullResult, "busy_seconds", property(lambda r: r.usage.records / 100))

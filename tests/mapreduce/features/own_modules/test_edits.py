@@ -54,6 +54,7 @@ def warns(model, capsys):
     return warns
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("was_used", [False, True])
 @pytest.mark.parametrize("change", [("* 2", "* 2.0"), ("10", "100"), (" + ", " - ")], ids=str)
 def test_an_edit_is_told_once(warns, was_used, change):

@@ -90,6 +90,7 @@ def action(notebook, capsys):
     return run
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("cell", "value", "name"),
     [
@@ -138,6 +139,7 @@ ORDINARY = (
 )
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("cell", "value"),
     [
@@ -174,6 +176,7 @@ def test_no_module_is_imported_to_compare_it(action, notebook):
     assert action(cell, "cfg.LIMIT or never()") == "ran"
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     "act",
     [
@@ -191,6 +194,7 @@ def test_every_action_warns_once(action, notebook, capsys, act):
     assert capsys.readouterr().err.count("the program's value of cfg.LIMIT") == 1
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("value", ["ask()", "late()"])
 def test_reuse_neither_hides_a_warning_nor_keeps_an_old_one(action, monkeypatch, tmp_path, value):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))

@@ -24,6 +24,7 @@ def reasons(depends_on):
     return " ".join(note.text for note in result.notes if note.topic == "reuse")
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("given", "changed"),
     [
@@ -42,6 +43,7 @@ def test_a_changed_path_runs_the_tasks_again(given, changed):
     assert "of depends_on" in reasons(given)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("old", "new", "name"),
     [

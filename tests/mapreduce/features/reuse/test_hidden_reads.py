@@ -59,7 +59,7 @@ print(*result, result.summary["steps"][0]["map"].get("reused", 0))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_inline_tasks_have_the_settings_of_their_program_and_not_its_comments(tmp_path):
     def printed(*edits):
         (tmp_path / "program.py").write_text(PROGRAM.format(*edits))

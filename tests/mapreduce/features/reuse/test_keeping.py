@@ -114,6 +114,7 @@ main()
 """
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("ending", "flags"), [(signal.SIGINT, ()), (signal.SIGKILL, ("--reuse",))])
 def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(

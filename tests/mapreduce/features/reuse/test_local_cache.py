@@ -35,6 +35,7 @@ DAMAGES = {
 }
 
 
+@pytest.mark.guarantee("an entry of the cache is damaged")
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_damaged_entries_run_again_and_are_replaced(

@@ -14,6 +14,7 @@ from tests.mapreduce.features.reuse.mutation import LIBRARIES, mutants
 SEED = 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("version", lengths.first([PYTHONS[-1], PYTHONS[0]], in_ci=1))
 def test_after_any_edit_reuse_equals_a_fresh_run(tmp_path: Path, version: str) -> None:
     is_this_one = version == "{}.{}".format(*sys.version_info)

@@ -88,6 +88,7 @@ result = Dataset.range(1).map(fetch).collect(reuse=True, runner="inline")
 }
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_runs_tasks_only_after_an_edit(tmp_path: Path, name: str) -> None:
     files = {**PROGRAMS[name], "main.py": MAIN.format(PROGRAMS[name]["main.py"])}

@@ -91,6 +91,7 @@ ROWS = {**ONLY_MAPS, "mapper": Sized, "output_format": "jsonlines:keys=no"}
 TWO_STEPS = [Step(mapper=Telling, reducer=InOrder, reducers=2), Step(reducer=InOrder)]
 
 
+@pytest.mark.max_cases(slow=4)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "after"),
@@ -149,6 +150,7 @@ def test_each_field_of_an_input_is_in_the_fingerprint(field: str) -> None:
     assert ingredients._of_input(given, None) != ingredients._of_input(other, None)
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "tasks"),
@@ -321,6 +323,7 @@ def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
         assert {value for _, value in result} == {name}
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("read", ["parquet", "auto"])
 def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs, read: str) -> None:
     arrow, parquet = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")

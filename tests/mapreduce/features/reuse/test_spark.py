@@ -21,6 +21,7 @@ def spark() -> Iterator[None]:
     stop_java()
 
 
+@pytest.mark.long
 def test_only_steps_that_have_changed_or_failed_run(tmp_path: Path) -> None:
     project = Project(tmp_path, Here("--runner", "spark"), CLASSES)
     project.edit("reducer=Listed", "reducer=Listed, reducers=2, total_order=True")
@@ -35,6 +36,7 @@ def test_only_steps_that_have_changed_or_failed_run(tmp_path: Path) -> None:
     project.checked(again._replace(files={"part-00000": again.files["merged"]}))
 
 
+@pytest.mark.long
 def test_a_step_with_a_new_file_runs_whole_and_shares_nothing_with_local_runs(
     tmp_path: Path,
 ) -> None:

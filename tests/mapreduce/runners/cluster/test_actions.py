@@ -51,7 +51,7 @@ def ini(cluster, tmp_path, monkeypatch):
     return Path(shutil.copy(cluster.config.path, "cluster.ini"))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_threads_share_the_connections(ini):
     first = connections.kept(None)
 
@@ -207,7 +207,7 @@ print(persisted.collect(), words.collect(runner="cluster"))
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_program_that_forks_ends_and_leaves_no_output(ini, cluster):
     before = set(files.paths_under(cluster.store, "/tmp"))
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", FORKS]
@@ -226,7 +226,7 @@ def test_closing_a_cluster_waits_until_temporary_outputs_are_gone(ini, cluster):
     assert files.paths_under(cluster.store, folder) == []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_actions_go_on_after_a_restart_and_on_a_new_cluster_at_the_same_addresses(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=1)
     for word, is_wiped in (("first", False), ("restarted", False), ("new", True)):
@@ -256,7 +256,7 @@ def test_a_program_stays_on_its_cluster_and_is_told_of_the_other(
     assert capsys.readouterr().err.count(f"{other} (DYNAMO_CONFIG)") == 1
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_lists_for_people_leave_out_only_unnamed_actions_that_have_succeeded(ini, cluster):
     def names(*options):
         return CliRunner().invoke(main, ["jobs", *options], env={"COLUMNS": "200"}).stdout

@@ -118,6 +118,7 @@ def uploaded(store, first_bytes):
     return found
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
 def test_an_excerpt_has_the_first_records_and_then_says_that_it_ends(name):

@@ -66,7 +66,7 @@ with LocalCluster(nodes=1, workers=1) as cluster:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
 def test_a_program_that_a_signal_ends_leaves_no_server_and_no_file(
     tmp_path: Path, number: int

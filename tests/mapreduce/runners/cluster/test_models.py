@@ -23,6 +23,7 @@ def ini(common_cluster):
     return common_cluster.path
 
 
+@pytest.mark.long
 def test_a_worker_ends_the_processes_with_results_when_their_run_has_ended(ini):
     names = set()
     for _ in range(2):
@@ -33,6 +34,7 @@ def test_a_worker_ends_the_processes_with_results_when_their_run_has_ended(ini):
             wait_until(lambda process=process: not psutil.pid_exists(process), "its end")
 
 
+@pytest.mark.long
 def test_170_records_make_170_calls_on_a_cluster(ini):
     with serving(together=50) as service:
         job = Job("ask", mapper=Asks, concurrency=50, params={"url": service.url})

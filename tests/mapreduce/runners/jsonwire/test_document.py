@@ -55,6 +55,7 @@ class Shell:
         wait_until(lambda: self.said().count(ready) == max(1, before), line)
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_the_lines_of_the_document(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")

@@ -108,7 +108,7 @@ def test_a_worker_that_begins_to_listen_late_gets_its_ack_and_its_tasks(
     site.check()
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_silent_worker_s_task_goes_to_another_and_its_late_answer_counts_for_nothing(
     site: Site, hire: Hire
 ) -> None:

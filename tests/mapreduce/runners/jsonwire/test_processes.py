@@ -19,7 +19,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
         yield site
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_jobs_that_come_before_any_worker_are_done_one_after_the_other_and_all_is_shut_down(
     site: Site,
 ) -> None:
@@ -58,6 +58,7 @@ def test_jobs_that_come_before_any_worker_are_done_one_after_the_other_and_all_i
 PHASES = ("map", "sort", "reduce")
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "phases",
@@ -95,6 +96,7 @@ def kill_one(site: Site, phase: str, living: set[int]) -> int:
     return victim
 
 
+@pytest.mark.long
 @pytest.mark.systems
 def test_a_worker_that_was_stopped_comes_back_and_works(site: Site) -> None:
     site.start_master()
@@ -109,6 +111,7 @@ def test_a_worker_that_was_stopped_comes_back_and_works(site: Site) -> None:
     site.check()
 
 
+@pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.parametrize("seed", lengths.first(range(3), in_ci=1))
 def test_workers_that_die_stop_and_come_at_random_never_change_the_output(

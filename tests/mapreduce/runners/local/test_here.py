@@ -380,7 +380,7 @@ print(len(list(Job("same", mapper=Mapper, reducers=0).run(*sys.argv[1:], process
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_a_program_that_has_patched_itself_for_gevent_runs_jobs(tmp_path: Path) -> None:
     files = [tmp_path / str(number) for number in range(8)]
     for file in files:

@@ -23,6 +23,7 @@ def java():
     stop_java()
 
 
+@pytest.mark.long
 def test_170_records_make_170_calls(tmp_path):
     (tmp_path / "words").write_text(TEXT)
     for mapper, concurrency in (Asks, 50), (lambda: Asks(), 0):
@@ -34,6 +35,7 @@ def test_170_records_make_170_calls(tmp_path):
         assert (service.calls, service.most_at_once) == (Counter(WORDS), together)
 
 
+@pytest.mark.long
 def test_a_context_that_speculates_refuses_one_from_a_function_before_any_record(tmp_path):
     mapped = tmp_path / "mapped"
 

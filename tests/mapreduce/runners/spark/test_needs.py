@@ -41,7 +41,7 @@ def test_cpus_that_spark_does_not_give_are_refused():
 
 
 @needs_spark
-@pytest.mark.slow
+@pytest.mark.long
 def test_cpus_variables_and_requirements_reach_the_tasks(tmp_path):
     (tmp_path / "job.py").write_text(SOURCE)
     (tmp_path / "r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '5.0').name}\n")

@@ -182,7 +182,7 @@ def run_command(folder: Path, *words: str | Path) -> str:
     return done.stderr
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
 def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(
@@ -257,7 +257,7 @@ with SparkContext(appName="own", conf=conf) as context:
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
 def test_a_cluster_gets_files_and_modules_and_the_programs_context_goes_on(
@@ -279,7 +279,7 @@ def MyMapper():
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
 def test_a_cluster_runs_an_async_mapper_from_a_function_without_speculation(
@@ -324,7 +324,7 @@ if __name__ == "__main__":
 """
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
 def test_spark_submit_runs_a_job_of_two_steps_from_s3_to_s3(tmp_path: Path) -> None:
@@ -343,7 +343,7 @@ def test_spark_submit_runs_a_job_of_two_steps_from_s3_to_s3(tmp_path: Path) -> N
     assert b"".join(map(s3.client().cat_file, parts)).decode() == expected
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
 def test_an_interrupted_job_leaves_nothing(tmp_path: Path) -> None:

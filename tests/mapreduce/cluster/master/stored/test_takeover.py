@@ -449,6 +449,7 @@ def test_a_run_of_which_too_little_is_known_has_failed(masters, store):
     assert len(restarted.report(second).run) == 2
 
 
+@pytest.mark.guarantee("all masters lose their disks")
 def test_terms_in_the_store_are_not_undercut_by_masters_that_have_forgotten(store, tmp_path):
     records.create(store, job_spec(), b"", term=41)
     election = Election("m1", {"m1": ""}, tmp_path / "new")

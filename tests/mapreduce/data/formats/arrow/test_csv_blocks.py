@@ -4,6 +4,8 @@ import csv
 import io
 import random
 
+import pytest
+
 from mapreduce.data.formats.arrow import csv_blocks
 from tests import lengths
 
@@ -25,6 +27,7 @@ PIECES = [
 ]
 
 
+@pytest.mark.slow
 @lengths.seeds(quick=1, in_ci=1, long=50)
 def test_checked_rows_are_those_of_python(seeds):
     for draw in map(random.Random, seeds):

@@ -14,6 +14,7 @@ FORMULAS = ["=1+1", "+a", "-1+1", "@SUM(A1)", "\t=1", "\r=1", "-", '=",1"', "-1\
 OTHERS = ["-1", "+1.5e-3", "-1,5", "-inf", "a=1", "'=1", ""]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("form", ["csv", "tsv", "csv:header==text,n,took"])
 @pytest.mark.parametrize("mark", ["", "'"])
 def test_formulas_get_a_mark_only_with_the_option(form, mark, tmp_path):

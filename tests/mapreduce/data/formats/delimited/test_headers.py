@@ -52,6 +52,7 @@ def test_what_the_csv_module_writes_is_read(title, delimiter):
                 assert items(f"sep={delimiter}{end}{text}".encode(encoding)) == ITEMS
 
 
+@pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "delimiter"), [("csv:header=yes:multiline=no", ";"), ("tsv:header=yes", "\t")]

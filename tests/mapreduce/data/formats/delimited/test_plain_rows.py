@@ -27,6 +27,7 @@ def batches(option, content):
         return str(error)
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("option", OPTIONS)
 @given(lines=st.lists(LINES.map("".join), max_size=12))
 def test_split_lines_give_what_the_csv_module_gives(option, lines):

@@ -28,6 +28,7 @@ def tables(draw):
     )
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("format", ["csv", "tsv"])
 @lengths.fewer_examples
 @given(rows=tables())

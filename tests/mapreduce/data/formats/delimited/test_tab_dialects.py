@@ -26,6 +26,7 @@ def advised(error):
     return re.search(r'format="(\S+)", or with format="(\S+)" if', str(error)).groups()
 
 
+@pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", CELLS)
 def test_a_table_of_pandas_is_refused_with_the_format_that_reads_it(tmp_path, cell):

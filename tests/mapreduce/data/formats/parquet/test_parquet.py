@@ -131,6 +131,7 @@ def test_parts_are_not_put_together() -> None:
     assert formats.writing("parquet:compress=zstd").extension == ".parquet"
 
 
+@pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("split_bytes", [1 << 20, 500, 40])
 def test_map_tasks_share_a_file_by_its_row_groups(tmp_path: Path, split_bytes: int) -> None:

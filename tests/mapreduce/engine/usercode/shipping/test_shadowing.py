@@ -32,7 +32,7 @@ def test_an_imported_package_is_replaced_only_by_another_version(tmp_path):
         assert importlib.import_module("tariffs") is installed
 
 
-@pytest.mark.slow
+@pytest.mark.long
 def test_packages_that_import_the_package_get_the_version_of_each_job(tmp_path):
     archive = shutil.make_archive(str(tmp_path / "tariffs"), "zip", tmp_path / "sent")
     sent = (SideFile(name="tariffs.zip", path=archive),)

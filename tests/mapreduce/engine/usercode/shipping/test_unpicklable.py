@@ -18,6 +18,7 @@ RATES = """
 """
 
 
+@pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize(
     ("cell", "named"),
     [

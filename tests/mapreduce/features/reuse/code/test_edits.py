@@ -238,6 +238,7 @@ SEEN: Mapping[str, tuple[str, Case]] = {
 }
 
 
+@pytest.mark.max_cases(slow=12)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SEEN)
 def test_an_edit_is_seen_and_named_but_another_folder_and_run_is_not(
@@ -278,6 +279,7 @@ UNSEEN: Mapping[str, Case] = {
 }
 
 
+@pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", UNSEEN)
 def test_an_edit_that_maps_cannot_reach_changes_nothing(tmp_path: Path, name: str) -> None:
@@ -291,6 +293,7 @@ def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
     assert new.reduce.changes(old.reduce) == ["`g` in job.py changed"]
 
 
+@pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("case", "reason"),
     [
