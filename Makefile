@@ -88,8 +88,9 @@ test: $(DEVELOPERS)  ## The quick tests, in about 3.5 minutes on two cores (PROC
 	$(PYTEST) -m '$(QUICK)'
 
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
-	MAPREDUCE_CORE=python $(PYTEST) $(if $(SHORT),-m '$(QUICK)') \
-		-k 'not cluster and not test_local_' tests/mapreduce/engine/shuffle \
+	MAPREDUCE_CORE=python $(PYTEST) \
+		-m '$(if $(SHORT),$(QUICK),not faults and not systems and not long) and not core_only' \
+		tests/mapreduce/engine/shuffle \
 		tests/mapreduce/engine/usercode/test_calling.py \
 		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
 		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
@@ -168,7 +169,7 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
 		'$(abspath $(BIN))/python' $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
 		tests/mapreduce/engine/shuffle/test_core.py tests/mapreduce/data/test_row_loops.py \
-		-k 'not other_sources' $(if $(SHORT),-m 'hypothesis and not long')
+		-m '$(if $(SHORT),hypothesis and not long,not no_sanitizers)'
 
 soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)

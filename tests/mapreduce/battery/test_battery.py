@@ -136,6 +136,7 @@ def test_inline_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "inline")
 
 
+@pytest.mark.core_only
 @pytest.mark.guarantee("the runner local")
 @pytest.mark.max_cases(slow=10)
 @pytest.mark.parametrize(
@@ -200,6 +201,7 @@ def store(ini: Path) -> Iterator[Client]:
         yield client
 
 
+@pytest.mark.core_only
 @pytest.mark.guarantee("the runner cluster")
 @pytest.mark.max_cases(slow=10)
 @pytest.mark.slow
@@ -227,6 +229,7 @@ def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -
     wait_until(lambda: not left(), "the run's keys to go")
 
 
+@pytest.mark.core_only
 @pytest.mark.slow
 def test_pipelines_run_on_a_cluster(ini: Path, store: Client) -> None:
     store_files.write(store, "/lines", io.BytesIO(pipelines.TEXT))
@@ -239,6 +242,7 @@ def test_pipelines_run_on_a_cluster(ini: Path, store: Client) -> None:
     assert store.get("count-w7").value == b"%d" % pipelines.COUNTS["w7"]
 
 
+@pytest.mark.core_only
 @pytest.mark.slow
 def test_overwriting_on_a_cluster(ini: Path, tmp_path: Path) -> None:
     with Cluster(ini) as cluster:
@@ -258,6 +262,7 @@ def test_overwriting_on_a_cluster(ini: Path, tmp_path: Path) -> None:
         assert "relative path" in missing.value.__notes__[-1]
 
 
+@pytest.mark.core_only
 @pytest.mark.slow
 def test_each_task_finds_what_the_first_has_found_on_a_cluster(ini: Path, store: Client) -> None:
     """As `test_state` does on this machine."""
@@ -332,6 +337,7 @@ def test_what_a_job_gave_is_read_by_the_next(runner: Runner, tmp_path: Path) -> 
     check_chain(given, runner=runner)
 
 
+@pytest.mark.core_only
 @pytest.mark.slow
 def test_what_a_job_gave_is_read_by_the_next_on_a_cluster(ini: Path, store: Client) -> None:
     store_files.write(store, "/chained", io.BytesIO(TEXT))

@@ -79,6 +79,7 @@ def cluster(common_cluster):
         yield cluster
 
 
+@pytest.mark.core_only
 def test_on_a_cluster_only_the_output_stays(cluster):
     check_sales(output="/sales", runner="cluster", cluster=cluster.config.path)
     wait_until(

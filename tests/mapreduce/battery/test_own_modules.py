@@ -138,6 +138,7 @@ def test_here(runner, notebook, capsys, caplog):
     check_log_levels(notebook, capsys, caplog, runner=runner, processes=1)
 
 
+@pytest.mark.core_only
 @pytest.mark.slow
 def test_on_a_cluster(cluster, notebook, capsys, caplog):
     check_both_ways(notebook, capsys, cluster=cluster)

@@ -335,6 +335,7 @@ def test_inline_says_what_is_wrong_and_leaves_nothing(
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.core_only
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["no pair", "a partitioner out of range", "an undeclared output"])
 def test_local_says_the_same(name: str, text: Path, tmp_path: Path) -> None:

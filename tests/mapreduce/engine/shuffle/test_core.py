@@ -562,6 +562,7 @@ def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():
     assert len(returned) < len(calls)
 
 
+@pytest.mark.no_sanitizers
 def test_a_core_that_was_built_from_other_sources_is_not_used(tmp_path):
     package = Path(shuffle.__file__).parents[2]
     shutil.copytree(package, tmp_path / "mapreduce", ignore=shutil.ignore_patterns("manual"))
