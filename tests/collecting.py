@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from _pytest.assertion import rewrite
 
+from tests.paths import ROOT
+
 
 def is_quick(config: pytest.Config) -> bool:
     """Return whether this run leaves out the slow tests, as `make test` does."""
@@ -44,7 +46,7 @@ def _compile_share(config: pytest.Config) -> None:
     worker = getattr(config, "workerinput", None)
     if not worker or config.option.file_or_dir or sys.dont_write_bytecode:
         return
-    modules = sorted(Path(__file__).parent.rglob("test_*.py"))
+    modules = sorted((ROOT / "tests").rglob("test_*.py"))
     number = int(worker["workerid"].removeprefix("gw"))
     for module in modules[number :: worker["workercount"]]:
         compiled = rewrite.get_cache_dir(module) / (module.stem + rewrite.PYC_TAIL)

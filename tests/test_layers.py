@@ -14,8 +14,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce.old_names import current_name
-
-ROOT = Path(__file__).parents[1]
+from tests.paths import ROOT
 
 
 def named(package: str, names: str) -> tuple[str, ...]:

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli import dynamo, mapreduce
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[1]
 FOLDERS = ("benchmarks", "cli", "docs", "dynamo", "examples", "mapreduce", "tests")
 FILES = sorted(
     [path for path in ROOT.iterdir() if path.is_file()]

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.paths import ROOT
 from tests.test_layers import ENGINE
 
-ROOT = Path(__file__).parents[1]
 PAGE = (ROOT / "docs/internals/papers.md").read_text("utf-8")
 PAPERS = ("MapReduce", "Dynamo")
 """The headings of the paths; in lower case, their packages."""

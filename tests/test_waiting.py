@@ -3,9 +3,10 @@
 import ast
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
+
+from tests.paths import ROOT
 
 CLOCK = re.compile(r"\b(monotonic|perf_counter)\(\)")
 SLEEP = re.compile(r"(time|gevent|asyncio)\.sleep\((?!0\))")
@@ -24,7 +25,7 @@ def uses_of_time(node: ast.AST, polls: bool = False) -> Iterator[int]:
 
 
 def test_no_test_asserts_a_duration_or_sleeps_for_a_fixed_time() -> None:
-    sources = {path: path.read_text() for path in Path(__file__).parent.rglob("test_*.py")}
+    sources = {path: path.read_text() for path in (ROOT / "tests").rglob("test_*.py")}
     assert not [
         f"{path}:{line}"
         for path, source in sources.items()

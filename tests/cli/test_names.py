@@ -1,13 +1,14 @@
 """The names under which the commands' modules load."""
 
 import importlib
-from pathlib import Path
 
 import pytest
 
+from tests.paths import ROOT
+
 
 def test_the_commands_do_not_load_under_the_name_of_their_folder(monkeypatch):
-    monkeypatch.syspath_prepend(Path(__file__).parents[2])
+    monkeypatch.syspath_prepend(ROOT)
     with pytest.raises(ImportError, match=r"import the commands as dynamo\.cli"):
         importlib.import_module("cli.options")
 

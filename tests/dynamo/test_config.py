@@ -7,8 +7,7 @@ import pytest
 
 from dynamo.config import KEYS, ClusterConfig, HostConfig, LimitsConfig, NodeConfig, load
 from dynamo.errors import ConfigError
-
-ROOT = Path(__file__).parents[2]
+from tests.paths import ROOT
 
 THREE_NODES = """\
 [cluster]

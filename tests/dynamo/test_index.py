@@ -24,6 +24,7 @@ from dynamo.store import MemoryStore
 from mapreduce.data.inputs.store import StoreSource
 from mapreduce.data.outputs.store import StoreOutput, manifest_of, sweep
 from tests.dynamo.backup import stores as backups
+from tests.paths import ROOT
 
 DATA = random.Random(1).randbytes(3000).replace(b"\n", b".")
 OTHER = DATA[::-1]
@@ -244,7 +245,7 @@ def test_a_backup_restores_the_file_and_its_copy_once(store, joined, folder):
     second = backups.back_up(store, folder)
     upkeep.drop(folder, [1], lambda: None)
     assert (second.written_bytes, bool(upkeep.verify(folder, [2])[2])) == (0, False)
-    page = Path(__file__).parents[2] / "docs/reference/backup-format.md"
+    page = ROOT / "docs/reference/backup-format.md"
     exec(page.read_text().split("```python")[1].split("```")[0], reader := {})
     assert b"".join(reader["read_file"](folder.url, 2, "/joined")) == joined
     other = MemoryStore()

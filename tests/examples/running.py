@@ -17,8 +17,9 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
+from tests.paths import ROOT
 
-EXAMPLES = Path(__file__).parents[2] / "examples"
+EXAMPLES = ROOT / "examples"
 RUNNERS: dict[str, Callable[..., Any]] = {
     "inline": inline.run,
     "local": functools.partial(local.run, processes=2),

@@ -10,7 +10,6 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -18,10 +17,10 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from mapreduce import Cluster
 from mapreduce.cluster.launch.loopback import write_config
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
-ROOT = Path(__file__).parents[2]
 CARTS = ROOT / "examples" / "carts"
 
 

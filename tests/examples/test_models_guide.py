@@ -13,11 +13,12 @@ import numpy
 import pytest
 
 from mapreduce import Dataset
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.long
 
-GUIDE = Path(__file__).parents[2] / "docs/guides/models.md"
+GUIDE = ROOT / "docs/guides/models.md"
 COUNT = 300
 CORRUPT = ["reviews/017.txt", "reviews/242.txt"]
 WATCHED = """

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from dynamo import __version__
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S
 
-ROOT = Path(__file__).parents[2]
 V0_1 = "8ca54fde"
 """The last of the four commits that were released as 0.1.0."""
 V0_2 = "54a63b70"

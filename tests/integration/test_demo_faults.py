@@ -16,10 +16,10 @@ from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.processes import Process
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
-ROOT = Path(__file__).parents[2]
 JOB = "wordcount"
 
 

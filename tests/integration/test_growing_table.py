@@ -5,7 +5,6 @@ import json
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 
@@ -14,6 +13,7 @@ from tests import lengths
 from tests.integration import table_history
 from tests.integration.job_cluster import JobCluster
 from tests.integration.table_history import KINDS, Call, actor, call, check, perform
+from tests.paths import ROOT
 from tests.waiting import wait_until
 
 ACTORS = 3
@@ -40,7 +40,7 @@ def test_in_a_folder(seed, tmp_path, monkeypatch):
     def act(number):
         kinds = [*KINDS, "rewrite" if number == 0 else "read"] * 3
         command = [sys.executable, "-m", table_history.__name__, table, f"{seed}.{number}", *kinds]
-        printed = subprocess.check_output(command, cwd=Path(__file__).parents[2])
+        printed = subprocess.check_output(command, cwd=ROOT)
         return [Call(*one) for one in json.loads(printed)]
 
     history = check_side_by_side(functools.partial(perform, table, runner="inline"), act)

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.integration import wheels
-from tests.integration.test_package import CONSTRAINTS, ROOT, run
+from tests.integration.test_package import CONSTRAINTS, run
+from tests.paths import ROOT
 
 JOB = "from mapreduce import Dataset; print(Dataset.range(10).sum())"
 

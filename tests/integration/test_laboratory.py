@@ -30,9 +30,9 @@ from mapreduce.errors import JobError
 from tests import lengths
 from tests.cli.pages import blocks, commands, prints
 from tests.integration.job_cluster import HeldJob, JobCluster
+from tests.paths import ROOT
 from tests.waiting import wait_until
 
-ROOT = Path(__file__).parents[2]
 LABORATORY = Path(__file__).parent / "laboratory"
 WORDS = ["whale", "ocean", "ships", "stars", "waves", "storm", "calms", "depth", "light", "crews"]
 SLOTS = 3

@@ -2,7 +2,6 @@
 
 import re
 import time
-from pathlib import Path
 from uuid import uuid4
 
 import pytest
@@ -10,8 +9,9 @@ import pytest
 from dynamo.store import MemoryStore
 from mapreduce import Cluster, Dataset
 from mapreduce.errors import JobError
+from tests.paths import ROOT
 
-GUIDE = Path(__file__).parents[2] / "docs/guides/applications.md"
+GUIDE = ROOT / "docs/guides/applications.md"
 
 
 @pytest.fixture

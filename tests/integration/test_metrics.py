@@ -23,10 +23,11 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master import metrics as master_metrics
 from mapreduce.cluster.worker import metrics as worker_metrics
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
-EXAMPLES = Path(__file__).parents[2] / "examples" / "monitoring"
+EXAMPLES = ROOT / "examples" / "monitoring"
 METRICS = (*node_metrics.METRICS, *master_metrics.METRICS, *worker_metrics.METRICS)
 SUFFIXES = {"histogram": ("_bucket", "_sum", "_count"), "counter": ("",), "gauge": ("",)}
 

@@ -4,6 +4,7 @@ too. This environment has only the libraries that these tests need, and no compi
 import pytest
 
 from tests.integration import test_package as package
+from tests.paths import ROOT
 
 pytestmark = pytest.mark.systems
 
@@ -25,11 +26,11 @@ def test_the_code_that_reads_bytecode_works_there(tmp_path):
     python = package.new_python(tmp_path / "venv", package.find_python(package.PYTHONS[-1]))
     install = "-m", "pip", "install", "--constraint", package.CONSTRAINTS
     package.run(tmp_path, python, *install, *LIBRARIES.split())
-    variables = f"PYTHONPATH={package.ROOT}", "PYTEST_ADDOPTS="
+    variables = f"PYTHONPATH={ROOT}", "PYTEST_ADDOPTS="
     # The fixtures of all tests are left out: they need the libraries of clusters.
     options = (
         "--confcutdir=tests/mapreduce",
         f"--basetemp={tmp_path / 'tests'}",
         "-pno:cacheprovider",
     )
-    package.run(package.ROOT, "env", *variables, python, "-m", "pytest", *options, *TESTS)
+    package.run(ROOT, "env", *variables, python, "-m", "pytest", *options, *TESTS)

@@ -20,8 +20,8 @@ from packaging.requirements import Requirement
 
 from tests import lengths
 from tests.checkout import copy_sources
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 CONSTRAINTS = ROOT / "constraints.txt"
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["classifiers"]))

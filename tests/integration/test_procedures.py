@@ -26,11 +26,12 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.pages import blocks, commands
 from tests.dynamo.backup.stores import MIB, contents, write
 from tests.dynamo.net.server.test_full_disk import Volume
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[2] / "docs/operating/procedures.md").read_text()
+PAGE = (ROOT / "docs/operating/procedures.md").read_text()
 SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE))
 REPEATED = ("dynamo status", "mapreduce status", "dynamo transfers", "dynamo put")
 """An operator repeats these until they show what the page does."""

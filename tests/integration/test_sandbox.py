@@ -22,6 +22,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.processes import sandbox
 from tests.mapreduce.sandboxes import needs_bwrap
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import wait_until
 
@@ -223,7 +224,7 @@ def test_programs_work_inside(config: ClusterConfig, call: Callable[..., Result]
 
 
 def test_the_page_is_true(config: ClusterConfig, call: Callable[..., Result]) -> None:
-    page = (Path(__file__).parents[2] / "docs/operating/sandbox.md").read_text()
+    page = (ROOT / "docs/operating/sandbox.md").read_text()
     source, shown = re.findall(r"```(?:python|console)\n(.*?)```", page, re.DOTALL)[:2]
     Path("curious.py").write_text(source)
     Path("line.txt").write_text("a line\n")

@@ -3,7 +3,8 @@
 import shutil
 from pathlib import Path
 
-from tests.integration.test_package import CONSTRAINTS, ROOT, new_python, run
+from tests.integration.test_package import CONSTRAINTS, new_python, run
+from tests.paths import ROOT
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 

@@ -6,15 +6,13 @@ import pickle
 import re
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
 from mapreduce import old_names
 from mapreduce.engine.shuffle import standalone
 from mapreduce.values.partials import Partial
-
-ROOT = Path(__file__).parents[2]
+from tests.paths import ROOT
 
 
 def python(*arguments, **options):

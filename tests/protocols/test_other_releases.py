@@ -7,7 +7,6 @@ import json
 import re
 import tomllib
 from contextlib import closing
-from pathlib import Path
 
 import gevent.queue
 import pytest
@@ -29,6 +28,7 @@ from dynamo.protocol.messages import Envelope, Ping
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.worker import joining
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S
 
@@ -178,7 +178,7 @@ def test_up_over_ssh_compares_the_numbers_and_not_the_version(
 
 
 def test_the_version_stands_in_one_place():
-    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     assert project["tool"]["setuptools"]["dynamic"]["version"] == {"attr": "dynamo.release.VERSION"}
     assert dynamo.__version__ == mapreduce.__version__ == OURS
     assert f", version {OURS}\n" in CliRunner().invoke(main, ["--version"]).stdout

@@ -3,15 +3,13 @@
 import importlib
 import itertools
 import re
-from pathlib import Path
 
 import msgspec
 import pytest
 
 from dynamo import release
+from tests.paths import ROOT
 from tests.protocols import additions, contents, record
-
-ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture(scope="module")

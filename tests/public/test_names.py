@@ -2,16 +2,16 @@
 
 import inspect
 import re
-from pathlib import Path
 
 import pytest
 
 from mapreduce import Dataset, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError
+from tests.paths import ROOT
 from tests.public import names
 from tests.public.names import Name
 
-PAGE = Path(__file__).parents[2] / "docs/reference/stability.md"
+PAGE = ROOT / "docs/reference/stability.md"
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,6 @@ import inspect
 import re
 import sqlite3
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
@@ -12,6 +11,7 @@ from mapreduce import Dataset
 from mapreduce.dataset import computable, dataset, options
 from mapreduce.dataset.running import actions
 from mapreduce.errors import JobError
+from tests.paths import ROOT
 
 METHODS = dict(inspect.getmembers(Dataset, inspect.isfunction))
 ACTIONS = [
@@ -91,7 +91,7 @@ def test_jedi_completes_the_common_options(tmp_path, monkeypatch):
     def completions(call):
         script = jedi.Script(
             f"from mapreduce import Dataset\nDataset.range(3).{call}",
-            project=jedi.Project(Path(__file__).parents[2]),
+            project=jedi.Project(ROOT),
             environment=jedi.InterpreterEnvironment(),  # the default leaves a process running
         )
         return {completion.name for completion in script.complete()}

@@ -29,9 +29,10 @@ from dynamo.values.contexts import MARK
 from dynamo.values.domains import Site
 from dynamo.values.rebalance import rebalance
 from dynamo.values.versions import NOTHING_SEEN, Context
+from tests.paths import ROOT
 
 OPERATOR = "operator"
-FOLDER = Path(__file__).parents[2] / "docs/internals/scenarios"
+FOLDER = ROOT / "docs/internals/scenarios"
 BEGIN, END = "```text\n", "```\n"
 """The lines around the ladder in a file."""
 

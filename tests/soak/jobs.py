@@ -6,7 +6,6 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
-from pathlib import Path
 from random import Random
 
 from dynamo import files
@@ -15,11 +14,12 @@ from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.errors import JobError
 from tests.mapreduce.specs import job_spec
+from tests.paths import ROOT
 from tests.soak.calls import Calls, Wrong
 
 JOB_S = 300.0
 """No job takes longer."""
-WORDCOUNT = Path(__file__).parents[2] / "examples" / "wordcount.py"
+WORDCOUNT = ROOT / "examples" / "wordcount.py"
 
 
 class Jobs:

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from dynamo import __version__
-from tests.cli.cluster.sshd import ROOT
+from tests.paths import ROOT
 
 NEXT_VERSION = f"{__version__}+next"
 

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from mapreduce.cluster.launch.ports import free_ports
+from tests.paths import ROOT
 from tests.waiting import wait_until
 
-ROOT = Path(__file__).parents[3]
 SSHD = shutil.which("sshd", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 
 CONFIG = """\

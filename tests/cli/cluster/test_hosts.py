@@ -21,8 +21,9 @@ from mapreduce.cluster.launch import cluster_processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from tests.cli.cluster.sshd import ROOT, SshServer, ssh_server
+from tests.cli.cluster.sshd import SshServer, ssh_server
 from tests.cli.conftest import done, failed
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
 A, B = "127.0.0.2", "127.0.0.3"

@@ -19,10 +19,11 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.conftest import done, failed
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
-SCRIPT = (Path(__file__).parents[3] / "examples/deploy/workers.sbatch").read_text()
+SCRIPT = (ROOT / "examples/deploy/workers.sbatch").read_text()
 JOB = """
 import os, pathlib, time
 import fsspec

@@ -16,9 +16,9 @@ from dynamo.config import ClusterConfig, load
 from mapreduce import Cluster
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
-from tests.cli.cluster.sshd import ROOT
 from tests.cli.conftest import done, failed
 from tests.cli.pages import blocks
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -18,10 +18,11 @@ from dynamo.cli.mapreduce import main as mapreduce
 from dynamo.config import load
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
-PAGE = (Path(__file__).parents[3] / "docs/operating/services.md").read_text("utf-8")
-DEPLOY = Path(__file__).parents[3] / "examples/deploy"
+PAGE = (ROOT / "docs/operating/services.md").read_text("utf-8")
+DEPLOY = ROOT / "examples/deploy"
 DOCKERFILE = (DEPLOY / "Dockerfile").read_text()
 BIN = Path(sys.executable).parent
 DOCKER_STOPS_S = 10

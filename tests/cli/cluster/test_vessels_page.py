@@ -12,8 +12,8 @@ from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
 from tests.cli.conftest import Call, done, with_hamlet
 from tests.cli.pages import blocks, commands, prints
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs/origins/vessels.md").read_text("utf-8")
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
 

@@ -11,8 +11,9 @@ from dynamo.cli.jobs.examples import MANUAL
 from dynamo.cli.mapreduce import main
 from dynamo.config import load
 from tests.cli.conftest import failed
+from tests.paths import ROOT
 
-EXAMPLES = Path(__file__).parents[3] / "examples"
+EXAMPLES = ROOT / "examples"
 
 
 def call(*arguments: str) -> Result:

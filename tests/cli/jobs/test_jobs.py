@@ -22,9 +22,10 @@ from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import TEXT, Call, done, failed, with_hamlet
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
-WORDCOUNT = Path(__file__).parents[3] / "examples" / "wordcount.py"
+WORDCOUNT = ROOT / "examples" / "wordcount.py"
 
 
 SLOW = """\

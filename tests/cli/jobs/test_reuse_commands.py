@@ -32,9 +32,8 @@ from tests.mapreduce.features.reuse.rows import (
     Ran,
     Rows,
 )
+from tests.paths import ROOT
 from tests.waiting import wait_until
-
-ROOT = Path(__file__).parents[3]
 
 pytestmark = pytest.mark.slow
 

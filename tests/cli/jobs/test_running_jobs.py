@@ -23,9 +23,9 @@ from dynamo.config import ClusterConfig
 from mapreduce import LocalCluster
 from tests.cli.conftest import Call, done, failed, with_hamlet
 from tests.cli.pages import blocks, commands, prints
+from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
-ROOT = Path(__file__).parents[3]
 PAGES = ("guides/running-jobs.md", "reference/python-api.md")
 PAGE = "\n".join((ROOT / "docs" / name).read_text("utf-8") for name in PAGES)
 PAGE += "\n" + inspect.getdoc(LocalCluster)

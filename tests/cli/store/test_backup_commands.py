@@ -9,7 +9,6 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
@@ -23,12 +22,13 @@ from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import done, failed
 from tests.cli.pages import blocks, commands, prints
 from tests.dynamo.backup.stores import MIB, contents, fill, write
+from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = (Path(__file__).parents[3] / "docs/operating/backups.md").read_text()
+PAGE = (ROOT / "docs/operating/backups.md").read_text()
 JOB = """
 import os, time
 from mapreduce import Mapper, Reducer

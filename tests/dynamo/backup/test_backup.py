@@ -25,10 +25,11 @@ from dynamo.values import versions
 from mapreduce.engine.plan import store_keys
 from mapreduce.features.reuse.cluster import entries
 from tests.dynamo.backup.stores import MIB, back_up, check, contents, fill, local, restore, write
+from tests.paths import ROOT
 
 pytestmark = pytest.mark.slow
 
-DOCS = Path(__file__).parents[3] / "docs/reference"
+DOCS = ROOT / "docs/reference"
 
 
 class Watched(MemoryStore):

@@ -8,7 +8,8 @@ import pytest
 
 from tests.integration import wheels
 from tests.integration.slurm.scripts import HELD, PROJECT, contents, write
-from tests.integration.test_package import ROOT, new_python, run
+from tests.integration.test_package import new_python, run
+from tests.paths import ROOT
 from tests.waiting import wait_until
 
 ON_ALL_HOSTS = """

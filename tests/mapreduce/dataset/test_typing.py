@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset, Job
+from tests.paths import ROOT
 
-ROOT = Path(__file__).parents[3]
 PROGRAM = """
 from collections.abc import AsyncIterator
 from typing import Any, assert_type

@@ -12,8 +12,9 @@ from mapreduce.errors import JobError
 from mapreduce.hadoop import IntWritable, Job, Mapper, Text
 from mapreduce.hadoop.properties import OPTIONS, REFUSED
 from tests.mapreduce.hadoop.jobs import COUNTS, Words, counting, output
+from tests.paths import ROOT
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/hadoop-classes.md").read_text()
+PAGE = (ROOT / "docs/reference/hadoop-classes.md").read_text()
 MOST = str(2**63 - 1)
 SPLIT = "mapreduce.input.fileinputformat.split"
 

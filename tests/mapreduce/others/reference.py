@@ -12,8 +12,9 @@ from typing import Any, NamedTuple
 import pyarrow as pa
 
 from tests.mapreduce.others.tools import Spark, We
+from tests.paths import ROOT
 
-MANUAL = Path(__file__).parents[3] / "docs/reference/other-programs.md"
+MANUAL = ROOT / "docs/reference/other-programs.md"
 
 MOMENT = datetime(2024, 3, 31, 1, 30, 0, 123456)
 IN_UTC = MOMENT.replace(tzinfo=UTC)

@@ -10,8 +10,9 @@ import pytest
 
 from mapreduce.cluster.consensus import raftlog
 from mapreduce.cluster.consensus.raftlog import RaftLog
-from tests.mapreduce.cluster.serving import ROOT, with_books
+from tests.mapreduce.cluster.serving import with_books
 from tests.mapreduce.specs import job_spec
+from tests.paths import ROOT
 from tests.waiting import wait_until
 
 

@@ -3,7 +3,6 @@
 import dataclasses
 import re
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,6 +12,7 @@ from mapreduce.data.codecs import decompressed
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded
+from tests.paths import ROOT
 
 
 def test_unknown_formats_are_refused_with_what_there_is() -> None:
@@ -128,7 +128,7 @@ def test_large_pairs_are_encoded_few_at_a_time(name: str) -> None:
 
 def table(title: str) -> Mapping[str, set[str]]:
     """The formats of a table in docs/reference/formats.md, and the options in its last column."""
-    text = Path(__file__).parents[4].joinpath("docs/reference/formats.md").read_text("utf-8")
+    text = ROOT.joinpath("docs/reference/formats.md").read_text("utf-8")
     section = text.partition(f"## {title}\n")[2].partition("| option |")[0]
     rows = re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", section, re.MULTILINE)
     return {name: set(re.findall(r"`(\w+)`", options)) for name, options in rows}

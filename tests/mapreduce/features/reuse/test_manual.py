@@ -9,8 +9,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from tests.cli.pages import blocks, commands
-
-ROOT = Path(__file__).parents[4]
+from tests.paths import ROOT
 
 
 @pytest.mark.slow

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests import lengths
-from tests.integration.test_package import PYTHONS, ROOT, run
+from tests.integration.test_package import PYTHONS, run
 from tests.mapreduce.features.reuse.mutation import LIBRARIES, mutants
+from tests.paths import ROOT
 
 SEED = 1
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.mapreduce.runners.jsonwire.site import end, free_master_port
+from tests.paths import ROOT
 from tests.waiting import wait_until
 
-ROOT = Path(__file__).parents[4]
 DOCUMENT = ROOT / "docs/origins/json-protocol.md"
 
 

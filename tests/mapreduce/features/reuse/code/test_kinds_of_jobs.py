@@ -18,6 +18,7 @@ from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.code import libraries, settings
 from mapreduce.features.reuse.code.values import Digests
 from tests.mapreduce.features.reuse.code.taking import of_source, write
+from tests.paths import ROOT
 
 PROGRAM = """
 import dataclasses, enum, sys, msgspec, mapreduce, text
@@ -44,7 +45,7 @@ print(msgspec.json.encode([of_job(*one)[0] for one in sent]).decode())
 
 def in_a_program(folder: Path, program: str, case: str, seed: int) -> list[StepPrints]:
     write(folder, {"main.py": program, "text.py": f"def tokenize(x): return x.{case}().split()"})
-    variables = {"PYTHONHASHSEED": str(seed), "PYTHONPATH": str(Path(__file__).parents[5])}
+    variables = {"PYTHONHASHSEED": str(seed), "PYTHONPATH": str(ROOT)}
     printed = subprocess.check_output(
         [sys.executable, "main.py"], cwd=folder, env={**os.environ, **variables}
     )
@@ -113,7 +114,7 @@ def test_an_edit_changes_only_the_sides_that_run_it(
 
 @pytest.mark.slow
 def test_the_mapper_and_the_reducer_of_hadoop_are_apart(tmp_path: Path) -> None:
-    example = (Path(__file__).parents[5] / "examples/hadoop_wordcount.py").read_text()
+    example = (ROOT / "examples/hadoop_wordcount.py").read_text()
     maps, reduce = changes(tmp_path, {"job.py": example}, "sum(", "max(")
     assert maps and reduce, "the reducer is the combiner too"
     alone = "\n".join(line for line in example.splitlines() if "set_combiner_class" not in line)
