@@ -24,7 +24,26 @@ pytest_plugins = [
     "tests.reports",
     "tests.skips",
 ]
-pytest.register_assert_rewrite("tests.mapreduce.features.reuse.rows")
+# Failed assertions in these support modules show their values, as those in tests do.
+pytest.register_assert_rewrite(
+    "tests.cli.cluster.restarting",
+    "tests.cli.cluster.upgrading",
+    "tests.dynamo.net.nodes",
+    "tests.environments",
+    "tests.integration.on_hosts",
+    "tests.integration.reused_jobs",
+    "tests.mapreduce.battery.checks",
+    "tests.mapreduce.battery.module_checks",
+    "tests.mapreduce.battery.sales_job",
+    "tests.mapreduce.cluster.master.dying_masters",
+    "tests.mapreduce.cluster.wordcount",
+    "tests.mapreduce.data.outputs.commits",
+    "tests.mapreduce.data.outputs.table_updates",
+    "tests.mapreduce.engine.usercode.isolation.task_runner",
+    "tests.mapreduce.executor.programs",
+    "tests.mapreduce.features.reuse.compared_runs",
+    "tests.mapreduce.features.reuse.rows",
+)
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
 # less often saves a twentieth of their time.

@@ -15,11 +15,7 @@ import pytest
 
 from mapreduce.old_names import current_name
 from tests.paths import ROOT
-
-
-def named(package: str, names: str) -> tuple[str, ...]:
-    return tuple(f"{package}.{name}" for name in names.split())
-
+from tests.source_modules import ENGINE, inside, named
 
 # From the lowest to the highest. A layer imports only those before it.
 STORE = named(
@@ -27,10 +23,6 @@ STORE = named(
     """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
     host_names own_keys foreign keyfiles inifile config values disk protocol arguments options store
     update people open_files files manifest fencing backup simulation net file_system s3""",
-)
-ENGINE = (
-    *named("mapreduce", "old_names terminal durations errors values api data engine"),
-    *named("mapreduce.engine", "shuffle scheduling plan runs processes usercode tasks"),
 )
 FEATURES = (
     "mapreduce.features",
@@ -128,10 +120,6 @@ NAMED_IN_THE_ENGINE = {
 
 
 parsed = functools.cache(ast.parse)
-
-
-def inside(module: str, layers: Iterable[str]) -> bool:
-    return any(module == layer or module.startswith(layer + ".") for layer in layers)
 
 
 @functools.cache

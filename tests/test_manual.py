@@ -2,7 +2,6 @@
 
 import builtins
 import functools
-import os
 import pkgutil
 import re
 import sys
@@ -12,25 +11,10 @@ from pathlib import Path
 import pytest
 
 from dynamo.cli import dynamo, mapreduce
+from tests.manual import FILES, FOLDERS, SOURCES, anchor_of, prose, text_of
 from tests.paths import ROOT
 
-FOLDERS = ("benchmarks", "cli", "docs", "dynamo", "examples", "mapreduce", "tests")
-FILES = sorted(
-    [path for path in ROOT.iterdir() if path.is_file()]
-    + [
-        Path(parent, name)
-        for folder in (*FOLDERS, ".ci")
-        for parent, _, names in os.walk(ROOT / folder)  # it does not enter linked folders
-        for name in names
-        if "__pycache__" not in parent and not Path(parent, name).is_symlink()
-    ]
-)
 PAGES = [path for path in FILES if path.suffix == ".md"]
-SOURCES = [
-    path
-    for path in FILES
-    if path.suffix == ".py" and path.relative_to(ROOT).parts[0] in ("cli", "dynamo", "mapreduce")
-]
 ABOUT_THE_CODE = (
     ROOT / "ARCHITECTURE.md",
     ROOT / "CONTRIBUTING.md",
@@ -47,27 +31,11 @@ def name_of(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
-@functools.cache
-def text_of(path: Path) -> str:
-    return path.read_text("utf-8")
-
-
-def prose(page: Path) -> str:
-    """A page without its blocks of code."""
-    return re.sub(r"(?ms)^ *```.*?^ *```", "", text_of(page))
-
-
 def quoted(page: Path) -> set[str]:
     return set(re.findall(r"`([^`]+)`", prose(page)))
 
 
 # Links -------------------------------------------------------------------------------------------
-
-
-def anchor_of(heading: str) -> str:
-    """The anchor that GitHub gives a heading."""
-    shown = re.sub(r"\]\(.*?\)", "", heading)
-    return re.sub(r"[^\w\- ]", "", shown.lower()).replace(" ", "-")
 
 
 def leads_somewhere(page: Path, target: str) -> bool:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.paths import ROOT
-from tests.test_layers import ENGINE
+from tests.source_modules import ENGINE
 
 PAGE = (ROOT / "docs/internals/papers.md").read_text("utf-8")
 PAPERS = ("MapReduce", "Dynamo")

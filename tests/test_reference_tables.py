@@ -4,8 +4,8 @@ import re
 import tomllib
 
 from mapreduce import Dataset
+from tests.manual import SOURCES, text_of
 from tests.paths import ROOT
-from tests.test_manual import SOURCES, text_of
 
 MARKS_OF_PROCESSES = {"MAPREDUCE_SPARK_TASKS", "MAPREDUCE_TASK_PROCESS"}
 """The package sets these for itself."""

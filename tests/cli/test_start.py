@@ -8,7 +8,7 @@ import click
 import pytest
 
 from dynamo.cli.mapreduce import main
-from tests.test_layers import inside, named
+from tests.source_modules import inside, named
 
 pytestmark = pytest.mark.spawns
 

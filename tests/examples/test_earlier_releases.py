@@ -6,7 +6,7 @@ from pathlib import Path
 import pyarrow.parquet
 import pytest
 
-from tests.examples.test_commands import FILES
+from tests.examples.sample_inputs import FILES
 from tests.integration import releases
 from tests.lengths import first
 

@@ -11,7 +11,10 @@ from hypothesis import strategies as st
 
 from mapreduce.engine.shuffle.blocks import CorruptBlock
 from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
-from tests.mapreduce.engine.shuffle.test_core import LARGE, RANKED, VALUES, _core, first_part
+from tests.mapreduce.engine.shuffle.paths import compiled_core
+from tests.mapreduce.engine.shuffle.strategies import LARGE, RANKED, VALUES, first_part
+
+_core = compiled_core()
 
 CODES = st.sampled_from(b"N\x88\x89KJ\x8aG\x8cXCB(tQ\0\1\2\x08\xff")
 NOISE = st.one_of(st.binary(max_size=12), st.lists(CODES, max_size=30).map(bytes))

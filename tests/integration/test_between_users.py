@@ -23,15 +23,13 @@ from dynamo.files.manifest import Chunk, digest_of
 from dynamo.keyfiles import Role
 from mapreduce import Cluster, Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.cluster.launch.cluster_keys import SETTING
-from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.errors import BadRecord, JobError, JobFailed, OutputChanged
 from mapreduce.runners.spark import context as spark_context
-from tests.integration.test_keys import Keyed
+from tests.integration.keyed_cluster import environment, put, started
 from tests.mapreduce.data.formats.reads import encoded
 from tests.mapreduce.sandboxes import needs_bwrap
-from tests.running import running
 from tests.spark import needs_spark, stop_java
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -43,15 +41,6 @@ NUMBERS = "range:4"
 """The input of which `paths_mapper` makes them. Each number is a task."""
 CONTROLS = "\x1b]2;x\x07\x9b\x08"
 ESCAPED = r"\x1b]2;x\x07\x9b\x08"
-
-
-@contextlib.contextmanager
-def started(folder, settings=SETTING, **options):
-    config = write_config(
-        folder, nodes=1, masters=1, workers=1, slots=1, settings=settings, **options
-    )
-    with running(config) as servers:
-        yield Keyed(config, servers, folder)
 
 
 @pytest.fixture(scope="module")
@@ -70,10 +59,6 @@ def ann(cluster):
 def eve(cluster):
     with Cluster(cluster.config.path, key=cluster.add("eve", Role.USER)) as hers:
         yield hers
-
-
-def environment(cluster):
-    return {"DYNAMO_KEY": f"{cluster.folder}/ann.key", "DYNAMO_CONFIG": str(cluster.config.path)}
 
 
 def ann_types(cluster, *words):
@@ -96,10 +81,6 @@ def objects_of(person, name, output_format="pickle", **options):
 def read_in_a_job(person, path, input_format="pickle"):
     job = Job("read", mapper=Mapper, input_format=input_format, split_bytes=900, max_attempts=1)
     return sorted(person.submit(job, path).results())
-
-
-def put(person, path, content):
-    files.write(person.store, path, io.BytesIO(content))
 
 
 @pytest.mark.parametrize(

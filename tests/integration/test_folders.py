@@ -30,7 +30,7 @@ from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
-from tests.integration.test_keys import Keyed
+from tests.integration.keyed_cluster import Keyed
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -15,8 +15,8 @@ from mapreduce import Cluster, Items, Job, Reducer
 from mapreduce.cluster import records
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.store_outages import is_full
-from tests.dynamo.net.server.test_full_disk import Volume, mounted
 from tests.running import running
+from tests.volumes import Volume, mounted
 from tests.waiting import DEADLINE_S, wait_until
 
 

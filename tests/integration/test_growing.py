@@ -4,20 +4,17 @@ The client is told of n1, n2 and n3, and at the end none of them is there.
 """
 
 import signal
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from dynamo.errors import DynamoError
 from dynamo.net.client import Client
 from tests.cli.store.growing import Growing
+from tests.integration.store_load import Writer
 from tests.waiting import DEADLINE_S, wait_until
 
 KEYS = 400
-PAUSE_S = 0.03
-"""Between two writes: the nodes shall have time to move what is to move."""
 
 
 @pytest.fixture
@@ -28,51 +25,6 @@ def growing(tmp_path: Path) -> Iterator[Growing]:
         yield growing
     finally:
         growing.down()
-
-
-class Writer:
-    """A thread that counts up key after key, and looks each time at what it wrote before."""
-
-    def __init__(self, client: Client) -> None:
-        self.acknowledged: dict[str, int] = {}
-        """Key -> the highest count whose put was acknowledged."""
-        self.wrong: list[str] = []
-        self.failed: list[DynamoError] = []
-        self._client = client
-        self._ended = threading.Event()
-        self._thread = threading.Thread(target=self._run)
-
-    def __enter__(self) -> "Writer":
-        self._thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._ended.set()
-        self._thread.join()
-
-    def _run(self) -> None:
-        count = 0
-        while not self._ended.wait(PAUSE_S):
-            count += 1
-            key = f"counted/{count % 20}"
-            try:
-                self._look(key)
-                self._client.put(key, b"%d" % count, timeout_s=DEADLINE_S)
-                self.acknowledged[key] = count
-            except DynamoError as error:
-                self.failed.append(error)
-
-    def _look(self, key: str) -> None:
-        least = self.acknowledged.get(key, 0)
-        found = self._client.get(key, timeout_s=DEADLINE_S).value
-        if int(found or b"0") < least:
-            self.wrong.append(f"{key}: {found!r}, and {least} was acknowledged")
-
-    def goes_on(self) -> bool:
-        """True once it has written some more."""
-        before = sum(self.acknowledged.values())
-        wait_until(lambda: sum(self.acknowledged.values()) > before, "the writer to go on")
-        return True
 
 
 @pytest.mark.long

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.environments import CONSTRAINTS, run
 from tests.integration import wheels
-from tests.integration.test_package import CONSTRAINTS, run
 from tests.paths import ROOT
 
 JOB = "from mapreduce import Dataset; print(Dataset.range(10).sum())"

@@ -6,26 +6,24 @@ import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 import zerorpc
 
 from dynamo import files, keyfiles, people
-from dynamo.config import ClusterConfig
 from dynamo.errors import BatchFailed, DynamoError, NotPermitted, RequestError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net import wire
-from dynamo.net.client import Client, admin
+from dynamo.net.client import admin
 from dynamo.net.transport.connection import ConnectionLost, on_connection
 from dynamo.net.transport.sockets import SocketContext, new_key
 from dynamo.store import drop_ephemeral
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_keys import SETTING
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
+from tests.integration.keyed_cluster import Keyed
 from tests.mapreduce.specs import job_spec
 from tests.running import running
 from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
@@ -39,45 +37,6 @@ class MyMapper(Mapper):
     def map(self, key, value):
         time.sleep(600)
 """
-
-
-class Keyed(NamedTuple):
-    config: ClusterConfig
-    processes: ClusterProcesses
-    folder: Path
-
-    @property
-    def nodes(self) -> list[str]:
-        return [node.address for node in self.config.nodes]
-
-    @property
-    def masters(self) -> list[str]:
-        return [master.address for master in self.config.masters]
-
-    @property
-    def server_key(self) -> str:
-        return str(self.folder / "keys" / keyfiles.SERVER_KEY)
-
-    def client(self, key: str) -> Client:
-        return Client(self.nodes, key=key, timeout_s=DEADLINE_S)
-
-    def add(self, name: str, role: Role) -> str:
-        """The key file of a new person, whom all servers know."""
-        servers = keyfiles.read(self.server_key).servers
-        path = self.folder / f"{name}.key"
-        keyfiles.write(path, new_key(name, role, cluster="test", servers=servers))
-        with self.client(self.server_key) as store:
-            people.add(store, keyfiles.read(path))
-        wait_until(lambda: self._is_known(str(path)), f"the servers to know {name}")
-        return str(path)
-
-    def _is_known(self, path: str) -> bool:
-        """True if each server answers a client with this key."""
-        with contextlib.closing(Connection(self.masters, key=path)) as master:
-            if len(master.leader_infos()) < len(self.masters):
-                return False
-        with self.client(path) as store:
-            return all(isinstance(status, dict) for status in store.status().values())
 
 
 @pytest.fixture(scope="module")

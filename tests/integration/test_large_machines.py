@@ -10,8 +10,8 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.cli.store.growing import Growing
 from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.integration.namespaces import Network, why_not
-from tests.integration.test_lost_host import KEPT
-from tests.integration.test_two_machines import run
+from tests.integration.on_hosts import run
+from tests.integration.store_load import KEPT
 from tests.waiting import wait_until
 
 HOSTS = ("a", "b", "c")

@@ -9,8 +9,7 @@ from dynamo.config import load
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.store.growing import Growing
 from tests.integration.job_cluster import HeldJob, JobCluster, _Processes
-
-KEPT = {f"kept/{number}": b"value %d" % number for number in range(300)}
+from tests.integration.store_load import KEPT
 
 
 @pytest.fixture

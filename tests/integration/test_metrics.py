@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 import zerorpc
 
-from dynamo.config import ClusterConfig, load
+from dynamo.config import ClusterConfig
 from dynamo.net.server import exporter, node_metrics
 from dynamo.net.server.exporter import Metric
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
@@ -23,6 +23,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master import metrics as master_metrics
 from mapreduce.cluster.worker import metrics as worker_metrics
+from tests.integration.metrics_endpoints import addresses, read, with_metrics
 from tests.paths import ROOT
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
@@ -30,16 +31,6 @@ from tests.waiting import DEADLINE_S, wait_until
 EXAMPLES = ROOT / "examples" / "monitoring"
 METRICS = (*node_metrics.METRICS, *master_metrics.METRICS, *worker_metrics.METRICS)
 SUFFIXES = {"histogram": ("_bucket", "_sum", "_count"), "counter": ("",), "gauge": ("",)}
-
-
-def with_metrics(config: ClusterConfig) -> ClusterConfig:
-    """Give every server a port for its metrics."""
-    text = config.path.read_text()
-    sections = re.findall(r"^\[(?:node|master|worker) .*\]$", text, re.MULTILINE)
-    for section, port in zip(sections, free_ports(len(sections))):
-        text = text.replace(section, f"{section}\nmetrics = 127.0.0.1:{port}")
-    config.path.write_text(text)
-    return load(config.path)
 
 
 @pytest.fixture(scope="module")
@@ -50,15 +41,6 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]
     )
     with running(config):
         yield config
-
-
-def addresses(config: ClusterConfig) -> list[str]:
-    return [server.metrics for server in (*config.nodes, *config.masters, *config.workers)]
-
-
-def read(address: str) -> str:
-    with urllib.request.urlopen(f"http://{address}/metrics", timeout=DEADLINE_S) as answer:
-        return str(answer.read().decode())
 
 
 def readiness(address: str) -> int:

@@ -21,9 +21,9 @@ from mapreduce.cluster import records
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
-from tests.cli.ui.test_pages import shown
-from tests.integration.test_keys import Keyed
-from tests.integration.test_metrics import addresses, read, with_metrics
+from tests.cli.ui.fake_cluster import shown
+from tests.integration.keyed_cluster import Keyed
+from tests.integration.metrics_endpoints import addresses, read, with_metrics
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.mapreduce.wheels import wheel
 from tests.running import running

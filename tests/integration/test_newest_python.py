@@ -3,7 +3,7 @@ too. This environment has only the libraries that these tests need, and no compi
 
 import pytest
 
-from tests.integration import test_package as package
+from tests import environments
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.systems
@@ -23,9 +23,11 @@ TESTS = (
 
 @pytest.mark.long
 def test_the_code_that_reads_bytecode_works_there(tmp_path):
-    python = package.new_python(tmp_path / "venv", package.find_python(package.PYTHONS[-1]))
-    install = "-m", "pip", "install", "--constraint", package.CONSTRAINTS
-    package.run(tmp_path, python, *install, *LIBRARIES.split())
+    python = environments.new_python(
+        tmp_path / "venv", environments.find_python(environments.PYTHONS[-1])
+    )
+    install = "-m", "pip", "install", "--constraint", environments.CONSTRAINTS
+    environments.run(tmp_path, python, *install, *LIBRARIES.split())
     variables = f"PYTHONPATH={ROOT}", "PYTEST_ADDOPTS="
     # The fixtures of all tests are left out: they need the libraries of clusters.
     options = (
@@ -33,4 +35,4 @@ def test_the_code_that_reads_bytecode_works_there(tmp_path):
         f"--basetemp={tmp_path / 'tests'}",
         "-pno:cacheprovider",
     )
-    package.run(ROOT, "env", *variables, python, "-m", "pytest", *options, *TESTS)
+    environments.run(ROOT, "env", *variables, python, "-m", "pytest", *options, *TESTS)

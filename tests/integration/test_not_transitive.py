@@ -13,32 +13,12 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from dynamo.config import load
 from mapreduce.cluster.consensus.election import Election
 from tests import lengths
 from tests.integration.job_cluster import HeldJob, JobCluster
-from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
+from tests.integration.namespaces import Network, why_not
+from tests.integration.on_hosts import HOSTS, ClusterOnHosts
 from tests.waiting import wait_until
-
-HOSTS = ["n1", "n2", "n3"]
-
-
-class ClusterOnHosts(JobCluster):
-    """A node, a worker and perhaps a master on each host; who asks is at the host "clients"."""
-
-    def __init__(self, folder: Path, network: Network, masters: int, settings: str = "") -> None:
-        super().__init__(folder)
-        lines = ["[cluster]", "trusted_network = yes", settings]
-        for number, host in enumerate(HOSTS, start=1):
-            address = network.address(host)
-            lines += [f"[node {host}]", f"address = {address}:7401"]
-            lines += [f"[worker w{number}]", f"node = {host}", "slots = 1"]
-            if number <= masters:
-                lines += [f"[master m{number}]", f"address = {address}:7402"]
-                lines += [f"election = {address}:7403"] if masters > 1 else []
-        self.config.path.write_text("\n".join(lines))
-        self.config = load(self.config.path)
-        self.processes = ProcessesOnHosts(self.config, network)
 
 
 @pytest.fixture

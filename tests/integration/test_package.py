@@ -7,11 +7,8 @@ a C compiler.
 import os
 import re
 import shlex
-import shutil
-import subprocess
 import sys
 import tarfile
-import tomllib
 import zipfile
 from pathlib import Path
 
@@ -20,43 +17,21 @@ from packaging.requirements import Requirement
 
 from tests import lengths
 from tests.checkout import copy_sources
+from tests.environments import (
+    CONSTRAINTS,
+    ENVIRONMENT,
+    PYPROJECT,
+    PYTHONS,
+    find_python,
+    new_python,
+    run,
+)
 from tests.paths import ROOT
 
-CONSTRAINTS = ROOT / "constraints.txt"
-PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
-PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["classifiers"]))
-"""The supported versions, oldest first."""
 BOOK = "to be or not to be\n"
 COUNTS = "be\t2\nnot\t1\nor\t1\nto\t2\n"
-QUICKLY = {"CFLAGS": "-O0 -g0", "PIP_COMPILE": "no", "PYTHONDONTWRITEBYTECODE": ""}
-"""Compiling is most of an installation: don't optimize C, and compile modules only on use."""
-ENVIRONMENT = QUICKLY | {
-    name: value
-    for name, value in os.environ.items()
-    if name not in (*QUICKLY, "PYTHONPATH", "VIRTUAL_ENV", "MAPREDUCE_CORE")
-}
 
 pytestmark = pytest.mark.systems
-
-
-def run(folder: Path, *command: object) -> str:
-    """What a command printed; fails the test with it if the exit code isn't 0."""
-    done = subprocess.run(
-        [str(word) for word in command],
-        cwd=folder,
-        env=ENVIRONMENT,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    )
-    assert done.returncode == 0, done.stdout
-    return done.stdout
-
-
-def new_python(folder: Path, base: str | Path = sys.executable) -> Path:
-    """The interpreter of a new virtual environment."""
-    run(folder.parent, base, "-m", "venv", folder)
-    return folder / "bin" / "python"
 
 
 @pytest.fixture(scope="module")
@@ -173,15 +148,6 @@ def lowest(dependency: str) -> str:
     bounds = [one.version for one in requirement.specifier if one.operator in (">=", "==")]
     assert bounds, f"{dependency} needs a lower bound in pyproject.toml"
     return f"{requirement.name}=={bounds[0]}"
-
-
-def find_python(version: str) -> Path:
-    """The interpreter of this version; skips the test if there is none."""
-    found = shutil.which(f"python{version}")
-    # Version managers also have commands for versions that are switched off.
-    if not found or subprocess.run([found, "--version"], capture_output=True).returncode:
-        pytest.skip(f"needs python{version} on PATH")
-    return Path(found).resolve()
 
 
 def check_first_commands(

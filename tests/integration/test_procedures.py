@@ -25,8 +25,8 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.pages import blocks, commands
 from tests.dynamo.backup.stores import MIB, contents, write
-from tests.dynamo.net.server.test_full_disk import Volume
 from tests.paths import ROOT
+from tests.volumes import Volume
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow

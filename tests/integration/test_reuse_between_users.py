@@ -19,8 +19,8 @@ from mapreduce.data.inputs.url import RANGE_BYTES, UrlSource
 from mapreduce.engine.plan import store_keys
 from mapreduce.errors import InputChanged, InputMissing
 from mapreduce.runners.cluster import input_copies
-from tests.integration.test_between_users import environment, put, started
-from tests.mapreduce.cluster.test_cache import with_the_same_crc
+from tests.checksums import with_the_same_crc
+from tests.integration.keyed_cluster import environment, put, started
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow

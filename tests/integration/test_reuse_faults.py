@@ -7,14 +7,11 @@ import pytest
 
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.errors import JobError
-from mapreduce.features.reuse.code.named import MAX_FILES
-from tests.integration.job_cluster import MAPS, REDUCES, SOURCE, HeldJob, JobCluster
+from tests.integration.job_cluster import MAPS, REDUCES, SOURCE, JobCluster
+from tests.integration.reused_jobs import tasks_that_ran, with_finished_maps
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow
-
-BULK_BYTES = 1 << 16
-"""Pieces of this size are stored, not attached to their results."""
 
 
 @pytest.fixture(scope="module")
@@ -34,25 +31,6 @@ def cluster(running: JobCluster) -> Iterator[JobCluster]:
         running.master.remove_job(record["name"], with_output=True)
     assert not running.keys("piece:cache:entry:")
     wait_until(lambda: not running.keys("piece:{"), "the end of all pieces")
-
-
-def with_finished_maps(cluster: JobCluster, folder: Path, name: str, **options: object) -> HeldJob:
-    for number in range(MAX_FILES + 1):  # so that the marks in the folder don't count for reuse
-        (folder / str(number)).touch()
-    job = HeldJob(cluster, folder, name, "reduce", bulk_bytes=BULK_BYTES, slow_start=1, **options)
-    job.wait_until_held()
-    return job
-
-
-def tasks_that_ran(job: HeldJob) -> tuple[int, int]:
-    """It succeeds with the output of a local run."""
-    record = job.wait_for_end()
-    assert record["state"] == "succeeded", record["error"]
-    output = job.output()
-    del output["_SUCCESS"]
-    assert output == job._expected()[0]
-    [step] = record["told"]
-    return tuple(step[kind]["tasks"] - step[kind].get("reused", 0) for kind in ("map", "reduce"))
 
 
 def test_the_work_of_an_interrupted_job_outlasts_a_takeover_and_a_restart(

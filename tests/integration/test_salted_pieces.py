@@ -14,7 +14,7 @@ from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs.salts import choose_salts
 from tests.integration.job_cluster import MAPS, JobCluster
-from tests.integration.test_reuse_faults import tasks_that_ran, with_finished_maps
+from tests.integration.reused_jobs import tasks_that_ran, with_finished_maps
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow

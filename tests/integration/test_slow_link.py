@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.namespaces import Network, why_not
-from tests.integration.test_not_transitive import HOSTS, ClusterOnHosts
+from tests.integration.on_hosts import HOSTS, ClusterOnHosts
 
 pytestmark = pytest.mark.systems
 

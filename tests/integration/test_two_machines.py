@@ -1,10 +1,7 @@
 """The job of the README on a cluster over two machines, with keys, set up by three commands."""
 
 import json
-import os
 import shutil
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.integration.namespaces import Network, why_not
-from tests.waiting import DEADLINE_S
+from tests.integration.on_hosts import run
 
 TEXT = "to be or not to be\n" * 200
 
@@ -23,22 +20,6 @@ def network() -> Iterator[Network]:
         pytest.skip(reason)
     with Network(["a", "b", "laptop"]) as network:
         yield network
-
-
-def run(network: Network, host: str, folder: Path, *words: str, **environment: str) -> str:
-    """The output of a `mapreduce` command on a host, in a folder of its own."""
-    command = network.command(host, [sys.executable, "-P", "-m", "mapreduce", *words])
-    ended = subprocess.run(
-        command,
-        cwd=folder,
-        env={**os.environ, **environment},
-        capture_output=True,
-        text=True,
-        timeout=DEADLINE_S,
-        check=False,
-    )
-    assert ended.returncode == 0, f"{words}: {ended.stderr}"
-    return ended.stdout
 
 
 @pytest.mark.long

@@ -3,7 +3,7 @@
 import shutil
 from pathlib import Path
 
-from tests.integration.test_package import CONSTRAINTS, new_python, run
+from tests.environments import CONSTRAINTS, new_python, run
 from tests.paths import ROOT
 
 SYSTEM_PYTHON = "/usr/bin/python3"

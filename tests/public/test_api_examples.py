@@ -14,17 +14,9 @@ import pytest
 
 from dynamo import Client
 from mapreduce import Cluster, Dataset, Job
+from tests.public.documented import API_MODULES
 
 pytestmark = pytest.mark.slow
-
-API_MODULES = [
-    "dynamo.net.client.client",
-    "mapreduce.dataset.computable",
-    "mapreduce.dataset.dataset",
-    "mapreduce.job",
-    "mapreduce.runners.cluster.client",
-    "mapreduce.runners.cluster.handle",
-]
 
 
 @pytest.mark.parametrize("name", API_MODULES)

@@ -3,7 +3,6 @@
 import doctest
 import inspect
 import re
-from functools import cached_property
 
 import pytest
 
@@ -12,24 +11,9 @@ from dynamo.store import Store
 from mapreduce import Cluster, Dataset, Job, JobHandle, Step
 from mapreduce.dataset.running import actions
 from tests.public import names
+from tests.public.documented import is_function, public_code
 
 MAIN_CLASSES = [Dataset, Job, Step, Cluster, JobHandle, Store, Client]
-
-
-def public_code():
-    """The public classes, functions, methods and properties, by their full names."""
-    for path, value in names.exported().items():
-        if callable(value):
-            yield path, value
-        for name in names.members(value) if inspect.isclass(value) else ():
-            member = getattr(value, name, None)
-            is_code = is_function(member) or isinstance(member, property | cached_property)
-            if is_code and not name.startswith("_"):
-                yield f"{path}.{name}", member
-
-
-def is_function(value):
-    return inspect.isfunction(value) or inspect.ismethod(value)
 
 
 def quoted(*documented):

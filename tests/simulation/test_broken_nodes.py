@@ -36,8 +36,9 @@ from dynamo.simulation.world import Machine
 from dynamo.values import versions
 from dynamo.values.cluster import ClusterState
 from dynamo.values.contexts import MARK
-from dynamo.values.versions import NOTHING_SEEN, Siblings
+from dynamo.values.versions import Siblings
 from tests.simulation import schedules
+from tests.simulation.broken_replicas import BrokenReplicaNode, IgnoresContexts, Resurrects
 from tests.simulation.worlds import (
     drawn_without_anti_entropy,
     often_down,
@@ -81,16 +82,6 @@ class RestartsWithAnOldDisk(Machine):
         self.disk.commit(writes, sync=True, use_reserve=True)
 
 
-class BrokenReplicaNode(Node):
-    """A node with a broken replica."""
-
-    replica_type: type[Replica] = Replica
-
-    def __init__(self, *arguments: Any, **extra: Any) -> None:
-        super().__init__(*arguments, **extra)
-        self.replica.__class__ = self.replica_type
-
-
 class ReadsOneCopy(BrokenReplicaNode):
     """Answers a get with the first copy."""
 
@@ -128,18 +119,6 @@ class OverwritingReplica(Replica):
 
 class Overwrites(BrokenReplicaNode):
     replica_type = OverwritingReplica
-
-
-class ForgetfulReplica(Replica):
-    """Ignores the context of a put."""
-
-    def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
-        context = NOTHING_SEEN if item.context else item.context
-        return super()._updated(copy, msgspec.structs.replace(item, context=context), put)
-
-
-class IgnoresContexts(BrokenReplicaNode):
-    replica_type = ForgetfulReplica
 
 
 class RepeatingReplica(Replica):
@@ -289,19 +268,6 @@ class NeverCompares(Node):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.antientropy.__class__ = LazyAntiEntropy
-
-
-class ForgetfulOfDeletes(Replica):
-    """Drops tombstones immediately, so that any old copy brings the key back."""
-
-    def _stage(self, key: str, copy: Copy, *arguments: Any, **options: Any) -> None:
-        super()._stage(key, copy, *arguments, **options)
-        if all(version.value is None for version in copy.siblings.versions):
-            self._staging.delete(copy_key(self._view.partition_of(key), key))
-
-
-class Resurrects(BrokenReplicaNode):
-    replica_type = ForgetfulOfDeletes
 
 
 class TrustingReplica(Replica):

@@ -13,6 +13,7 @@ from mapreduce.engine.runs.run import Run as JobRun
 from tests import lengths
 from tests.simulation.jobs.plan import Plan, diamond
 from tests.simulation.jobs.world import Run, World, simulate
+from tests.simulation.lifecycle_faults import DEPOSES, without
 
 SEEDS = 200
 
@@ -47,7 +48,6 @@ ENDS = {
     killed: {"killed"},
     not_committing: {"succeeded", "failed"},
 }
-DEPOSES = {"dead": False, "deposed": True}
 
 
 def cut(scenario, *, before: tuple[int, ...] = (), deposes: bool = False) -> Iterator[Run]:
@@ -92,16 +92,6 @@ def test_independent_steps_run_at_the_same_time():
 
 
 # Faults in the real logic ------------------------------------------------------------------------
-
-
-def without(request, answer=lambda request: None):
-    """The lifecycle leaves out every such request, and assumes an answer."""
-
-    def skipped(self):
-        return answer(self)
-        yield
-
-    return request, "__iter__", skipped
 
 
 def deletes_at_once(self):

@@ -13,6 +13,8 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import runs
 from mapreduce.data.outputs.store_backup import StoreBackup
 from mapreduce.features.outcomes import FullResult, Outcome
+from tests.mapreduce.cluster.master.dying_masters import SPEC, has_closed
+from tests.mapreduce.cluster.master.keys_output import OUTPUT, part_of, written
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     TaskServer,
@@ -21,8 +23,6 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.mapreduce.cluster.master.test_cut_short import SPEC, has_closed
-from tests.mapreduce.cluster.master.test_keys_output import OUTPUT, part_of, written
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, yield_until
 

@@ -18,7 +18,7 @@ from dynamo.simulation.world import World
 from dynamo.simulation.writes import Violation
 from dynamo.values import versions
 from tests import lengths
-from tests.simulation.test_broken_nodes import Resurrects
+from tests.simulation.broken_replicas import Resurrects
 from tests.simulation.worlds import report
 
 

@@ -24,7 +24,7 @@ from tests.simulation.jobs.plan import DIAMOND, diamond
 from tests.simulation.jobs.reuse.plan import BAD_FILE, ReusePlan, drawn, first_version
 from tests.simulation.jobs.reuse.world import simulate
 from tests.simulation.jobs.world import Run
-from tests.simulation.test_cut_runs import DEPOSES, without
+from tests.simulation.lifecycle_faults import DEPOSES, without
 
 
 @lengths.seeds(in_ci=12, long=39)

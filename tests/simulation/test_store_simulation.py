@@ -19,7 +19,7 @@ from dynamo.simulation.network import NODE_DOWN, Note
 from dynamo.simulation.plan import FAULTS, Plan
 from dynamo.simulation.run import Run, simulate
 from tests import lengths
-from tests.simulation.test_broken_nodes import IgnoresContexts
+from tests.simulation.broken_replicas import IgnoresContexts
 from tests.simulation.worlds import hard, report, single
 from tests.waiting import DEADLINE_S
 

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import expect, sync_playwright
 
 from docs._website import ROOT, check, pages
-from tests.test_manual import anchor_of, prose
+from tests.manual import anchor_of, prose
 from tests.waiting import DEADLINE_S
 
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")

@@ -11,7 +11,7 @@ from markdown_it import MarkdownIt
 
 from docs._website import ROOT, api, commands, navigation, pages
 from docs._website.docstrings import as_markdown
-from tests.public.test_docstrings import public_code
+from tests.public.documented import public_code
 
 
 def files_for_sphinx(root: Path, checkout: dict[str, str]) -> dict[str, str]:

@@ -17,7 +17,7 @@ from dynamo.net.transport.sockets import new_key
 from mapreduce import Cluster
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
-from tests.cli.cluster.test_keys_commands import add, dynamo, mapreduce
+from tests.cli.cluster.keyed_commands import add, dynamo, mapreduce
 from tests.cli.conftest import done, failed
 from tests.paths import ROOT
 from tests.running import running

@@ -13,7 +13,7 @@ from dynamo.errors import NotPermitted
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
-from tests.cli.cluster.test_keys_commands import mapreduce
+from tests.cli.cluster.keyed_commands import mapreduce
 from tests.cli.conftest import done, failed
 from tests.running import running
 from tests.waiting import DEADLINE_S

@@ -8,14 +8,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner, Result
 
-from dynamo.cli.dynamo import main as dynamo_main
-from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig, load
 from mapreduce import Cluster
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
+from tests.cli.cluster.keyed_commands import add, dynamo, mapreduce
 from tests.cli.conftest import done, failed
 from tests.cli.pages import blocks
 from tests.paths import ROOT
@@ -43,19 +41,6 @@ def elsewhere(
     monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
     monkeypatch.delenv("DYNAMO_KEY", raising=False)
     return protected
-
-
-def mapreduce(*arguments: str, key: str = "") -> Result:
-    return CliRunner().invoke(main, arguments, env={"DYNAMO_KEY": key or None})
-
-
-def dynamo(*arguments: str, key: str = "") -> Result:
-    return CliRunner().invoke(dynamo_main, arguments, env={"DYNAMO_KEY": key or None})
-
-
-def add(config: ClusterConfig, *arguments: str) -> None:
-    """Make a key as the operator does, with the servers' key."""
-    done(mapreduce("keys", "add", *arguments, "--config", str(config.path)))
 
 
 # Making keys -------------------------------------------------------------------------------------

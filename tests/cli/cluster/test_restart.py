@@ -9,20 +9,19 @@ from pathlib import Path
 
 import psutil
 import pytest
-from click.testing import CliRunner, Result
 
 from dynamo import release
 from dynamo.cli.cluster.restart import hosts, packages, plan
 from dynamo.cli.cluster.restart.health import Health
 from dynamo.cli.cluster.restart.upgrade import check_protocols
 from dynamo.cli.errors import CommandError
-from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig, load
 from dynamo.disk import engines
 from mapreduce.cluster.connection import Connection
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
+from mapreduce.cluster.launch.cluster_processes import Server
 from mapreduce.cluster.launch.cluster_processes import servers as all_servers
 from mapreduce.cluster.launch.loopback import write_config
+from tests.cli.cluster.restarting import mapreduce, pids, refused
 from tests.cli.conftest import done, failed
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
@@ -105,23 +104,6 @@ def config(tmp_path: Path) -> Iterator[ClusterConfig]:
     config = write_config(tmp_path, nodes=1, workers=1, slots=1)
     with running(config):
         yield config
-
-
-def mapreduce(config: ClusterConfig, *arguments: str) -> Result:
-    return CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
-
-
-def pids(config: ClusterConfig) -> dict[str, int]:
-    return {one.name: process.pid for one, process in ClusterProcesses(config).running().items()}
-
-
-def refused(config: ClusterConfig, text: str, *options: str) -> str:
-    before = pids(config)
-    result = mapreduce(config, "restart", *options)
-    failed(result, 1, text)
-    assert result.stderr.endswith("Nothing was restarted.\n")
-    assert pids(config) == before
-    return result.stderr
 
 
 def is_draining(config: ClusterConfig) -> bool:

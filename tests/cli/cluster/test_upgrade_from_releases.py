@@ -16,8 +16,9 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.cluster import builds, old_requests
+from tests.cli.cluster.restarting import mapreduce, pids, refused
 from tests.cli.cluster.sshd import ssh_server
-from tests.cli.cluster.test_restart import mapreduce, pids, refused
+from tests.cli.cluster.upgrading import await_version, run, versions
 from tests.cli.conftest import done, failed
 from tests.integration import releases, sample_cluster
 from tests.integration.releases import THIS
@@ -41,21 +42,6 @@ def old(request, tmp_path, tmp_path_factory, monkeypatch):
     yield releases.earlier(request.param, tmp_path_factory)
     for path in (*tmp_path.glob("cluster.ini"), *tmp_path.glob("127.*/cluster.ini")):
         ClusterProcesses(load(path)).down(say=lambda line: None)
-
-
-def run(release, folder, line, timeout_s=DEADLINE_S):
-    ended = release.run(folder, *line.split(), timeout_s=timeout_s)
-    assert not ended.returncode, f"{line}\n{ended.stdout}{ended.stderr}"
-    return ended.stdout
-
-
-def versions(folder):
-    servers = json.loads(THIS.run(folder, "mapreduce", "status", "--json").stdout)
-    return {server["name"]: server["version"] for server in servers}
-
-
-def await_version(folder, version):
-    wait_until(lambda: {*versions(folder).values()} == {version}, f"only servers of {version}")
 
 
 def steps_in(report):

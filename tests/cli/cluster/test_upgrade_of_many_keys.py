@@ -11,7 +11,7 @@ from dynamo.disk.engines import default_engine, disk_class
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from tests.cli.cluster.test_upgrade_from_releases import await_version, run
+from tests.cli.cluster.upgrading import await_version, run
 from tests.integration import releases
 from tests.integration.releases import THIS
 from tests.waiting import DEADLINE_S

@@ -22,23 +22,13 @@ from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import TEXT, Call, done, failed, with_hamlet
+from tests.cli.jobs.job_sources import SLOW
 from tests.paths import ROOT
 from tests.waiting import DEADLINE_S, wait_until
 
 WORDCOUNT = ROOT / "examples" / "wordcount.py"
 
 
-SLOW = """\
-import time
-from mapreduce import Mapper, Reducer
-
-class MyMapper(Mapper):
-    def map(self, key, value):
-        while True:
-            time.sleep(0.01)
-
-class MyReducer(Reducer): ...
-"""
 FAILING = """\
 from mapreduce import Mapper, Reducer
 

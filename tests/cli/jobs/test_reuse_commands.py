@@ -17,9 +17,9 @@ from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
 from mapreduce.features.reuse.cluster.entries import ENTRIES, CacheEntry
 from tests import lengths
+from tests.checksums import with_the_same_crc
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import blocks, commands, prints
-from tests.mapreduce.cluster.test_cache import with_the_same_crc
 from tests.mapreduce.features.reuse.here import read
 from tests.mapreduce.features.reuse.rows import (
     ALL,

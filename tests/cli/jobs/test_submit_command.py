@@ -22,7 +22,7 @@ from mapreduce.errors import InputMissing
 from mapreduce.runners.cluster import input_copies
 from mapreduce.runners.cluster.submission import Submission
 from tests.cli.conftest import Call, done, failed
-from tests.cli.jobs.test_jobs import SLOW
+from tests.cli.jobs.job_sources import SLOW
 from tests.interleaving import after_first_call
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -7,7 +7,7 @@ import pytest
 
 from dynamo.net.client import Client
 from tests.cli.store.growing import Growing
-from tests.integration.test_growing import Writer
+from tests.integration.store_load import Writer
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow

@@ -15,7 +15,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.runners.cluster import input_copies
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import MIB, contents, write
-from tests.dynamo.net.client.test_inspect import call, damage
+from tests.dynamo.net.nodes import call, damage
 from tests.running import running
 
 pytestmark = pytest.mark.slow

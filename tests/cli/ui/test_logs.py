@@ -10,7 +10,7 @@ from dynamo.store import MemoryStore
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.features.report.record import StageRecord, StepRecord, TaskRecord
 from mapreduce.runners.cluster import logs
-from tests.cli.ui.test_pages import record
+from tests.cli.ui.fake_cluster import record
 from tests.waiting import DEADLINE_S
 
 RECORD = record(step=2)

@@ -12,7 +12,7 @@ from mapreduce.engine.plan.specs import Read, StepSpec
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import StageRecord, StepRecord
 from mapreduce.features.report.summary import StageSummary, StepSummary
-from tests.cli.ui.test_pages import record
+from tests.cli.ui.fake_cluster import record
 from tests.mapreduce.specs import job_spec
 
 DIAMOND = job_spec(

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from dynamo.cli.views import job_view, node_view, servers_view, show
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import StageRecord
-from tests.cli.views.test_job_view import RUNNING
+from tests.cli.views.job_records import RUNNING
 
 ADDRESS = "192.168.100.101:17401"
 STAGE = StageRecord(done=120, total=128)

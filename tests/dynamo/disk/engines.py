@@ -4,6 +4,10 @@ import pytest
 
 from dynamo.disk.local import LocalDisk
 
+SORTED = "*.[ls][ds][bt]"
+"""The sorted files: .ldb of LevelDB, .sst of RocksDB."""
+
+
 ENGINES = ("leveldb", "rocksdb")
 
 
@@ -18,3 +22,7 @@ def engine_named(name: str) -> type[LocalDisk]:
     from dynamo.disk.rocksdb import RocksDisk
 
     return RocksDisk
+
+
+def other_engine(engine):
+    return engine_named(next(name for name in ENGINES if name != engine.engine))

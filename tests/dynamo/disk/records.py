@@ -30,3 +30,14 @@ def unsynced(disk):
 
 def folder_bytes(folder):
     return sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
+
+
+def everything(disk):
+    return dict(disk.scan(b"", b"\xff"))
+
+
+def tidy(disk):
+    """As a node does for a few seconds."""
+    for _ in range(3):
+        while disk.tidy():
+            pass

@@ -10,9 +10,8 @@ import pytest
 from dynamo.disk.contract import Write
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import CorruptData, NodeFailed
+from tests.dynamo.disk.engines import SORTED
 
-SORTED = "*.[ls][ds][bt]"
-"""The sorted files: .ldb of LevelDB, .sst of RocksDB."""
 KEYS = [b"%05d" % number for number in range(3000)]
 
 

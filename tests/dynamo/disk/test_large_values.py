@@ -10,8 +10,8 @@ from dynamo.disk import compaction, conversion, ledger, record, value_files
 from dynamo.disk.contract import SCRUBBED, Write, copy_key, hint_key
 from dynamo.errors import NodeFailed, ReadOnly
 from tests.dynamo.disk import records
-from tests.dynamo.disk.engines import ENGINES, engine_named
-from tests.dynamo.disk.records import folder_bytes, in_files, large, record_of
+from tests.dynamo.disk.engines import other_engine
+from tests.dynamo.disk.records import everything, folder_bytes, in_files, large, record_of, tidy
 
 A, B, C = (copy_key(1, name) for name in "abc")
 MIB = 1 << 20
@@ -26,17 +26,6 @@ def folder(tmp_path):
 def disk(engine, folder):
     with closing(engine(folder)) as disk:
         yield disk
-
-
-def everything(disk):
-    return dict(disk.scan(b"", b"\xff"))
-
-
-def tidy(disk):
-    """As a node does for a few seconds."""
-    for _ in range(3):
-        while disk.tidy():
-            pass
 
 
 def test_a_large_record_is_on_the_disk_once_and_only_while_it_is_named(disk, folder):
@@ -253,10 +242,6 @@ def test_a_later_format_is_refused(engine, folder):
         disk._write([Write(ledger.FORMAT_KEY, ledger.FORMAT.replace(b"5", b"6"))], sync=True)
     with pytest.raises(NodeFailed, match="has format 6, which needs a newer release"):
         engine(folder)
-
-
-def other_engine(engine):
-    return engine_named(next(name for name in ENGINES if name != engine.engine))
 
 
 def test_a_conversion_takes_large_records_along_from_both_formats(engine, old_folder):

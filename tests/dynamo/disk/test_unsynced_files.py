@@ -11,8 +11,8 @@ from dynamo.disk.contract import LARGE_BYTES, MemoryDisk, Write, copy_key, hint_
 from dynamo.disk.value_files import ValueFiles
 from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.values.versions import EMPTY, EPHEMERAL, update
-from tests.dynamo.disk.records import in_files, large, unsynced, value_files
-from tests.dynamo.disk.test_large_values import everything, other_engine, tidy
+from tests.dynamo.disk.engines import other_engine
+from tests.dynamo.disk.records import everything, in_files, large, tidy, unsynced, value_files
 
 A, B, C = (copy_key(1, name) for name in "abc")
 

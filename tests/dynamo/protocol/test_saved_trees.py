@@ -14,8 +14,7 @@ from dynamo.protocol.replica import saved_trees
 from dynamo.protocol.replica.trees import digest_of
 from dynamo.simulation.tree_checks import fresh_tree
 from dynamo.values.hashtree import segment_of
-from tests.dynamo.disk.engines import ENGINES, engine_named
-from tests.dynamo.disk.test_damage import SORTED
+from tests.dynamo.disk.engines import ENGINES, SORTED, engine_named
 from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of, ring_of
 from tests.dynamo.protocol.benches import version
 

@@ -10,7 +10,7 @@ from dynamo.protocol.messages import Envelope, ErrorReason, Get, ListCopies, Lis
 from dynamo.protocol.replica import pages
 from dynamo.values.versions import NOTHING_SEEN, as_of, reconcile, update
 from tests.dynamo.protocol.bench import Bench, key_owned_by, ring_of
-from tests.dynamo.protocol.test_listing import AGAIN, BESIDE, DELETED, EXPIRED, LIVE, Nodes
+from tests.dynamo.protocol.listed_nodes import AGAIN, BESIDE, DELETED, EXPIRED, LIVE, Nodes
 
 BLANK = update(LIVE, None, "", b"", 1.5)
 SIBLINGS = update(AGAIN, NOTHING_SEEN, "n8-1-1", b"newest", 3.5)

@@ -131,3 +131,17 @@ def read(s3, bucket, key, **options):
 def keys_in(s3, bucket, **options):
     pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket, **options)
     return [one["Key"] for page in pages for one in page.get("Contents", ())]
+
+
+def code_of(call, **options):
+    try:
+        call(**options)
+    except ClientError as error:
+        return error.response["Error"]["Code"]
+    return ""
+
+
+def one_node(folder, settings=""):
+    path = write_config(folder, nodes=1, masters=0, workers=0, settings=settings).path
+    path.write_text(f"{path.read_text()}[s3 plain]\naddress = 127.0.0.1:{free_ports(1)[0]}\n")
+    return load(path)

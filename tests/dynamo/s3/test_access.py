@@ -10,16 +10,13 @@ from contextlib import closing
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
-from botocore.exceptions import ClientError
 
 from dynamo import files, people, release
 from dynamo.config import load
 from dynamo.errors import ConfigError
 from dynamo.files.catalog import folders
 from dynamo.s3.metrics import METRICS
-from mapreduce.cluster.launch.loopback import write_config
-from mapreduce.cluster.launch.ports import free_ports
-from tests.dynamo.s3.gateways import MIB, Gateways, boto, keys_in, read, refused
+from tests.dynamo.s3.gateways import MIB, Gateways, boto, code_of, keys_in, one_node, read, refused
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until
 
@@ -27,14 +24,6 @@ pytestmark = pytest.mark.slow
 
 DATA = b"x" * (2 * MIB)
 TEXT_CRC32 = "O4unxw=="
-
-
-def code_of(call, **options):
-    try:
-        call(**options)
-    except ClientError as error:
-        return error.response["Error"]["Code"]
-    return ""
 
 
 def test_only_the_right_credentials_get_in(cluster, bucket):
@@ -215,12 +204,6 @@ def test_status_and_metrics_know_the_gateways(cluster, bucket):
         text = reply.read().decode()
     assert 'dynamo_s3_requests_total{call="CreateBucket",status="200"}' in text
     assert all(metric.name in text for metric in METRICS)
-
-
-def one_node(folder, settings=""):
-    path = write_config(folder, nodes=1, masters=0, workers=0, settings=settings).path
-    path.write_text(f"{path.read_text()}[s3 plain]\naddress = 127.0.0.1:{free_ports(1)[0]}\n")
-    return load(path)
 
 
 def test_a_new_key_of_the_servers_ends_all_credentials(tmp_path):

@@ -7,8 +7,7 @@ import pytest
 from dynamo.config import load
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from tests.dynamo.s3.gateways import Gateways, read, refused
-from tests.dynamo.s3.test_access import code_of
+from tests.dynamo.s3.gateways import Gateways, code_of, read, refused
 from tests.integration import releases
 from tests.running import running
 from tests.waiting import DEADLINE_S, wait_until

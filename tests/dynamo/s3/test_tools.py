@@ -10,8 +10,7 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from dynamo.s3.objects import SOURCE
 from dynamo.s3.routes import ROUTES
-from tests.dynamo.s3.gateways import boto, keys_in, read, refused
-from tests.dynamo.s3.test_access import code_of, one_node
+from tests.dynamo.s3.gateways import boto, code_of, keys_in, one_node, read, refused
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow

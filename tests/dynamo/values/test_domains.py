@@ -11,7 +11,7 @@ from dynamo.values.cluster import ClusterState, Layout, Phase, RingVersion, init
 from dynamo.values.domains import Site
 from dynamo.values.ring import Ring
 from dynamo.values.tolerance import sentence
-from tests.dynamo.values.test_rebalance import N, clusters
+from tests.dynamo.values.strategies import N, clusters
 
 NINE = tuple(Site(f"n{number}", f"h{number % 3}") for number in range(1, 10))
 KEYS = [f"key{number}" for number in range(200)]

@@ -7,26 +7,12 @@ from itertools import chain, combinations
 
 import pytest
 from hypothesis import given
-from hypothesis import strategies as st
 
 from dynamo.values.claim import claim
 from dynamo.values.domains import Site
 from dynamo.values.rebalance import rebalance
 from dynamo.values.ring import Ring
-
-PLACES = st.tuples(st.sampled_from("abc"), st.integers(1, 3), st.sampled_from((1, 1, 2, 5)))
-N = st.integers(1, 4)
-
-
-def clusters(most=7):
-    """Nodes of the same name may be at other sites in two such clusters."""
-    places = st.dictionaries(st.integers(1, 9), PLACES, min_size=1, max_size=most)
-    return places.map(
-        lambda found: [
-            Site(f"n{number}", f"{zone}{host}", zone, capacity)
-            for number, (zone, host, capacity) in found.items()
-        ]
-    )
+from tests.dynamo.values.strategies import N, clusters
 
 
 def alike(count):

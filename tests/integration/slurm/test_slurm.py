@@ -6,9 +6,9 @@ import shutil
 
 import pytest
 
+from tests.environments import new_python, run
 from tests.integration import wheels
 from tests.integration.slurm.scripts import HELD, PROJECT, contents, write
-from tests.integration.test_package import new_python, run
 from tests.paths import ROOT
 from tests.waiting import wait_until
 

@@ -15,11 +15,11 @@ from mapreduce.errors import JobFailed
 from mapreduce.features.environments import library_versions
 from tests import lengths
 from tests.mapreduce.battery import pipelines
+from tests.mapreduce.battery.checks import check_here
 from tests.mapreduce.battery.jobs import BATTERY, ON_SPARK
 from tests.mapreduce.battery.jobs.common import Case
-from tests.mapreduce.battery.test_battery import check_here
-from tests.mapreduce.battery.test_lists import check_sales
-from tests.mapreduce.battery.test_own_modules import check_both_ways, check_large_value
+from tests.mapreduce.battery.module_checks import check_both_ways, check_large_value
+from tests.mapreduce.battery.sales_job import check_sales
 from tests.mapreduce.engine.usercode.isolation import model_job
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.mapreduce.others import reference, tools

@@ -35,6 +35,7 @@ from mapreduce.features.reuse.contract import KEPT_S, Finished, Wanted
 from mapreduce.features.reuse.requests import UseCache
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook
+from tests.checksums import with_the_same_crc
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S
 
@@ -164,12 +165,6 @@ def test_what_is_missing_or_damaged_is_not_restored(prefix: str) -> None:
         assert Running(store, "second").restore("a") is None
     store.delete(key)
     assert Running(store, "third").restore("a") is None
-
-
-def with_the_same_crc(data: bytes) -> bytes:
-    """Other bytes: the polynomial of CRC-32 is added to the first five."""
-    polynomial = bytes.fromhex("410671db01")
-    return bytes(a ^ b for a, b in zip(data, polynomial)) + data[len(polynomial) :]
 
 
 @pytest.mark.parametrize("mib", [1, pytest.param(257, marks=pytest.mark.slow)])

@@ -17,28 +17,18 @@ from mapreduce.cluster import serverlog
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.master import server as master
 from mapreduce.engine.plan import store_keys
-from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
 from tests.mapreduce.cluster.serving import TEXT, Cluster, with_books
-from tests.mapreduce.specs import job_spec
+from tests.mapreduce.cluster.wordcount import (
+    WORDCOUNT,
+    ended,
+    expected,
+    output_of,
+    processes_with,
+    run,
+    spec,
+)
 from tests.waiting import DEADLINE_S, wait_until
-
-WORDCOUNT = b"""
-from mapreduce import Mapper, Reducer
-
-class MyMapper(Mapper):
-    def map(self, key, value):
-        self.context.count("lines")
-        for word in value.split():
-            yield word, 1
-
-class MyReducer(Reducer):
-    def reduce(self, key, values):
-        yield key, sum(values)
-
-class MyCombiner(MyReducer):
-    pass
-"""
 
 SLOW = WORDCOUNT.replace(b"    def map", b"""
     def setup(self):
@@ -46,41 +36,6 @@ SLOW = WORDCOUNT.replace(b"    def map", b"""
         time.sleep(0.4)
 
     def map""")  # fmt: skip
-
-
-def spec(name: str, **changes: object) -> JobSpec:
-    # Tests count attempts: how many there are is not to depend on how busy the machine is.
-    plain = {"reducers": 2, "split_bytes": len(TEXT), "backups": False, "slow_start": 1.0}
-    return job_spec(name, **plain | changes)
-
-
-def expected() -> Counter[str]:
-    return Counter(word for part in range(8) for word in TEXT[part * 17 :].split())
-
-
-def ended(cluster: Cluster, name: str) -> dict:
-    def over() -> bool:
-        return cluster.connection.job_status(name)["state"] not in ("new", "running")
-
-    wait_until(over, f"the end of {name}")
-    return cluster.connection.job_status(name)
-
-
-def run(cluster: Cluster, name: str, code: bytes = WORDCOUNT, **changes: object) -> dict:
-    cluster.connection.new_job(spec(name, **changes), code)
-    cluster.connection.run_job(name)
-    return ended(cluster, name)
-
-
-def output_of(cluster: Cluster, name: str) -> Counter[str]:
-    found: Counter[str] = Counter()
-    for part in cluster.connection.output(name)["files"]:
-        text = b"".join(files.read(cluster.store, part["path"])).decode()
-        for line in text.splitlines():
-            word, count = line.split("\t")
-            assert word not in found, f"{word} twice"
-            found[word] = int(count)
-    return found
 
 
 def said(cluster: Cluster, record: dict, server: str) -> str:
@@ -95,11 +50,6 @@ def logs(cluster: Cluster, run_id: str) -> list[bytes]:
     return [cluster.store.get(key).value or b"" for key in keys if ":log:" in key]
 
 
-def processes_with(marker: Path) -> list[int]:
-    """The processes that have written their ids into the file `marker` and are alive."""
-    return [int(pid) for pid in marker.read_text().split() if _alive(int(pid))]
-
-
 def endless(marker: Path) -> bytes:
     """A job that never ends; its processes write their ids into `marker`."""
     return WORDCOUNT.replace(
@@ -112,14 +62,6 @@ def endless(marker: Path) -> bytes:
 
 def busy(cluster: Cluster, worker: str) -> bool:
     return any(w["name"] == worker and w["running"] for w in cluster.connection.workers())
-
-
-def _alive(pid: int) -> bool:
-    try:
-        status = Path(f"/proc/{pid}/stat").read_text()
-    except OSError:
-        return False
-    return status.rpartition(")")[2].split()[0] != "Z"
 
 
 class TestJobs:

@@ -18,7 +18,7 @@ from mapreduce.engine.tasks import attempt_output
 from mapreduce.errors import BadPair, JobError, JobFailed
 from mapreduce.features.reuse import reuser
 from tests import lengths
-from tests.mapreduce.dataset.test_random_tables import KEYS, NESTED, Drawing, outcome, with_copy
+from tests.mapreduce.dataset.random_tables import KEYS, NESTED, Drawing, outcome, with_copy
 
 INLINE = {"runner": "inline"}
 

@@ -17,7 +17,7 @@ from mapreduce import Dataset
 from mapreduce.data.formats.parquet import reading
 from mapreduce.errors import BadRecord
 from tests import lengths
-from tests.mapreduce.data.formats.parquet.test_parquet_values import counts
+from tests.mapreduce.data.formats.parquet.sample_files import counts
 
 pytestmark = pytest.mark.slow
 

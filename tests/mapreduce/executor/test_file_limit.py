@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.mapreduce.executor.test_templates import program
+from tests.mapreduce.executor.programs import program
 
 pytestmark = pytest.mark.slow
 

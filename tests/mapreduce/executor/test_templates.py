@@ -4,9 +4,7 @@ import os
 import resource
 import signal
 import socket
-import subprocess
 import sys
-import textwrap
 from pathlib import Path
 from queue import Empty
 
@@ -20,25 +18,13 @@ from mapreduce.errors import JobFailed
 from mapreduce.executor import launching
 from mapreduce.executor.templates import imports, stock
 from tests.mapreduce.bench import Bench, alive
+from tests.mapreduce.executor.programs import program
 from tests.mapreduce.executor.warm.notebook import Notebook
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux forks")
 
 TEMPLATE = "os.getppid()"
-
-
-def program(folder: Path, text: str, **variables: str) -> str:
-    """What a program prints that has imported nothing else."""
-    head = "import os, sys\nfrom mapreduce import Dataset, Job\n"
-    head += "def in_task(f, **how): return Dataset.range(1).map(lambda _: f()).collect(**how)[0]\n"
-    (folder / "program.py").write_text(head + textwrap.dedent(text))
-    command = [sys.executable, "program.py"]
-    done = subprocess.run(
-        command, cwd=folder, env=os.environ | variables, text=True, capture_output=True
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stdout
 
 
 def test_an_action_has_its_own_process_and_finds_nothing_of_the_last(notebook: Notebook) -> None:

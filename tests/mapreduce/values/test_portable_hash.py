@@ -7,14 +7,9 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from dataclasses import dataclass, field
-from datetime import UTC, date, datetime, time, timedelta, timezone
+from datetime import UTC, datetime, time
 from decimal import Decimal
-from enum import Enum
 from fractions import Fraction
-from pathlib import PurePosixPath
-from typing import NamedTuple
-from uuid import UUID
 
 import pytest
 from hypothesis import given
@@ -22,49 +17,7 @@ from hypothesis import strategies as st
 
 from mapreduce.engine.shuffle.ordering import PLAIN
 from mapreduce.values.portable_hash import order, partition_of, portable_hash
-
-
-class Colour(Enum):
-    RED = "r"
-    BLUE = "b"
-
-
-@dataclass(frozen=True)
-class Place:
-    name: str
-    floor: int = 0
-    note: str = field(default="", compare=False)
-
-
-class Version(NamedTuple):
-    major: int
-    minor: int
-
-
-class Name:
-    """A key as people write them by hand."""
-
-    def __init__(self, text: str) -> None:
-        self.text = text
-        self.parts = text.split()
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Name) and self.text == other.text
-
-    def __hash__(self) -> int:
-        return hash(self.text)
-
-    def __lt__(self, other: "Name") -> bool:
-        return self.text < other.text
-
-
-IN_ROME = timezone(timedelta(hours=1))
-EVERY_KIND = [
-    "wal", b"wal", 1, 1.5, None, ("a", 1), frozenset(["x", "y", "z"]), Decimal("0.1"),
-    Fraction(1, 3), 2j, date(2020, 2, 29), datetime(2020, 2, 29, 12), time(12), timedelta(days=2),
-    datetime(2020, 2, 29, 12, tzinfo=IN_ROME), UUID(int=7), Colour.RED, Place("hall", 2),
-    Version(3, 11), Name("ann lee"), Colour, (Colour.BLUE, Place("attic")), PurePosixPath("/a/b"),
-]  # fmt: skip
+from tests.mapreduce.values.sample_keys import EVERY_KIND, IN_ROME, Colour, Name, Place, Version
 
 plain_keys = (
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text() | st.binary()
@@ -116,7 +69,7 @@ def test_keys_that_are_equal_go_to_one_partition(equal: tuple[object, ...]) -> N
 @pytest.mark.slow
 def test_the_hash_does_not_depend_on_the_process() -> None:
     code = (
-        "from tests.mapreduce.values.test_portable_hash import EVERY_KIND\n"
+        "from tests.mapreduce.values.sample_keys import EVERY_KIND\n"
         "from mapreduce.values.portable_hash import portable_hash\n"
         "print([portable_hash(key) for key in EVERY_KIND])"
     )

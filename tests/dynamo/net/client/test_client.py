@@ -31,21 +31,11 @@ from dynamo.protocol.messages import Get
 from dynamo.store import Written
 from dynamo.values.ring import ACCEPTED
 from dynamo.values.versions import NOTHING_SEEN
-from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill
 from tests.waiting import DEADLINE_S, wait_until
-
-
-def kill(config: ClusterConfig, *names: str, with_signal: int = signal.SIGKILL) -> None:
-    """Send a signal to nodes, and for SIGKILL wait until they have ended."""
-    processes = ClusterProcesses(config)
-    found = [processes.process(s) for s in servers(config) if s.name in names]
-    for process in found:
-        assert process is not None
-        os.kill(process.pid, with_signal)
-        if with_signal == signal.SIGKILL:
-            wait_until(lambda process=process: not process.alive, f"end of {process}")
 
 
 def test_what_is_put_can_be_read_by_another_client(client: Client, cluster: ClusterConfig) -> None:

@@ -13,8 +13,8 @@ from dynamo.net.client import Client
 from dynamo.net.transport import link
 from dynamo.store import Written
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow

@@ -1,12 +1,9 @@
 """A program that does not close its clients exits normally."""
 
-import subprocess
-import sys
-
 import pytest
 
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S
+from tests.dynamo.net.client.programs import run
 
 BUSY_CLIENTS = """
 import sys
@@ -32,12 +29,6 @@ if os.fork():
     print(os.wait()[1], hub.call(lambda: "still open"))
 """
 CLOSED = "this client is closed: make a new one\n"
-
-
-def run(program, *arguments):
-    command = [sys.executable, "-Wignore::DeprecationWarning", "-c", program, *map(str, arguments)]
-    ran = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
-    return ran.returncode, ran.stdout, ran.stderr
 
 
 @pytest.mark.slow

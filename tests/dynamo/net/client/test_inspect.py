@@ -9,21 +9,18 @@ from typing import Any
 from xml.etree import ElementTree
 
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import Result
 
-from dynamo.cli.dynamo import main
 from dynamo.config import ClusterConfig
-from dynamo.disk.contract import Write, copy_key
-from dynamo.disk.engines import default_engine, disk_class
-from dynamo.errors import CorruptData, NodeFailed, Unreachable
+from dynamo.errors import CorruptData, Unreachable
 from dynamo.net.client import Client, inspect
 from dynamo.protocol.messages import GetRingReply
 from dynamo.values.ring import Ring, claim
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, update
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import call, damage, end, kill
 from tests.dynamo.protocol.records import store_copies
 from tests.waiting import FOREVER_S, wait_until
 
@@ -33,11 +30,6 @@ Call = Callable[..., Result]
 @pytest.fixture
 def dynamo(cluster: ClusterConfig) -> Call:
     return lambda *arguments: call(cluster, *arguments)
-
-
-def call(config: ClusterConfig, *arguments: str) -> Result:
-    """What the command `dynamo` does on this cluster."""
-    return CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
 
 
 def explained(config: ClusterConfig, key: str) -> dict[str, Any]:
@@ -223,41 +215,6 @@ def test_a_damaged_copy_and_a_silent_replica_are_told_apart(own_cluster: Cluster
     ring = call(own_cluster, "ring")
     assert ring.exit_code == 0
     assert f"warning: {silent} does not answer" in ring.stderr
-
-
-def end(config: ClusterConfig, name: str) -> None:
-    """Kill a node, and wait until the system has taken its port and its disk's lock from it: that
-    can be a moment after the process has ended, while its threads are cleaned up."""
-    kill(config, name)
-    node = config.node(name)
-    wait_until(lambda: _refuses(node.address), f"{node.address} to be free")
-    wait_until(lambda: _opens(node.data), f"the lock of {node.data}")
-
-
-def _refuses(address: str) -> bool:
-    answer = inspect.rings([address], timeout_s=0.2)[address]
-    return "nothing listens" in str(answer)
-
-
-def _opens(folder: Path) -> bool:
-    try:
-        disk_class(default_engine())(folder).close()
-    except NodeFailed:
-        return False
-    return True
-
-
-def damage(config: ClusterConfig, name: str, key: str) -> None:
-    """Flip a bit of the copy that a stopped node keeps of `key`."""
-    node = config.node(name)
-    disk = disk_class(default_engine())(node.data)
-    where = copy_key(
-        Ring(claim(sorted(config.node_addresses), 64, config.replicas)).partition_of(key), key
-    )
-    stored = disk.get(where)
-    assert stored is not None
-    disk.commit([Write(where, stored[:-1] + bytes([stored[-1] ^ 1]))], sync=True)
-    disk.close()
 
 
 # dynamo ring -------------------------------------------------------------------------------------

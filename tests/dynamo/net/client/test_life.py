@@ -20,7 +20,7 @@ from dynamo.files.streams import FileWriter
 from dynamo.net.transport import hub
 from mapreduce.cluster.launch.ports import free_ports
 from tests import lengths
-from tests.dynamo.net.client.test_exit import run
+from tests.dynamo.net.client.programs import run
 from tests.dynamo.net.conftest import addresses
 from tests.waiting import DEADLINE_S, wait_until
 

@@ -17,8 +17,8 @@ from dynamo.net.client.calls import Operation
 from dynamo.net.transport import link
 from dynamo.protocol.messages import ErrorReason, ErrorReply, Item, Overtaker, Put, PutReply
 from dynamo.values.contexts import clock_time, newest_blind
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill
 from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 

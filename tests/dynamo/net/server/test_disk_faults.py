@@ -19,8 +19,8 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import MIB, write
-from tests.dynamo.net.client.test_inspect import call
-from tests.dynamo.net.server.test_full_disk import Volume, mounted, up
+from tests.dynamo.net.nodes import call, up
+from tests.volumes import Volume, mounted
 from tests.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow

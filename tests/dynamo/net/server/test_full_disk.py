@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -16,49 +15,12 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.store.growing import Growing
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill, up
+from tests.volumes import Volume, mounted
 from tests.waiting import DEADLINE_S, wait_until
 
 MIB = 1 << 20
-
-
-class Volume:
-    """A small file system of its own at `folder`."""
-
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(parents=True)
-        self.folder = folder
-        self.mount()
-
-    def mount(self) -> None:
-        self.run("mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", str(self.folder))
-
-    def unmount(self) -> None:
-        """The kernel may hold it for a moment after the last process that used it has ended."""
-        wait_until(self._unmounted, f"the unmounting of {self.folder}")
-
-    def _unmounted(self) -> bool:
-        return subprocess.run(["umount", str(self.folder)], capture_output=True).returncode == 0
-
-    def fill(self, but_bytes: int) -> None:
-        """Take all room but so much."""
-        room = os.statvfs(self.folder)
-        with self._ballast.open("ab") as file:
-            if taken_bytes := room.f_bavail * room.f_frsize - but_bytes:
-                os.posix_fallocate(file.fileno(), file.tell(), taken_bytes)
-
-    def make_room(self) -> None:
-        self._ballast.unlink()
-
-    @property
-    def _ballast(self) -> Path:
-        return self.folder / "ballast"
-
-    def run(self, *command: str) -> None:
-        done = subprocess.run(command, capture_output=True, text=True)
-        if done.returncode:
-            raise PermissionError(done.stderr.strip())
 
 
 class Ext4Volume(Volume):
@@ -83,17 +45,6 @@ class Ext4Volume(Volume):
         self.run("mount", "-o", "remount,abort", str(self.folder))
 
 
-def mounted(kind: type[Volume], folder: Path) -> Iterator[Volume]:
-    try:
-        volume = kind(folder)
-    except (PermissionError, FileNotFoundError) as error:
-        pytest.skip(f"no file system can be mounted here: {error}")
-    try:
-        yield volume
-    finally:
-        volume.unmount()
-
-
 @pytest.fixture
 def volume(tmp_path: Path) -> Iterator[Volume]:
     """Where the disk of node n2 is."""
@@ -103,10 +54,6 @@ def volume(tmp_path: Path) -> Iterator[Volume]:
 @pytest.fixture
 def ext4_volume(tmp_path: Path) -> Iterator[Volume]:
     yield from mounted(Ext4Volume, tmp_path / "var" / "n2")
-
-
-def up(config: ClusterConfig) -> None:
-    ClusterProcesses(config).up(say=lambda line: None)
 
 
 @pytest.fixture

@@ -9,8 +9,8 @@ from dynamo.cli.dynamo import main
 from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill
 from tests.waiting import DEADLINE_S, wait_until
 
 

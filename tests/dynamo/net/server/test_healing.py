@@ -11,8 +11,8 @@ from dynamo.values.versions import Siblings
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.dynamo.disk.engines import engine_named
-from tests.dynamo.net.client.test_inspect import call, damage, end
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import call, damage, end
 from tests.waiting import wait_until
 
 

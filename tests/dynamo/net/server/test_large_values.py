@@ -12,8 +12,8 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.dynamo.disk.records import in_files, unsynced, value_files
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.slow

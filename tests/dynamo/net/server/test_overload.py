@@ -15,8 +15,8 @@ from dynamo.net.client import Client, router
 from dynamo.net.transport import link
 from dynamo.store import Written
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses, running
+from tests.dynamo.net.nodes import kill
 from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 MIB = 1 << 20

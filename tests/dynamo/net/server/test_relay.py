@@ -19,8 +19,8 @@ from dynamo.net.transport.probe import ask
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import ErrorReply, GetCluster
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses
+from tests.dynamo.net.nodes import kill
 from tests.dynamo.store_battery import StoreBattery
 from tests.waiting import DEADLINE_S, wait_until
 

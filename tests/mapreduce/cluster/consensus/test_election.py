@@ -7,7 +7,7 @@ import pytest
 from dynamo.errors import NodeFailed
 from mapreduce.cluster.consensus.election import Election, Undecided
 from mapreduce.errors import TermOver
-from tests.dynamo.net.server.test_full_disk import Volume, mounted
+from tests.volumes import Volume, mounted
 from tests.waiting import wait_until
 
 

@@ -22,9 +22,10 @@ from mapreduce.cluster.master.dispatcher import Dispatcher
 from mapreduce.cluster.master.leadership import Term
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.outputs.store import StoreOutput
-from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.features.outcomes import FullResult, Outcome
+from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, yield_until
 
 SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
@@ -143,3 +144,22 @@ def output(store: MemoryStore, path: str = "/out/wc") -> dict[str, bytes]:
 
 def parts(store: MemoryStore) -> list[bytes]:
     return [text for name, text in output(store).items() if not name.endswith("_SUCCESS")]
+
+
+def begin(masters: Succession, worker: TaskServer, **fields: object) -> tuple[Term, ReportReply]:
+    """A first master runs the job over two inputs, and the worker gets orders."""
+    term = masters.lead()
+    fields = {"reducers": 0, "split_bytes": 6, **fields}
+    term.requests.new_job(job_spec(**fields), SOURCE)
+    worker.report(term)
+    term.requests.run_job("wc")
+    return term, worker.report(term)
+
+
+def kept(term: Term, worker: TaskServer) -> None:
+    """Wait until all that the worker has told is in the journal."""
+    yield_until(lambda: worker.report(term).journaled == worker.number, "the journal")
+
+
+def state(term: Term) -> JobState:
+    return term.requests.record("wc").state

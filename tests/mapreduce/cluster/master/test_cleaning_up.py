@@ -9,8 +9,8 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs import piece_deletion
-from tests.dynamo.net.client.test_client import kill
 from tests.dynamo.net.conftest import addresses, running
+from tests.dynamo.net.nodes import kill
 from tests.waiting import DEADLINE_S, wait_until
 
 

@@ -21,18 +21,18 @@ from mapreduce.features.report.key_inputs import rewrite_warnings
 from mapreduce.features.report.record import as_status
 from mapreduce.runners import bars
 from mapreduce.runners.cluster import notebook
-from tests.mapreduce.cluster.master.stored.test_takeover import begin, state
+from tests.mapreduce.cluster.master.keys_output import OUTPUT, part_of, written
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Gated,
     TaskServer,
+    begin,
+    state,
     succession,
     with_texts,
 )
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until
-
-OUTPUT = "keys:n:"
 
 
 @pytest.fixture
@@ -43,16 +43,6 @@ def store(monkeypatch):
     store = with_texts(Gated())
     yield store
     store.open()
-
-
-def part_of(store, run, *batches):
-    encoder = keys.encoder(OUTPUT)
-    blocks = [(encoder.add(batch), len(batch)) for batch in batches]
-    return keys.KeysOutput(store, OUTPUT, run).write("part-00000", "", blocks)
-
-
-def written(store):
-    return {key: store.get(key).values for key in store.list("n:")}
 
 
 @pytest.mark.parametrize("leaders", [1, 2])

@@ -5,6 +5,12 @@ import pytest
 from dynamo.errors import Unreachable
 from dynamo.store import MemoryStore
 from mapreduce.engine.scheduling.events import JobState
+from tests.mapreduce.cluster.master.dying_masters import (
+    SPEC,
+    cut,
+    die_after_last_decisions,
+    has_closed,
+)
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     TaskServer,
@@ -13,12 +19,6 @@ from tests.mapreduce.cluster.master.succession import (
     parts,
     succession,
     with_texts,
-)
-from tests.mapreduce.cluster.master.test_cut_short import (
-    SPEC,
-    cut,
-    die_after_last_decisions,
-    has_closed,
 )
 from tests.waiting import yield_until
 

@@ -3,17 +3,22 @@
 import pytest
 from msgspec.structs import replace
 
+from dynamo.store import MemoryStore
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.outcomes import FullResult, Outcome
-from tests.mapreduce.cluster.master.succession import SOURCE, TaskServer, output
-from tests.mapreduce.cluster.master.test_cut_short import (
+from tests.mapreduce.cluster.master.dying_masters import (
     SPEC,
     cut,
     die_after_last_decisions,
     has_closed,
 )
-from tests.mapreduce.cluster.master.test_last_good_output import masters  # noqa: F401
+from tests.mapreduce.cluster.master.succession import (
+    SOURCE,
+    TaskServer,
+    output,
+    succession,
+)
 from tests.waiting import yield_until
 
 OF_FILES = replace(SPEC, output_format="files", overwrite=True)
@@ -35,7 +40,16 @@ def work(term, store, worker, contents, stop=lambda: False):
     return term.requests.record("wc")
 
 
-def interrupted_commits(masters, old, last_decisions):  # noqa: F811
+@pytest.fixture
+def masters(tmp_path, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
+    monkeypatch.setattr("mapreduce.cluster.master.stored.runs.COMMIT_TRIES", 1)
+    monkeypatch.setattr("mapreduce.engine.runs.cleanup.CLEANUP_RETRY_S", 0)
+    with succession(MemoryStore(), tmp_path) as masters:
+        yield masters
+
+
+def interrupted_commits(masters, old, last_decisions):
     """Yield the final record and the store, for each write at which a master can lose the store.
 
     `last_decisions` maps the number of that write to the decisions that the master still makes.
@@ -71,7 +85,7 @@ def check_files(store, expected):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
-def test_the_next_leader_has_all_files_of_one_run(masters, old):  # noqa: F811
+def test_the_next_leader_has_all_files_of_one_run(masters, old):
     states = set()
     for record, store in interrupted_commits(
         masters, old, lambda n: () if n % 2 else ("retract:",)
@@ -84,7 +98,7 @@ def test_the_next_leader_has_all_files_of_one_run(masters, old):  # noqa: F811
 
 @pytest.mark.slow
 @pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
-def test_error_describes_the_folder_if_an_outage_outlasts_the_retraction(masters, old):  # noqa: F811
+def test_error_describes_the_folder_if_an_outage_outlasts_the_retraction(masters, old):
     states = set()
     for record, store in interrupted_commits(masters, old, lambda _: ("retract:", "concluded:")):
         states.add(record.state)

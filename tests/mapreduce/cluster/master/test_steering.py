@@ -7,7 +7,7 @@ from mapreduce.cluster.history import PastTask
 from mapreduce.engine.plan import store_keys
 from mapreduce.errors import JobError
 from tests.mapreduce.cluster.serving import Cluster
-from tests.mapreduce.cluster.test_cluster import (
+from tests.mapreduce.cluster.wordcount import (
     WORDCOUNT,
     ended,
     expected,

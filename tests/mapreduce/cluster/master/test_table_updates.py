@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from dynamo.store import MemoryStore
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError, OutputExists, TermOver
+from tests.mapreduce.cluster.master.dying_masters import SPEC, Mortal
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Gated,
@@ -18,7 +19,6 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.mapreduce.cluster.master.test_cut_short import SPEC, Mortal
 from tests.waiting import yield_until
 
 pytestmark = pytest.mark.slow

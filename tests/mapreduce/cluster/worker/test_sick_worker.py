@@ -23,7 +23,7 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.cluster.serving import OneNode
-from tests.mapreduce.cluster.worker.test_worker import SOURCE, TEXT, Played, served, working
+from tests.mapreduce.cluster.worker.scripted_master import SOURCE, TEXT, Played, served, working
 from tests.mapreduce.engine.scheduling.helpers import map_attempt
 from tests.mapreduce.specs import job_spec
 from tests.waiting import yield_until

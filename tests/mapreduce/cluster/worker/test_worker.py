@@ -1,15 +1,11 @@
 """A real worker, and masters whose messages go astray: played in this process."""
 
-import functools
 import io
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import gevent
 import pytest
-import zerorpc
 
 from dynamo import files
 from dynamo.config import MasterConfig
@@ -19,73 +15,14 @@ from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.server import CALL_LIMIT_BYTES
 from mapreduce.cluster.messages import ReportReply
-from mapreduce.cluster.worker.server import TaskServer
 from mapreduce.engine.plan import specs
 from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.features.outcomes import Outcome
-from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.cluster.serving import OneNode
+from tests.mapreduce.cluster.worker.scripted_master import SOURCE, TEXT, Played, served, working
 from tests.mapreduce.specs import job_spec
 from tests.waiting import DEADLINE_S, FOREVER_S, yield_until
-
-SOURCE = b"""
-from mapreduce import Mapper, Reducer
-
-class MyMapper(Mapper):
-    def map(self, key, value):
-        self.context.count("lines")
-        for word in value.split():
-            yield word, 1
-
-class MyReducer(Reducer):
-    def reduce(self, key, values):
-        yield key, sum(values)
-"""
-TEXT = "to be or not to be\n"
-
-
-@contextmanager
-def served(service: object, address: str = "") -> Iterator[str]:
-    """The address at which `service` answers."""
-    server = zerorpc.Server(service, heartbeat=None)
-    address = address or f"127.0.0.1:{free_ports(1)[0]}"
-    server.bind(f"tcp://{address}")
-    answering = gevent.spawn(server.run)
-    try:
-        yield address
-    finally:
-        answering.kill()
-        server.close()
-
-
-@contextmanager
-def working(folder: Path, *masters: str) -> Iterator[TaskServer]:
-    worker = TaskServer(
-        "w1", "folder", 2, masters, functools.partial(FolderStore, folder), lambda: None
-    )
-    running = gevent.spawn(worker.run)
-    try:
-        yield worker
-    finally:
-        worker.stop()
-        running.join()
-
-
-class Played:
-    """A master that gives the same orders for each report, or none that count."""
-
-    def __init__(self, orders: ReportReply) -> None:
-        self.orders = orders
-        self.leads = True
-        self.heard: list[messages.Report] = []
-
-    def report(self, data: bytes) -> bytes:
-        self.heard.append(messages.decode_report(data))
-        gevent.sleep(0.01)
-        if not self.leads:
-            raise DynamoError("another leads")
-        return messages.encode(self.orders)
 
 
 @pytest.mark.slow

@@ -74,3 +74,17 @@ def encoded(name: str, pairs: Sequence[Any]) -> bytes:
 def decoded(name: str, content: bytes) -> list[Pair]:
     """What a run's result gives of such a file."""
     return list(formats.decode_output(name, [content], "part-00000"))
+
+
+def tables(
+    name: str, content: bytes, cuts: Sequence[int] = (), block_sizes: Sequence[int] = (1 << 20,)
+) -> list[formats.TableBatch]:
+    """All tables of the slices cut at `cuts`."""
+    borders = [0, *sorted({cut for cut in cuts if 0 < cut < len(content)}), len(content)]
+    read_tables = formats.table_reader(formats.reading(name))
+    reader = BytesReader(content, block_sizes)
+    return [
+        batch
+        for start, stop in itertools.pairwise(borders)
+        for batch in read_tables(Slice("file", start, stop, starts_record=start == 0), reader)
+    ]

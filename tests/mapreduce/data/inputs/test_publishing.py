@@ -13,8 +13,8 @@ from mapreduce.cluster.records import describe_output
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, local_files, publishing, url_listing
 from mapreduce.errors import InputMissing, JobError
+from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
 from tests.mapreduce.data.outputs.places import QUICK_KINDS, StorePlace, place_of
-from tests.mapreduce.data.outputs.test_replace import SUMMARY, is_cut, written
 
 OLD = {"part-00000": b"old\n", "part-00001": b"old\n", "part-00002": b"old\n"}
 NEW = {"part-00000": b"newer\n", "part-00001": b"newer\n"}

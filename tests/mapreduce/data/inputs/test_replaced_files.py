@@ -8,8 +8,8 @@ from dynamo import files
 from mapreduce.data import inputs
 from mapreduce.data.inputs import replaced_files
 from mapreduce.errors import InputChanged
+from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
 from tests.mapreduce.data.outputs.places import StorePlace
-from tests.mapreduce.data.outputs.test_replace import SUMMARY, is_cut, written
 
 
 def planned():

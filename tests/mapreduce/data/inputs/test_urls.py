@@ -16,16 +16,12 @@ from fsspec.registry import _registry
 
 from dynamo.store import MemoryStore
 from mapreduce.data import inputs
-from mapreduce.data.inputs import InputSpec
 from mapreduce.data.locations import is_url
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce import s3
 from tests.mapreduce.data.inputs.places import WithoutRanges, WithRanges, served
+from tests.mapreduce.data.inputs.url_reading import content, plan
 from tests.waiting import stall
-
-
-def plan(url: str, split_bytes: int = 1 << 20) -> list[inputs.Split]:
-    return inputs.plan("local", [InputSpec(url)], MemoryStore(), split_bytes=split_bytes)
 
 
 @pytest.mark.parametrize(
@@ -133,14 +129,6 @@ def test_a_query_does_not_hide_the_codec_nor_is_it_a_glob(tmp_path: Path) -> Non
     with served(WithRanges, tmp_path) as address:
         splits = plan(f"{address}/a.gz?version=2", split_bytes=10)
     assert [part.stop for split in splits for part in split.slices] == [1002]
-
-
-def content(url: str) -> bytes:
-    """What a job reads of a file."""
-    [split] = plan(url)
-    reader = inputs.open_reader(MemoryStore())
-    reader.prepare(split.slices)
-    return b"".join(b"".join(reader.read(part, 0, part.stop)) for part in split.slices)
 
 
 @pytest.mark.parametrize("name", ["a.txt.gz", "a.txt"])

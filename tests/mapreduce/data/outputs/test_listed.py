@@ -8,8 +8,8 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from mapreduce.data.inputs.store import StoreSource
 from mapreduce.data.outputs import listed
+from tests.mapreduce.data.outputs.commits import SUMMARY, written
 from tests.mapreduce.data.outputs.places import StorePlace, place_of
-from tests.mapreduce.data.outputs.test_replace import SUMMARY, written
 
 OLD = {"a/b.png": b"old", "c": b"old", "same": b"old"}
 NEW = {"a": b"new", "c/_d.png": b"new", "same": b"new"}

@@ -12,6 +12,7 @@ from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
 from tests import lengths
 from tests.dynamo.file_systems import collected
+from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
 from tests.mapreduce.data.outputs.places import (
     KINDS,
     QUICK_KINDS,
@@ -23,11 +24,6 @@ from tests.mapreduce.data.outputs.places import (
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
 NEW = {"part-00000": b"n" * 2 * SMALL_BYTES, "part-00001": b"new"}
 EXPECTED = {"": NEW, "merged": {"merged": b"".join(NEW.values())}}
-SUMMARY = {"job": "wc"}
-
-
-def written(place, contents):
-    return [place.output.write(name, "a", [(data, 1)]) for name, data in contents.items()]
 
 
 def prepared(place):
@@ -40,17 +36,6 @@ def complete(place):
     visible = place.visible()
     assert visible.pop("_SUCCESS")
     return visible
-
-
-def is_cut(place, number, forever, method, *arguments):
-    """Call a method of the output, whose write `number` fails. False if it makes fewer."""
-    faults = place.faulty(number, forever=forever)
-    try:
-        getattr(place.output, method)(*arguments)
-    except (OSError, DynamoError):
-        assert faults.seen
-    place.healed()
-    return faults.seen
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from mapreduce.data.outputs import turns
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError
 from tests.mapreduce.data.outputs.places import place_of
-from tests.mapreduce.data.outputs.test_updates import (
+from tests.mapreduce.data.outputs.table_updates import (
     LATER,
     OLD,
     folder_for,

@@ -15,7 +15,7 @@ from mapreduce.data.inputs import url as url_source
 from mapreduce.data.remote import web
 from mapreduce.errors import InputMissing, JobError
 from tests.mapreduce.data.inputs.places import WithoutRanges, WithRanges, WrongHead, served
-from tests.mapreduce.data.inputs.test_urls import content, plan
+from tests.mapreduce.data.inputs.url_reading import content, plan
 
 LINES = [f"line {number:04}" for number in range(500)]
 TEXT = "".join(f"{line}\n" for line in LINES).encode()

@@ -9,7 +9,7 @@ from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter, summarise
-from tests.mapreduce.engine.runs.test_lifecycle import ONE_TASK
+from tests.mapreduce.engine.runs.layouts import ONE_TASK
 from tests.mapreduce.specs import job_spec
 
 

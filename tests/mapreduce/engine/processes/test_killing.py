@@ -10,12 +10,11 @@ from pathlib import Path
 import pytest
 
 from tests.mapreduce.bench import Bench, alive
+from tests.mapreduce.engine.processes.escaping_tasks import IGNORE, forks_from_daemon_to_daemon
 from tests.waiting import wait_until
 
 linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc and subreapers")
 
-IGNORE = "for number in set(signal.Signals) - {signal.SIGKILL, signal.SIGSTOP}:\n"
-IGNORE += "    signal.signal(number, signal.SIG_IGN)\n"
 
 DAEMON = """
 if os.fork() == 0:
@@ -46,29 +45,6 @@ def forks(bench: Bench) -> str:
 def becomes_a_daemon(bench: Bench) -> str:
     then = f"{bench.tell('pid', 'os.getpid()')}; time.sleep(600)"
     return DAEMON.format(then=then) + "time.sleep(600)"
-
-
-def forks_from_daemon_to_daemon(bench: Bench) -> str:
-    """Each ends at once and leaves another one behind, in a session of its own."""
-    path = bench.folder / "pid"
-    return f"""
-import fcntl
-lock = open({str(bench.folder / "lock")!r}, 'w')
-fcntl.flock(lock, fcntl.LOCK_EX)
-def run(count):
-    while os.fork():
-        os._exit(0)
-    os.setsid()
-    if count == 50:
-        open({str(path)!r}, 'w').write(str(os.getpid()) + '\\n')
-    time.sleep(0.001)
-    if count < 200:
-        run(count + 1)
-    time.sleep(600)
-if os.fork() == 0:
-    run(0)
-time.sleep(600)
-"""
 
 
 @pytest.mark.slow

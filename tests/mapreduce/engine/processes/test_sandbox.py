@@ -17,7 +17,7 @@ from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.errors import SandboxFailed
 from tests.leaks import child_processes
 from tests.mapreduce.bench import Bench, alive
-from tests.mapreduce.engine.processes.test_killing import IGNORE, forks_from_daemon_to_daemon
+from tests.mapreduce.engine.processes.escaping_tasks import IGNORE, forks_from_daemon_to_daemon
 from tests.mapreduce.sandboxes import box, needs_bwrap
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S, wait_until

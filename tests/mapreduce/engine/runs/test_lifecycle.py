@@ -1,18 +1,15 @@
 """The life of a run, as lists of actions. `tests/simulation/test_cut_runs.py` adds the faults."""
 
-from mapreduce.data.inputs import Split
 from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.runs import cleanup, journal_entries, lifecycle, tracker
 from mapreduce.engine.runs.run import End, Run
-from mapreduce.engine.runs.subjob import Layout
 from mapreduce.engine.runs.tracker import RunEvent, Tracker
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, TaskId
 from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.features.outcomes import FullResult
+from tests.mapreduce.engine.runs.layouts import ONE_TASK
 from tests.mapreduce.specs import job_spec
-
-ONE_TASK = Layout([Split(())])
 
 
 def transcript(steps: int, **errors: Exception) -> tuple[list[str], Run]:

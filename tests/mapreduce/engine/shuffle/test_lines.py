@@ -26,52 +26,15 @@ from mapreduce.engine.shuffle.lines.text import LineGroups, LinePairs, Lines, wh
 from mapreduce.engine.shuffle.pairs.collector import Collector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
-from mapreduce.engine.shuffle.pieces import Group, LineForm, Piece
+from mapreduce.engine.shuffle.pieces import LineForm
 from mapreduce.errors import BadPair, PieceLost, ScratchFailed
 from mapreduce.values.portable_hash import partition_of
+from tests.mapreduce.engine.shuffle.line_shuffle import TEXTS, Blocks, blocks, plain
 
-Pairs = list[tuple[bytes, bytes | None]]
 TABS = LineForm()
 
 
-def plain(text: bytes, separator: bytes = b"\t", count: int = 1) -> Pairs:
-    """The rule itself, line by line."""
-    lines = text.split(b"\n")
-    found: Pairs = []
-    for line in lines if lines[-1] else lines[:-1]:
-        parts = line.split(separator)
-        has_value = len(parts) > count
-        rest = separator.join(parts[count:]) if has_value else None
-        found.append((separator.join(parts[:count]), rest))
-    return found
-
-
-def blocks(text: bytes, seed: int) -> list[bytes]:
-    draw = random.Random(seed)
-    at, some = 0, []
-    while at < len(text):
-        size = draw.choice([1, 2, 5, 40])
-        some.append(text[at : at + size])
-        at += size
-    return some
-
-
 # Lines and pairs ---------------------------------------------------------------------------------
-
-TEXTS = {
-    "one value": b"to\t1\nbe\t1\n\t1\n",
-    "one value but for a line": b"to\t1\nbe\t1\nor\t11\n",
-    "a value that ends as another": b"to\t11\nbe\t1\n",
-    "a tab in a key's place": b"a\tb\t1\nc\n",
-    "as many tabs as lines": b"a\tb\tc\nd\ne\tf\n",
-    "no tabs": b"to\nbe\n\nor",
-    "tabs in values": b"a\t1\t2\nb\t\t\n",
-    "a value in every line": b"a\t1\nb\t2\nc\t\n",
-    "no last newline": b"a\t1\nb\t2",
-    "bytes that are no text": b"\xff\xfe\t\x80\n\x00\t\r\n",
-    "nothing": b"",
-    "one empty line": b"\n",
-}
 
 
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
@@ -93,46 +56,6 @@ def test_values_that_are_all_the_same_are_one_object() -> None:
 
 
 # Map and reduce ----------------------------------------------------------------------------------
-
-
-class Blocks:
-    """A place for blocks in memory."""
-
-    def __init__(self) -> None:
-        self.stored: dict[tuple[int, int, int, int], bytes] = {}
-
-    def collect(
-        self,
-        map_index: int,
-        partitions: int,
-        text: bytes,
-        how: type,
-        partition: Any = None,
-        **options: Any,
-    ) -> tuple[Piece, ...]:
-        """What a map task makes of lines that come in blocks of 40 bytes and so."""
-        pairs = LinePairs(whole_lines(blocks(text, map_index)))
-
-        def put(partition: int, run: int, block: int, data: bytes) -> None:
-            self.stored[map_index, partition, run, block] = data
-
-        into = PieceWriter(map_index, 1, put), Partitioning(partitions, partition)
-        if how is Collector:
-            collector = Collector(*into, **options)
-            collector.collect(pairs)
-            return collector.finish()
-        scratch = Path(tempfile.gettempdir())
-        with closing(LineCollector(*into, form=pairs.form, scratch=scratch, **options)) as sorting:
-            sorting.collect(pairs)
-            return sorting.finish()
-
-    def fetch(self, wanted: Sequence[tuple[Piece, int]]) -> list[bytes | None]:
-        return [self.stored.get((p.map_index, p.partition, p.run, block)) for p, block in wanted]
-
-    def grouped(self, pieces: Sequence[Piece], partition: int = 0) -> Iterator[Group]:
-        some = [piece for piece in pieces if piece.partition == partition]
-        random.Random(1).shuffle(some)
-        return shuffle.grouped(some, self.fetch, scratch=Path(tempfile.gettempdir()))
 
 
 def expected(texts: Sequence[bytes], partitions: int) -> list[list[Any]]:

@@ -9,14 +9,14 @@ from mapreduce.engine import shuffle
 from mapreduce.engine.shuffle.gathering import group_by_map
 from mapreduce.engine.shuffle.lines.collector import LineCollector
 from mapreduce.engine.shuffle.progress import ReduceProgress
-from tests.mapreduce.engine.shuffle import test_lines, test_shuffle
+from tests.mapreduce.engine.shuffle import line_shuffle, pair_shuffle
 
 RECORDS = 1000
 
 
 def stored(pairs: list[Any]) -> dict[str, Any]:
     """The arguments of a reduce over the pairs of two equal map tasks."""
-    blocks = test_shuffle.Blocks()
+    blocks = pair_shuffle.Blocks()
     pieces = [piece for index in (0, 1) for piece in blocks.collect(index, 1, pairs)]
     return {"pieces": pieces, "fetch": blocks.fetch}
 
@@ -65,7 +65,7 @@ def test_by_map_each_task_is_its_share(tmp_path: Path) -> None:
 
 
 def test_lines_count_too(tmp_path: Path) -> None:
-    blocks = test_lines.Blocks()
+    blocks = line_shuffle.Blocks()
     text = b"".join(b"%d\tvalue\n" % number for number in range(RECORDS))
     pieces = blocks.collect(0, 1, text, LineCollector)
     progress = ReduceProgress(RECORDS)

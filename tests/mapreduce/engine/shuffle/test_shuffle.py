@@ -5,7 +5,7 @@ import operator
 import random
 import tempfile
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 from weakref import WeakSet
@@ -29,39 +29,9 @@ from mapreduce.engine.shuffle.pieces import Fetch, Group, Piece
 from mapreduce.errors import BadRecord, PieceLost
 from mapreduce.values.portable_hash import partition_of
 from tests import lengths
+from tests.mapreduce.engine.shuffle.pair_shuffle import Blocks
 
 NOWHERE = PieceWriter(0, 1, lambda *_: None)
-
-
-class Blocks:
-    """A place for blocks in memory."""
-
-    def __init__(self) -> None:
-        self.stored: dict[tuple[int, int, int, int, int], bytes] = {}
-        self.fetches = 0
-
-    def collect(
-        self,
-        map_index: int,
-        partitions: int,
-        pairs: Iterable[Pair],
-        partition: Any = None,
-        **options: Any,
-    ) -> tuple[Piece, ...]:
-        def put(partition: int, run: int, block: int, data: bytes) -> None:
-            self.stored[map_index, 1, partition, run, block] = data
-
-        into = PieceWriter(map_index, 1, put), Partitioning(partitions, partition)
-        collector = Collector(*into, **options)
-        collector.collect(pairs)
-        return collector.finish()
-
-    def fetch(self, wanted: Sequence[tuple[Piece, int]]) -> list[bytes | None]:
-        self.fetches += 1
-        return [
-            self.stored.get((p.map_index, p.attempt, p.partition, p.run, block))
-            for p, block in wanted
-        ]
 
 
 def shuffled(

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset
-from tests.mapreduce.features.reuse.test_same_as_fresh import NAMED, Runs
+from tests.mapreduce.features.reuse.compared_runs import NAMED, Runs
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import lengths
-from tests.integration.test_package import PYTHONS, run
+from tests.environments import PYTHONS, run
 from tests.mapreduce.features.reuse.mutation import LIBRARIES, mutants
 from tests.paths import ROOT
 

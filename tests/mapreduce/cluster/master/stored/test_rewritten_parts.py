@@ -14,12 +14,14 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.executor import handlers
 from mapreduce.features.outcomes import FullResult, Outcome
-from tests.mapreduce.cluster.master.stored.test_takeover import begin, kept, state
 from tests.mapreduce.cluster.master.succession import (
     Gated,
     TaskServer,
+    begin,
+    kept,
     output,
     parts,
+    state,
     succession,
     with_texts,
 )

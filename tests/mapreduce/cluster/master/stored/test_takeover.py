@@ -29,10 +29,13 @@ from tests.mapreduce.cluster.master.succession import (
     Gated,
     Succession,
     TaskServer,
+    begin,
     ended,
+    kept,
     output,
     part,
     parts,
+    state,
     succession,
     with_texts,
 )
@@ -63,25 +66,6 @@ def parts_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
 def masters(store, tmp_path) -> Iterator[Succession]:
     with succession(store, tmp_path) as masters:
         yield masters
-
-
-def begin(masters: Succession, worker: TaskServer, **fields: object) -> tuple[Term, ReportReply]:
-    """A first master runs the job over two inputs, and the worker gets orders."""
-    term = masters.lead()
-    fields = {"reducers": 0, "split_bytes": 6, **fields}
-    term.requests.new_job(job_spec(**fields), SOURCE)
-    worker.report(term)
-    term.requests.run_job("wc")
-    return term, worker.report(term)
-
-
-def kept(term: Term, worker: TaskServer) -> None:
-    """Wait until all that the worker has told is in the journal."""
-    yield_until(lambda: worker.report(term).journaled == worker.number, "the journal")
-
-
-def state(term: Term) -> JobState:
-    return term.requests.record("wc").state
 
 
 def test_what_was_finished_is_not_done_again_and_the_rest_is(masters, store):

@@ -10,8 +10,7 @@ from hypothesis import strategies as st
 
 from mapreduce.data.formats.arrow import json_tables
 from mapreduce.errors import BadRecord
-from tests.mapreduce.data.formats.arrow.test_tables import tables
-from tests.mapreduce.data.formats.reads import read
+from tests.mapreduce.data.formats.reads import read, tables
 
 NAMES = st.sampled_from(["a", "b", "é", "", "a\0", "\ud800"])
 NUMBERS = st.sampled_from([0, -1, 0.5, -0.0, 1e300, 2**53, 2**53 + 1, 2**63 - 1, 2**63, 2**64])

@@ -23,21 +23,7 @@ from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Slice
 from mapreduce.engine.shuffle.reservoir import Reservoir
 from mapreduce.errors import BadPair, BadRecord, JobError
-from tests.mapreduce.data.formats.reads import BytesReader, encoded, read
-
-
-def tables(
-    name: str, content: bytes, cuts: Sequence[int] = (), block_sizes: Sequence[int] = (1 << 20,)
-) -> list[formats.TableBatch]:
-    """All tables of the slices cut at `cuts`."""
-    borders = [0, *sorted({cut for cut in cuts if 0 < cut < len(content)}), len(content)]
-    read_tables = formats.table_reader(formats.reading(name))
-    reader = BytesReader(content, block_sizes)
-    return [
-        batch
-        for start, stop in itertools.pairwise(borders)
-        for batch in read_tables(Slice("file", start, stop, starts_record=start == 0), reader)
-    ]
+from tests.mapreduce.data.formats.reads import encoded, read, tables
 
 
 def read_or_same_error(

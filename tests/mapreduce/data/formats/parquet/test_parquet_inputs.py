@@ -12,7 +12,7 @@ from mapreduce import Job, Mapper
 from mapreduce.data import formats
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
-from tests.mapreduce.data.formats.parquet.test_parquet_values import file_of
+from tests.mapreduce.data.formats.parquet.sample_files import file_of
 from tests.mapreduce.data.formats.reads import BytesReader, read
 
 VISITS = pa.table(

@@ -15,26 +15,14 @@ from hypothesis import strategies as st
 
 from mapreduce.data.formats.parquet import reading, times, writing
 from mapreduce.errors import BadRecord
+from tests.mapreduce.data.formats.parquet.sample_files import counts, file_of
 from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
 BERLIN = ZoneInfo("Europe/Berlin")
 
 
-def file_of(*columns: Any, **options: Any) -> bytes:
-    sink = io.BytesIO()
-    names = [f"c{number}" for number in range(len(columns))]
-    pyarrow.parquet.write_table(pyarrow.table(list(columns), names), sink, **options)
-    return sink.getvalue()
-
-
 def values(content: bytes, options: str = "") -> list[Any]:
     return [row["c0"] for _, row in read("parquet" + options, content)]
-
-
-def counts(kind: str, *numbers: int | None) -> Any:
-    """Times by what Arrow counts."""
-    made = pyarrow.type_for_alias(kind)
-    return pyarrow.array(numbers, f"int{made.bit_width}").view(made)
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 
 from mapreduce.engine.usercode.executables import fields
-from tests.mapreduce.engine.shuffle.test_lines import TEXTS, plain
+from tests.mapreduce.engine.shuffle.line_shuffle import TEXTS, plain
 
 
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)

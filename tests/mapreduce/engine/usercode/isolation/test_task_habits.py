@@ -17,7 +17,7 @@ from mapreduce import Job, Mapper, Reducer, hadoop
 from mapreduce.errors import JobError
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
-from tests.mapreduce.engine.usercode.isolation.test_taskcode import tasks
+from tests.mapreduce.engine.usercode.isolation.task_runner import tasks
 
 pytestmark = pytest.mark.slow
 

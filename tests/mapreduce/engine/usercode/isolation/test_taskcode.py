@@ -1,8 +1,6 @@
 """Tasks that run one after the other in a process know nothing of each other."""
 
-import contextlib
 import sys
-from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -10,38 +8,13 @@ import msgpack
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.engine.plan.specs import SubjobSpec, Task
-from mapreduce.engine.scheduling.events import AttemptId, TaskId
-from mapreduce.engine.usercode.isolation import codestate, randomness
-from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce, TaskCode
+from mapreduce.engine.usercode.isolation import codestate
+from mapreduce.engine.usercode.isolation.taskcode import LoadedOnce
 from mapreduce.engine.usercode.shipping import loading
 from tests.mapreduce.bench import Bench
-from tests.mapreduce.specs import job_spec
+from tests.mapreduce.engine.usercode.isolation.task_runner import tasks
 from tests.mapreduce.task_specs import map_order
 from tests.waiting import DEADLINE_S
-
-Run = Callable[..., Any]
-
-
-@contextlib.contextmanager
-def tasks(source: str, is_running: bool = False, /, **params: str) -> Iterator[Run]:
-    """Gives what runs a task: it calls `task`, a function of the source file."""
-    spec = job_spec(mapper="task", params=params)
-    code = TaskCode(
-        spec, lambda: loading.load(spec, source.encode(), "taskcode"), is_running=is_running
-    )
-
-    def run(index: int = 0, attempt: int = 1) -> Any:
-        phase = SubjobSpec(name="job", spec=spec, run="taskcode")
-        order = Task(attempt=AttemptId(TaskId("job", "map", index), attempt))
-        with code.task(phase, order) as program:
-            [task] = program.mappers
-            assert task is not None
-            return task()
-
-    with randomness.kept(), contextlib.closing(code):
-        yield run
-
 
 # The code ----------------------------------------------------------------------------------------
 

@@ -5,7 +5,7 @@ import textwrap
 
 import pytest
 
-from tests.mapreduce.executor.test_templates import program
+from tests.mapreduce.executor.programs import program
 
 HEAD = """
 import abc, dataclasses, enum, functools, threading, typing

@@ -1,0 +1,34 @@
+"""Run functions of a job's source as consecutive tasks in this process."""
+
+import contextlib
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from mapreduce.engine.plan.specs import SubjobSpec, Task
+from mapreduce.engine.scheduling.events import AttemptId, TaskId
+from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.engine.usercode.isolation.taskcode import TaskCode
+from mapreduce.engine.usercode.shipping import loading
+from tests.mapreduce.specs import job_spec
+
+Run = Callable[..., Any]
+
+
+@contextlib.contextmanager
+def tasks(source: str, is_running: bool = False, /, **params: str) -> Iterator[Run]:
+    """Gives what runs a task: it calls `task`, a function of the source file."""
+    spec = job_spec(mapper="task", params=params)
+    code = TaskCode(
+        spec, lambda: loading.load(spec, source.encode(), "taskcode"), is_running=is_running
+    )
+
+    def run(index: int = 0, attempt: int = 1) -> Any:
+        phase = SubjobSpec(name="job", spec=spec, run="taskcode")
+        order = Task(attempt=AttemptId(TaskId("job", "map", index), attempt))
+        with code.task(phase, order) as program:
+            [task] = program.mappers
+            assert task is not None
+            return task()
+
+    with randomness.kept(), contextlib.closing(code):
+        yield run

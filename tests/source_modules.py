@@ -1,0 +1,17 @@
+"""Name groups of source modules, and check whether a module belongs to a group."""
+
+from collections.abc import Iterable
+
+
+def named(package: str, names: str) -> tuple[str, ...]:
+    return tuple(f"{package}.{name}" for name in names.split())
+
+
+ENGINE = (
+    *named("mapreduce", "old_names terminal durations errors values api data engine"),
+    *named("mapreduce.engine", "shuffle scheduling plan runs processes usercode tasks"),
+)
+
+
+def inside(module: str, layers: Iterable[str]) -> bool:
+    return any(module == layer or module.startswith(layer + ".") for layer in layers)
