@@ -9,7 +9,7 @@ SHORT :=
 TESTS :=
 EXAMPLES ?= $(if $(SHORT),25,20000)
 MINUTES ?= 60
-PROCESSES ?= $$($(BIN)/python -m tests.processes)
+PROCESSES ?= $$($(BIN)/python -m tests.support.processes)
 VENV := .venv
 BIN := $(VENV)/bin
 READY := $(VENV)/installed
@@ -87,14 +87,14 @@ QUICK := not slow and not faults and not systems and not long
 test: $(DEVELOPERS)  ## The quick tests, in about 3.5 minutes on two cores (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
-test-python: $(DEVELOPERS)  ## The shuffle's tests and the battery of jobs in one process, without the compiled core (SHORT=1)
+test-python: $(DEVELOPERS)  ## The shuffle's tests and the conformance tests in one process, without the compiled core (SHORT=1)
 	MAPREDUCE_CORE=python $(PYTEST) \
 		-m '$(if $(SHORT),$(QUICK),not faults and not systems and not long) and not core_only' \
 		tests/mapreduce/engine/shuffle \
 		tests/mapreduce/engine/usercode/test_calling.py \
-		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/battery \
-		--ignore tests/mapreduce/battery/test_spark.py --ignore tests/mapreduce/battery/test_parquet_reference.py \
-		--ignore tests/mapreduce/engine/shuffle/test_core.py
+		tests/mapreduce/runners/test_wrong_use.py tests/mapreduce/conformance \
+		--ignore tests/mapreduce/conformance/test_spark.py --ignore tests/mapreduce/conformance/test_parquet_reference.py \
+		--ignore tests/mapreduce/engine/shuffle/pairs/test_core.py
 
 # Never with CI's --strict-skips: a test may need a newer library.
 test-lowest: $(DEVELOPERS)  ## The quick tests with the lowest versions that pyproject.toml allows
@@ -108,7 +108,7 @@ NEWEST = python$(shell grep -o ':: 3\.[0-9]*' pyproject.toml | tail -n 1 | cut -
 IN_NEWEST = --no-print-directory VENV=build/newest PYTHON=$(NEWEST)
 test-newest:  ## The quick tests on the newest Python, without a compiler, with 16 pretended cores
 	CC=false $(MAKE) $(IN_NEWEST) install
-	cp tests/many_cores.py build/newest/lib/$(NEWEST)/site-packages/sitecustomize.py
+	cp tests/support/many_cores.py build/newest/lib/$(NEWEST)/site-packages/sitecustomize.py
 	PRETEND_CORES=16 PYTEST_ADDOPTS="$$PYTEST_ADDOPTS --may-lack-compiled" $(MAKE) $(IN_NEWEST) test
 
 test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out (TESTS=folder)
@@ -168,7 +168,7 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 	cd build/fuzz && LD_PRELOAD="$$(gcc -print-file-name=libasan.so)" \
 		ASAN_OPTIONS=detect_leaks=0 PYTHONMALLOC=malloc FUZZ_EXAMPLES=$(EXAMPLES) \
 		'$(abspath $(BIN))/python' $(FUZZ) --strict-skips --capture=sys tests/fuzz/test_core.py \
-		tests/mapreduce/engine/shuffle/test_core.py tests/mapreduce/data/test_row_loops.py \
+		tests/mapreduce/engine/shuffle/pairs/test_core.py tests/mapreduce/data/test_row_loops.py \
 		-m '$(if $(SHORT),hypothesis and not long,not no_sanitizers)'
 
 soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)

@@ -7,7 +7,7 @@ import tempfile
 
 from benchmarks.measured import Measure, measure
 from benchmarks.programs.copy_table import connect
-from tests import postgres
+from tests.support import postgres
 
 ROW_COUNTS = 100_000, 1_000_000
 COLUMNS = """

@@ -11,38 +11,38 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 from dynamo import keyfiles
-from tests import forks, running
+from tests.support import forks, running
 
 pytest_plugins = [
-    "tests.alone",
-    "tests.budget",
-    "tests.collecting",
-    "tests.common_cluster",
-    "tests.costs",
-    "tests.leaks",
-    "tests.order",
-    "tests.reports",
-    "tests.skips",
+    "tests.plugins.alone",
+    "tests.plugins.budget",
+    "tests.plugins.collecting",
+    "tests.plugins.common_cluster",
+    "tests.plugins.costs",
+    "tests.plugins.leaks",
+    "tests.plugins.order",
+    "tests.plugins.reports",
+    "tests.plugins.skips",
 ]
 # Failed assertions in these support modules show their values, as those in tests do.
 pytest.register_assert_rewrite(
-    "tests.cli.cluster.restarting",
-    "tests.cli.cluster.upgrading",
+    "tests.cli.cluster.restart.restarting",
+    "tests.cli.cluster.restart.upgrading",
     "tests.dynamo.net.nodes",
-    "tests.environments",
     "tests.integration.on_hosts",
     "tests.integration.reused_jobs",
-    "tests.mapreduce.battery.checks",
-    "tests.mapreduce.battery.module_checks",
-    "tests.mapreduce.battery.sales_job",
     "tests.mapreduce.cluster.master.dying_masters",
     "tests.mapreduce.cluster.wordcount",
+    "tests.mapreduce.conformance.checks",
+    "tests.mapreduce.conformance.module_checks",
+    "tests.mapreduce.conformance.sales_job",
     "tests.mapreduce.data.outputs.commits",
     "tests.mapreduce.data.outputs.table_updates",
     "tests.mapreduce.engine.usercode.isolation.task_runner",
     "tests.mapreduce.executor.programs",
     "tests.mapreduce.features.reuse.compared_runs",
     "tests.mapreduce.features.reuse.rows",
+    "tests.support.environments",
 )
 
 # The simulations make millions of small objects and hardly a circle of them: to look for circles
@@ -107,7 +107,7 @@ def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
 
 def pytest_configure(config: pytest.Config) -> None:
     """`make test` leaves out slow tests, and most examples of the others."""
-    from tests.collecting import is_quick  # pytest must be the first to import a plugin
+    from tests.plugins.collecting import is_quick  # pytest must be the first to import a plugin
 
     config.addinivalue_line("markers", "spawns: its processes start afresh, not as forks")
     default = "short" if is_quick(config) else "repeatable"

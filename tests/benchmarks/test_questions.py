@@ -10,7 +10,7 @@ from mapreduce import Cluster
 from mapreduce.data.formats.parquet.reading import ReadParquet
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
 from tests.integration.job_cluster import JobCluster
-from tests.spark import needs_spark, stop_java
+from tests.support.spark import needs_spark, stop_java
 
 pytestmark = pytest.mark.slow
 OF_PARQUET = list(questions.OF_PARQUET)

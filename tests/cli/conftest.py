@@ -11,7 +11,7 @@ from dynamo.cli.mapreduce import main
 from dynamo.config import ClusterConfig
 from dynamo.store import MemoryStore
 from mapreduce.cluster.launch.loopback import write_config
-from tests.running import running
+from tests.support.running import running
 
 TEXT = "to be or not to be\nthat is the question\n" * 50
 ONE_NODE = "[node n1]\naddress = 127.0.0.1:7401\n"

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 SIZE = 2 << 20  # more than a pipe holds
 PROGRAM = """

@@ -8,7 +8,7 @@ import pytest
 
 from dynamo.errors import Conflict, RequestError
 from dynamo.store import Current
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 class RegisterBattery:

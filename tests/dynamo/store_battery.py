@@ -18,7 +18,7 @@ from dynamo.store import KEY_LIMIT_BYTES, VALUE_LIMIT_BYTES, Store
 from dynamo.update import update
 from dynamo.values.versions import NOTHING_SEEN
 from tests.dynamo.register_battery import RegisterBattery
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def store_width(store: Store, key: str) -> int:

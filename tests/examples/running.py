@@ -17,7 +17,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 EXAMPLES = ROOT / "examples"
 RUNNERS: dict[str, Callable[..., Any]] = {

@@ -17,9 +17,9 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from mapreduce import Cluster
 from mapreduce.cluster.launch.loopback import write_config
-from tests.paths import ROOT
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.paths import ROOT
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 CARTS = ROOT / "examples" / "carts"
 

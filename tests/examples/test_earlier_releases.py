@@ -8,7 +8,7 @@ import pytest
 
 from tests.examples.sample_inputs import FILES
 from tests.integration import releases
-from tests.lengths import first
+from tests.support.lengths import first
 
 pytestmark = pytest.mark.slow
 

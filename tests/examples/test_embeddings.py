@@ -14,7 +14,7 @@ import pyarrow.parquet
 import pytest
 
 from tests.examples.running import EXAMPLES
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.slow
 

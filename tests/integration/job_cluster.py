@@ -38,8 +38,8 @@ from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import source_check
 from mapreduce.runners.local import inline
 from tests.mapreduce.specs import job_spec
-from tests.running import free_workers
-from tests.waiting import wait_until
+from tests.support.running import free_workers
+from tests.support.waiting import wait_until
 
 LOOK_S = 0.1
 """How often what costs the cluster calls is looked at."""

@@ -14,8 +14,8 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 class Keyed(NamedTuple):

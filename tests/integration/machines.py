@@ -29,7 +29,7 @@ from dynamo.values.versions import EMPTY, Siblings
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.processes import Process
 from tests.integration.recording import RecordedClient, Recorder, Workload
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 KEYS = [f"key{number}" for number in range(1, 7)]
 

@@ -6,7 +6,7 @@ import urllib.request
 
 from dynamo.config import ClusterConfig, load
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 
 def with_metrics(config: ClusterConfig) -> ClusterConfig:

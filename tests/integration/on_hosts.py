@@ -8,7 +8,7 @@ from pathlib import Path
 from dynamo.config import load
 from tests.integration.job_cluster import JobCluster
 from tests.integration.namespaces import Network, ProcessesOnHosts
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 HOSTS = ["n1", "n2", "n3"]
 

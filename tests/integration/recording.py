@@ -19,7 +19,7 @@ from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import Settings
 from dynamo.simulation.history import History, Operation
 from dynamo.values.versions import Siblings
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 OFTEN = 1_000_000
 """Deliveries of a write that may have been sent again: nobody counts them."""
@@ -175,7 +175,7 @@ class Workload:
         self.wait_until(lambda: self._recorder.done >= enough, f"{operations} more operations")
 
     def wait_until(self, condition: Callable[[], object], what: str) -> None:
-        """As `tests.waiting.wait_until`; what a thread died of is raised at once."""
+        """As `tests.support.waiting.wait_until`; what a thread died of is raised at once."""
         wait_until(lambda: self._raise_failures() or condition(), what)
 
     def stop(self) -> None:

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from dynamo import __version__
-from tests.paths import ROOT
-from tests.waiting import DEADLINE_S
+from tests.support.paths import ROOT
+from tests.support.waiting import DEADLINE_S
 
 V0_1 = "8ca54fde"
 """The last of the four commits that were released as 0.1.0."""

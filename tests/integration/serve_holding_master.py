@@ -24,7 +24,7 @@ from mapreduce.cluster.master import dispatcher
 from mapreduce.cluster.master import server as master
 from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.features.reuse import reuser
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 HELD = re.compile(r"/part-00001\Z|^/table/day=[13]/part-")
 """The second part of an output, or of a load of `tests.integration.table_history`."""

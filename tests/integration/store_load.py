@@ -4,7 +4,7 @@ import threading
 
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 KEPT = {f"kept/{number}": b"value %d" % number for number in range(300)}
 

@@ -3,8 +3,8 @@
 import shutil
 from pathlib import Path
 
-from tests.environments import CONSTRAINTS, new_python, run
-from tests.paths import ROOT
+from tests.support.environments import CONSTRAINTS, new_python, run
+from tests.support.paths import ROOT
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 

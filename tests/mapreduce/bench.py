@@ -13,7 +13,7 @@ from mapreduce.executor.executor import Executor
 from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 class Bench:

@@ -12,7 +12,7 @@ import pytest
 from mapreduce import old_names
 from mapreduce.engine.shuffle import standalone
 from mapreduce.values.partials import Partial
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 
 def python(*arguments, **options):

@@ -9,8 +9,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.runs import piece_deletion
 from tests.integration import releases
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 CLEAN_UP = f"""
 import sys

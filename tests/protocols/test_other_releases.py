@@ -28,9 +28,9 @@ from dynamo.protocol.messages import Envelope, Ping
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.worker import joining
-from tests.paths import ROOT
-from tests.running import running
-from tests.waiting import DEADLINE_S
+from tests.support.paths import ROOT
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S
 
 OURS, NUMBERS = release.VERSION, dict(release.PROTOCOLS)
 

@@ -8,8 +8,8 @@ import msgspec
 import pytest
 
 from dynamo import release
-from tests.paths import ROOT
 from tests.protocols import additions, contents, record
+from tests.support.paths import ROOT
 
 
 @pytest.fixture(scope="module")

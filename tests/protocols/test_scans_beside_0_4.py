@@ -6,8 +6,8 @@ from dynamo.net.client import Client, scanning
 from dynamo.store import scan
 from mapreduce.cluster.launch.loopback import write_config
 from tests.integration import releases
-from tests.running import running
-from tests.waiting import DEADLINE_S
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S
 
 
 @pytest.mark.slow

@@ -16,9 +16,9 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.disk.engines import ENGINES, engine_named
 from tests.integration import releases
-from tests.lengths import first
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.lengths import first
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 They share one cluster and run in its folder, so "cluster.ini" names that cluster. A method's
 example can use the variables that the example of its class has defined. Clients that an example
-leaves open are closed afterwards. tests/test_doctests.py runs all other examples.
+leaves open are closed afterwards. tests/docs/test_doctests.py runs all other examples.
 """
 
 import contextlib

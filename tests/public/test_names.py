@@ -7,9 +7,9 @@ import pytest
 
 from mapreduce import Dataset, Job, Mapper, Reducer, Step
 from mapreduce.errors import JobError
-from tests.paths import ROOT
 from tests.public import names
 from tests.public.names import Name
+from tests.support.paths import ROOT
 
 PAGE = ROOT / "docs/reference/stability.md"
 

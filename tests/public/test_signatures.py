@@ -11,7 +11,7 @@ from mapreduce import Dataset
 from mapreduce.dataset import computable, dataset, options
 from mapreduce.dataset.running import actions
 from mapreduce.errors import JobError
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 METHODS = dict(inspect.getmembers(Dataset, inspect.isfunction))
 ACTIONS = [

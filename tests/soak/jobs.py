@@ -14,8 +14,8 @@ from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.errors import JobError
 from tests.mapreduce.specs import job_spec
-from tests.paths import ROOT
 from tests.soak.calls import Calls, Wrong
+from tests.support.paths import ROOT
 
 JOB_S = 300.0
 """No job takes longer."""

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from dynamo.store import MemoryStore, Written
-from tests.dynamo.file_systems import collected
+from tests.dynamo.file_system.file_systems import collected
 from tests.soak.calls import Calls, Wrong
 from tests.soak.load import Files, Keys
 

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce.cluster.launch.ports import free_ports
-from tests.paths import ROOT
-from tests.waiting import wait_until
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 SSHD = shutil.which("sshd", path="/usr/sbin:/usr/local/sbin:/usr/bin")
 

@@ -19,7 +19,7 @@ from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.engine.processes import inheritance
 from tests.integration import releases
 from tests.integration.slurm.scripts import HELD, contents, write
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.fixture(autouse=True)

@@ -23,8 +23,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.cluster.sshd import SshServer, ssh_server
 from tests.cli.conftest import done, failed
-from tests.paths import ROOT
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.paths import ROOT
+from tests.support.waiting import DEADLINE_S, wait_until
 
 A, B = "127.0.0.2", "127.0.0.3"
 

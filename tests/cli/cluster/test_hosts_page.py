@@ -14,7 +14,7 @@ import pytest
 
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.cluster.sshd import SSHD, with_its_folder
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/operating/hosts.md").read_text("utf-8")
 PORTS = ("7400", "7401", "7402", "7410", "7411", "2222")

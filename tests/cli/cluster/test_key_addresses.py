@@ -19,8 +19,8 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.cluster.keyed_commands import add, dynamo, mapreduce
 from tests.cli.conftest import done, failed
-from tests.paths import ROOT
-from tests.running import running
+from tests.support.paths import ROOT
+from tests.support.running import running
 
 
 @pytest.fixture(scope="module")

@@ -15,8 +15,8 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.cluster.keyed_commands import mapreduce
 from tests.cli.conftest import done, failed
-from tests.running import running
-from tests.waiting import DEADLINE_S
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S
 
 
 @contextmanager

@@ -18,8 +18,8 @@ from dynamo.cli.mapreduce import main as mapreduce
 from dynamo.config import load
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from tests.paths import ROOT
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.paths import ROOT
+from tests.support.waiting import DEADLINE_S, wait_until
 
 PAGE = (ROOT / "docs/operating/services.md").read_text("utf-8")
 DEPLOY = ROOT / "examples/deploy"

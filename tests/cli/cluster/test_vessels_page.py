@@ -12,7 +12,7 @@ from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
 from tests.cli.conftest import Call, done, with_hamlet
 from tests.cli.pages import blocks, commands, prints
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/origins/vessels.md").read_text("utf-8")
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}

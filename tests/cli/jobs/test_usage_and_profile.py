@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.cli.conftest import TEXT, Call
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 JOB = """
 from mapreduce import Mapper, Reducer

@@ -12,7 +12,7 @@ from dynamo.config import ClusterConfig, load
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 class Growing:

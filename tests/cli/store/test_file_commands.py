@@ -10,7 +10,7 @@ from dynamo.files.catalog import keys, leases, naming
 from dynamo.files.smallfiles import write_many
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import with_own_crc
-from tests.dynamo.file_systems import collected, contents
+from tests.dynamo.file_system.file_systems import collected, contents
 
 A, B, C = b"a" * 5000, b"b" * 10_000, b"c"
 TREE = {"/d/a": A, "/d/sub/b": B, "/c": C}

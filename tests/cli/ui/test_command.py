@@ -17,8 +17,8 @@ from dynamo.errors import ConfigError
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from tests.running import running
-from tests.waiting import DEADLINE_S
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S
 
 
 def ui(config: ClusterConfig, *arguments: str) -> Result:

@@ -10,7 +10,7 @@ import pytest
 
 from dynamo.backup import lock
 from dynamo.errors import DynamoError
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 TAKE = """
 import os, sys

@@ -6,8 +6,6 @@ from dynamo.disk.local import LocalDisk
 
 SORTED = "*.[ls][ds][bt]"
 """The sorted files: .ldb of LevelDB, .sst of RocksDB."""
-
-
 ENGINES = ("leveldb", "rocksdb")
 
 

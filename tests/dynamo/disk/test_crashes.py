@@ -17,7 +17,7 @@ from dynamo.disk import value_files
 from dynamo.disk.contract import Write
 from tests.dynamo.disk import committer
 from tests.dynamo.disk.records import in_files, large
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed")
 

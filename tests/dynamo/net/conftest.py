@@ -9,8 +9,8 @@ from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
 from dynamo.net.transport import link
 from mapreduce.cluster.launch.loopback import write_config
-from tests import running as servers
-from tests.serve_patiently import PATIENCE_S
+from tests.support import running as servers
+from tests.support.serve_patiently import PATIENCE_S
 
 
 @pytest.fixture(scope="module")

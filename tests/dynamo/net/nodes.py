@@ -14,7 +14,7 @@ from dynamo.errors import NodeFailed
 from dynamo.net.client import inspect
 from dynamo.values.ring import Ring, claim
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def kill(config: ClusterConfig, *names: str, with_signal: int = signal.SIGKILL) -> None:

@@ -18,8 +18,8 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.processes import killing
 from tests.dynamo.net.conftest import addresses
 from tests.integration import releases
-from tests.running import running
-from tests.waiting import wait_until
+from tests.support.running import running
+from tests.support.waiting import wait_until
 
 MANY = [f"marked:{number}" for number in range(100)]
 PIECE = store_keys.block("marked.1", 0, 0, 1, 0, 0)

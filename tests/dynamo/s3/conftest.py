@@ -4,7 +4,7 @@ from itertools import count
 import pytest
 
 from tests.dynamo.s3.gateways import Gateways, write_cluster
-from tests.running import running
+from tests.support.running import running
 
 NUMBERS = count()
 

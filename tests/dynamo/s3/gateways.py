@@ -20,7 +20,7 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 MIB = 1 << 20
 GATEWAYS = """

@@ -17,8 +17,8 @@ from dynamo.errors import ConfigError
 from dynamo.files.catalog import folders
 from dynamo.s3.metrics import METRICS
 from tests.dynamo.s3.gateways import MIB, Gateways, boto, code_of, keys_in, one_node, read, refused
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.s3.gateways import Gateways, code_of, read, refused
 from tests.integration import releases
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -15,9 +15,9 @@ import pytest
 import s3fs
 
 from mapreduce import Dataset
-from tests import lengths
 from tests.dynamo.s3.gateways import MIB, keys_in, read
-from tests.waiting import DEADLINE_S
+from tests.support import lengths
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.slow
 

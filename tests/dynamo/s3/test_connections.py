@@ -23,7 +23,7 @@ from dynamo.s3.gateway import Gateway
 from dynamo.s3.messages import SLICE_BYTES
 from dynamo.store import MemoryStore
 from tests.dynamo.s3.gateways import MIB
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 DATA = random.Random(3).randbytes(6 * MIB)
 BUFFER_BYTES = 64 << 10

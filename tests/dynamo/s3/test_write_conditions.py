@@ -20,7 +20,7 @@ from dynamo.s3.messages import Request
 from dynamo.store import MemoryStore, proposed_values
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.s3.gateways import read, refused
-from tests.waiting import stall, wait_until
+from tests.support.waiting import stall, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from dynamo.values.hashtree import (
     segment_of,
 )
 from dynamo.values.ring import Ring, claim
-from tests import lengths
+from tests.support import lengths
 
 SHAPES = ((4, 2), (16, 4), (27, 3), (8, 8), (1024, 32))
 """Segments and width: deep and flat trees, with many and with few keys in a segment."""

@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from tests.integration import namespaces
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 NAMESPACES = "--net", "--mount", "--uts", "--ipc", "--pid"
 VARIABLES = {

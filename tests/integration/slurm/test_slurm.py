@@ -6,11 +6,11 @@ import shutil
 
 import pytest
 
-from tests.environments import new_python, run
 from tests.integration import wheels
 from tests.integration.slurm.scripts import HELD, PROJECT, contents, write
-from tests.paths import ROOT
-from tests.waiting import wait_until
+from tests.support.environments import new_python, run
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 ON_ALL_HOSTS = """
 import pathlib, socket, time

@@ -26,9 +26,9 @@ from mapreduce.cluster.master import server as master
 from mapreduce.cluster.worker import server as worker
 from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.runners.local.folderstore import FolderStore
-from tests.paths import ROOT
-from tests.running import free_workers
-from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
+from tests.support.paths import ROOT
+from tests.support.running import free_workers
+from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 TEXT = "".join(f"line {n} of to be or not to be, n{n % 7}\n" for n in range(1000))
 

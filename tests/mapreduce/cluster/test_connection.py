@@ -17,7 +17,7 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 class Master:

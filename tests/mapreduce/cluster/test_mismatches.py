@@ -15,8 +15,8 @@ from dynamo.net.transport.sockets import SocketContext
 from mapreduce.cluster import messages
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master.calls import plain_spec
-from tests.paths import ROOT
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.paths import ROOT
+from tests.support.waiting import DEADLINE_S, wait_until
 
 JOB = {"name": "typos", "inputs": ["/books"], "output": "/out/typos"}
 

@@ -7,7 +7,7 @@ from dynamo import files
 from mapreduce.engine.plan.specs import JobSpec
 from tests.mapreduce.cluster.serving import TEXT, Cluster
 from tests.mapreduce.specs import job_spec
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 WORDCOUNT = b"""
 from mapreduce import Mapper, Reducer

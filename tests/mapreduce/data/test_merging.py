@@ -19,7 +19,7 @@ from mapreduce.data.merging import Sorted
 from mapreduce.engine.shuffle.ordering import PLAIN
 from mapreduce.errors import JobError
 from mapreduce.values.portable_hash import partition_of
-from tests import lengths
+from tests.support import lengths
 
 PARTITIONS = 3
 

@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from mapreduce.data.parallel import in_parallel
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 
 def test_calls_run_at_the_same_time() -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.errors import JobError, JobFailed
-from tests import lengths
+from tests.support import lengths
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset, Job
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 PROGRAM = """
 from collections.abc import AsyncIterator

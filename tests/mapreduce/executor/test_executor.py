@@ -16,7 +16,7 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.errors import JobFailed
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 def test_a_task_s_result_comes_back_and_its_process_is_used_again(bench: Bench) -> None:

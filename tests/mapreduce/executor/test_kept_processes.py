@@ -4,7 +4,7 @@ import pytest
 
 from mapreduce.executor.slots import PARKED
 from tests.mapreduce.bench import Bench, alive
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from mapreduce.engine.scheduling.events import (
 from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.executor.prefetch import PREFETCH_LIMIT, PrefetchWindow
 from tests.mapreduce.bench import Bench
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 def given(actions: list) -> list[str]:

@@ -14,7 +14,7 @@ import pytest
 
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.usercode import preloading
-from tests.running import running
+from tests.support.running import running
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux forks")
 

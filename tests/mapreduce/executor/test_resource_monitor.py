@@ -11,7 +11,7 @@ import pytest
 from mapreduce.engine.processes import process_tree
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.executor.resource_monitor import ResourceMonitor
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 class Task:

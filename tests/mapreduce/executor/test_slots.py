@@ -17,7 +17,7 @@ from mapreduce.executor.slots import Setup, Slot, Slots
 from mapreduce.executor.thread_counts import THREAD_COUNTS
 from mapreduce.features.environments import installations
 from tests.mapreduce.bench import Bench, alive
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

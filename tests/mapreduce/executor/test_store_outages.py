@@ -15,7 +15,7 @@ from mapreduce.engine.scheduling.events import OutageKind
 from mapreduce.executor.executor import Executor
 from mapreduce.runners.local.folderstore import FolderStore
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 TEXT = b"a line of text\n" * 20_000
 SOURCE = """

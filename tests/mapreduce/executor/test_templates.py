@@ -20,7 +20,7 @@ from mapreduce.executor.templates import imports, stock
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.executor.programs import program
 from tests.mapreduce.executor.warm.notebook import Notebook
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: only Linux forks")
 

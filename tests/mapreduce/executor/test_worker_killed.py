@@ -9,7 +9,7 @@ import pytest
 from mapreduce.engine.processes import killing
 from tests.mapreduce.bench import alive, stat
 from tests.mapreduce.sandboxes import needs_bwrap
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.systems,

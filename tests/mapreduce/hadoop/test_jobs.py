@@ -34,7 +34,7 @@ from mapreduce.hadoop import (
 from mapreduce.hadoop.contexts import BATCH_PAIRS, MapContext
 from mapreduce.hadoop.settings import Settings
 from tests.mapreduce.hadoop.jobs import COUNTS, LINES, Sum, Words, counting, output
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.slow

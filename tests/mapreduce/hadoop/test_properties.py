@@ -12,7 +12,7 @@ from mapreduce.errors import JobError
 from mapreduce.hadoop import IntWritable, Job, Mapper, Text
 from mapreduce.hadoop.properties import OPTIONS, REFUSED
 from tests.mapreduce.hadoop.jobs import COUNTS, Words, counting, output
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/reference/hadoop-classes.md").read_text()
 MOST = str(2**63 - 1)

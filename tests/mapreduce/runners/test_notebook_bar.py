@@ -3,7 +3,7 @@
 import pytest
 from jupyter_client.manager import KernelManager
 
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.slow
 

@@ -3,7 +3,7 @@
 import pytest
 
 from mapreduce import Job
-from tests.mapreduce.battery.jobs.common import Sum, Words
+from tests.mapreduce.conformance.jobs.common import Sum, Words
 from tests.mapreduce.engine.shuffle.paths import compiled_core
 
 

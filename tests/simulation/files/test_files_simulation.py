@@ -3,11 +3,11 @@
 import pytest
 
 from dynamo.files.catalog import contents
-from tests import lengths
 from tests.simulation.files.broken import BROKEN, Hasty, broken_gateway_run, broken_run
 from tests.simulation.files.gateway import GatewayRun
 from tests.simulation.files.indexed import IndexedRun
 from tests.simulation.files.run import Run
+from tests.support import lengths
 
 CAUGHT_BY = {
     "the scan reads one replica": 28,

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 
 def run(program, *arguments):

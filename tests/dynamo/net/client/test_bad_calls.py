@@ -24,7 +24,7 @@ from dynamo.protocol.messages import ListKeys, ListKeysReply
 from dynamo.store import Reading
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
-from tests.waiting import DEADLINE_S, FOREVER_S
+from tests.support.waiting import DEADLINE_S, FOREVER_S
 
 pytestmark = pytest.mark.slow
 

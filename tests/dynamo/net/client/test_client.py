@@ -35,7 +35,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 def test_what_is_put_can_be_read_by_another_client(client: Client, cluster: ClusterConfig) -> None:

@@ -22,8 +22,8 @@ from dynamo.files import CHUNK_BYTES
 from dynamo.files.paths import SKIPPED_KEYS
 from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
-from tests import lengths
-from tests.waiting import DEADLINE_S
+from tests.support import lengths
+from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.slow
 

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.dynamo.net.conftest import addresses
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 pytest.importorskip("gunicorn")
 

@@ -22,7 +22,7 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import call, damage, end, kill
 from tests.dynamo.protocol.records import store_copies
-from tests.waiting import FOREVER_S, wait_until
+from tests.support.waiting import FOREVER_S, wait_until
 
 Call = Callable[..., Result]
 

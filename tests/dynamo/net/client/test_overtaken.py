@@ -19,7 +19,7 @@ from dynamo.protocol.messages import ErrorReason, ErrorReply, Item, Overtaker, P
 from dynamo.values.contexts import clock_time, newest_blind
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
-from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
+from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 
 @pytest.fixture

@@ -12,8 +12,8 @@ from dynamo.net.transport import link
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.runners.cluster import outages, transfers
 from tests.dynamo.net.tunnel import Tunnel
-from tests.running import running
-from tests.waiting import wait_until
+from tests.support.running import running
+from tests.support.waiting import wait_until
 
 VALUE = os.urandom(1 << 20)
 BYTES_PER_S = len(VALUE) / 2.5

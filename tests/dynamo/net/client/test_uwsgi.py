@@ -16,7 +16,7 @@ import pytest
 
 import dynamo
 from tests.dynamo.net.conftest import addresses
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 WORKERS = 4
 APPLICATION = """

@@ -20,8 +20,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import MIB, write
 from tests.dynamo.net.nodes import call, up
-from tests.volumes import Volume, mounted
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.volumes import Volume, mounted
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 LARGE = os.urandom(200_000)

@@ -17,8 +17,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.store.growing import Growing
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill, up
-from tests.volumes import Volume, mounted
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.volumes import Volume, mounted
+from tests.support.waiting import DEADLINE_S, wait_until
 
 MIB = 1 << 20
 

@@ -14,7 +14,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from tests.dynamo.disk.records import in_files, unsynced, value_files
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

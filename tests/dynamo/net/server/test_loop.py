@@ -36,7 +36,7 @@ from dynamo.protocol.replica import saved_trees
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import initial_state
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S, FOREVER_S, yield_until
+from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
 
 
 class WatchedDisk(MemoryDisk):

@@ -17,7 +17,7 @@ from dynamo.store import Written
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
 from tests.dynamo.net.conftest import addresses, running
 from tests.dynamo.net.nodes import kill
-from tests.waiting import DEADLINE_S, FOREVER_S, wait_until
+from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 MIB = 1 << 20
 CALLERS = 2000

@@ -10,7 +10,7 @@ from dynamo.errors import NodeFailed
 from dynamo.net.client import Client
 from dynamo.net.server.node_server import serve
 from mapreduce.cluster.launch.loopback import write_config
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.fixture

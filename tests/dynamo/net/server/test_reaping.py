@@ -8,7 +8,7 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.dynamo.net.conftest import addresses
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 @pytest.mark.slow

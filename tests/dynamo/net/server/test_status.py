@@ -18,7 +18,7 @@ from dynamo.net.server.resources import memory_now
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow

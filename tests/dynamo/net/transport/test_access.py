@@ -20,7 +20,7 @@ from dynamo.net.transport.green_socket import GreenSocket
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import SocketContext, new_key
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S, yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 
 class Service:

@@ -9,7 +9,7 @@ from zmq import RECONNECT_IVL
 from dynamo.net.transport.connection import Connection, ConnectionLost
 from dynamo.net.transport.sockets import SocketContext
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 QUEUED_EVENTS = 2000
 """What a monitor of ZeroMQ holds by default: five minutes of attempts to connect again."""

@@ -10,7 +10,7 @@ from zmq.error import Again, ZMQError
 
 from dynamo.net.transport.green_socket import GreenSocket
 from dynamo.net.transport.sockets import SocketContext
-from tests.waiting import DEADLINE_S, yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 Pair = tuple[GreenSocket, GreenSocket]
 

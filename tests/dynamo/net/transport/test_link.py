@@ -20,7 +20,7 @@ from dynamo.protocol.messages import Envelope, Progress, StoreCopiesReply
 from dynamo.values import versions
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.protocol.records import store_copies
-from tests.waiting import stall, yield_until
+from tests.support.waiting import stall, yield_until
 
 
 class Server:

@@ -14,7 +14,7 @@ from dynamo.net.transport.connection import Connection
 from dynamo.net.transport.sockets import shared
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.tunnel import Tunnel
-from tests.waiting import DEADLINE_S, yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 LIMIT_BYTES = 2 << 20
 LARGE = os.urandom(1 << 20)

@@ -18,7 +18,7 @@ from dynamo.net.transport import rpc
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.rpc_client import Client
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S, yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 LIMIT_BYTES = 100_000
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from dynamo.keyfiles import KeyFile
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 
 class Masters:

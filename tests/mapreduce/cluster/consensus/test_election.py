@@ -7,8 +7,8 @@ import pytest
 from dynamo.errors import NodeFailed
 from mapreduce.cluster.consensus.election import Election, Undecided
 from mapreduce.errors import TermOver
-from tests.volumes import Volume, mounted
-from tests.waiting import wait_until
+from tests.support.volumes import Volume, mounted
+from tests.support.waiting import wait_until
 
 
 def test_one_leads_and_another_follows_it_with_a_higher_term_and_all_decisions(masters):

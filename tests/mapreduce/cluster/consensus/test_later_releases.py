@@ -15,7 +15,7 @@ from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.consensus.raftfile import FORMAT, MAGIC, Appended, Format, Vote, record
 from mapreduce.cluster.consensus.raftlog import RaftLog
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 NEW_METHOD = pickle.dumps((4, ("argument",)))
 NEW_ARGUMENT = pickle.dumps((2, (1,), {"new": 1}))

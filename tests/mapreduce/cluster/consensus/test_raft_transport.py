@@ -23,7 +23,7 @@ from mapreduce.cluster.consensus.election import Undecided
 from mapreduce.errors import TermOver
 from tests.mapreduce.cluster.consensus.elections import Masters
 from tests.mapreduce.cluster.serving import Cluster
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 SERVER = new_key("server", cluster="example")
 VISITORS: dict[str, KeyFile | None] = {

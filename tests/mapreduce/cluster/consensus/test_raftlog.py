@@ -11,7 +11,7 @@ from pysyncobj.journal import FileJournal
 from mapreduce.cluster.consensus import raftlog
 from mapreduce.cluster.consensus.raftfile import MAGIC, read
 from mapreduce.cluster.consensus.raftlog import RaftLog
-from tests.volumes import Volume, mounted
+from tests.support.volumes import Volume, mounted
 
 ENTRIES = [(b"command %d" % index, index, 1 + index // 4) for index in range(1, 11)]
 

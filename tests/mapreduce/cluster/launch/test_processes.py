@@ -12,7 +12,7 @@ import pytest
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
 from mapreduce.engine.processes import killing
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 SLEEPER = "import signal; print('ready', flush=True); signal.pause()"
 STUBBORN = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); " + SLEEPER

@@ -11,7 +11,7 @@ from mapreduce.cluster.master.leadership import Term
 from mapreduce.errors import TermOver
 from tests.mapreduce.cluster.master.succession import Succession, TaskServer, with_texts
 from tests.mapreduce.specs import job_spec
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 SPEC = job_spec(reducers=0, split_bytes=6)
 

@@ -26,7 +26,7 @@ from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S, yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
 POLICY = Policy(takeover_wait_s=0.0, locality_wait_s=0.0)

@@ -29,7 +29,7 @@ from mapreduce.errors import JobError
 from mapreduce.features.outcomes import FullResult, Outcome
 from mapreduce.runners.cluster.handle import JobHandle
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S, yield_until
+from tests.support.waiting import DEADLINE_S, yield_until
 
 SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
 SPEC = job_spec(reducers=0)

@@ -11,7 +11,7 @@ from dynamo.cli.views import job_view
 from mapreduce.features.report.record import of_reply
 from mapreduce.runners.local import inline
 from tests.mapreduce.cluster.serving import Cluster
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 TEXT = b"to be or not to be\nthat is the question\n"
 SOURCE = """

@@ -24,7 +24,6 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.runs.run import End
 from mapreduce.engine.scheduling.events import JobState
-from tests import lengths
 from tests.mapreduce.cluster.master.interruptions import (
     FillableStore,
     Tripwire,
@@ -34,7 +33,8 @@ from tests.mapreduce.cluster.master.interruptions import (
 )
 from tests.mapreduce.cluster.master.succession import SOURCE, parts, succession, with_texts
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S, FOREVER_S, yield_until
+from tests.support import lengths
+from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
 
 FOLDER = "/out/wc"
 STEP = StepSpec(reducers=2)

@@ -20,7 +20,7 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 OLD, NEW = b"old\n" * 500, b"new\n" * 500
 

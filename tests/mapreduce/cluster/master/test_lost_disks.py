@@ -12,8 +12,8 @@ from mapreduce.cluster.consensus import raftlog
 from mapreduce.cluster.consensus.raftlog import RaftLog
 from tests.mapreduce.cluster.serving import with_books
 from tests.mapreduce.specs import job_spec
-from tests.paths import ROOT
-from tests.waiting import wait_until
+from tests.support.paths import ROOT
+from tests.support.waiting import wait_until
 
 
 class Synced:

@@ -19,7 +19,7 @@ from tests.mapreduce.cluster.master.succession import (
     output,
     succession,
 )
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 OF_FILES = replace(SPEC, output_format="files", overwrite=True)
 OLD, NEW = {"a/b.png": b"old", "gone": b"old"}, {"a/b.png": b"new", "c/d.png": b"new"}

@@ -11,7 +11,7 @@ from mapreduce.errors import JobError
 from tests.mapreduce.cluster.master.succession import SOURCE
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.mapreduce.specs import job_spec
-from tests.running import running
+from tests.support.running import running
 
 
 @needs_bwrap

@@ -19,7 +19,7 @@ from tests.mapreduce.cluster.master.succession import (
     succession,
     with_texts,
 )
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 pytestmark = pytest.mark.slow
 

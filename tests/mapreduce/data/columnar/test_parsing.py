@@ -10,8 +10,8 @@ from mapreduce.data.columnar import parsing
 from mapreduce.data.columnar.tables import NeedsRows
 from mapreduce.data.formats.arrow.columns import values
 from mapreduce.dataset.verbs.field_types import _PARSERS
-from tests import lengths
 from tests.mapreduce.data.columnar.odd_texts import IN_NO_COLUMN, ODD, USUAL
+from tests.support import lengths
 
 
 def parser_of(form):

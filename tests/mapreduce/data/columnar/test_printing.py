@@ -10,8 +10,8 @@ import pyarrow as pa
 
 from mapreduce.data import formats
 from mapreduce.data.formats.arrow.columns import values
-from tests import lengths
 from tests.mapreduce.data.columnar.odd_texts import STRINGS
+from tests.support import lengths
 
 MOMENTS = [datetime(2, 1, 1), datetime(1969, 12, 31, 23, 59, 59, 500_000), datetime(2024, 7, 1, 9)]
 COLUMNS = [

@@ -15,7 +15,7 @@ from dynamo.store import MemoryStore
 from mapreduce.data import formats, inputs
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.shuffle import sampling
-from tests import lengths
+from tests.support import lengths
 
 KIB, MIB = 1 << 10, 1 << 20
 

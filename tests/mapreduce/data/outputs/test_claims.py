@@ -10,7 +10,7 @@ from dynamo.store import MemoryStore
 from mapreduce import Dataset
 from mapreduce.data.outputs import open_output
 from mapreduce.errors import OutputExists
-from tests.hosts import on_another_host
+from tests.support.hosts import on_another_host
 
 
 def of_run(path, writer, update=""):

@@ -12,7 +12,7 @@ from dynamo.own_keys import is_own
 from dynamo.store import MemoryStore
 from mapreduce.data.outputs import key_frames, keys, keys_commit
 from mapreduce.errors import TermOver
-from tests import lengths
+from tests.support import lengths
 
 RUN = "job-0123abcd"
 

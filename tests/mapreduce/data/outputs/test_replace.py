@@ -10,8 +10,7 @@ from mapreduce import Items, Job
 from mapreduce.data.outputs import tree
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
-from tests import lengths
-from tests.dynamo.file_systems import collected
+from tests.dynamo.file_system.file_systems import collected
 from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
 from tests.mapreduce.data.outputs.places import (
     KINDS,
@@ -20,6 +19,7 @@ from tests.mapreduce.data.outputs.places import (
     place_of,
     served_place,
 )
+from tests.support import lengths
 
 OLD = {"part-00000": b"o" * 2 * SMALL_BYTES, "part-00002": b"old", "bad-m-00000": b"x"}
 NEW = {"part-00000": b"n" * 2 * SMALL_BYTES, "part-00001": b"new"}

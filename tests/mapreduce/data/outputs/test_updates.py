@@ -9,7 +9,6 @@ from dynamo.errors import DynamoError
 from mapreduce.data.outputs import turns, url
 from mapreduce.data.outputs.parts import is_main
 from mapreduce.errors import JobError
-from tests import lengths
 from tests.mapreduce.data.outputs.places import FaultyTree, StorePlace, place_of
 from tests.mapreduce.data.outputs.table_updates import (
     LATER,
@@ -21,6 +20,7 @@ from tests.mapreduce.data.outputs.table_updates import (
     with_old_rows,
     written,
 )
+from tests.support import lengths
 
 NEW = [("day=2", b"corrected"), ("day=3", b"three")]
 

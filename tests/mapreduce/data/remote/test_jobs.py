@@ -6,9 +6,9 @@ import gzip
 import pytest
 
 from mapreduce import Input, Job
-from tests import lengths
 from tests.mapreduce import logins, s3
 from tests.mapreduce.data.inputs.places import SERVERS, place_of
+from tests.support import lengths
 
 ROWS = [
     {"sold": number, "year": 2024 + number % 2, "town": ("San Remo", "a/b", "50%")[number % 3]}

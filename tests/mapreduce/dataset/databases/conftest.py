@@ -5,8 +5,8 @@ import sys
 import pytest
 
 from mapreduce.engine.usercode.shipping import staged_items
-from tests import postgres
-from tests.waiting import DEADLINE_S
+from tests.support import postgres
+from tests.support.waiting import DEADLINE_S
 
 SQLITE_MODES = {"sqlite": {}, "sqlite-no-isolation": {"isolation_level": None}}
 if sys.version_info >= (3, 12):

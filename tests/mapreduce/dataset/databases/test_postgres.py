@@ -9,7 +9,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.errors import JobError
 from tests.mapreduce.dataset.databases.support import INLINE, begin, commit, numbers_in, rows
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -8,9 +8,9 @@ import pytest
 from mapreduce import Cluster, Dataset
 from mapreduce.cluster.launch.loopback import write_config
 from tests.mapreduce.dataset.databases.support import commit, counting_to, numbers_in
-from tests.running import running
-from tests.spark import stop_java
-from tests.waiting import wait_until
+from tests.support.running import running
+from tests.support.spark import stop_java
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

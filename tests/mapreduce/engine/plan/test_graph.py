@@ -16,7 +16,7 @@ from mapreduce.engine.plan.plan import Plan
 from mapreduce.engine.plan.specs import Code, JobSpec, Read, StepSpec
 from mapreduce.errors import JobError
 from mapreduce.features import checks
-from tests import lengths
+from tests.support import lengths
 
 
 class Words(Mapper):

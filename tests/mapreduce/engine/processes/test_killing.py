@@ -11,7 +11,7 @@ import pytest
 
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.engine.processes.escaping_tasks import IGNORE, forks_from_daemon_to_daemon
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 linux = pytest.mark.skipif(sys.platform != "linux", reason="needs /proc and subreapers")
 

@@ -15,12 +15,12 @@ import mapreduce
 from mapreduce.engine.processes import killing, sandbox, syscalls
 from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.errors import SandboxFailed
-from tests.leaks import child_processes
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.engine.processes.escaping_tasks import IGNORE, forks_from_daemon_to_daemon
 from tests.mapreduce.sandboxes import box, needs_bwrap
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import DEADLINE_S, wait_until
+from tests.plugins.leaks import child_processes
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = needs_bwrap
 

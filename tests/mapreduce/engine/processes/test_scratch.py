@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 from mapreduce.engine.processes import scratch
-from tests.hosts import on_another_host
 from tests.mapreduce.bench import Bench
-from tests.waiting import wait_until
+from tests.support.hosts import on_another_host
+from tests.support.waiting import wait_until
 
 KILLED = """
 import os, signal, sys

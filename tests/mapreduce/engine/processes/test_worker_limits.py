@@ -16,10 +16,10 @@ from mapreduce.engine.processes import process_tree, scratch
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.errors import ProgramFailed
 from mapreduce.executor import child
-from tests.leaks import child_processes
 from tests.mapreduce.bench import Bench, stat
 from tests.mapreduce.sandboxes import box, needs_bwrap
-from tests.waiting import DEADLINE_S, wait_until
+from tests.plugins.leaks import child_processes
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="measured in /proc")
 

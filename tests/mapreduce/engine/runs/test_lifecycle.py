@@ -1,4 +1,7 @@
-"""The life of a run, as lists of actions. `tests/simulation/test_cut_runs.py` adds the faults."""
+"""A run's lifecycle, as lists of actions.
+
+`tests/simulation/jobs/test_interrupted_runs.py` adds the faults.
+"""
 
 from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.runs import cleanup, journal_entries, lifecycle, tracker

@@ -13,7 +13,7 @@ from dynamo import files
 from mapreduce import Job, LocalCluster, Mapper, Reducer
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError, JobFailed
-from tests.spark import needs_spark, stop_java
+from tests.support.spark import needs_spark, stop_java
 
 
 def job_of(values, **options):

@@ -17,7 +17,7 @@ from mapreduce.engine.tasks import piece_fetcher
 from mapreduce.engine.tasks.piece_store import make_fetch
 from mapreduce.features.outcomes import FullResult
 from tests.mapreduce.bench import Bench
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 REDUCE = AttemptId(TaskId("job.1", "reduce", 0), 1)
 

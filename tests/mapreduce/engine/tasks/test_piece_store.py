@@ -20,8 +20,8 @@ from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_all_losses
 from mapreduce.errors import PieceLost
-from tests.running import running
-from tests.waiting import wait_until
+from tests.support.running import running
+from tests.support.waiting import wait_until
 
 
 class Counting(MemoryStore):

@@ -16,7 +16,7 @@ from mapreduce.data.formats.delimited import row_borders
 from mapreduce.engine.shuffle import sampling
 from mapreduce.engine.shuffle.reservoir import Reservoir
 from mapreduce.job import Runner
-from tests import lengths
+from tests.support import lengths
 
 pytestmark = pytest.mark.slow
 

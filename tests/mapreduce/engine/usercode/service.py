@@ -10,7 +10,7 @@ import aiohttp
 from aiohttp import web
 
 from mapreduce import Mapper, per_process
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 
 class Service:

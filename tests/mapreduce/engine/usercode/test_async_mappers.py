@@ -23,7 +23,6 @@ from mapreduce.engine.tasks import attempts
 from mapreduce.engine.usercode import awaiting
 from mapreduce.engine.usercode.isolation.per_process import new_scope
 from mapreduce.errors import JobError, JobFailed, NotAPair
-from tests import lengths
 from tests.mapreduce.engine.usercode.service import (
     ANSWERS,
     TEXT,
@@ -33,7 +32,8 @@ from tests.mapreduce.engine.usercode.service import (
     serving,
     session,
 )
-from tests.waiting import wait_until
+from tests.support import lengths
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

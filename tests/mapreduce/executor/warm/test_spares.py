@@ -16,7 +16,7 @@ import pytest
 from mapreduce import Dataset, end_processes, per_process
 from mapreduce.executor.warm import spares
 from tests.mapreduce.executor.warm.notebook import Notebook
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

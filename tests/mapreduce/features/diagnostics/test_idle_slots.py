@@ -19,7 +19,7 @@ from mapreduce.engine.tasks.progress import AttemptProgress
 from mapreduce.features.diagnostics import idle_slots, stragglers
 from mapreduce.features.diagnostics.idle_slots import IdleWatch
 from mapreduce.runners.local import one_worker
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 LINES = Dataset.read("lines.txt")
 PER_TASK = "If map(str) is the slow part, give it per_task=N"

@@ -8,7 +8,7 @@ import pytest
 from mapreduce import Dataset, per_process
 from mapreduce.features.diagnostics import reloads
 from mapreduce.features.outcomes import FullResult
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 MODEL = None
 

@@ -8,7 +8,7 @@ from mapreduce.engine.processes import peak_memory
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.sandboxes import box, needs_bwrap
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

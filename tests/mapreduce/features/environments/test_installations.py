@@ -19,7 +19,7 @@ from mapreduce.features.environments.installations import KEPT, KEPT_S, Installa
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.mapreduce.wheels import wheel
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 slow = pytest.mark.slow
 

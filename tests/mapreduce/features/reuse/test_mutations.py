@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import lengths
-from tests.environments import PYTHONS, run
 from tests.mapreduce.features.reuse.mutation import LIBRARIES, mutants
-from tests.paths import ROOT
+from tests.support import lengths
+from tests.support.environments import PYTHONS, run
+from tests.support.paths import ROOT
 
 SEED = 1
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.mapreduce.features.reuse.here import Here
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, NONE, Failed, Project
-from tests.spark import needs_spark, stop_java
+from tests.support.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]
 

@@ -25,8 +25,8 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobFailed
 from mapreduce.runners.cluster import connections
 from tests.mapreduce.bench import alive
-from tests.running import running
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.running import running
+from tests.support.waiting import DEADLINE_S, wait_until
 
 WORDS = Dataset.read("/in")
 

@@ -16,8 +16,8 @@ from dynamo.errors import ConfigError, DynamoError
 from examples.wordcount import MyMapper, MyReducer
 from mapreduce import Job, LocalCluster
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
-from tests.leaks import child_processes
-from tests.waiting import DEADLINE_S, wait_until
+from tests.plugins.leaks import child_processes
+from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow

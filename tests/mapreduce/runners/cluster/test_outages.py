@@ -16,7 +16,7 @@ from mapreduce import Cluster, Job, Mapper
 from mapreduce.errors import JobError
 from mapreduce.runners.cluster import outages
 from tests.mapreduce.runners.cluster.link import Link
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 

@@ -7,7 +7,7 @@ import pytest
 from dynamo.errors import BatchFailed, Unreachable
 from mapreduce.runners.cluster import outages, polling
 from tests.mapreduce.features.report.records import record
-from tests.waiting import FOREVER_S
+from tests.support.waiting import FOREVER_S
 
 
 def asker(*answers: str):

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from mapreduce.cluster.launch.ports import free_ports
-from tests.waiting import DEADLINE_S, wait_until
+from tests.support.waiting import DEADLINE_S, wait_until
 
 HEARTBEAT_S = 0.2
 HOST = "127.0.0.1"

@@ -9,8 +9,8 @@ import pytest
 
 from mapreduce.runners.jsonwire.execution import Executor, Guard
 from mapreduce.runners.jsonwire.messages import NewSortJob, NewWorkerJob, Task
-from tests.leaks import child_processes
-from tests.waiting import wait_until
+from tests.plugins.leaks import child_processes
+from tests.support.waiting import wait_until
 
 GUARD = Guard()
 

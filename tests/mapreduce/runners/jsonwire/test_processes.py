@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests import lengths
 from tests.mapreduce.runners.jsonwire.site import HEARTBEAT_S, HELD, Site, end, kill, site_in
-from tests.waiting import stall, wait_until
+from tests.support import lengths
+from tests.support.waiting import stall, wait_until
 
 
 @pytest.fixture

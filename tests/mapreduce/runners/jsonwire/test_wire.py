@@ -17,7 +17,7 @@ from mapreduce.runners.jsonwire.messages import (
     encode,
 )
 from mapreduce.runners.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
-from tests.waiting import DEADLINE_S, stall
+from tests.support.waiting import DEADLINE_S, stall
 
 HOST = "127.0.0.1"
 BIG = NewWorkerJob([f"input/file-{i:07}" for i in range(20_000)], "map.py", "out", 7)

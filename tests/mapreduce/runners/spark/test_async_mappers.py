@@ -9,7 +9,7 @@ from mapreduce.engine.plan.options import CONCURRENCY
 from mapreduce.errors import JobError
 from mapreduce.runners.spark import context
 from tests.mapreduce.engine.usercode.service import ANSWERS, TEXT, WORDS, Asks, serving
-from tests.spark import needs_spark, stop_java
+from tests.support.spark import needs_spark, stop_java
 
 pytestmark = [pytest.mark.slow, needs_spark]
 

@@ -8,7 +8,7 @@ from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
 from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.cluster.master.calls.departures import Departures
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 
 class Master:

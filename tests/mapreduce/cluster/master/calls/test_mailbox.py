@@ -7,7 +7,7 @@ from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S, FOREVER_S
+from tests.support.waiting import DEADLINE_S, FOREVER_S
 
 PHASE = SubjobSpec(name="wc.1", spec=job_spec(), run="wc")
 

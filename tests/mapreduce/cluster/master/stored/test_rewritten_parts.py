@@ -26,7 +26,7 @@ from tests.mapreduce.cluster.master.succession import (
     with_texts,
 )
 from tests.mapreduce.specs import job_spec
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from mapreduce.engine.scheduling.policy import Policy
 from tests.mapreduce.cluster.master import succession
 from tests.mapreduce.cluster.master.succession import SOURCE, Gated, TaskServer, ended, with_texts
 from tests.mapreduce.specs import job_spec
-from tests.waiting import FOREVER_S, yield_until
+from tests.support.waiting import FOREVER_S, yield_until
 
 HOLD_S = "mapreduce.cluster.master.calls.worker_service.HOLD_S"
 

@@ -40,7 +40,7 @@ from tests.mapreduce.cluster.master.succession import (
     with_texts,
 )
 from tests.mapreduce.specs import job_spec
-from tests.waiting import DEADLINE_S, FOREVER_S, stall, yield_until
+from tests.support.waiting import DEADLINE_S, FOREVER_S, stall, yield_until
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import TaskServer, parts, succession
 from tests.mapreduce.specs import job_spec
-from tests.waiting import yield_until
+from tests.support.waiting import yield_until
 
 SOURCE = b"""
 import random

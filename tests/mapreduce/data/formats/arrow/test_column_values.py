@@ -16,7 +16,7 @@ from mapreduce.data import formats
 from mapreduce.data.formats.parquet import writing
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import encoded, read
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 
 def written(values, options=""):

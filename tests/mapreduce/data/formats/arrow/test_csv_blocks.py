@@ -7,7 +7,7 @@ import random
 import pytest
 
 from mapreduce.data.formats.arrow import csv_blocks
-from tests import lengths
+from tests.support import lengths
 
 PIECES = [
     "a",

@@ -14,8 +14,8 @@ from mapreduce.data import formats
 from mapreduce.data.formats.ranges import HEAD_BYTES
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
-from tests import lengths
 from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded, read
+from tests.support import lengths
 
 ROWS = [["name", "city", "price, EUR"], ["ann", "Oslo; East", "3,5"], ["bö", "Rome", "4,0"]]
 ITEMS = [dict(zip(ROWS[0], row)) for row in ROWS[1:]]

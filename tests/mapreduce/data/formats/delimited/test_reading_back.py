@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from mapreduce import Dataset
 from mapreduce.errors import JobError
-from tests import lengths
+from tests.support import lengths
 
 pytestmark = pytest.mark.slow
 

@@ -16,7 +16,7 @@ from mapreduce.errors import JobError, JobFailed, ProgramFailed
 from tests.examples.running import EXAMPLES
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import wait_until
+from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 

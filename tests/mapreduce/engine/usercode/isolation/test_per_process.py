@@ -18,7 +18,7 @@ from mapreduce.features.diagnostics import isolation_cost
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
 from tests.mapreduce.engine.usercode.isolation import model_job
-from tests.waiting import DEADLINE_S, stall
+from tests.support.waiting import DEADLINE_S, stall
 
 pytestmark = pytest.mark.slow
 

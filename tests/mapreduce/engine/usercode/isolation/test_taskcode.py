@@ -14,7 +14,7 @@ from mapreduce.engine.usercode.shipping import loading
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.engine.usercode.isolation.task_runner import tasks
 from tests.mapreduce.task_specs import map_order
-from tests.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S
 
 # The code ----------------------------------------------------------------------------------------
 

@@ -18,7 +18,7 @@ from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.code import libraries, settings
 from mapreduce.features.reuse.code.values import Digests
 from tests.mapreduce.features.reuse.code.taking import of_source, write
-from tests.paths import ROOT
+from tests.support.paths import ROOT
 
 PROGRAM = """
 import dataclasses, enum, sys, msgspec, mapreduce, text

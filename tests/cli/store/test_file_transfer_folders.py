@@ -1,0 +1,62 @@
+"""`dynamo put -r` and `dynamo get -r` copy all files of a folder, and touch nothing else."""
+
+import pytest
+
+from tests.cli.conftest import done, failed
+from tests.dynamo.file_system.file_systems import contents, local_contents
+
+
+@pytest.fixture
+def tree(tmp_path):
+    root = tmp_path / "tree"
+    (root / "sub").mkdir(parents=True)
+    for name in ("top", "sub/inner", "n" * 255):
+        (root / name).write_text(name)
+    return root
+
+
+def test_a_folder_goes_to_the_root_and_back(dynamo, store, tree, tmp_path):
+    done(dynamo("put", "-r", "tree/", "/"))
+    done(dynamo("get", "-r", "/", "-o", "back"))
+    assert contents(store) == local_contents(tree) == local_contents(tmp_path / "back")
+
+
+def test_files_never_become_plain_keys(dynamo, store, tree):
+    failed(dynamo("put", "-r", "tree", "name"), 2, "must begin with /")
+    failed(dynamo("put", "-r", "missing", "/"), 2, "no such file or folder")
+    failed(dynamo("put", "tree", "/"), 2, "put -r")
+    failed(dynamo("put", "-", "/", stdin=b"text"), 2, "can't name a file")
+    done(dynamo("put", "tree/top", "/"))
+    done(dynamo("put", "separator", "/"))
+    assert list(store.list("")) == ["/top", "separator"]
+
+
+@pytest.mark.parametrize("taken", ["/d", "/d/sub", "/d/top/below"])
+def test_an_upload_makes_no_name_a_file_and_a_folder(dynamo, store, tree, taken):
+    done(dynamo("put", "-", taken, stdin=b"old"))
+    failed(dynamo("put", "-r", "tree", "/d"), 2, "so it can't be a")
+    failed(dynamo("put", "-", f"{taken}/x", stdin=b"new"), 2, "is a file")
+    assert contents(store) == {taken: b"old"}
+
+
+def test_links_are_followed_or_reported(dynamo, store, tree):
+    (tree / "linked").symlink_to("sub")
+    (tree / "sub/loop").symlink_to("..")
+    (tree / "broken").symlink_to("nowhere")
+    warnings = done(dynamo("put", "-r", "tree", "/")).stderr
+    assert list(store.list("/")) == ["/linked/inner", "/" + "n" * 255, "/sub/inner", "/top"]
+    assert "skipped tree/sub/loop" in warnings and "skipped tree/broken" in warnings
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("key", ["/d/../x", "/d/{}/x", "/d/./fine", "/d/..", "/d/", "/d/a\0"])
+def test_a_download_stays_in_its_folder(dynamo, store, tmp_path, key):
+    key = key.format(tmp_path)
+    done(dynamo("put", "-", "/d/fine", stdin=b"text"))
+    store.put(key, store.get("/d/fine").value)
+    failed(dynamo("get", "-r", "/d", "-o", "down"), 2, "can't name a local file")
+    failed(dynamo("get", key, "-o", "."), 2, "can't name a local file")
+    assert list(local_contents(tmp_path)) == ["/cluster.ini"]
+    done(dynamo("get", key, "-o", "saved"))  # what the message advises
+    done(dynamo("delete", key))
+    done(dynamo("get", "-r", "/d", "-o", "down"))

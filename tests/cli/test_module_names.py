@@ -1,0 +1,26 @@
+"""The names under which the commands' modules load."""
+
+import importlib
+
+import pytest
+
+from tests.support.paths import ROOT
+
+
+def test_the_commands_do_not_load_under_the_name_of_their_folder(monkeypatch):
+    monkeypatch.syspath_prepend(ROOT)
+    with pytest.raises(ImportError, match=r"import the commands as dynamo\.cli"):
+        importlib.import_module("cli.options")
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [
+        ("dynamo.cli.local_cluster", "write_config"),
+        ("dynamo.net.client", "Client"),
+        ("mapreduce.cluster.records", "JobRecord"),
+        ("mapreduce.usercode.fields", "FirstFields"),
+    ],
+)
+def test_imports_that_the_manual_and_examples_have_taught_still_work(module, name):
+    assert hasattr(importlib.import_module(module), name)

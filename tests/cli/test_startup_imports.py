@@ -1,0 +1,102 @@
+"""A command loads what it needs: imports are most of the time of a small job."""
+
+import os
+import subprocess
+import sys
+
+import click
+import pytest
+
+from dynamo.cli.mapreduce import main
+from tests.support.source_modules import inside, named
+
+pytestmark = pytest.mark.spawns
+
+COMMAND = """
+import atexit, sys
+atexit.register(lambda: print(*sys.modules))
+from dynamo.cli.mapreduce import main
+main()
+"""
+JOB = """
+import sys
+from mapreduce import Mapper, Reducer
+
+class MyMapper(Mapper):
+    def map(self, key, value):
+        return ((name, 1) for name in list(sys.modules))
+
+class MyReducer(Reducer):
+    def reduce(self, key, values):
+        yield key, 1
+
+    def cleanup(self):
+        return ((name, 1) for name in list(sys.modules))
+"""
+"""Its output has the modules of its tasks' processes."""
+
+IN_NO_PROCESS = (
+    *("asyncio", "cloudpickle", "fsspec", "gevent", "numpy", "pyarrow", "rich", "zerorpc", "zmq"),
+    *named("dynamo", "config disk net protocol"),
+    *named("mapreduce", "cluster dataset hadoop job features.reuse.code.steps"),
+    *named("mapreduce.data.formats", "delimited json.json_lines parquet"),
+)
+ONLY_IN_TASKS = (
+    "mapreduce.executor.handlers",
+    *named("mapreduce.engine", "tasks.attempt_context usercode.executables.running"),
+    *named("mapreduce.engine.shuffle", "blocks gathering lines pairs partitioning tables"),
+)
+ONLY_IN_THE_COMMAND = (
+    "click",
+    "dynamo.cli",
+    *named("mapreduce", "features.report engine.runs features.reuse.reuser"),
+)
+
+
+def modules_of(folder, *arguments):
+    command = [sys.executable, "-c", COMMAND, *arguments]
+    plain = {
+        name: os.environ[name] for name in os.environ.keys() - {"FORCE_COLOR", "TTY_COMPATIBLE"}
+    }
+    done = subprocess.run(command, cwd=folder, env=plain, capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.splitlines()[-1].split()
+
+
+def among(modules, packages):
+    return sorted({module for module in modules if inside(module, packages)})
+
+
+def test_a_local_job_loads_no_cluster_and_no_other_format(tmp_path):
+    (tmp_path / "modules.py").write_text(JOB)
+    (tmp_path / "book.txt").write_text("to be\n")
+
+    of_command = modules_of(tmp_path, "run", "modules.py", "book.txt", "-o", "out")
+    of_tasks = (tmp_path / "out/part-00000").read_text().split()[::2]
+
+    assert "mapreduce.runners.local.runner" in of_command
+    assert among(of_command, IN_NO_PROCESS + ONLY_IN_TASKS) == []
+    assert "mapreduce.engine.tasks.attempts" in of_tasks
+    assert among(of_tasks, IN_NO_PROCESS + ONLY_IN_THE_COMMAND) == []
+
+
+def test_the_list_of_commands_loads_none_of_them(tmp_path):
+    loaded = modules_of(tmp_path, "--help")
+    assert among(loaded, ["mapreduce"]) == [
+        "mapreduce",
+        "mapreduce.old_names",
+        "mapreduce.terminal",
+    ]
+    assert among(loaded, IN_NO_PROCESS) == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["run", "status"])
+def test_command_begins_without_importing_job_specifications(command, tmp_path):
+    loaded = modules_of(tmp_path, command, "--help")
+    assert among(loaded, ["mapreduce.engine.plan.specs", "http.client"]) == []
+
+
+def test_a_command_that_is_not_loaded_yet_tells_its_options():
+    worker = main.get_command(click.Context(main), "worker")
+    assert "--join" in {flag for parameter in worker.params for flag in parameter.opts}

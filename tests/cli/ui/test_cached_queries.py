@@ -1,0 +1,101 @@
+"""The servers are asked once for all browsers, and seldom if they are slow."""
+
+import threading
+
+from dynamo.cli.ui import questions
+from dynamo.cli.ui.questions import Answer, Question
+from dynamo.errors import Unreachable
+from mapreduce.errors import JobError
+from tests.support.waiting import DEADLINE_S, wait_until
+
+
+def test_many_readers_ask_once() -> None:
+    calls = []
+    may_answer = threading.Event()
+
+    def ask() -> int:
+        calls.append(1)
+        may_answer.wait(DEADLINE_S)
+        return 7
+
+    asked = Question(ask)
+    answers: list[Answer[int]] = []
+    readers = [threading.Thread(target=lambda: answers.append(asked.answer())) for _ in range(8)]
+    for reader in readers:
+        reader.start()
+    may_answer.set()
+    for reader in readers:
+        reader.join()
+    assert [answer.value for answer in answers] == 8 * [7]
+    assert len(calls) == 1
+
+
+def test_nobody_asks_if_nobody_looks() -> None:
+    calls = []
+    asked = Question(lambda: calls.append(1), every_s=0.0)
+    assert calls == []
+    asked.answer()
+    assert len(calls) == 1
+
+
+def test_an_old_answer_is_shown_with_the_error() -> None:
+    answers = iter([7])
+
+    def ask() -> int:
+        for answer in answers:
+            return answer
+        raise Unreachable("no master answers")
+
+    asked = Question(ask, every_s=0.0)
+    assert asked.answer()[:2] == (7, "")
+    asked.ask_again()
+    wait_until(lambda: asked.answer().error, "the second answer")
+    assert asked.answer()[:2] == (7, "no master answers")
+
+
+def test_what_was_asked_before_a_change_is_asked_again() -> None:
+    may_answer = threading.Event()
+    states = iter(["running", "paused"])
+
+    def ask() -> str:
+        state = next(states)
+        may_answer.wait(DEADLINE_S)
+        return state
+
+    asked = Question(ask, every_s=3600.0)
+    assert asked.answer().value is None
+    asked.ask_again()  # while the first answer is on its way
+    may_answer.set()
+    wait_until(lambda: asked.answer().value == "paused", "the new state")
+
+
+def test_a_slow_answer_is_asked_for_less_often(monkeypatch) -> None:
+    now = 1000.0
+    monkeypatch.setattr(questions.time, "monotonic", lambda: now)
+    monkeypatch.setattr(questions, "FIRST_WAIT_S", DEADLINE_S)
+    monkeypatch.setattr(questions, "NEXT_WAIT_S", DEADLINE_S)
+
+    def ask() -> float:
+        nonlocal now
+        now += 2.0
+        return now
+
+    asked = Question(ask)
+    first = asked.answer().value
+    now += 7.0
+    assert asked.answer().value == first
+    now += 1.0
+    assert asked.answer().value != first
+
+
+def test_removed_job_is_no_longer_shown() -> None:
+    jobs = ["wc"]
+
+    def ask() -> str:
+        if not jobs:
+            raise JobError("no job 'wc'")
+        return jobs.pop()
+
+    question = Question(ask, every_s=0.0)
+    wait_until(lambda: question.answer().is_missing, "the master's refusal")
+    assert question.answer().value is None

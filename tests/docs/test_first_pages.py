@@ -1,0 +1,115 @@
+"""README and the first page of the manual: what they tell a newcomer to type works as it stands."""
+
+import doctest
+import re
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from dynamo.cli import dynamo, mapreduce
+from dynamo.config import load
+from examples.demo import Shell
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.ports import free_ports
+from tests.cli.pages import blocks
+from tests.examples.running import EXAMPLES, on_a_cluster
+from tests.support.checkout import copy_sources
+from tests.support.waiting import wait_until
+
+ROOT = EXAMPLES.parent
+SETS_UP = ("make ", ". .venv/", "pip install ")
+ONLY_LOOKS = ("dynamo explain ", "dynamo ls ")
+"""A reader repeats these commands until the cluster has caught up."""
+
+
+def steps(page: str) -> Iterator[tuple[str, str]]:
+    """The page's commands and programs in their order, as lines for a shell, with the output that
+    it shows. A program that begins with the name of a file is saved there; others go on where the
+    last one ended."""
+    session = ""
+    for language, text in blocks(page):
+        if language == "console":
+            yield from re.findall(r"(?m)^\$ (.*)\n((?:[^$].*\n)*)", text)
+        elif name := re.match(r"# (\w+\.py)\n", text):
+            yield f"cat > {name[1]} <<'END'\n{text}END", ""
+        else:
+            session += text
+            yield f"cat > session.py <<'END'\n{session}END\npython session.py", ""
+
+
+def is_as_shown(printed: str, shown: str) -> bool:
+    """Times differ from run to run, and ... stands for anything."""
+    expected = re.sub(r"\d+\.\d+ s\b", "...", shown.strip() or "...")
+    return doctest.OutputChecker().check_output(expected, printed.strip(), doctest.ELLIPSIS)
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Iterator[Path]:
+    yield tmp_path
+    for path in [*tmp_path.glob("cluster.ini"), *tmp_path.glob("var/*/cluster.ini")]:
+        ClusterProcesses(load(path)).down(lambda line: None)
+
+
+@pytest.fixture
+def checkout(folder: Path) -> Path:
+    """All files of the repository. Its cluster.ini has free ports."""
+    copy_sources(folder)
+    ini = folder / "cluster.ini"
+    ini.write_text(re.sub(r"(?m):7\d{3}$", lambda _: f":{free_ports(1)[0]}", ini.read_text()))
+    return folder
+
+
+def without_a_checkout(parent: Path) -> Shell:
+    """A new folder with a text of the reader."""
+    folder = Path(tempfile.mkdtemp(dir=parent))
+    (folder / "book.txt").write_text("to be or not to be\n")
+    return Shell(folder)
+
+
+def type_in(page: str, checkout: Path) -> None:
+    shell, preamble = Shell(checkout), "exec 2>&1\n"
+    for command, shown in steps((ROOT / page).read_text()):
+        if command.startswith(("export ", "unset ")):
+            preamble += f"{command}\n"
+        elif command.startswith("pip install ") and page == "README.md":
+            shell = without_a_checkout(checkout / "var")
+        elif command.startswith(ONLY_LOOKS):
+            script = f"{preamble}{command}\ntrue"  # grep may find nothing yet
+            wait_until(lambda: is_as_shown(shell.run(script), shown), command)  # noqa: B023
+        elif not command.startswith(SETS_UP):
+            printed = shell.run(preamble + command)
+            assert is_as_shown(printed, shown), f"$ {command}\n{printed}"
+    assert list(shell.folder.glob("*/part-*"))
+
+
+def test_the_readme_works_from_top_to_bottom(checkout: Path) -> None:
+    type_in("README.md", checkout)
+
+
+@pytest.mark.slow
+def test_the_readme_works_from_top_to_bottom_and_once_more(checkout: Path) -> None:
+    type_in("README.md", checkout)
+    type_in("README.md", checkout)
+
+
+@pytest.mark.slow
+def test_getting_started_works_from_top_to_bottom(checkout: Path) -> None:
+    type_in("docs/guides/getting-started.md", checkout)
+
+
+def test_the_readme_shows_the_classes_that_it_runs() -> None:
+    [shown] = [text for _, text in blocks((ROOT / "README.md").read_text()) if "MyMapper" in text]
+    assert re.sub(r"  # .*", "", shown) in (EXAMPLES / "wordcount.py").read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_the_examples_of_the_first_help_work_in_a_checkout(folder: Path) -> None:
+    for name in ("README.md", "LICENSE", "docs"):
+        (folder / name).symlink_to(ROOT / name)
+    helps = f"{dynamo.main.help}\n{mapreduce.main.help}"
+    printed = on_a_cluster(re.findall(r"(?m)^ +((?:dynamo|mapreduce) .*)$", helps), folder)
+    assert any("succeeded" in line for line in printed)
+    assert list(folder.glob("out/part-*"))

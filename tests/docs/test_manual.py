@@ -1,0 +1,207 @@
+"""What the manual refers to exists: pages, anchors, and the files and names of the code."""
+
+import builtins
+import functools
+import pkgutil
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from dynamo.cli import dynamo, mapreduce
+from tests.support.manual import FILES, FOLDERS, SOURCES, anchor_of, prose, text_of
+from tests.support.paths import ROOT
+
+PAGES = [path for path in FILES if path.suffix == ".md"]
+ABOUT_THE_CODE = (
+    ROOT / "ARCHITECTURE.md",
+    ROOT / "CONTRIBUTING.md",
+    *(ROOT / "docs/internals").glob("*.md"),
+)
+"""In these pages, every class and every folder is one of the code."""
+OF_THE_READER = {"careless.py", "helper.py", "queue.py", "words.py", "bin/map.py"}
+"""Files that the manual imagines on the reader's machine."""
+ABOUT_HADOOP = ("hadoop.md", "hadoop-classes.md")
+"""Their dotted names are Hadoop's."""
+
+
+def name_of(path: Path) -> str:
+    return str(path.relative_to(ROOT))
+
+
+def quoted(page: Path) -> set[str]:
+    return set(re.findall(r"`([^`]+)`", prose(page)))
+
+
+# Links -------------------------------------------------------------------------------------------
+
+
+def leads_somewhere(page: Path, target: str) -> bool:
+    name, _, anchor = target.partition("#")
+    path = page.parent / name if name else page
+    if not (anchor and path.is_file()):
+        return path.exists() and not anchor
+    return anchor in map(anchor_of, re.findall(r"(?m)^#+ (.*)", prose(path)))
+
+
+def links(page: Path) -> list[str]:
+    return re.findall(r"\]\((?!\w+:)([^)\s]+)\)", prose(page))
+
+
+def test_links_lead_to_a_file_and_a_heading() -> None:
+    found = [(page, target) for page in PAGES for target in links(page)]
+    assert len(found) > 300
+    assert [(name_of(page), to) for page, to in found if not leads_somewhere(page, to)] == []
+
+
+def test_pages_that_code_and_messages_name_exist() -> None:
+    texts = [path for path in FILES if path.suffix in (".py", ".ini", ".html", ".toml", ".yml")]
+    found = [
+        (name_of(path), target)
+        for path in [*texts, *PAGES, ROOT / "Makefile", *(ROOT / ".ci").iterdir()]
+        if path.is_file() and "docs/" in text_of(path)
+        for target in re.findall(r"(?<![\w/.])docs/[\w/-]+\.md(?:#[\w-]+)?", text_of(path))
+    ]
+    assert len(found) > 50
+    assert [one for one in found if not leads_somewhere(ROOT / "README.md", one[1])] == []
+
+
+def test_the_index_leads_to_every_page() -> None:
+    reached = {index := ROOT / "docs/README.md"}
+    for page in (
+        index,
+        ROOT / "docs/origins/earlier-systems.md",
+        ROOT / "docs/internals/scenarios/README.md",
+    ):
+        assert page in reached
+        reached |= {(page.parent / target.partition("#")[0]).resolve() for target in links(page)}
+    assert set((ROOT / "docs").rglob("*.md")) - reached == set()
+
+
+def test_the_overview_of_the_commands_names_exactly_those_of_the_programs() -> None:
+    named = set()
+    for cell in re.findall(r"(?m)^\|.*\| (`.*) \|$", text_of(ROOT / "docs/reference/commands.md")):
+        for group in cell.split("; "):
+            program, *commands = re.findall(r"[\w-]+", group)
+            named |= {(program, command) for command in commands}
+    programs = {"dynamo": dynamo.main, "mapreduce": mapreduce.main}
+    assert named == {(name, one) for name, main in programs.items() for one in main.commands}
+
+
+@pytest.mark.parametrize(
+    ("target", "exists"),
+    [
+        ("reference/cluster-ini.md#worker-name", True),
+        ("reference/reuse-rules.md#the-clusters-cache", True),
+        ("#guides", True),
+        ("guides/jobs.md#no-such-heading", False),
+        ("guides/getting-started.md#wordspy", False),  # a comment in a block of code
+        ("jobs.md", False),
+    ],
+)
+def test_a_dead_link_is_noticed(target: str, exists: bool) -> None:
+    assert leads_somewhere(ROOT / "docs/README.md", target) == exists
+
+
+# Files and names of the code ---------------------------------------------------------------------
+
+
+def names_a_file(page: Path, name: str) -> bool:
+    if re.fullmatch(r"[\w/]*\w\.(py|pxi|pyx)", name):
+        return name not in OF_THE_READER
+    is_folder = re.fullmatch(r"[a-z_]+/[a-z_/]*", name) is not None
+    return is_folder and (page in ABOUT_THE_CODE or name.split("/")[0] in FOLDERS)
+
+
+def test_files_and_folders_that_pages_name_exist() -> None:
+    """A page may leave out the beginning of a path."""
+    paths = "\n".join(f"/{name_of(path)}/" for path in FILES)
+    found = [(page, name) for page in PAGES for name in quoted(page) if names_a_file(page, name)]
+    assert len(found) > 200
+    assert [
+        (name_of(page), name)
+        for page, name in found
+        if f"/{name.strip('/')}/" not in paths and not (ROOT / name).exists()
+    ] == []
+
+
+@functools.cache
+def defined_in(source: str) -> set[str]:
+    """The classes, functions, variables and attributes that a piece of code defines."""
+    found = re.findall(r"(?m)^ *(?:(?:async def|def|class) (\w+)|(?:self\.)?(\w+)(?: =|:))", source)
+    return {function or variable for function, variable in found}
+
+
+@functools.cache
+def classes() -> dict[str, list[tuple[str, str]]]:
+    """The bases and the body of each class of the code, by its name."""
+    found: dict[str, list[tuple[str, str]]] = {}
+    for path in SOURCES:
+        for name, bases, body in re.findall(
+            r"(?m)^class (\w+)(.*)\n((?:[ )].*\n|\n)*)", text_of(path)
+        ):
+            found.setdefault(name, []).append((bases, body))
+    return found
+
+
+def bodies(name: str, below: tuple[str, ...] = ()) -> Iterator[str]:
+    """The bodies of the classes of this name, and of their bases."""
+    for bases, body in classes().get(name, ()) if name not in below else ():
+        yield body
+        for base in re.findall(r"\w+", bases):
+            yield from bodies(base, (*below, name))
+
+
+def is_dead(name: str, *, is_about_the_code: bool) -> bool:
+    """True for a name that looks like one of our modules, classes or their members, and is none."""
+    first, *rest = name.split(".")
+    if rest[-1:] in (["py"], ["pxi"], ["pyx"]):
+        return False
+    if first in ("dynamo", "mapreduce") and rest:
+        try:
+            pkgutil.resolve_name(name)
+        except (ImportError, AttributeError):
+            return True
+        return False
+    if first in classes():
+        return bool(rest) and not any(rest[0] in defined_in(body) for body in bodies(first))
+    if not is_about_the_code or (first in sys.stdlib_module_names and name.islower()):
+        return False
+    if re.fullmatch(r"_?[A-Z][a-z]\w*", first):
+        is_alias = any(first in defined_in(text_of(path)) for path in SOURCES)
+        return not (is_alias or hasattr(builtins, first))
+    modules = [text_of(path) for path in SOURCES if path.stem == first]
+    return bool(rest and modules) and not any(rest[0] in defined_in(module) for module in modules)
+
+
+def test_names_of_the_code_that_pages_use_exist() -> None:
+    found = [
+        (page, name[1])
+        for page in PAGES
+        if page.name not in ABOUT_HADOOP
+        for text in quoted(page)
+        if (name := re.fullmatch(r"(\w+(?:\.\w+)*)(\(.*\))?", text))
+    ]
+    assert len(found) > 1000
+    assert [
+        (name_of(page), name)
+        for page, name in found
+        if is_dead(name, is_about_the_code=page in ABOUT_THE_CODE)
+    ] == []
+
+
+@pytest.mark.parametrize(
+    ("alive", "dead"),
+    [
+        ("mapreduce.errors.JobFailed", "mapreduce.errors.JobBroke"),
+        ("dynamo.store", "dynamo.shop"),
+        ("Scheduler.forget", "Scheduler.remember"),  # of its base class
+        ("Scheduler", "Timetable"),
+        ("versions.reconcile", "versions.quarrel"),
+    ],
+)
+def test_a_dead_name_is_noticed(alive: str, dead: str) -> None:
+    assert not is_dead(alive, is_about_the_code=True)
+    assert is_dead(dead, is_about_the_code=True)

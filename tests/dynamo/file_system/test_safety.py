@@ -1,0 +1,228 @@
+"""`dynamo://` loses no file to a fault, to another writer, or to a key that is no path."""
+
+import itertools
+import math
+import zipfile
+from contextlib import suppress
+
+import pytest
+from fsspec.callbacks import Callback
+
+from dynamo import files
+from dynamo.errors import CorruptData, DynamoError, IsAFolder, RequestError, Unreachable
+from dynamo.files.catalog import naming
+from dynamo.store import MemoryStore
+from tests.dynamo.file_system.file_systems import contents, in_memory, local_contents, unused_chunks
+
+ONE, TWO = b"1" * 5000, b"2" * 5000
+
+
+@pytest.fixture
+def fs():
+    return in_memory()
+
+
+class Unreliable(MemoryStore):
+    """Carries out all requests, but loses the reply after `replies` others."""
+
+    replies = math.inf
+
+    def _reply(self, result):
+        self.replies -= 1
+        if self.replies == -1:
+            raise Unreachable("no node answered")
+        return result
+
+    def _read(self, *arguments):
+        return self._reply(super()._read(*arguments))
+
+    def _write(self, *arguments):
+        return self._reply(super()._write(*arguments))
+
+
+def move(fs):
+    fs.mv("/d", "/e", recursive=True)
+
+
+def append(fs):
+    with fs.open("/d/1", "ab") as file:
+        file.write(b"more")
+
+
+def append_in_a_transaction(fs):
+    with fs.transaction:
+        append(fs)
+
+
+@pytest.mark.parametrize("action", [move, append, append_in_a_transaction])
+def test_no_lost_reply_loses_data(action):
+    for replies in itertools.count():
+        fs = in_memory(Unreliable())
+        fs.pipe({"/d/1": ONE, "/d/2": TWO})
+        fs.store.replies = replies
+        with suppress(DynamoError):
+            action(fs)
+        if fs.store.replies >= 0:
+            break
+        assert {data.removesuffix(b"more") for data in contents(fs.store).values()} == {ONE, TWO}
+    assert replies > 3
+
+
+def test_a_failed_download_leaves_the_old_file(tmp_path):
+    fs, new = in_memory(Unreliable()), bytes(files.CHUNK_BYTES) + ONE
+    fs.pipe("/a", new)
+    (tmp_path / "a").write_bytes(TWO)
+    for replies in itertools.count():
+        fs.store.replies = replies
+        with suppress(DynamoError):
+            fs.get("/a", str(tmp_path / "a"))
+            break
+        assert [path.read_bytes() for path in tmp_path.iterdir()] == [TWO]
+    assert replies > 2
+    assert [path.read_bytes() for path in tmp_path.iterdir()] == [new]
+
+
+def test_a_read_after_a_failed_one_returns_the_right_bytes():
+    fs = in_memory(Unreliable())
+    fs.pipe("/a", bytes(files.CHUNK_BYTES) + ONE)
+    with fs.open("/a") as file:
+        file.read(1)
+        file.seek(files.CHUNK_BYTES)
+        fs.store.replies = 0
+        with pytest.raises(Unreachable):
+            file.read(3)
+        assert file.read(3) == b"111"
+
+
+def test_a_move_in_a_failed_transaction_keeps_the_file(fs):
+    fs.pipe("/a", ONE)
+    with pytest.raises(KeyError), fs.transaction:
+        fs.mv("/a", "/moved")
+        fs.copy("/moved", "/copied")
+        raise KeyError
+    assert contents(fs.store) == {"/moved": ONE}
+
+
+def test_a_move_removes_only_what_it_has_copied(fs, monkeypatch):
+    fs.pipe({"/d/1": ONE, "/d/deep/2": TWO})
+    write = naming.put
+
+    def write_beside_another_program(*arguments):
+        monkeypatch.undo()
+        failed = write(*arguments)
+        fs.pipe({"/d/1": b"newer", "/d/3": b"new"})
+        return failed
+
+    monkeypatch.setattr(naming, "put", write_beside_another_program)
+    fs.mv("/d", "/e", recursive=True, maxdepth=1)
+    assert contents(fs.store) == {"/e/1": ONE, "/d/1": b"newer", "/d/3": b"new", "/d/deep/2": TWO}
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "reason"),
+    [
+        ("/d", "/d/below", "into itself"),
+        ("/", "/all", "into itself"),
+        ("/*", "/e/", "into itself|source too"),
+        ("/d", "/e", "exists already"),
+        (["/d/x", "/e/d/x"], "/f/", "would both become"),
+        (["/d/x", "/e/d/x"], "/d/", "would both become"),
+        (["/d/x", "/e/d/x"], ["/e/d/x", "/d/x"], "source too"),
+        (["/d/x", "/e/d/x"], ["/f"], "as many targets"),
+        (["/d/x", "/missing"], "/f/", "no file '/missing'"),
+    ],
+)
+def test_a_refused_move_changes_nothing(fs, source, target, reason):
+    given = {"/d/x": ONE, "/e/d/x": TWO}
+    fs.pipe(given)
+    with pytest.raises((RequestError, OSError), match=reason):
+        fs.mv(source, target, recursive=True)
+    assert contents(fs.store) == given
+
+
+def test_a_list_of_folders_moves_with_their_files(fs):
+    fs.pipe({"/d/1": ONE, "/e/2": TWO})
+    fs.mv(["/d", "/e"], ["/f", "/g"], recursive=True)
+    assert contents(fs.store) == {"/f/1": ONE, "/g/2": TWO}
+
+
+def test_a_name_is_a_pattern_only_if_it_does_not_exist(fs):
+    fs.pipe({"/v[1]": ONE, "/v1": TWO, "/v2": b"", "/v3": b""})
+    assert fs.cat("/v[1]") == ONE
+    fs.rm("/v[23]")
+    assert fs.cat("/v*") == {"/v[1]": ONE, "/v1": TWO}
+
+
+@pytest.mark.parametrize(
+    ("mode", "other", "error"),
+    [("ab", "/a", FileExistsError), ("xb", "/a", FileExistsError), ("wb", "/a/b", IsAFolder)],
+)
+def test_close_reports_a_faster_writer(fs, mode, other, error):
+    with pytest.raises(error), fs.open("/a", mode) as file:
+        file.write(ONE)
+        fs.pipe(other, TWO)
+    assert contents(fs.store) == {other: TWO}
+    assert not unused_chunks(fs.store)
+
+
+def test_put_file_in_the_mode_create_loses_to_a_faster_writer(fs, tmp_path):
+    (tmp_path / "a").write_bytes(ONE)
+    faster = Callback(hooks={"rival": lambda *_, **__: fs.pipe("/a", TWO)})
+    with pytest.raises(FileExistsError):
+        fs.put_file(str(tmp_path / "a"), "/a", faster, mode="create")
+    fs.put_file(str(tmp_path / "a"), "/b", mode="create")
+    assert contents(fs.store) == {"/a": TWO, "/b": ONE}
+
+
+def test_a_stored_file_and_folder_of_one_name_can_be_separated(fs, tmp_path):
+    files.publish_new(fs.store, {"/t": files.of_small_file(ONE), "/t/x": files.of_small_file(TWO)})
+    with pytest.raises(RequestError, match="both a file and a folder"):
+        fs.get("/t", str(tmp_path), recursive=True)
+    fs.mv("/t", "/file")
+    assert contents(fs.store) == {"/file": ONE, "/t/x": TWO}
+
+
+def test_a_plain_value_is_not_moved(fs):
+    fs.pipe("/d/a", ONE)
+    fs.store.put("/d/b", b"plain")
+    with pytest.raises(CorruptData, match="plain value"):
+        move(fs)
+    assert fs.find("/") == ["/d/a", "/d/b"]
+
+
+def test_rmdir_removes_only_an_empty_folder(fs):
+    fs.mkdir("/d/e")
+    with pytest.raises(OSError, match="not an empty folder"):
+        fs.rmdir("/d")
+    fs.rmdir("/d/e")
+    assert fs.ls("/d") == []
+
+
+@pytest.mark.parametrize("key", ["/d/../kept", "/d/e/../../../x/y", "/d/{}/x", "/d/..", "/d/e/"])
+def test_a_key_that_is_no_path_reaches_nothing_else(fs, tmp_path, key):
+    fs.pipe({"/d/fine": ONE, "/kept": TWO})
+    fs.store.put(key.format(tmp_path), fs.store.get("/d/fine").value)
+    for source in ("/d", "/d/", "/d/**", "/", ["/d"]):
+        with pytest.raises(RequestError):
+            fs.get(source, f"{tmp_path}/one/two", recursive=True)
+    assert not local_contents(tmp_path)
+    fs.rm("/d", recursive=True)
+    assert contents(fs.store) == {"/kept": TWO}
+
+
+def test_arrays_of_any_shape_are_written(fs):
+    numpy = pytest.importorskip("numpy")
+    grid = numpy.arange(12.0).reshape(3, 4)
+    arrays = [grid, grid.T, grid[:, 1], grid[:0], grid[1, 1], numpy.array(["2020"], "M8[s]")]
+    with fs.open("/a", "wb") as file:
+        assert [file.write(one) for one in arrays] == [one.nbytes for one in arrays]
+        for wrong in ("text", 3, [1], None):
+            with pytest.raises(TypeError):
+                file.write(wrong)
+    assert fs.cat("/a") == b"".join(one.tobytes() for one in arrays)
+
+
+def test_a_zip_file_is_written_without_seeking(fs):
+    with fs.open("/a.zip", "wb") as file, zipfile.ZipFile(file, "w") as archive:
+        archive.writestr("one", ONE)
+    assert zipfile.ZipFile(fs.open("/a.zip")).read("one") == ONE

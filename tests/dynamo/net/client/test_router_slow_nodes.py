@@ -1,0 +1,299 @@
+"""A client's router with scripted nodes that are slow, overdue or overloaded, and its own clock."""
+
+from types import SimpleNamespace
+
+import gevent
+import pytest
+
+from dynamo.errors import Overloaded, QuorumFailed, Unreachable
+from dynamo.net.client import calls, router, second_requests, write_window
+from dynamo.net.client.batches import LARGE_BATCH, CoalescedOperation, coalesce
+from dynamo.net.client.calls import Call, Operation
+from dynamo.net.client.node_choice import choose
+from dynamo.net.traffic import Traffic
+from dynamo.protocol.messages import (
+    Condition,
+    ErrorReason,
+    ErrorReply,
+    Get,
+    GetReply,
+    Item,
+    Overtaker,
+    Progress,
+    Put,
+    PutReply,
+)
+from dynamo.values.ring import Ring
+from dynamo.values.versions import EMPTY, Dot
+from tests.support.waiting import FOREVER_S
+
+RING = Ring(("n1", "n2", "n3", "n1"))
+KEY = next(key for key in map(str, range(99)) if RING.partition_of(key) == 0)
+MIB = 1 << 20
+
+
+class Nodes:
+    """Three nodes for one router, whose favourite is n1. `sent` has the unanswered requests."""
+
+    def __init__(self, monkeypatch):
+        self.now, self.sent, self._ids = 100.0, [], iter(range(1, 10_000))
+        clock = SimpleNamespace(monotonic=lambda: self.now, time=lambda: self.now)
+        self.links = {
+            name: SimpleNamespace(
+                up=True,
+                idle=False,
+                backlog=0,
+                unanswered=0,
+                send=self._send,
+                has_queued=lambda id: False,
+            )
+            for name in RING.members
+        }
+        self.refresh = SimpleNamespace(
+            known=(RING, 3),
+            r=2,
+            links=self.links,
+            favourites=["n1", "n2", "n3"],
+            refused=None,
+            application_until=0.0,
+            addresses=[],
+            close=lambda: None,
+        )
+        monkeypatch.setattr(router, "time", clock)
+        monkeypatch.setattr(calls, "time", clock)
+        monkeypatch.setattr(router, "TICK_S", FOREVER_S)
+        monkeypatch.setattr(router, "RingRefresh", lambda *arguments: self.refresh)
+        self.router = router.Router("client", [], None, None)
+
+    def _send(self, envelopes):
+        self.sent += map(self.router._prepare, envelopes)
+
+    def call(self, request, is_strict=False, traffic=Traffic.OTHER):
+        operation = Operation("call", KEY, request, 10.0, is_strict=is_strict, traffic=traffic)
+        call = Call([operation], lambda outcomes: outcomes[0])
+        self.router.dispatch(call)
+        gevent.idle()
+        return call.future
+
+    def get(self):
+        return self.call(Get(next(self._ids), (KEY,)))
+
+    def put(self, value=b"v", context=None, condition=Condition.NONE, **options):
+        items = (Item(KEY, value, context),)
+        put = Put(next(self._ids), items, self.now, condition=condition, first_try=True)
+        return self.call(put, **options)
+
+    def wait(self, for_s):
+        self.now += for_s
+        self.router._check(self.now)
+        gevent.idle()
+
+    @property
+    def asked(self):
+        return [request.receiver for request in self.sent]
+
+    def answer(self, node, kind, *fields, **named):
+        """Answer the oldest request to `node`, and return that."""
+        request = self.sent.pop(self.asked.index(node))
+        self.router._on_replies([request.reply(kind(request.message.id, *fields, **named))])
+        gevent.idle()
+        return request
+
+    def give_back(self, node, **named):
+        return self.answer(node, ErrorReply, ErrorReason.OVERDUE, **named)
+
+    def reject(self, node, age_s=60.0):
+        """The key has a write whose time is a minute later."""
+        overtaker = Overtaker(KEY, self.now + 60, age_s, node)
+        return self.answer(node, PutReply, (node,), (overtaker,), (KEY,))
+
+
+@pytest.fixture
+def nodes(monkeypatch):
+    nodes = Nodes(monkeypatch)
+    yield nodes
+    nodes.router.close("the test has ended")
+
+
+def test_small_batches_go_to_the_favourite_and_large_ones_to_the_least_busy_owner(nodes):
+    nodes.links["n1"].unanswered, nodes.links["n2"].unanswered = 2, 1
+    put = Operation("put", KEY, Put(1, (Item(KEY, b""),), 1.0), timeout_s=9.0)
+    for members, node in ((1, "n1"), (LARGE_BATCH - 1, "n1"), (LARGE_BATCH, "n3")):
+        batch = CoalescedOperation(2, [put] * members)
+        assert choose(batch, nodes.refresh, second_requests.HedgedRequests(), {}, nodes.now) == node
+
+
+def test_combined_gets_time_out_with_the_quorum_error_of_their_request(nodes):
+    gets = [Operation("get", KEY, Get(id, (KEY,)), 10.0) for id in (1, 2)]
+    call = Call(gets, list)
+    nodes.router.dispatch(call)
+    gevent.idle()
+    request = nodes.answer("n1", ErrorReply, ErrorReason.QUORUM, "", 2, ("n1",), ("n2", "n3"))
+    assert request.message.keys == (KEY, KEY)
+    nodes.wait(10.0)
+    assert [type(error) for error in call.future.result(0)] == [QuorumFailed] * 2
+
+
+# Second requests ---------------------------------------------------------------------------------
+
+
+def test_a_slow_get_goes_to_a_second_owner_which_is_then_preferred_for_a_while(nodes):
+    got = nodes.get()
+    nodes.wait(0.01)
+    assert nodes.asked == ["n1"]
+    nodes.wait(0.1)
+    nodes.answer("n2", GetReply, (EMPTY,), ("n2", "n3"))
+    assert got.result(0).nodes == ("n2", "n3")
+    nodes.get()
+    nodes.answer("n2", GetReply, (EMPTY,), ("n2", "n3"))
+    nodes.wait(second_requests.AVOID_S)
+    nodes.get()
+    assert nodes.asked == ["n1", "n1"]
+
+
+def test_where_all_nodes_are_slow_second_requests_add_little(nodes):
+    extra = 0
+    for number in range(200):
+        nodes.get()
+        nodes.wait(0.1 * 1.02**number)  # ever slower, so that no wait seems usual
+        extra += len(nodes.sent) - 1
+        nodes.answer("n1", GetReply, (EMPTY,), ("n1",))
+        nodes.sent.clear()
+    assert 1 <= extra <= 1 + 200 * second_requests.SHARE
+
+
+@pytest.mark.parametrize(
+    "options", [{"context": {}}, {"condition": Condition.ABSENT}, {"value": bytes(MIB)}]
+)
+def test_a_put_that_is_large_or_may_not_come_late_is_at_one_node_at_a_time(nodes, options):
+    nodes.put(**options)
+    nodes.wait(5.0)
+    assert nodes.asked == ["n1"]
+
+
+def test_a_racing_put_gets_a_later_time_only_when_both_nodes_have_rejected_it(nodes):
+    nodes.put()
+    nodes.wait(0.1)
+    first = nodes.reject("n2")
+    assert nodes.asked == ["n1"]
+    nodes.reject("n1")
+    [again] = nodes.sent
+    assert again.message.written_at > first.message.written_at + 60
+
+
+@pytest.mark.parametrize("end", ["written", "lost"])
+def test_a_racing_put_that_one_node_may_have_written_keeps_its_time(nodes, end):
+    nodes.put()
+    nodes.wait(0.1)
+    if end == "written":
+        nodes.answer("n1", PutReply, ("n1",), (Overtaker(KEY, nodes.now + 60, 60.0, "n3"),))
+    else:
+        nodes.router._on_lost([nodes.sent.pop(0)], Unreachable("n1 is silent"))
+    first = nodes.reject("n2")
+    [again] = nodes.sent
+    assert (again.message.written_at, again.message.first_try) == (first.message.written_at, False)
+
+
+def test_the_error_of_a_second_request_does_not_end_the_first(nodes):
+    put = nodes.put()
+    nodes.wait(0.1)
+    nodes.answer("n2", ErrorReply, ErrorReason.OVERLOADED)
+    nodes.answer("n1", PutReply, ("n1", "n3"))
+    assert put.result(0).nodes == ("n1", "n3")
+
+
+# Requests that nodes give back -------------------------------------------------------------------
+
+
+def test_conditional_puts_ask_the_owners_in_their_order_and_the_last_one_keeps_them(nodes):
+    nodes.refresh.favourites = ["n3", "n2", "n1"]
+    for _ in range(2):  # the second one too, though n1 and n2 are avoided by then
+        nodes.put(condition=Condition.ABSENT)
+        assert all(nodes.give_back(node, is_unwritten=True).may_return for node in ("n1", "n2"))
+        last = nodes.answer("n3", PutReply, ("n3",))
+        assert (last.may_return, last.message.first_try) == (False, True)
+
+
+def test_a_put_that_was_written_goes_on_with_its_dot_and_ignores_the_first_node(nodes):
+    put = nodes.put(context={})
+    first = nodes.give_back("n1", dots={KEY: Dot("n1-a", 4)})
+    nodes.router._on_replies([first.reply(ErrorReply(first.message.id, ErrorReason.CONFLICT))])
+    second = nodes.answer("n2", PutReply, ("n2", "n3")).message
+    assert (second.items[0].dot, second.first_try) == (Dot("n1-a", 4), False)
+    assert put.result(0).nodes == ("n2", "n3")
+
+
+@pytest.mark.parametrize(("age_s", "gets_later_time"), [(0.1, False), (60.0, True)])
+def test_a_delayed_put_is_not_put_after_a_write_that_has_passed_it(nodes, age_s, gets_later_time):
+    nodes.put(bytes(MIB))
+    nodes.wait(0.5)
+    first = nodes.give_back("n1", is_unwritten=True)
+    nodes.reject("n2", age_s)
+    [again] = nodes.sent
+    assert (again.message.written_at > first.message.written_at) == gets_later_time
+
+
+# Overload ----------------------------------------------------------------------------------------
+
+
+def test_puts_beyond_the_window_wait_in_order_for_as_long_as_others_succeed(nodes, monkeypatch):
+    monkeypatch.setattr(write_window, "WINDOW_BYTES", MIB)
+    monkeypatch.setattr(router, "IN_FLIGHT_LIMIT_BYTES", MIB)
+    puts = [nodes.put(bytes([number]) * MIB) for number in range(20)]
+    nodes.get()
+    assert isinstance(nodes.sent[1].message, Get)
+    nodes.router._on_replies([nodes.sent[1].reply(GetReply(nodes.sent.pop().message.id, (), ()))])
+    for number, put in enumerate(puts):
+        nodes.wait(6.0)
+        assert len(nodes.sent) == 1
+        assert nodes.answer("n1", PutReply, ("n1",)).message.items[0].value[0] == number
+        assert isinstance(put.result(0), PutReply)
+
+
+def test_without_progress_all_waiting_puts_fail_after_one_timeout(nodes, monkeypatch):
+    monkeypatch.setattr(write_window, "WINDOW_BYTES", MIB)
+    puts = [nodes.put(bytes(MIB)) for _ in range(5)]
+    nodes.wait(10.0)
+    assert all(isinstance(put.result(0), Unreachable) for put in puts)
+    assert not nodes.router._window.waiting
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_a_put_waits_for_overloaded_nodes_unless_its_own_timeout_ends(nodes, is_strict):
+    put = nodes.put(bytes(MIB), is_strict=is_strict)
+    for _ in range(30):
+        if not put.done():
+            nodes.answer(nodes.asked[0], ErrorReply, ErrorReason.OVERLOADED, is_unwritten=True)
+            assert not nodes.sent
+            nodes.wait(1.0)
+    if not is_strict:
+        assert nodes.answer(nodes.asked[0], PutReply, ("n1",)).message.first_try
+    assert isinstance(put.result(0), Overloaded if is_strict else PutReply)
+
+
+def test_waiting_bulk_work_causes_no_second_request_and_only_its_own_timeout_ends_it(nodes):
+    nodes.refresh.application_until = nodes.now + 1000
+    patient, strict = (nodes.put(traffic=Traffic.BULK, is_strict=one) for one in (False, True))
+    assert [request.may_wait_s for request in nodes.sent] == [450.0, 4.5]
+    for _ in range(30):
+        nodes.wait(1.0)
+        nodes.router._on_replies([one.reply(Progress(one.message.id)) for one in nodes.sent])
+    assert nodes.asked == ["n1", "n1"]
+    assert not patient.done()
+    assert "after 10 s, while bulk work yields" in str(strict.result())
+
+
+def test_no_put_waits_in_its_client_behind_bulk_work(nodes, monkeypatch):
+    monkeypatch.setattr(write_window, "WINDOW_BYTES", MIB)
+    for _ in range(2):
+        nodes.put(bytes(MIB), traffic=Traffic.BULK)
+    nodes.put(traffic=Traffic.APPLICATION)
+    assert [request.is_application for request in nodes.sent] == [False, True]
+
+
+def test_coalesced_requests_are_still_those_of_an_application():
+    gets = [Get(id, (KEY,)) for id in range(200)]
+    kinds = [Traffic.APPLICATION, Traffic.BULK] * 100
+    operations = [Operation("get", KEY, get, 10.0, traffic=kind) for get, kind in zip(gets, kinds)]
+    batches = coalesce(operations, RING, 3, lambda: 0)
+    assert [(one.traffic, len(one.members)) for one in batches] == [(k, 100) for k in kinds[:2]]

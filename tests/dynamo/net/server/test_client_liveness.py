@@ -1,0 +1,126 @@
+"""What a node concludes from a client's connection.
+
+`tests/integration/faults/test_collector.py` tests this with stopped processes.
+"""
+
+import socket
+from contextlib import ExitStack, closing
+from types import SimpleNamespace
+
+import pytest
+
+from dynamo.errors import Unreachable
+from dynamo.net.client import Client
+from dynamo.net.server import witness as module
+from dynamo.net.server.witness import CONFIRM_S, QUIET_S, Witness
+from mapreduce.cluster.launch.ports import free_ports
+from tests.dynamo.net.conftest import addresses
+from tests.integration.namespaces import Network, why_not
+from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
+
+DAY_S = 86_400
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
+    monkeypatch.setattr(module, "time", clock)
+    return clock
+
+
+@pytest.fixture
+def witness(clock):
+    with closing(Witness(FOREVER_S)) as witness:
+        yield witness
+
+
+@pytest.fixture
+def connect():
+    """Returns the client's and the node's end of a new connection."""
+    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
+
+        def connect():
+            client = stack.enter_context(socket.create_connection(listener.getsockname()))
+            return client, stack.enter_context(listener.accept()[0])
+
+        yield connect
+
+
+def call_twice(witness, client, number, connection):
+    for _ in range(2):
+        witness.heard(client, number, connection.fileno())
+
+
+def test_a_silent_client_is_stopped_until_it_closes_its_end(witness, connect, clock):
+    client, node = connect()
+    call_twice(witness, "ann", 0, node)
+    assert witness.stopped() == []
+    node.close()  # as ZeroMQ does
+    client.sendall(b"nobody reads this")
+    clock.now += 100 * CONFIRM_S
+    assert witness.stopped() == ["ann"]
+    client.close()
+    wait_until(lambda: not witness.stopped(), "the end of the connection")
+
+
+def test_a_client_that_calls_on_a_new_connection_runs(witness, connect, clock):
+    call_twice(witness, "ann", 0, connect()[1])
+    clock.now += 2 * QUIET_S
+    call_twice(witness, "ann", 1, connect()[1])
+    assert witness.stopped() == []
+
+
+def test_a_single_call_may_have_named_the_connection_of_somebody_else(witness, connect, clock):
+    client, node = connect()
+    witness.heard("ann", 0, node.fileno())
+    with pytest.raises(ConnectionError):
+        witness.heard("ann", 1, node.fileno())
+    node.close()
+    for silent_s in (QUIET_S + 1, CONFIRM_S + 1):
+        clock.now = silent_s
+        assert witness.stopped() == []
+    client.settimeout(DEADLINE_S)
+    assert client.recv(1) == b""
+
+
+@pytest.mark.slow
+def test_a_machine_that_answers_no_probes_is_dead_after_the_timeout_and_asleep_until_then(clock):
+    if reason := why_not():
+        pytest.skip(reason)
+    with Network(["node", "client"]) as network, ExitStack() as stack:
+        with network.entered("node"):
+            listener = stack.enter_context(socket.create_server((network.address("node"), 0)))
+        patient, hasty = (stack.enter_context(closing(Witness(s))) for s in (DAY_S, 1.0))
+        ends = {}
+        for witness in (patient, hasty):
+            with network.entered("client"):
+                stack.enter_context(socket.create_connection(listener.getsockname()))
+            ends[witness] = stack.enter_context(listener.accept()[0])
+            call_twice(witness, "ann", 0, ends[witness])
+        clock.now += 2 * QUIET_S
+        assert hasty.stopped() == ["ann"]
+        network.unplug("client")
+        wait_until(lambda: not hasty.stopped(), "the probes to fail")
+        assert patient.stopped() == ["ann"]
+        assert ends[patient].getsockopt(socket.SOL_TCP, socket.TCP_USER_TIMEOUT) == 1000 * DAY_S
+
+
+@pytest.mark.slow
+def test_a_client_is_connected_only_while_it_needs_to_be(client):
+    keepers, needs = client._router.presence._keepers, []
+    for wait in (True, False, True):
+        needs.append(True)
+        client.stay_connected(lambda: bool(needs), wait=wait)
+        if not wait:
+            wait_until(lambda: len(keepers) == 3, "the connections")
+        assert len(keepers) == 3
+        wait_until(lambda: set(client.witnesses()) == client.sightings().witnesses, "their ids")
+        needs.clear()
+        wait_until(lambda: not len(keepers), "the end of the connections")
+        assert client.witnesses() == ()
+
+
+def test_nobody_knows_who_is_stopped_while_a_node_does_not_answer(cluster):
+    nodes = [*addresses(cluster), f"127.0.0.1:{free_ports(1)[0]}"]
+    with Client(nodes) as client, pytest.raises(Unreachable, match="may know a stopped client"):
+        client.sightings()

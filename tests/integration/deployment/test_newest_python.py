@@ -1,0 +1,38 @@
+"""Bytecode changes with each version of Python, so the code that reads it is tested on the newest
+too. This environment has only the libraries that these tests need, and no compiled core."""
+
+import pytest
+
+from tests.support import environments
+from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.systems
+
+LIBRARIES = (
+    "click cloudpickle lz4 msgspec numpy psutil pytest pytest-timeout rich zlib-ng zstandard"
+)
+TESTS = (
+    "tests/mapreduce/data/test_once.py",
+    "tests/mapreduce/features/own_modules",
+    "tests/mapreduce/features/reuse/code/test_edits.py",
+    "tests/mapreduce/engine/usercode/shipping/test_imports.py",
+    "tests/mapreduce/engine/usercode/shipping/test_unpicklable.py",
+    "tests/mapreduce/conformance/test_own_modules.py::test_here",
+)
+
+
+@pytest.mark.long
+def test_the_code_that_reads_bytecode_works_there(tmp_path):
+    python = environments.new_python(
+        tmp_path / "venv", environments.find_python(environments.PYTHONS[-1])
+    )
+    install = "-m", "pip", "install", "--constraint", environments.CONSTRAINTS
+    environments.run(tmp_path, python, *install, *LIBRARIES.split())
+    variables = f"PYTHONPATH={ROOT}", "PYTEST_ADDOPTS="
+    # The fixtures of all tests are left out: they need the libraries of clusters.
+    options = (
+        "--confcutdir=tests/mapreduce",
+        f"--basetemp={tmp_path / 'tests'}",
+        "-pno:cacheprovider",
+    )
+    environments.run(ROOT, "env", *variables, python, "-m", "pytest", *options, *TESTS)

@@ -1,0 +1,223 @@
+"""The input scan:PREFIX as users meet it, on a cluster with access keys."""
+
+import json
+import os
+import pickle
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from dynamo.cli.mapreduce import main
+from mapreduce import Cluster, Dataset, Job, Reducer, Step
+from mapreduce.cluster import records
+from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.cluster.launch.loopback import write_config
+from mapreduce.engine.plan import store_keys
+from mapreduce.errors import JobError
+from tests.mapreduce.sandboxes import needs_bwrap
+from tests.support.running import running
+from tests.support.waiting import wait_until
+
+pytestmark = pytest.mark.slow
+
+PARTITIONS = 4
+SETTINGS = f"{SETTING}\npartitions = {PARTITIONS}\nfsync = no"
+USERS = {f"user:{number}": b'{"town": %d}' % (number % 3) for number in range(30)}
+PAIRS = sorted(USERS.items())
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("scans")
+    config = write_config(folder, nodes=1, workers=1, slots=1, settings=SETTINGS)
+    with running(config), Cluster(config.path) as cluster:
+        cluster.store.multi_put(USERS)
+        yield cluster
+
+
+def run(cluster, *paths, **options):
+    return Job("scan", output_format="pickle", **options).run(*paths, cluster=cluster)
+
+
+def warnings(result):
+    return "\n".join(note.text for note in result.notes if note.topic == "warning")
+
+
+def submit(cluster, *words):
+    env = {"DYNAMO_CONFIG": str(cluster.config.path)}
+    done = CliRunner().invoke(main, ["submit", *words], env=env)
+    assert done.exit_code == 0, done.output
+    return done.output
+
+
+def test_each_partition_is_a_map_task_beside_its_node(cluster):
+    result = run(cluster, "scan:user:")
+    assert sorted(result) == PAIRS and not warnings(result)
+    assert result.counters["map_tasks_beside_data"] == PARTITIONS
+    assert result.counters["map_input_bytes"] == sum(map(len, USERS.values()))
+
+
+@pytest.mark.parametrize("name", [None, "csv", "pickle", "files", "parquet"])
+def test_no_format_applies_and_a_prefix_is_no_file_name(cluster, name):
+    prefixes = "a.zip", "b=1/c.csv.gz", "d*/", "e.parquet"
+    cluster.store.multi_put(items := {f"{prefix}1": b"\xff\n\0" for prefix in prefixes})
+    scans = Dataset.read(*(f"scan:{one}" for one in prefixes), format=name, on_error="reject")
+    assert scans.collect(cluster=cluster) == list(items.items())
+
+
+def test_the_verbs_of_a_dataset_get_pairs(cluster):
+    users = Dataset.read("scan:user:")
+    towns = users.count_by(lambda pair: json.loads(pair[1])["town"])
+    assert dict(towns.collect(cluster=cluster)) == {0: 10, 1: 10, 2: 10}
+    assert users.sort().collect(cluster=cluster) == PAIRS
+    assert len(set(users.take(20, cluster=cluster)) & set(PAIRS)) == 20
+    tables = users.map_batches(lambda table: table, format="arrow")
+    rows = tables.to_arrow(cluster=cluster).to_pylist()
+    assert sorted((row["key"], row["value"]) for row in rows) == PAIRS
+    written = users.write("/users.parquet", cluster=cluster)
+    assert Dataset.read(written).count(cluster=cluster) == len(USERS)
+
+
+def test_a_join_does_not_take_a_scan_for_small(cluster):
+    joined = Dataset.read("scan:user:").join(Dataset.read("scan:cart:"))
+    assert joined.small_sides(cluster.store) == [None]
+
+
+def test_an_action_reads_a_scan_once(cluster):
+    users = Dataset.read("scan:user:")
+    thrice = users.union(users, Dataset.read("scan:user:"))
+    paths = [one.path for step in thrice.to_job().steps for one in step.inputs]
+    assert paths.count("scan:user:") == 1
+    assert sorted(thrice.collect(cluster=cluster)) == sorted(3 * PAIRS)
+
+
+def test_a_job_file_reads_the_scan_of_its_command_once(cluster, tmp_path):
+    source = tmp_path / "twice.py"
+    source.write_text(
+        "from mapreduce import Dataset\n"
+        "users = Dataset.read()\n"
+        "job = users.join(users).map_values(b''.join)\n"
+    )
+    assert "2 times" not in submit(cluster, str(source), "scan:user:", "-o", "keys:twice:")
+    assert cluster.store.get("twice:user:1").value == 2 * USERS["user:1"]
+
+
+def test_steps_that_each_read_a_scan_are_warned(cluster):
+    first = Step(inputs=["scan:user:"])
+    result = run(cluster, steps=[first, Step(inputs=[first, "scan:user:"])])
+    assert "reads scan:user: 2 times" in warnings(result)
+
+
+def test_a_program_gets_lines_of_key_and_value(cluster):
+    submit(cluster, "--mapper", "cat", "--reducer", "cat", "scan:user:29", "-o", "/lines")
+    assert Dataset.read("/lines").collect(cluster=cluster) == ['user:29\t{"town": 2}']
+
+
+def test_siblings_and_an_empty_prefix_are_warned_of(cluster):
+    for value in (b"old", b"new"):
+        for key in ("both:1", "both:2"):
+            cluster.store.put(key, value, context={})
+    result = run(cluster, "scan:both:", "scan:nothing:", "scan:user:*")
+    assert dict(result) == {"both:1": b"new", "both:2": b"new"}
+    assert "2 of the keys in scan:both: had siblings" in warnings(result)
+    assert warnings(result).count("* is not a wildcard") == 1
+    assert "scan:nothing: is empty" in warnings(result)
+    assert Dataset.read("scan:nothing:").sort().collect(cluster=cluster) == []
+
+
+def test_only_the_exact_forms_of_own_keys_are_left_out(cluster):
+    alike = {"job:42:owner", "piece:rook", "file:{mine}:1", "file-meta:1", "access:ann"}
+    cluster.store.multi_put(dict.fromkeys(alike, b"mine"))
+    large = Dataset.range(4).map(lambda number: (number, os.urandom(9000))).sort()
+    large.write("/large", format="pickle", reuse=True, cluster=cluster)
+    result = run(cluster, "scan:")
+    beginnings = "/", "job", "piece", "file", "access"
+    assert {key for key, _ in result if key.startswith(beginnings)} == alike
+    assert "were left out" in warnings(result)
+
+
+@pytest.mark.parametrize("prefix", ["/", "file:{", "piece:{", "file-meta:lease:", "access:people"])
+def test_a_prefix_within_own_keys_is_refused(cluster, prefix):
+    with pytest.raises(JobError, match="that the cluster keeps"):
+        run(cluster, f"scan:{prefix}")
+
+
+def test_a_scan_is_never_reused(cluster):
+    values = Dataset.read("scan:again:").count_by(lambda pair: pair[1]).sort()
+    for value in (b"1", b"2"):
+        cluster.store.put("again:1", value)
+        assert values.collect(cluster=cluster, reuse=True) == [(value, 1)]
+
+
+def test_options_for_files_are_refused(cluster):
+    with pytest.raises(JobError, match="skip_bad_records finds records by their position"):
+        run(cluster, "scan:user:", skip_bad_records=1)
+    with pytest.raises(JobError, match="year"):
+        Dataset.read("scan:user:", partitions={"year": 2024}).count(cluster=cluster)
+
+
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_runners_without_a_store_refuse(runner):
+    with pytest.raises(JobError, match="run the job on a cluster"):
+        Dataset.read("scan:user:").count(runner=runner)
+
+
+@pytest.mark.parametrize("path", ["scan:user:", "scan:user:/a.txt", "scan:u*/*.txt"])
+def test_a_local_namesake_wins(cluster, tmp_path, monkeypatch, path):
+    monkeypatch.chdir(tmp_path)
+    Path("scan:user:").mkdir()
+    Path("scan:user:/a.txt").write_text("local\n")
+    lines = Dataset.read(path)
+    assert lines.collect(runner="inline") == lines.collect(cluster=cluster) == ["local"]
+
+
+def test_all_reducers_see_the_same_keys_after_pieces_were_lost(cluster, tmp_path):
+    """The key moves from a reducer that is done to one that has not read its pieces yet."""
+    gate, store = tmp_path / "gate", cluster.store
+
+    def mapper(key, value):
+        yield int(value), key
+        yield 1, os.urandom(9000)  # so the pieces are in the store, not in the task's result
+
+    class Keys(Reducer):
+        def setup(self):
+            if self.context.task.startswith("reduce-00001"):
+                wait_until(gate.exists, "the loss")
+
+        def reduce(self, number, values):
+            yield from ((key, number) for key in values if isinstance(key, str))
+
+    store.put("moving:1", b"0")
+    options = {"reducers": 2, "do_hash": int, "output_format": "pickle"}
+    job = cluster.submit(Job("lost", mapper=mapper, reducer=Keys, **options), "scan:moving:")
+    wait_until(lambda: job.status().reduce.done, "the first reducer")
+    store.put("moving:1", b"1")
+    store.multi_delete(list(store.list("piece:{lost")))
+    gate.touch()
+    assert list(job.results()) == [("moving:1", 1)]
+
+
+def test_a_second_sample_does_not_replace_the_split_points(cluster, tmp_path):
+    gate = tmp_path / "gate"
+
+    def mapper(key, value):
+        wait_until(gate.exists, "the points of another attempt")
+        yield key, value
+
+    sort = Job("points", mapper=mapper, reducer=Reducer, reducers=2, total_order=True)
+    job = cluster.submit(sort, "scan:user:", output="/points")
+    record = records.read(cluster.store, job.name)
+    cluster.store.put(store_keys.split_points(record.run, 0), pickle.dumps(["zzz"]))
+    gate.touch()
+    job.wait()
+    assert Dataset.read("/points/part-00000*").count(cluster=cluster) == len(USERS)
+
+
+@needs_bwrap
+def test_a_sandboxed_task_can_scan(tmp_path):
+    options = {"settings": SETTINGS, "worker_settings": "sandbox = bwrap"}
+    config = write_config(tmp_path, nodes=1, workers=1, slots=1, **options)
+    with running(config), Cluster(config.path) as cluster:
+        cluster.store.multi_put(items := USERS | {"user:large": bytes(1 << 20)})
+        assert Dataset.read("scan:user:").sort().collect(cluster=cluster) == sorted(items.items())

@@ -1,0 +1,115 @@
+"""Compare the output of a runner with that of the sequential evaluation."""
+
+import gzip
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from mapreduce import Input, Job
+from mapreduce.api import Pair
+from mapreduce.data import formats
+from mapreduce.job import Runner
+from mapreduce.runners.result import RunResult
+from tests.mapreduce.conformance import sequential
+from tests.mapreduce.conformance.jobs import BATTERY
+from tests.mapreduce.conformance.jobs.common import SPILLING, Case
+from tests.mapreduce.conformance.sequential import Expected
+
+
+@cache
+def expected_of(name: str) -> Expected:
+    case = next(case for case in BATTERY if case.name == name)
+    return sequential.evaluate(case.job, sequential.read(case.job, case.inputs, case.files))
+
+
+def content(case: Case, path: str) -> bytes:
+    """What a file of the case is on a disk."""
+    given = case.files[path]
+    if isinstance(given, bytes):
+        return given
+    return b"".join(block for block, _ in formats.encode("pickle", given))
+
+
+def below(folder: str, case: Case) -> list[Input]:
+    """The inputs of a case whose files are in `folder`."""
+    return [Input(f"{folder}/{g.path}", g.format, g.mapper) for g in case.inputs]
+
+
+def check(case: Case, result: RunResult, written: Mapping[str, bytes]) -> None:
+    """Compare a run with the sequential evaluation: names and content of files, and counters.
+
+    `written` are the files of the output folder, but for `_SUCCESS`.
+    """
+    expected, job = expected_of(case.name), case.job
+    left = dict(written)
+    for (name, kind), by_task in expected.named.items():
+        written_format = formats.writing(job.outputs[name.partition("-")[0]])
+        names = [found for found in sorted(left) if found.startswith(f"{name}-{kind}-")]
+        parts = [left.pop(found) for found in names]
+        if kind == "r":
+            assert names == [
+                f"{name}-r-{task:05d}{written_format.extension}" for task in sorted(by_task)
+            ]
+            whole = [by_task[task] for task in sorted(by_task)]
+        else:
+            # How many map tasks there are, each runner decides.
+            parts, whole = [b"".join(parts)], [by_task[0]]
+        for part, pairs in zip(parts, whole, strict=True):
+            same(job.outputs[name.partition("-")[0]], part, pairs)
+    check_main(job, expected, left)
+    assert result.summary["state"] == "succeeded"
+    assert {name: result.counters.get(name) for name in expected.counters} == expected.counters
+    assert job.memory_bytes > SPILLING or result.counters["spills"] > 1
+
+
+def check_main(job: Job, expected: Expected, written: Mapping[str, bytes]) -> None:
+    names = sorted(written)
+    extension = formats.writing(job.output_format).extension
+    if job.merged:
+        assert names == [f"merged{extension}"]
+    else:
+        assert names == [f"part-{task:05d}{extension}" for task in range(len(names))]
+    if expected.parts_are_known and not job.merged:
+        assert len(names) == len(expected.main)
+        for name, pairs in zip(names, expected.main):
+            same(job.output_format, written[name], pairs)
+    else:
+        pairs = [pair for part in expected.main for pair in part]
+        same(job.output_format, b"".join(written[name] for name in names), pairs)
+        if job.steps[-1].reducer is not None and not job.merged:
+            assert len(names) == job.steps[-1].reducers
+
+
+def same(output_format: str, data: bytes, pairs: Sequence[Pair]) -> None:
+    """Files for programs, whose bytes may differ though they hold the same, are compared by it."""
+    if output_format in ("pickle", "parquet"):
+        found = list(formats.decode_output(output_format, [data], "part"))
+        assert found == list(pairs)
+        assert list(map(spelled, found)) == list(map(spelled, pairs))
+    else:
+        unpacked = gzip.decompress(data) if "compress=gzip" in output_format else data
+        assert unpacked == sequential.written_file(output_format, pairs)
+
+
+def spelled(value: Any) -> str:
+    """Tells 1, 1.0 and True apart. The order of a set's members is not of its value: it may be
+    another one in a copy."""
+    kind = type(value).__name__
+    if isinstance(value, frozenset):
+        return f"{kind}{sorted(map(spelled, value))}"
+    if isinstance(value, tuple | list):
+        return f"{kind}{list(map(spelled, value))}"
+    return repr(value)
+
+
+def check_here(case: Case, folder: Path, runner: Runner) -> None:
+    for path in case.files:
+        (folder / "given" / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / "given" / path).write_bytes(content(case, path))
+    out = folder / "out"
+    result = case.job.run(*below(f"{folder}/given", case), output=out, runner=runner, processes=2)
+    written = {path.name: path.read_bytes() for path in out.iterdir()}
+    assert written.pop("_SUCCESS")
+    check(case, result, written)
+    assert sorted(path.name for path in folder.iterdir()) == ["given", "out"]

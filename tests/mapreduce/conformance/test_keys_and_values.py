@@ -1,0 +1,266 @@
+"""The result of a job is that of a plain model, whatever the split size, the number of reducers,
+the memory, the combiner, and whether the mapper has `map` or `map_table`."""
+
+import math
+import operator
+import tempfile
+from decimal import Decimal
+from fractions import Fraction
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+import pytest
+from hypothesis import Phase, given, settings
+from hypothesis import strategies as st
+
+from mapreduce import Job, Mapper, Reducer
+from mapreduce.api import REDUCERS
+from mapreduce.errors import BadPair
+from mapreduce.features import checks
+from tests.mapreduce.spellings import FAMILIES, KEYS, MOMENTS, NANS, NULLS, NUMBERS, WRAPPERS
+from tests.support import lengths
+
+unshrunk = settings(lengths.fewer_examples, phases=[Phase.generate])
+"""The examples are small, and to shrink one would run jobs for minutes."""
+
+
+@pytest.fixture(autouse=True, scope="module")
+def tiny_memory():
+    """Allow so little memory that a few pairs spill."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(checks, "_check_numbers", lambda spec: None)
+        yield
+
+
+def run(pairs, types=None, **options):
+    """The output of a job whose mapper emits these pairs: as tables, if they have `types`."""
+
+    class Pairs(Mapper):
+        def map(self, key, line):
+            yield pairs[int(line)]
+
+    class Tables(Mapper):
+        def map_table(self, table):
+            columns = zip(*(pairs[int(line)] for line in table["line"].to_pylist()))
+            return pa.table(list(map(pa.array, columns, types)), ["key", "value"])
+
+    with tempfile.TemporaryDirectory() as folder:
+        numbers = Path(folder, "numbers")
+        numbers.write_text("".join(f"{number:04}\n" for number in range(len(pairs))))
+        job = Job("model", mapper=Tables if types else Pairs, **options)
+        return list(job.run(numbers, runner="inline"))
+
+
+class Unchanged(Reducer):
+    def reduce(self, key, values):
+        return [(key, value) for value in values]
+
+
+class AllUnchanged(Reducer):
+    def reduce_all(self, groups):
+        return [(key, value) for key, values in groups for value in values]
+
+
+def layouts(reducer):
+    """Options that must not change the result."""
+    combiners = [None, reducer, Unchanged, AllUnchanged]
+    if function := {"sum": operator.add, "min": min, "max": max}.get(reducer):
+        combiners += [function, REDUCERS[reducer]]
+    return st.fixed_dictionaries(
+        {
+            "reducer": st.just(reducer),
+            "combiner": st.none() | st.sampled_from(combiners),
+            "split_bytes": st.sampled_from([1 << 20, 20, 75]),
+            "reducers": st.integers(1, 3),
+            "memory_bytes": st.sampled_from([1 << 20, 600]),
+            "total_order": st.booleans(),
+        }
+    )
+
+
+def several(items):
+    """Also enough for map tasks to fold the values of a key."""
+    return st.sampled_from([3, 12, 30]).flatmap(lambda n: st.lists(items, min_size=n, max_size=n))
+
+
+def few_of(draw, items):
+    """Draws from a few of the items, so that these repeat."""
+    return st.sampled_from(draw(st.lists(st.sampled_from(items), min_size=1, max_size=4)))
+
+
+def spelled(draw, meanings):
+    """Items, each after the place of its meaning. Neighbours are the easiest to confuse."""
+    first = draw(st.integers(0, len(meanings) - 1))
+    places = [place % len(meanings) for place in range(first, first + 4)]
+    return draw(several(st.sampled_from([(at, item) for at in places for item in meanings[at]])))
+
+
+def assert_same(found, expected, layout):
+    """Compares texts, which show types and folds, and in which NaN equals NaN."""
+    arranged = list if layout["total_order"] or layout["reducers"] == 1 else sorted
+    assert arranged(map(repr, found)) == arranged(map(repr, expected))
+
+
+# Keys --------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("reducer", ["list", "sum", "max"])
+@pytest.mark.slow
+@unshrunk
+@given(data=st.data(), wrap=st.sampled_from(WRAPPERS), ones=st.sampled_from([0, 5, 99]))
+def test_equal_keys_meet_under_their_first_spelling(reducer, data, wrap, ones):
+    pairs, groups = [], {}
+    for number, (place, key) in enumerate(spelled(data.draw, KEYS)):
+        value = 1 if number < ones else number  # equal values have their own buffer
+        pairs.append((wrap(key), value))
+        groups.setdefault(place, (wrap(key), []))[1].append(value)
+    expected = [(key, model(reducer, values)) for _, (key, values) in sorted(groups.items())]
+    layout = data.draw(layouts(reducer))
+    assert_same(run(pairs, **layout), expected, layout)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reducer", ["list", Reducer])
+def test_equal_keys_meet_among_many_distinct_ones(reducer):
+    pairs = [(-number, number) for number in range(1, 4200)]
+    pairs += [(key, -place) for place, keys in enumerate(KEYS) for key in keys]
+    found = {repr(key) for key, _ in run(pairs, reducer=reducer, reducers=2)}
+    assert found == {*map(repr, range(-4199, 0)), *(repr(keys[0]) for keys in KEYS)}
+
+
+@pytest.mark.slow
+def test_equal_group_keys_meet():
+    keys = [key for keys in KEYS for key in keys]
+    pairs = [((key, number), 1) for number, key in enumerate(keys)]
+    found = run(pairs, reducer="sum", reducers=3, group_key=operator.itemgetter(0))
+    assert sorted(map(repr, found)) == sorted(repr((keys[0], len(keys))) for keys in KEYS)
+
+
+@pytest.mark.max_cases(slow=7)
+@pytest.mark.slow
+@pytest.mark.parametrize("nan", NANS)
+@pytest.mark.parametrize(
+    "option", [{}, {"do_hash": len}, {"group_key": len}, {"total_order": True}]
+)
+def test_nan_is_refused_as_a_key_however_keys_are_partitioned(nan, option):
+    with pytest.raises(BadPair, match=r"nan can't be a key.*use None"):
+        run([((1.5,), 1), ((nan,), 2)], reducer="sum", combiner="sum", reducers=2, **option)
+
+
+# Values ------------------------------------------------------------------------------------------
+
+
+def model(reducer, values):
+    """What the manual says of a reducer, for values of one of Python's types."""
+    if reducer in ("list", "count"):
+        return values if reducer == "list" else len(values)
+    present = [value for value in values if value is not None]
+    ordered = sorted(value for value in present if value == value)
+    ordered += [value for value in present if value != value]
+    if not present:
+        return None
+    if reducer in ("min", "max"):
+        return ordered[0 if reducer == "min" else -1]
+    if isinstance(present[0], Decimal):
+        exact = sum(map(Fraction, present))
+        return Decimal(f"{exact * 10**9}e-9") if reducer == "sum" else float(exact / len(present))
+    return sum(present) if reducer == "sum" else float(sum(present)) / len(present)
+
+
+KEY_COLUMNS = {
+    pa.string(): [None, "", "a", "é"],
+    pa.int64(): [None, -1, 0, 2**40],
+    pa.timestamp("us", "America/Chicago"): [None, *(spellings[0] for spellings in MOMENTS)],
+}
+VALUE_COLUMNS = {
+    pa.int64(): [None, -3, 0, 7, 2**62],
+    pa.uint8(): [None, 1, 200, 255],
+    pa.bool_(): [None, False, True],
+    # No sum of these is rounded: a combiner may change how floats are.
+    pa.float64(): [None, math.nan, -2.5, 0.25, 9.0, math.inf, -math.inf],
+    pa.float32(): [None, math.nan, 0.5, 2.0**30],
+    pa.decimal128(38, 9): [None, *(Decimal(f"{n}e-9") for n in (1, -25, 10**37 + 3, -(10**37)))],
+}
+
+
+@pytest.mark.max_cases(slow=8)
+@pytest.mark.parametrize("reducer", REDUCERS)
+@pytest.mark.slow
+@pytest.mark.parametrize("value_type", VALUE_COLUMNS, ids=str)
+@settings(unshrunk, max_examples=unshrunk.max_examples // len(VALUE_COLUMNS) + 1)
+@given(data=st.data(), key_type=st.sampled_from(list(KEY_COLUMNS)), has_nulls=st.booleans())
+def test_pairs_and_tables_are_reduced_as_in_the_model(
+    reducer, value_type, data, key_type, has_nulls
+):
+    types, keys = (key_type, value_type), KEY_COLUMNS[key_type]
+    values = [value for value in VALUE_COLUMNS[value_type] if has_nulls or value is not None]
+    row = st.tuples(few_of(data.draw, range(len(keys))), st.sampled_from(values))
+    rows = data.draw(several(row))
+    expected = [
+        (keys[place], model(reducer, [value for at, value in rows if at == place]))
+        for place in sorted(dict(rows))
+    ]
+    pairs = [(keys[place], value) for place, value in rows]
+    layout = data.draw(layouts(reducer))
+    assert_same(run(pairs, **layout), expected, layout)
+    assert_same(run(pairs, types, **layout), expected, layout)
+    assert repr(run(pairs, types, reducer=reducer)) == repr(expected)  # in columns, if possible
+
+
+@pytest.mark.slow
+@unshrunk
+@given(data=st.data(), reducer=st.sampled_from(["sum", "mean"]))
+def test_numpy_numbers_are_added_like_those_of_python(data, reducer):
+    numbers = [np.True_, np.uint8(200), np.int8(-100), np.float32(2**30), np.float16(0.5)]
+    meanings = [(one, one.item()) for one in numbers] + [(null, None) for null in NULLS]
+    values, plain = zip(*data.draw(several(few_of(data.draw, meanings))))
+    layout = data.draw(layouts(reducer))
+    found = run([("k", value) for value in values], **layout)
+    assert_same(found, [("k", model(reducer, plain))], layout)
+
+
+@pytest.mark.parametrize("split_bytes", [20, 50, 1000])
+def test_a_sum_of_floats_and_integers_does_not_depend_on_the_splits(split_bytes):
+    pairs = [("k", 1e16)] + [("k", 1)] * 30
+    assert run(pairs, reducer="sum", split_bytes=split_bytes) == [("k", 1e16 + 30)]
+
+
+@pytest.mark.parametrize(("reducer", "expected"), [("count", 40), ("mean", 2.0)])
+def test_the_sample_for_a_total_order_is_not_folded_for_the_reducer(reducer, expected):
+    assert run([("k", 2)] * 40, reducer=reducer, reducers=2, total_order=True) == [("k", expected)]
+
+
+ORDERS = st.sampled_from([[NULLS, *family] for family in [[*NUMBERS, NANS], *FAMILIES]])
+
+
+@pytest.mark.slow
+@unshrunk
+@given(data=st.data(), meanings=ORDERS, choose=st.sampled_from([min, max]))
+def test_min_and_max_follow_the_order(data, meanings, choose):
+    items = spelled(data.draw, meanings)
+    present = [(place, value) for place, value in items if meanings[place] is not NULLS]
+    _, expected = choose(present, key=operator.itemgetter(0), default=(0, None))
+    layout = data.draw(layouts(choose.__name__))
+    assert_same(run([("k", value) for _, value in items], **layout), [("k", expected)], layout)
+
+
+@pytest.mark.slow
+@unshrunk
+@given(data=st.data(), meanings=ORDERS, by=st.sampled_from([True, lambda value: value]))
+def test_sorted_values_have_nulls_first_and_nan_last(data, meanings, by):
+    items = spelled(data.draw, meanings)
+    expected = [value for _, value in sorted(items, key=operator.itemgetter(0))]
+    layout = data.draw(layouts("list"))
+    found = run([("k", value) for _, value in items], sort_values=by, **layout)
+    assert_same(found, [("k", expected)], layout)
+
+
+@pytest.mark.slow
+@unshrunk
+@given(data=st.data(), meanings=ORDERS, descending=st.booleans())
+def test_a_sort_key_has_nulls_first_and_nan_last(data, meanings, descending):
+    places, items = zip(*spelled(data.draw, meanings))
+    layout = data.draw(layouts("max")) | {"total_order": True, "descending": descending}
+    found = run(list(enumerate(places)), sort_key=lambda number: items[number], **layout)
+    assert [place for _, place in found] == sorted(places, reverse=descending)

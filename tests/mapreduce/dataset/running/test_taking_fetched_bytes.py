@@ -1,0 +1,263 @@
+"""How many bytes `take` fetches of files with an index, and that `collect` fetches each once."""
+
+import io
+import random
+import zipfile
+from collections.abc import Callable, Iterator
+from datetime import datetime
+from typing import Any
+
+import fsspec
+import pyarrow
+import pyarrow.parquet
+import pytest
+from fsspec.implementations.memory import MemoryFile
+
+from mapreduce import Dataset
+from mapreduce.data.formats.parquet import reading
+from mapreduce.errors import BadRecord
+from tests.mapreduce.data.formats.parquet.sample_files import counts
+from tests.support import lengths
+
+pytestmark = pytest.mark.slow
+
+INLINE: Any = {"runner": "inline"}
+BLOCK_BYTES = 16 << 10
+
+
+class Remote:
+    """One file at a URL, and the size of each read from it."""
+
+    def __init__(self) -> None:
+        self.reads: list[int] = []
+        self.url, self.size_bytes = "", 0
+
+    def put(self, name: str, content: bytes, format: str = "auto") -> Dataset[Any]:
+        self.url, self.size_bytes = f"memory:///fetched/{name}", len(content)
+        fsspec.filesystem("memory").pipe_file(self.url, content)
+        return Dataset.read(self.url, format=format)
+
+    def share(self) -> float:
+        """The fraction of the file that was fetched since the last call."""
+        reads, self.reads = self.reads, []
+        return sum(reads) / self.size_bytes
+
+    def share_of_pages(self) -> float:
+        """The same without the last 64 KiB, in which pyarrow looks for the index."""
+        return self.share() - min(1, (64 << 10) / self.size_bytes)
+
+
+@pytest.fixture
+def remote(monkeypatch: pytest.MonkeyPatch) -> Iterator[Remote]:
+    remote = Remote()
+
+    def read(file: Any, size: int = -1) -> bytes:
+        data = io.BytesIO.read(file, size)
+        remote.reads.append(len(data))
+        return data
+
+    monkeypatch.setattr(MemoryFile, "read", read, raising=False)
+    # With small blocks a file of 2 MB behaves like one of 500 MB.
+    for name in "url.RANGE", "seekable.CACHED", "archives.COPIED":
+        monkeypatch.setattr(f"mapreduce.data.inputs.{name}_BYTES", BLOCK_BYTES)
+    for name in "reader.BLOCK", "archives.BLOCK", "seekable.SKIP":
+        monkeypatch.setattr(f"mapreduce.data.inputs.{name}_BYTES", BLOCK_BYTES // 4)
+    yield remote
+    fsspec.filesystem("memory").rm("/fetched", recursive=True)
+
+
+# Zip archives ------------------------------------------------------------------------------------
+
+Order = Callable[[list[Any]], list[Any]]
+ORDERS: dict[str, Order] = {
+    "in order": list,
+    "reversed": lambda members: members[::-1],
+    "shuffled": lambda members: random.Random(1).sample(members, len(members)),
+    "rotated": lambda members: members[7:] + members[:7],
+}
+
+
+def zipped(files: dict[str, bytes], order: Order = list, method: int = zipfile.ZIP_STORED) -> bytes:
+    with zipfile.ZipFile(file := io.BytesIO(), "w", method) as archive:
+        for name, content in files.items():
+            archive.writestr(name, content)
+        archive.filelist = order(archive.filelist)
+    return file.getvalue()
+
+
+def texts(count: int, size_bytes: int) -> dict[str, bytes]:
+    """Files of one line each."""
+    draw = random.Random(count).randbytes
+    return {f"{number}.txt": draw(size_bytes // 2).hex().encode() for number in range(count)}
+
+
+def lines(files: dict[str, bytes], order: Order = list) -> list[str]:
+    return [content.decode() for content in order(list(files.values()))]
+
+
+@pytest.mark.parametrize("order", ORDERS.values(), ids=ORDERS)
+@pytest.mark.parametrize(("count", "size_bytes"), [(1000, 2000), (50, 40_000)])
+def test_a_zip_archive_in_any_order(
+    order: Order, count: int, size_bytes: int, remote: Remote
+) -> None:
+    files = texts(count, size_bytes)
+    dataset = remote.put("all.zip", zipped(files, order))
+    assert dataset.take(2, **INLINE) == lines(files, order)[:2]
+    assert remote.share() < 0.1
+    assert dataset.collect(**INLINE) == lines(files, order)
+    assert len(remote.reads) < 1.1 * remote.size_bytes / BLOCK_BYTES
+    assert 1 <= remote.share() < 1.05
+
+
+@lengths.each(depth=[1, 2], order=ORDERS)
+def test_a_stored_zip_archive_in_another(order: Order, depth: int, remote: Remote) -> None:
+    files = texts(500, 4000)
+    content = zipped(files, order, zipfile.ZIP_DEFLATED)
+    for _ in range(depth):
+        content = zipped({"a.txt": b"first", "inner.zip": content, "z.txt": b"last"})
+    dataset = remote.put("all.zip", content)
+    every = ["first"] * depth + lines(files, order) + ["last"] * depth
+    assert dataset.take(4, **INLINE) == every[:4]
+    assert remote.share() < 0.2
+    assert dataset.collect(**INLINE) == every
+    # The checksum of the inner archive needs its bytes in order.
+    assert remote.share() < (1.1 if order is list else 2.1)
+
+
+def test_many_zip_archives_in_another_are_fetched_once(remote: Remote) -> None:
+    parts = [texts(count, 2000) for count in range(1, 40)]
+    inner = {f"{number}.zip": zipped(files) for number, files in enumerate(parts)}
+    dataset = remote.put("all.zip", zipped(inner))
+    assert dataset.collect(**INLINE) == [line for files in parts for line in lines(files)]
+    assert remote.share() < 1.1
+
+
+def test_of_compressed_zip_archives_in_another_only_the_first_is_fetched(remote: Remote) -> None:
+    files = texts(100, 2000)
+    inner = {f"{number}.zip": zipped(files) for number in range(10)}
+    dataset = remote.put("all.zip", zipped(inner, method=zipfile.ZIP_DEFLATED))
+    assert dataset.take(2, **INLINE) == lines(files)[:2]
+    assert remote.share() < 0.15
+
+
+def test_a_corrupt_member_of_an_inner_archive_is_found(remote: Remote) -> None:
+    files = texts(50, 2000)
+    content = zipped({"inner.zip": zipped(files)}).replace(files["0.txt"], b"x" * 2000)
+    with pytest.raises(BadRecord, match=r"all\.zip/inner\.zip/0\.txt' can't be unpacked: Bad CRC"):
+        remote.put("all.zip", content).take(1, **INLINE)
+
+
+def test_a_corrupt_index_of_an_inner_archive_is_found(remote: Remote) -> None:
+    before, _, after = zipped({"inner.zip": zipped(texts(50, 2000))}).rpartition(b"49.txt")
+    with pytest.raises(BadRecord, match=r"Bad CRC-32 for file 'inner\.zip'"):
+        remote.put("all.zip", before + b"_9.txt" + after).collect(**INLINE)  # a hidden name
+
+
+def test_a_hidden_inner_archive_is_not_fetched(remote: Remote) -> None:
+    content = zipped({"_old.zip": zipped(texts(500, 2000)), "a.txt": b"line"})
+    assert remote.put("all.zip", content).collect(**INLINE) == ["line"]
+    assert remote.share() < 0.1
+
+
+# Parquet files -----------------------------------------------------------------------------------
+
+GROUPS, ROWS = 40, 50
+MICROS = [number * 1000 for number in range(GROUPS * ROWS)]
+"""As nanoseconds, these are whole microseconds."""
+INT96 = {"use_deprecated_int96_timestamps": True}
+
+
+def nanos(changed: dict[int, int]) -> Any:
+    return counts("timestamp[ns]", *(changed.get(at, count) for at, count in enumerate(MICROS)))
+
+
+def usual(changed: dict[int, int]) -> Any:
+    return nanos(changed).view(pyarrow.timestamp("us"))
+
+
+def nested(column: Any) -> Any:
+    """Structs with a number, and with a map that has the time."""
+    maps = pyarrow.MapArray.from_arrays(range(len(column) + 1), ["at"] * len(column), column)
+    return pyarrow.StructArray.from_arrays([pyarrow.array(MICROS), maps], ["number", "map"])
+
+
+def parquet(columns: dict[str, Any], **options: Any) -> bytes:
+    table, sink = pyarrow.table(columns), io.BytesIO()
+    pyarrow.parquet.write_table(
+        table, sink, ROWS, use_dictionary=False, compression="none", **options
+    )
+    return sink.getvalue()
+
+
+def kind_of(value: Any) -> type:
+    return type(value["map"][0][1] if isinstance(value, dict) else value)
+
+
+LAST, FAR = len(MICROS) - 1, 2**62
+SETTLED: dict[str, tuple[Callable[[], Any], type, dict[str, Any]]] = {
+    "microseconds": (lambda: usual({}), datetime, {}),
+    "nested microseconds": (lambda: nested(usual({})), datetime, {}),
+    "the year 9999": (lambda: usual({LAST: 253_402_300_799_000_000}), datetime, {}),
+    "a later year at the end": (lambda: usual({LAST: FAR}), str, {}),
+    "nanoseconds in the last maximum": (lambda: nanos({LAST: FAR + 1}), str, {}),
+    "nanoseconds in the last minimum": (lambda: nested(nanos({LAST: 1})), str, {}),
+    "nanoseconds in the second group": (lambda: nanos({ROWS + 5: MICROS[ROWS] + 1}), str, {}),
+    "no statistics": (lambda: nanos({5: 1}), str, {"write_statistics": False}),
+    "one time in a group": (
+        lambda: counts("timestamp[ns]", *(at // ROWS * 1000 for at in range(len(MICROS)))),
+        datetime,
+        {},
+    ),
+}
+
+
+@pytest.mark.max_cases(slow=4)
+@pytest.mark.parametrize("name", SETTLED)
+def test_times_are_not_scanned_once_their_type_is_settled(name: str, remote: Remote) -> None:
+    column, kind, options = SETTLED[name]
+    dataset = remote.put("a.parquet", parquet({"time": column()}, **options))
+    first = dataset.take(2, **INLINE)
+    assert remote.share_of_pages() < 0.1
+    assert kind_of(first[0]["time"]) is kind
+    assert first == dataset.collect(**INLINE)[:2]
+
+
+@pytest.mark.parametrize("options", [{}, INT96])
+@pytest.mark.parametrize("is_nested", [False, True])
+@pytest.mark.parametrize(("odd", "kind"), [(0, datetime), (1, str)])
+def test_only_the_pages_of_undecided_times_are_scanned(
+    odd: int, kind: type, is_nested: bool, options: dict[str, Any], remote: Remote
+) -> None:
+    times = nanos({LAST - 1: MICROS[LAST - 1] + odd})
+    columns = {"time": nested(times) if is_nested else times, "text": ["x" * 200] * len(MICROS)}
+    (first,) = remote.put("a.parquet", parquet(columns, **options)).take(1, **INLINE)
+    assert kind_of(first["time"]) is kind
+    assert remote.share_of_pages() < 0.2
+
+
+@pytest.mark.parametrize("options", [{}, INT96])
+def test_times_that_are_not_chosen_are_not_scanned(options: dict[str, Any], remote: Remote) -> None:
+    content = parquet({"number": MICROS, "time": nanos({})}, **options)
+    assert remote.put("a", content, "parquet:columns=number").take(1, **INLINE) == [{"number": 0}]
+    assert remote.share_of_pages() < 0.1
+
+
+def test_row_groups_with_nulls_only_are_not_scanned(remote: Remote) -> None:
+    times = counts("timestamp[ns]", 0, *[None] * LAST)
+    dataset = remote.put("a.parquet", parquet({"time": times}))
+    assert dataset.take(1, **INLINE) == [{"time": datetime(1970, 1, 1)}]
+    assert remote.share_of_pages() < 0.1
+
+
+def test_of_a_large_row_group_only_the_first_pages_are_fetched(
+    remote: Remote, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reading, "BUFFER_BYTES", BLOCK_BYTES)
+    monkeypatch.setattr(reading, "BATCH_ROWS", 10)
+    rows, sink = [{"a": text, "b": text[::-1]} for text in lines(texts(2000, 500))], io.BytesIO()
+    pages = {"use_dictionary": False, "data_page_size": 4096, "write_batch_size": 10}
+    pyarrow.parquet.write_table(pyarrow.Table.from_pylist(rows), sink, **pages)
+    dataset = remote.put("a.parquet", sink.getvalue())
+    assert dataset.take(2, **INLINE) == rows[:2]
+    assert remote.share_of_pages() < 0.1
+    assert dataset.collect(**INLINE) == rows

@@ -1,0 +1,308 @@
+"""`per_task`: each task of an operation gets at most so many items."""
+
+import itertools
+import os
+import random
+import re
+import signal
+import threading
+from pathlib import Path
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from mapreduce import Dataset, context
+from mapreduce.engine.runs import portion_limit
+from mapreduce.engine.tasks import attempt_output
+from mapreduce.errors import BadPair, JobError, JobFailed
+from mapreduce.features.reuse import reuser
+from tests.mapreduce.dataset.random_tables import KEYS, NESTED, Drawing, outcome, with_copy
+from tests.support import lengths
+
+INLINE = {"runner": "inline"}
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    Path("in").mkdir()
+
+
+def lines(values, name="m") -> Dataset:
+    """Append to a file of the folder, and read the folder."""
+    with Path("in", name).open("a") as file:
+        file.writelines(f"{value}\n" for value in values)
+    return Dataset.read("in")
+
+
+def counted(item):
+    context().count(f"items of {context()._task.split}")
+    return item
+
+
+async def awaited(item):
+    return counted(item)
+
+
+def task_sizes(result) -> list[int]:
+    return sorted(n for name, n in result.counters.items() if name.startswith("items of "))
+
+
+CALLS = {
+    "map": lambda data, **how: data.map(counted, **how),
+    "async": lambda data, **how: data.map(awaited, concurrency=8, **how),
+    "memory": lambda data, **how: data.map(counted, memory="2MiB", **how),
+    "flat_map": lambda data, **how: data.flat_map(lambda one: [counted(one)] * 2, **how),
+    "filter": lambda data, **how: data.filter(lambda one: counted(one) < "5", **how),
+    "map_values": lambda data, **how: data.map(lambda n: (n, n)).map_values(counted, **how),
+    "lists": lambda data, **how: data.map_batches(lambda ns: map(counted, ns), size=3, **how),
+    "tables": lambda data, **how: data.map_batches(
+        lambda table: {"n": list(map(counted, table["value"].to_pylist()))}, format="arrow", **how
+    ),
+    "groups": lambda data, **how: data.flat_map(lambda n: [{"n": n}] * 3).map_groups(
+        lambda key, rows: counted(rows), by="n", reducers=1, **how
+    ),
+}
+
+
+@pytest.mark.max_cases(quick=1)
+@pytest.mark.parametrize("call", CALLS)
+def test_each_operation_gets_portions_and_gives_the_same_items_in_one_file(call):
+    data = lines(range(10))
+    result = CALLS[call](data, per_task=4).write("out", format="pickle", **INLINE)
+    assert task_sizes(result) == [2, 4, 4]
+    assert list(result) == CALLS[call](data).collect(**INLINE)
+    assert len(result.parts) == 1
+
+
+ORIGINS = {
+    "limit": lambda: lines(range(50)).limit(20),
+    "sort": lambda: lines(range(20)).sort(reducers=2),
+    "union": lambda: lines(range(10)).union(Dataset.range(10, per_task=10).repartition(1)),
+    "grid": lambda: Dataset.range(2).flat_map(lambda a: [(a, b) for b in range(10)]),
+    "smaller portions": lambda: lines(range(20)).map(int, per_task=1),
+    "large items": lambda: lines(range(20)).map(lambda line: line * 100_000),
+}
+
+
+@pytest.mark.max_cases(quick=1)
+@pytest.mark.parametrize("origin", ORIGINS)
+def test_only_the_last_portion_of_each_earlier_task_is_shorter(origin):
+    data = ORIGINS[origin]()
+    result = data.map(counted, per_task=3).write("out", format="pickle", **INLINE)
+    assert list(result) == data.collect(**INLINE)
+    assert set(task_sizes(result)[2:]) == {3}
+
+
+def test_batches_that_follow_span_portions():
+    sizes = lines(range(20)).map(int, per_task=2).map_batches(lambda batch: [len(batch)], size=15)
+    assert sizes.collect(**INLINE) == [15, 5]
+
+
+@pytest.mark.slow
+def test_take_has_the_batches_of_collect_where_the_results_are_several_splits():
+    large = lines(range(60)).map(lambda line: line.ljust(20_000), per_task=2)
+    sizes = large.map_batches(lambda batch: [len(batch)] * len(batch), size=7)
+    assert 1 < len((result := sizes.write("out", format="pickle", **INLINE)).parts) < 10
+    assert sizes.take(30, **INLINE) == list(result)[:30]
+
+
+def test_take_calls_the_function_only_for_the_first_items():
+    data = lines(range(100)).map(lambda line: 6 // (3 - int(line)), per_task=5)
+    assert data.take(3, **INLINE) == [2, 3, 6]
+
+
+def test_equal_portions_get_different_random_numbers():
+    lines("xxxx", "a")
+    drawn = lines("xxxx").map(lambda _: random.random(), per_task=2)
+    assert len(set(drawn.collect(task_per_file=True, **INLINE))) == 8
+
+
+@pytest.mark.slow
+def test_tasks_that_are_killed_midway_lose_and_repeat_no_item(tmp_path):
+    def dies_once(line):
+        if line == "5" and not (mark := tmp_path / f"died in {context()._task.step}").exists():
+            mark.touch()
+            os.kill(os.getpid(), signal.SIGKILL)
+        return line
+
+    data = lines(range(8)).map(dies_once).map(dies_once, per_task=2)
+    assert data.collect(processes=2) == list("01234567")
+    assert len(list(tmp_path.glob("died in *"))) == 2
+
+
+def test_explain_shows_the_step(capsys):
+    lines("x").map(str.upper, per_task=5, cpus=1).explain()
+    assert (
+        "step 2 (cpus=1, per_task=5)\n  map     step 1: map(str.upper)" in capsys.readouterr().out
+    )
+
+
+def test_rejected_items_pass_through():
+    digits = lines("1a2b").filter(lambda one: one < "a" or context().reject(one, "bad"), per_task=2)
+    result = digits.write("out", format="pickle", rejects=True, **INLINE)
+    assert (list(result), result.rejected) == (["1", "2"], {"bad": 2})
+    assert sum(one.read_text().count("\n") for one in Path("out").glob("_rejected*")) == 2
+
+
+# Column types ------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("rows", [0, 4])
+def test_columns_keep_their_types_also_without_rows(rows):
+    table = pa.table({"n": pa.array(range(rows), "int8"), "x": pa.nulls(rows, pa.float32())})
+    pq.write_table(table, "in/a.parquet")
+    Dataset.read("in").filter(bool, per_task=2).write("out.parquet", **INLINE)
+    assert pq.read_table("out.parquet") == table
+
+
+class WithFunction(Drawing):
+    """A chain of verbs, and then a function."""
+
+    def __init__(self, seed: int, folder: Path, per_task: int | None) -> None:
+        super().__init__(seed, folder)
+        self.is_awkward, self.how = False, {"per_task": per_task}
+
+    def pipeline(self) -> Dataset:
+        data = self.files({**self.pools, "x": self.pick(*KEYS, *NESTED)})
+        verb = self.pick(self.join, self.sort, self.choose, self.reshape, lambda data, _: data)
+        data, form = verb(data, {"reducers": 2}), self.pick("arrow", "pandas", "list")
+        called = self.pick(
+            data.map(dict, **self.how),
+            data.filter(lambda row: row["v"], **self.how),
+            data.map_batches(with_copy, format="arrow", **self.how),
+            data.map_groups(
+                lambda key, rows: rows[:2], by="k", sort="j", format=form, **self.how
+            ).sort("k", reducers=1),
+        )
+        return self.pick(called, called.select("v", "k"))
+
+
+@pytest.mark.parametrize("seed", lengths.first(range(200), quick=1, in_ci=15))
+def test_random_tables_are_as_without_it(seed, tmp_path):
+    expected, _ = outcome(WithFunction(seed, tmp_path, None), "without")
+    assert outcome(WithFunction(seed, tmp_path, 3), "with")[0] == expected
+
+
+# Reuse -------------------------------------------------------------------------------------------
+
+
+def with_reuse(data, output="out", **options) -> tuple[list, list[int]]:
+    """The items, and how many map tasks of each step have run."""
+    result = data.write(output, format="pickle", overwrite=True, reuse=True, **INLINE | options)
+    print(*result.notes, sep="\n")  # shown if the test fails
+    stages = (step["map"] for step in result.summary["steps"])
+    return list(result), [stage["tasks"] - stage["reused"] for stage in stages]
+
+
+@pytest.mark.slow
+def test_appended_lines_and_a_new_first_file_cost_their_own_portions():
+    drawn = lines(range(22)).map(lambda line: (line, random.random()), per_task=5)
+    old, _ = with_reuse(drawn, task_per_file=True)
+    lines(range(22, 30))
+    longer, tasks = with_reuse(drawn, task_per_file=True)
+    assert (longer[:22], tasks[1]) == (old, 2)
+    lines("abc", "a")
+    both, tasks = with_reuse(drawn, task_per_file=True)
+    assert (both[3:], tasks[1]) == (longer, 1)
+    assert both == drawn.collect(task_per_file=True, **INLINE)
+
+
+@pytest.mark.slow
+def test_a_cluster_reuses_portions_after_a_new_first_file(common_cluster):
+    drawn = lines(range(6)).map(lambda line: (line, random.random()), per_task=2)
+    there = {"runner": "cluster", "cluster": common_cluster.path, "task_per_file": True}
+    with_reuse(drawn, "/per-task", **there)
+    lines("ab", "a")
+    items, tasks = with_reuse(drawn, "/per-task", **there)
+    assert (items, tasks[1]) == (drawn.collect(task_per_file=True, **INLINE), 1)
+
+
+@pytest.mark.slow
+def test_a_new_first_file_keeps_most_portions_of_a_second_function():
+    data = lines(range(120)).map(lambda one: one.ljust(10_000), per_task=2).map(len, per_task=2)
+    with_reuse(data, task_per_file=True)
+    lines("abc", "a")
+    assert with_reuse(data, task_per_file=True)[1][3] < 30
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("had_reuse", [True, False])
+def test_a_job_that_was_cut_off_repeats_only_unfinished_portions(monkeypatch, had_reuse):
+    monkeypatch.setattr(reuser, "WORTH_KEEPING_S", 0.0)
+    write = attempt_output.AttemptOutput.write
+    attempts = itertools.count()
+
+    def interrupted(*arguments):
+        if next(attempts) == 4:
+            raise KeyboardInterrupt
+        write(*arguments)
+
+    monkeypatch.setattr(attempt_output.AttemptOutput, "write", interrupted)
+    rows = lines(range(10)).map(lambda line: {"n": int(line), "x": 0}, per_task=2).select("n")
+    with pytest.raises(KeyboardInterrupt):
+        rows.write("out", format="pickle", reuse=had_reuse, **INLINE)
+    assert with_reuse(rows) == ([{"n": n} for n in range(10)], [0, 2, 1])
+
+
+# The format files --------------------------------------------------------------------------------
+
+
+def test_paths_of_an_input_are_refused_but_their_contents_pass():
+    lines("x")
+    files = Dataset.read("in", format="files")
+    for paths in files, files.map(list):
+        with pytest.raises((JobError, BadPair), match="task_per_file"):
+            paths.map(str, per_task=1).collect(**INLINE)
+    sizes = files.map_values(Path.read_bytes).map_values(len, per_task=1)
+    assert sizes.collect(**INLINE) == [("m", 2)]
+
+
+def test_paths_for_the_output_are_read_in_the_task_that_made_them():
+    def convert(name):
+        (path := context().scratch / "same").write_text(counted(name))
+        return name, path
+
+    made = lines("abc").map(convert, per_task=2).filter(bool)
+    result = made.union(Dataset.from_items([("d", b"d")])).write("out", format="files", **INLINE)
+    assert [Path("out", name).read_text() for name in "abcd"] == list("abcd")
+    assert task_sizes(result) == [1, 2]
+
+
+# Errors ------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [
+        lambda data: data.map(str, per_task=0),
+        lambda data: data.map(awaited, per_task=2.5),
+        lambda data: data.map_batches(list, size=8, per_task=7),
+        lambda data: data.map_groups(max, per_task=7),
+        lambda data: data.map(lambda _: threading.Lock()).map(str, per_task=1),
+        lambda data: data.map(lambda _: threading.Lock(), per_task=1).map(str),
+        lambda data: data.map(lambda _: context().input, per_task=1),
+    ],
+)
+def test_errors_name_it(wrong):
+    with pytest.raises((JobError, BadPair)) as raised:
+        wrong(lines("x")).collect(**INLINE)
+    assert re.search(r"\bper_task", str(raised.value))
+
+
+@pytest.mark.parametrize(("tasks", "items"), [(1, "60"), (6, "about 60")])
+def test_too_many_portions_are_refused_early_with_a_number_that_works(monkeypatch, tasks, items):
+    for module in portion_limit, attempt_output:
+        monkeypatch.setattr(module, "SPLITS_LIMIT", 12)
+    data = Dataset.range(60, per_task=60 // tasks)
+    with pytest.raises(JobFailed, match=f"would give {items} items more than 12 tasks") as raised:
+        data.map(abs, per_task=1).collect(**INLINE)
+    enough = int(re.findall(r"choose per_task=(\d+)", str(raised.value))[0])
+    assert data.map(abs, per_task=enough).collect(**INLINE) == list(range(60))
+
+
+@pytest.mark.long
+def test_more_than_ten_thousand_portions_of_a_task_stay_in_order():
+    assert lines(range(10_010)).map(int, per_task=1).collect(**INLINE) == list(range(10_010))

@@ -1,0 +1,245 @@
+"""`write` with `append` and `overwrite="partitions"`, against a dict of lists."""
+
+import datetime
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pyarrow
+import pyarrow.parquet
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.outputs.folder import FolderOutput
+from mapreduce.errors import JobError, JobFailed
+from tests.mapreduce import s3
+from tests.support.waiting import DEADLINE_S
+
+INLINE = {"runner": "inline"}
+PARTITIONS = {"overwrite": "partitions"}
+
+
+@pytest.fixture
+def table(tmp_path):
+    return tmp_path / "sales"
+
+
+def load(table, rows, **how):
+    return Dataset.from_items(rows, per_task=2).write(
+        table, **{"partition_by": "day", **how}, **INLINE
+    )
+
+
+def read(table):
+    return sorted(Dataset.read(table).collect(**INLINE), key=repr)
+
+
+def files_in(table):
+    return {path: path.read_bytes() for path in table.rglob("*") if path.is_file()}
+
+
+@pytest.mark.max_cases(slow=1)
+@pytest.mark.slow
+@pytest.mark.parametrize("format", ["parquet", "jsonlines:compress=gzip", "csv:compress=gzip"])
+def test_a_table_has_the_rows_of_a_dict_of_lists(table, format):
+    chance, days = random.Random(format), {1: [{"note": "first", "day": 1}]}
+    load(table, days[1], format=format)
+    for turn in range(8):
+        rows = [{"note": f"n{turn}", "day": chance.randrange(4)} for _ in range(turn % 4)]
+        appends = chance.random() < 0.5
+        result = load(table, rows, format=format, **({"append": True} if appends else PARTITIONS))
+        for day in {row["day"] for row in rows}:
+            days[day] = days.get(day, []) * appends + [row for row in rows if row["day"] == day]
+        assert read(table) == sorted((row for own in days.values() for row in own), key=repr)
+        assert sorted(result, key=repr) == read(result) == sorted(rows, key=repr)
+    assert [path.name for path in table.iterdir() if "=" not in path.name] == ["_SUCCESS"]
+
+
+def test_lines_are_appended_to_an_output_without_partitions(table):
+    for lines in (["a", "b"], [], ["a"]):
+        Dataset.from_items(lines).write(table, append=True, rejects=True, **INLINE)
+    assert read(table) == ["a", "a", "b"]
+
+
+@pytest.mark.max_cases(quick=1)
+@pytest.mark.parametrize(("no", "yes"), [("", "1"), (None, "yes"), ("0", "True")])
+def test_overwrite_and_append_may_come_from_an_environment_variable(table, no, yes):
+    load(table, [{"day": 1, "n": 1}], overwrite=no)
+    with pytest.raises(JobError, match="exists"):
+        load(table, [{"day": 2, "n": 2}], overwrite=no, append=no)
+    load(table, [{"day": 3, "n": 3}], overwrite=yes)
+    load(table, [{"day": 4, "n": 4}], append=yes)
+    assert read(table) == [{"day": 3, "n": 3}, {"day": 4, "n": 4}]
+
+
+def test_only_the_innermost_partitions_are_replaced(table):
+    rows = [{"n": 0, "day": 1, "shop": shop} for shop in "ab"]
+    load(table, rows, partition_by=["day", "shop"])
+    load(table, [{**rows[1], "n": 1}], partition_by=["day", "shop"], **PARTITIONS)
+    assert read(table) == [rows[0], {**rows[1], "n": 1}]
+
+
+@pytest.mark.parametrize("first", [{}, {"append": True}], ids=["footer", "recorded"])
+def test_new_files_get_the_columns_and_types_of_the_table(table, first):
+    load(table, [{"day": 1, "price": 0.5, "shop": "a", "tags": {"x": 0.5}}], **first)
+    load(table, [{"day": 2, "new": True, "shop": None, "price": 2, "tags": {"y": 1}}], append=True)
+    load(table, [{"day": 3, "shop": "c"}], **PARTITIONS)
+    tags = pyarrow.struct({"x": "double", "y": "int64"})
+    grown = pyarrow.schema({"price": "double", "shop": "string", "tags": tags, "new": "bool"})
+    assert [pyarrow.parquet.read_schema(file) for file in table.glob("day=[23]/*")] == [grown] * 2
+
+
+def test_new_files_get_the_header_of_the_table(table):
+    load(table, [{"day": 1, "a": 1, "b": 2}], format="csv")
+    load(table, [{"day": 2, "c": 3, "b": 4}], format="csv", append=True)
+    assert [file.read_text().split() for file in table.glob("day=2/*")] == [["a,b,c", ",4,3"]]
+
+
+@pytest.mark.max_cases(quick=1)
+@pytest.mark.parametrize(
+    ("row", "how", "said"),
+    [
+        ({"sold": "many"}, {}, "'sold' is int64 in the table, and string in the new rows"),
+        ({"sold": 0.5}, {}, "the files of the table need columns=sold:types=int64"),
+        ({"sold": 1}, {"format": "jsonlines"}, "the job writes the format jsonlines"),
+        ({"sold": 1}, {"partition_by": "sold"}, "is partitioned by day"),
+        ({"sold": 1}, {"partition_by": ()}, "give partition_by='day'"),
+        ({"sold": 1}, {"overwrite": True}, "only one of these options"),
+        ({"sold": 1}, {"overwrite": "partition"}, 'True, False or "partitions"'),
+        ({"sold": 1}, {"append": False, "partition_by": (), **PARTITIONS}, "name their columns"),
+    ],
+)
+def test_what_does_not_fit_is_refused_and_changes_nothing(table, row, how, said):
+    load(table, [{"day": 1, "sold": 1}])
+    before = files_in(table)
+    with pytest.raises((JobError, JobFailed), match=said):
+        load(table, [{"day": 2, **row}], **{"append": True, **how})
+    assert files_in(table) == before
+
+
+def test_a_type_goes_with_the_last_files_that_have_it(table):
+    load(table, [{"day": 1, "sold": 1}], **PARTITIONS)
+    load(table, [{"day": 2, "sold": 2, "late": "no"}], **PARTITIONS)
+    load(table, [{"day": 2, "sold": 2, "late": False}], **PARTITIONS)
+    assert read(table) == [{"sold": 1, "day": 1}, {"sold": 2, "late": False, "day": 2}]
+
+
+@pytest.mark.slow
+def test_reused_tasks_add_their_rows_like_others(table, tmp_path):
+    load(tmp_path / "in", [{"sold": 1, "day": day} for day in (1, 2)])
+    for day in (1, 2, 1):
+        rows = Dataset.read(tmp_path / "in", partitions={"day": day})
+        result = rows.write(table, partition_by="day", append=True, reuse=True, **INLINE)
+    assert result.summary["steps"][0]["map"]["reused"] == 1
+    assert [row["day"] for row in read(table)] == [1, 1, 2]
+
+
+def test_a_job_that_fails_leaves_the_table_as_it_was(table):
+    load(table, [{"day": 1, "sold": 1}])
+    before = files_in(table)
+    rows = Dataset.from_items([1, 0], per_task=1).map(lambda n: {"day": 1, "sold": 1 // n})
+    with pytest.raises(ZeroDivisionError):
+        rows.write(table, partition_by="day", **PARTITIONS, **INLINE)
+    assert files_in(table) == before
+
+
+@pytest.mark.slow
+def test_a_job_that_ends_leaves_the_unfinished_files_of_another(table):
+    has_written, may_end = threading.Event(), threading.Event()
+
+    def pause(status):
+        if status.map.done == 1:
+            has_written.set()
+            assert may_end.wait(DEADLINE_S)
+
+    slow = Dataset.from_items([{"sold": n, "day": 1} for n in (1, 2)], per_task=1)
+    with ThreadPoolExecutor(1) as thread:
+        how = {"partition_by": "day", "progress": pause, "processes": 1, **PARTITIONS}
+        first = thread.submit(slow.write, table, **how)
+        assert has_written.wait(DEADLINE_S)
+        load(table, [{"sold": 3, "day": 2}], **PARTITIONS)
+        may_end.set()
+        first.result()
+    assert [tuple(row.values()) for row in read(table)] == [(1, 1), (2, 1), (3, 2)]
+
+
+def test_overwrite_warns_of_the_partitions_that_it_drops(table, capsys):
+    load(table, [{"day": day, "sold": 1} for day in range(8)])
+    load(table, [{"day": 0, "sold": 2}], overwrite=True)
+    said = capsys.readouterr().err
+    assert "day=1, day=2, day=3, day=4, day=5 and 2 more" in said
+    assert 'overwrite="partitions"' in said
+    load(table, [{"day": 0, "sold": 3}], overwrite=True)
+    assert (capsys.readouterr().err, read(table)) == ("", [{"sold": 3, "day": 0}])
+
+
+@pytest.mark.parametrize("how", [{}, PARTITIONS])
+def test_the_output_of_an_empty_day_is_an_empty_dataset(table, how):
+    assert read(load(table, [], **how)) == read(table) == []
+    load(table, [{"sold": 1, "day": 1}], **PARTITIONS)
+    assert Dataset.read(table).count(**INLINE) == 1
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [(12, 12.0), (datetime.date(2024, 5, 1), datetime.datetime(2024, 5, 1))]
+)
+def test_a_partition_is_not_added_again_under_another_name(tmp_path, old, new):
+    options = {"partition_by": "key", "overwrite": "partitions", "runner": "inline"}
+    Dataset.from_items([{"key": old, "sold": 1}]).write(tmp_path, **options)
+    with pytest.raises(JobFailed, match=f"would not replace key={old} in"):
+        Dataset.from_items([{"key": new, "sold": 2}]).write(tmp_path, **options)
+    assert [row["sold"] for row in Dataset.read(tmp_path).collect(runner="inline")] == [1]
+
+
+@pytest.mark.max_cases(quick=1)
+@pytest.mark.parametrize("name", ["csv", "tsv"])
+@pytest.mark.parametrize("is_update", [False, True])
+def test_files_without_a_header_are_not_added_to_files_with_one(name, is_update, tmp_path):
+    """With a single file, as in pandas, this would be the right way to append."""
+    rows = [{"town": "Rome", "sold": "1"}, {"town": "Oslo", "sold": "2"}]
+    dataset = Dataset.from_items(rows)
+    dataset.write(tmp_path, format=name, append=is_update, runner="inline")
+    with pytest.raises(JobFailed, match="leave header=no out"):
+        dataset.write(tmp_path, format=f"{name}:header=no", append=True, runner="inline")
+    assert Dataset.read(tmp_path).collect(runner="inline") == rows
+
+
+@pytest.mark.parametrize("first", [[], ["Mon"]])
+def test_values_that_the_disk_confuses_fail_before_the_commit(table, first, monkeypatch):
+    monkeypatch.setattr(FolderOutput, "_confuses", lambda *names: True)
+    load(table, [{"day": day, "n": 1} for day in first])
+    before, how = files_in(table), {"append": True} if first else {"overwrite": True}
+    with pytest.raises(JobFailed, match="'day=mon' and 'day=Mon' for one name"):
+        load(table, [{"day": day, "n": 1} for day in {"Mon", "mon"}.difference(first)], **how)
+    assert files_in(table) == before
+
+
+def test_the_disk_is_asked_whether_it_confuses_names(tmp_path):
+    (tmp_path / "a").touch()
+    assert FolderOutput(tmp_path)._confuses("b", "B") == (tmp_path / "A").exists()
+
+
+def test_a_new_day_walks_the_table_twice(table, monkeypatch):
+    load(table, [{"day": 1, "n": 1}], append=True)
+    listed, iterdir = [], Path.iterdir
+    monkeypatch.setattr(Path, "iterdir", lambda path: listed.append(path.name) or iterdir(path))
+    load(table, [{"day": 2, "n": 1}], **PARTITIONS)
+    assert listed.count("day=1") == 2
+
+
+@pytest.mark.slow
+def test_a_new_day_in_a_bucket_takes_no_request_for_each_old_one(monkeypatch):
+    table, requests, system = s3.new_folder(), [], type(s3.client())
+    send = system._call_s3
+    monkeypatch.setattr(system, "_call_s3", lambda *a, **k: requests.append(a) or send(*a, **k))
+
+    def requests_for(day):
+        requests.clear()
+        load(table, [{"day": day, "n": 1}], format="jsonlines", **PARTITIONS)
+        return len(requests)
+
+    requests_for(1)
+    second = requests_for(2)
+    s3.client().pipe({f"{table}/day={day}/part-00000.jsonl": b"{}\n" for day in range(3, 30)})
+    assert 0 < requests_for(30) <= second

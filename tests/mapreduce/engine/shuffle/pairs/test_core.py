@@ -1,0 +1,540 @@
+"""The compiled core gives what plain Python gives, and is safe."""
+
+import gc
+import itertools
+import math
+import operator
+import os
+import pickle
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import threading
+import tracemalloc
+from collections import Counter
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
+
+from mapreduce.api import Count, Sum
+from mapreduce.engine import shuffle
+from mapreduce.engine.shuffle import codes, runs
+from mapreduce.engine.shuffle.blocks import Packed, unpacked
+from mapreduce.engine.shuffle.borders import RangePartitioner
+from mapreduce.engine.shuffle.combining import CombineAll, Fold
+from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
+from mapreduce.engine.shuffle.pairs import core
+from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.partial_aggregation import partial_aggregation
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.piece_writer import PieceWriter
+from mapreduce.errors import BadPair
+from mapreduce.values.portable_hash import order, partition_of
+from tests.mapreduce.engine.shuffle.paths import compiled_core, on_path
+from tests.mapreduce.engine.shuffle.strategies import (
+    EDGES,
+    LARGE,
+    OTHERS,
+    RANKED,
+    VALUES,
+    Text,
+    first_part,
+)
+from tests.support import lengths
+
+pytestmark = pytest.mark.slow
+
+_core = compiled_core()
+
+
+# Keys and values ---------------------------------------------------------------------------------
+
+
+@given(st.lists(RANKED, min_size=2, max_size=12))
+def test_ranks_compare_as_keys_do(keys):
+    for one, other in itertools.permutations(keys, 2):
+        ranks = _core.rank_of(one), _core.rank_of(other)
+        assert (ranks[0] < ranks[1]) == (order(one) < order(other))
+        assert ranks[0].startswith(ranks[1]) == (one == other)
+
+
+def test_numbers_near_the_limits_of_their_types_are_ranked_and_partitioned():
+    numbers = [*EDGES, *map(float, EDGES)]
+    assert repr(sorted(numbers, key=_core.rank_of)) == repr(sorted(numbers))
+    check_partitions(numbers)
+
+
+@given(st.lists(RANKED, max_size=12))
+def test_partitions_are_those_of_partition_of(keys):
+    check_partitions(keys)
+
+
+def check_partitions(keys):
+    buffer = _core.Buffer(PLAIN, 997)
+    assert buffer.gather(zip(keys, keys), LARGE) is None
+    for partition, (start, stop) in enumerate(itertools.pairwise([0, *buffer.sort(997)])):
+        assert all(partition_of(buffer.key(at), 997) == partition for at in range(start, stop))
+
+
+@given(st.lists(VALUES, min_size=1, max_size=6))
+def test_values_come_back_with_their_types_with_the_core_and_without(values):
+    buffer = _core.Buffer(PLAIN)
+    assert buffer.gather(zip(itertools.repeat("key"), values), LARGE) is None
+    [(columns, count)] = buffer.blocks(0, 1, LARGE)
+    assert repr(_core.decoded(columns[2], count)) == repr(values)
+    assert repr(Packed(*columns).columns()[2]) == repr(values)
+    assert columns[2] == b"".join(map(codes.code_of, values))
+
+
+@pytest.mark.parametrize("descending", [False, True])
+def test_many_keys_with_long_common_beginnings_are_sorted(descending):
+    draw = random.Random(1)
+    keys = {"x" * draw.choice([0, 6, 7, 15, 300]) + str(draw.random())[2:6] for _ in range(20_000)}
+    keys |= {"a" * size for size in range(3000)}
+    buffer = _core.Buffer(Ordering(descending=descending))
+    buffer.gather(zip(keys, itertools.repeat(1)), LARGE)
+    buffer.sort()
+    assert list(map(buffer.key, range(len(buffer)))) == sorted(keys, reverse=descending)
+
+
+# Whole shuffles ----------------------------------------------------------------------------------
+
+
+def shuffled(
+    paths, maps, *, ordering=PLAIN, partition=None, memory=(LARGE, LARGE), combine=None, shown=repr
+):
+    """The groups of two partitions, by default as a text, which shows types, and the map side's
+    counters. The tasks take turns in the `paths`."""
+    stored, pieces, counters, paths = {}, [], Counter(), itertools.cycle(paths)
+    for index, pairs in enumerate(maps):
+
+        def put(partition, run, block, data, index=index):
+            stored[index, partition, run, block] = data
+
+        into = PieceWriter(index, 1, put), Partitioning(2, partition, ordering.group_key)
+        with on_path(next(paths)):
+            collector = Collector(*into, combine, ordering, memory[0])
+            collector.collect(pairs)
+            pieces += collector.finish()
+        counters += collector.counters
+
+    def fetch(wanted):
+        return [stored[p.map_index, p.partition, p.run, block] for p, block in wanted]
+
+    parts = []
+    for number in range(2):
+        its = [piece for piece in pieces if piece.partition == number]
+        with tempfile.TemporaryDirectory() as folder, on_path(next(paths)):
+            options = {"scratch": Path(folder), "ordering": ordering, "memory_bytes": memory[1]}
+            parts.append([(k, list(v)) for k, v in shuffle.grouped(its, fetch, **options)])
+    return shown(parts), counters
+
+
+def maps_of(keys, values):
+    """Map tasks whose keys repeat."""
+
+    def with_keys(some):
+        pairs = st.tuples(st.sampled_from(some), values)
+        return st.lists(st.lists(pairs, max_size=50), min_size=1, max_size=3)
+
+    return st.lists(keys, min_size=1, max_size=8).flatmap(with_keys)
+
+
+def is_text(key):
+    return isinstance(key, str)
+
+
+def day_of_texts(key):
+    return date(2020, 1, 1) if isinstance(key, str) else 0
+
+
+KEYS = st.one_of(RANKED, RANKED, RANKED, OTHERS)
+PATHS = st.sampled_from([("bytes",), ("bytes",), ("bytes", "objects"), ("objects", "bytes")])
+MEMORY = st.sampled_from([1, 1000, LARGE])
+ORDERINGS = st.builds(
+    Ordering,
+    st.sampled_from([None, is_text]),
+    st.booleans(),
+    st.sampled_from([None, first_part, day_of_texts]),
+    st.sampled_from([False, False, repr]),
+)
+
+
+@given(PATHS, maps_of(KEYS, VALUES), ORDERINGS, st.tuples(MEMORY, MEMORY))
+def test_groups_are_those_of_the_python_path(paths, maps, ordering, memory):
+    found, counters = shuffled(paths, maps, ordering=ordering, memory=memory)
+    assert found == shuffled(["objects"], maps, ordering=ordering)[0]
+    assert counters["map_output_records"] == sum(map(len, maps))
+
+
+@given(maps_of(KEYS, st.integers()), KEYS, st.booleans())
+def test_a_total_order_is_that_of_the_python_path(maps, split_point, descending):
+    ordering = Ordering(descending=descending)
+    options = {"ordering": ordering, "partition": RangePartitioner([split_point], ordering)}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+def total(key, values):
+    yield key, sum(values)
+
+
+def totals(groups):
+    return [(key, sum(values)) for key, values in groups]
+
+
+COMBINERS = st.sampled_from(
+    [
+        *(total, CombineAll(totals), Fold(operator.add), Fold(max), Fold(lambda *both: both)),
+        *map(partial_aggregation, (Sum, Count)),
+    ]
+)
+SUMMANDS = st.sampled_from([1, 1, True, 0.1, -0.0, 2**62, -(2**63), 2**70, math.nan])
+
+
+@given(st.one_of(maps_of(KEYS, SUMMANDS), maps_of(KEYS, st.just(1))), COMBINERS)
+def test_combiners_and_counters_are_those_of_the_python_path(maps, combine):
+    assert shuffled(["bytes"], maps, combine=combine) == shuffled(
+        ["objects"], maps, combine=combine
+    )
+
+
+def listed(key, values):
+    """A combiner that shows when it ran."""
+    yield key, list(values)
+
+
+def listed_all(groups):
+    return [(key, list(values)) for key, values in groups]
+
+
+TELLING = [total, listed, CombineAll(listed_all), Fold(operator.add), Fold(lambda *both: both)]
+
+
+@given(maps_of(KEYS, SUMMANDS), st.sampled_from(TELLING), st.integers(1, 2500), ORDERINGS)
+def test_a_full_buffer_is_combined_and_spilled_at_the_same_pair(maps, combine, limit, ordering):
+    options = {"combine": combine, "memory": (limit, LARGE), "ordering": ordering}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+def new_collector(path, combine, ordering=PLAIN, memory_bytes=LARGE):
+    writer = PieceWriter(0, 1, lambda *block: None)
+    with on_path(path):
+        return Collector(writer, Partitioning(1), combine, ordering, memory_bytes)
+
+
+def sizes_after_each(pairs, *options):
+    """For each path, the counted bytes after each pair."""
+    found = [], []
+    for sizes, path in zip(found, ["bytes", "objects"]):
+        collector = new_collector(path, *options)
+        for pair in pairs:
+            collector.collect([pair])
+            sizes.append(collector._held.held_bytes)
+    return found
+
+
+def ends(key, values):
+    """A combiner that gives none, one or two values."""
+    values = list(values)
+    return [(key, value) for value in [values[0], values[-1]][: len(values) % 3]]
+
+
+@given(
+    maps_of(KEYS, st.one_of(VALUES, st.just(1), st.sampled_from([900, 5000]).map(bytes))),
+    ORDERINGS,
+    st.sampled_from([1500, 9000, LARGE]),
+)
+def test_plain_python_counts_the_bytes_of_the_core_also_after_a_hand_over(maps, ordering, limit):
+    on_bytes, on_objects = sizes_after_each(maps[0], ends, ordering, limit)
+    assert on_bytes == on_objects
+
+
+@pytest.mark.parametrize("combine", [total, Fold(max)])
+def test_and_those_of_keys_at_the_limits_of_their_encodings(combine):
+    texts = [letter * size for letter in "a\0\1\né" for size in (0, 1, 255, 256)]
+    keys = [*EDGES, 0.5, None, *texts, *map(str.encode, texts), (), (True, (2**70, "a"))]
+    on_bytes, on_objects = sizes_after_each([(key, 1) for key in keys], combine)
+    assert on_bytes == on_objects
+
+
+@pytest.mark.parametrize(
+    "ordering", [PLAIN, Ordering(sort_key=lambda n: "x" * (n % 9999 == 0) * (4 << 20))]
+)
+def test_the_core_stops_at_the_pair_that_makes_it_much_larger(ordering):
+    """Here its slots double from 2 to 4 MiB, or a sort key has 4 MiB."""
+    taken = set()
+    for path in ("bytes", "objects"):
+        buffer = new_collector(path, Fold(max), ordering)._held
+        pairs = zip(itertools.count(), itertools.repeat(1))
+        buffer.gather(itertools.islice(pairs, 5), LARGE)  # the queue's end is not at a power of 2
+        buffer.gather(pairs, 18 << 20 | 3 << 18)
+        taken.add((len(buffer), buffer.held_bytes, next(pairs)))
+    assert len(taken) == 1
+
+
+@pytest.mark.max_cases(slow=1)
+@lengths.each(combine=[total, CombineAll(totals), Fold(operator.add)], ones=[0, 70_000])
+def test_sums_of_floats_are_equal_to_the_last_digit_after_spills(combine, ones):
+    draw = random.Random(1)
+    values = [*[1] * ones, *(draw.random() for _ in range(60_000))]
+    pairs = [(f"key {int(draw.random() ** 3 * 90_000 * n / len(values))}", value)
+             for n, value in enumerate(values)]  # fmt: skip
+    options = {"combine": combine, "memory": (3 << 20, LARGE)}
+    groups, counters = shuffled(["bytes"], [pairs], **options)
+    is_equal = (groups, counters) == shuffled(["objects"], [pairs], **options)
+    assert is_equal
+    assert counters["spills"] > 0
+
+
+WORD, MOMENT, BYTE = "one text", date(2020, 1, 2), b"x"
+SHARED_KEYS = st.sampled_from([WORD, (WORD, WORD), MOMENT, BYTE])
+SHARED = st.sampled_from(
+    [
+        *(WORD, MOMENT, BYTE, "y", "Y".lower(), math.nan, (WORD, WORD), [WORD, WORD]),
+        *((WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))),
+    ]
+)
+"""Objects that occur several times. Python keeps one object for "y", but `lower` makes another."""
+SHARING_MAPS = st.lists(SHARED, min_size=1, max_size=3).flatmap(
+    lambda some: maps_of(SHARED_KEYS, st.sampled_from(some))
+)
+
+
+@given(PATHS, SHARING_MAPS, st.tuples(MEMORY, MEMORY))
+@example(["bytes"], [[(WORD, BYTE), (WORD, BYTE)]], (LARGE, LARGE))
+def test_pickles_of_groups_do_not_show_the_path_or_the_memory(paths, maps, memory):
+    found, _ = shuffled(paths, maps, memory=memory, shown=pickle.dumps)
+    assert found == shuffled(["objects"], maps, shown=pickle.dumps)[0]
+
+
+def with_constants(key, values):
+    """A combiner whose result shows which of the objects that it got are one."""
+    values = list(values)
+    yield key, [key, WORD, BYTE, *values, len(set(map(id, values)))]
+
+
+@given(SHARING_MAPS, st.sampled_from([with_constants, CombineAll(listed_all)]), MEMORY)
+@example([[(WORD, 1)]], with_constants, LARGE)
+@example([[*zip("abbab", [WORD, WORD, WORD, "other", WORD]), (MOMENT, WORD)]], listed, LARGE)
+@example([[("a", "y"), ("b", "Y".lower()), (MOMENT, "y")]], listed, LARGE)
+@example([[*[("a", WORD)] * 5000, ("b", 1), ("a", WORD), (MOMENT, 1)]], listed, LARGE)
+def test_neither_do_those_of_a_combiners_results(maps, combine, memory_bytes):
+    options = {"combine": combine, "memory": (memory_bytes, LARGE), "shown": pickle.dumps}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+@pytest.mark.parametrize("combine", [None, total, Fold(operator.add)])
+@pytest.mark.parametrize("other", [date(2020, 1, 1), Decimal(7), Text("7")])
+def test_another_key_may_come_in_the_middle_of_a_task(other, combine):
+    pairs = [(key, 0.1 * n) for n in range(100) for key in (n % 9, str(n % 9))]
+    maps = [pairs, [*pairs, (other, 1), *pairs], pairs]
+    options = {"combine": combine, "memory": (LARGE, 1)}
+    assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
+
+
+@lengths.pairs(path=["bytes", "objects"], memory_bytes=[1, LARGE], sort_values=[False, True])
+def test_a_key_may_have_very_many_values(path, memory_bytes, sort_values, monkeypatch):
+    monkeypatch.setattr(runs, "FAN_IN", 2)
+    values = [*[5] * 5000, *random.Random(1).sample(range(1 << 30), 25_000)]
+    maps = [[("k", value) for value in values], [("k", 0), ("z", 1), ("a", 2)]]
+    ordering = Ordering(sort_values=sort_values)
+    options = {"partition": lambda *_: 0, "memory": (LARGE, memory_bytes), "ordering": ordering}
+    of_k = sorted([*values, 0]) if sort_values else [*values, 0]
+    is_right = shuffled([path], maps, **options)[0] == repr(
+        [[("a", [2]), ("k", of_k), ("z", [1])], []]
+    )
+    assert is_right
+    assert f"('k', [{sum(values)}, 0])" in shuffled([path], maps, combine=total)[0]
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+@pytest.mark.parametrize(
+    ("maps", "ordering", "message"),
+    [
+        ([[("a", 1), (("b", math.nan), 1)]], PLAIN, "nan can't be a key"),
+        ([[(1, 1), ("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
+        ([[(1, 1)], [("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
+    ],
+)
+def test_what_has_no_order_is_refused_on_both_paths(path, maps, ordering, message):
+    with pytest.raises(BadPair, match=message):
+        shuffled([path], maps, ordering=ordering, partition=lambda *_: 0)
+
+
+def test_a_users_function_is_called_once_for_a_key_in_each_task():
+    calls = Counter()
+
+    def negative(key):
+        calls[key] += 1
+        return -key
+
+    shuffled(["bytes"], [[(n % 500, n) for n in range(2000)]], ordering=Ordering(sort_key=negative))
+    assert calls == dict.fromkeys(range(500), 2)
+
+
+def test_usual_pairs_stay_bytes():
+    stored = []
+    with on_path("bytes"):
+        collector = Collector(PieceWriter(0, 1, lambda *b: stored.append(b[3])), Partitioning(1))
+        collector.collect([("a", {"x": [1]}), (("b", 2.5, None, b""), date.min), (2**100, 1)])
+        collector.finish()
+    assert [type(unpacked(data)) for data in stored] == [Packed]
+
+
+# Safety ------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+def test_no_reference_and_no_memory_is_leaked():
+    key, value = ("leak", 2**70, "\ud800"), ("text" * 9, 1e9, [b"x"])
+
+    def work():
+        for combine in (None, lambda k, values: [(k, list(values))]):
+            pairs = [(key, value), (str(random.random()), value), (key, key)] * 20
+            ordering = Ordering(is_text, True, first_part)
+            for maps in ([pairs], [[*pairs, (date.min, 1)]]):
+                shuffled(["bytes"], maps, combine=combine, ordering=ordering, memory=(900, 900))
+        shuffled(["bytes"], [[(key, 1e9), (key, 2**40)] * 40], combine=Fold(max))
+        with pytest.raises(ZeroDivisionError):
+            shuffled(["bytes"], [[(key, value)]], ordering=Ordering(sort_key=lambda _: 1 / 0))
+
+    def measured(rounds):
+        for _ in range(rounds):
+            work()
+        gc.collect()
+        return sys.getallocatedblocks(), [sys.getrefcount(one) for one in (key, value, *value)]
+
+    measured(3)
+    blocks, references = zip(*(measured(10) for _ in range(4)))
+    assert references[-1] == references[0]
+    # A leak shows in each round of 5,000 pairs; the threads of other tests allocate only in some.
+    assert min(after - before for before, after in itertools.pairwise(blocks)) < 200
+
+
+def allocated_here():
+    """The traced bytes of the shuffle and this file, without those of other tests' threads."""
+    gc.collect()  # it empties Python's lists of unused tuples
+    ours = __file__, str(Path(shuffle.__file__).parent)
+    traces = tracemalloc.take_snapshot().traces
+    return sum(trace.size for trace in traces if trace.traceback[0].filename.startswith(ours))
+
+
+def used_share(path, combine, key, repeats, size):
+    """The memory of a full buffer, divided by its budget."""
+
+    def value(n):
+        return n + 0.5 if isinstance(combine, Fold) else f"{n:{size}}"
+
+    pairs = ((key(n // repeats), value(n)) for n in itertools.count())
+    tracemalloc.start()
+    try:
+        buffer = new_collector(path, combine)._held
+        while buffer.held_bytes <= 1 << 19:
+            buffer.gather(pairs, 1 << 19)
+        allocated = allocated_here()
+        del buffer
+        assert allocated_here() < 10_000
+    finally:
+        tracemalloc.stop()
+    return allocated / (1 << 19)
+
+
+KEY_MAKERS = {"number": lambda n: n + 1000, "text": "key {}".format, "long": "key {:300}".format}
+SHAPES = [
+    *((combine, *shape) for combine in (None, total) for shape in [(1, 1), (20, 1), (10**6, 300)]),
+    (Fold(max), 1, 1),
+]
+
+
+def five_texts(n):
+    return tuple(f"{letter}{n}" for letter in "abcde")
+
+
+@pytest.mark.max_cases(slow=2)
+@lengths.each(key={**KEY_MAKERS, "tuple": five_texts}, shape=SHAPES)
+def test_the_budget_counts_real_bytes(key, shape):
+    combine, repeats, size = shape
+    share = used_share("bytes", combine, key, repeats, size)
+    # A fold holds one number for each key, so the share that the sort needs later is largest there.
+    least = 0.85 if isinstance(combine, Fold) else 0.9
+    assert least < share < 1.3  # an array grows by a quarter
+
+
+@pytest.mark.max_cases(slow=1)
+@lengths.each(key=KEY_MAKERS, shape=SHAPES)
+def test_plain_python_needs_no_more(key, shape):
+    combine, repeats, size = shape
+    assert 0.5 < used_share("objects", combine, key, repeats, size) < 1.3
+
+
+@pytest.mark.max_cases(slow=1)
+@pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
+def test_except_for_the_objects_in_tuples(combine, repeats, size):
+    assert used_share("objects", combine, five_texts, repeats, size) < 2.5
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+def test_a_large_value_that_was_counted_is_decoded_while_the_combiner_reads(path):
+    def sizes(key, values):
+        yield key, sum(map(len, values))
+
+    pairs = [("key", "x" * (1 << 20))] * 200
+    tracemalloc.start()
+    try:
+        groups, _ = shuffled([path], [pairs], combine=sizes)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert f"('key', [{200 << 20}])" in groups
+    assert peak_bytes < 100 << 20
+
+
+def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():
+    buffer = _core.Buffer(PLAIN)
+    buffer.gather(((f"{'common' * 20}{n}", 1) for n in range(200_000)), LARGE)
+    begun = threading.Lock()
+    begun.acquire()
+    # On a busy machine one sort may end before the thread has had a processor.
+    calls, returned = [begun.release, *[buffer.sort] * 1000], []
+
+    def interrupt():
+        with begun:
+            os.kill(os.getpid(), signal.SIGINT)
+
+    thread = threading.Thread(target=interrupt)
+    thread.start()
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with pytest.raises(KeyboardInterrupt):
+            # No Python code runs between these calls, so only a sort can let the thread run.
+            returned.extend(map(operator.call, calls))
+            thread.join()
+    finally:
+        thread.join()
+        signal.signal(signal.SIGINT, before)
+    assert len(returned) < len(calls)
+
+
+@pytest.mark.no_sanitizers
+def test_a_core_that_was_built_from_other_sources_is_not_used(tmp_path):
+    package = Path(shuffle.__file__).parents[2]
+    shutil.copytree(package, tmp_path / "mapreduce", ignore=shutil.ignore_patterns("manual"))
+    environment = {name: text for name, text in os.environ.items() if name != "MAPREDUCE_CORE"}
+
+    def why_missing():
+        program = f"import {core.__name__} as core; print(core.IS_COMPILED, core.WHY_MISSING)"
+        command = [sys.executable, "-c", program]
+        return subprocess.check_output(command, cwd=tmp_path, env=environment, text=True)
+
+    assert why_missing() == "True \n"
+    with (tmp_path / "mapreduce/engine/shuffle/pairs/core/ranks.pxi").open("a") as source:
+        source.write("\n")
+    assert why_missing().startswith("False the compiled core was built from other sources")

@@ -1,0 +1,299 @@
+"""The cluster's cache over a store in memory: limits, and eviction at any moment of a look-up."""
+
+import itertools
+import re
+import threading
+from collections.abc import Callable
+from types import SimpleNamespace
+
+import gevent
+import pytest
+
+from dynamo import files
+from dynamo.cli.ui import job_page
+from dynamo.cli.views import job_view
+from dynamo.files.catalog.collector import Collector
+from dynamo.store import MemoryStore
+from mapreduce.cluster import records
+from mapreduce.cluster.master import live_record
+from mapreduce.cluster.master.run_driver import RunDriver
+from mapreduce.cluster.master.stored import runs
+from mapreduce.cluster.master.threads import Threads
+from mapreduce.data import outputs
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs.run import End
+from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
+from mapreduce.engine.scheduling.scheduler import Scheduler
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.tasks.piece_store import PieceSink
+from mapreduce.features.outcomes import FullResult
+from mapreduce.features.report.record import as_status
+from mapreduce.features.reuse.cluster import eviction
+from mapreduce.features.reuse.cluster.entries import DAY_S, ENTRIES, RUNS, USES, Limits
+from mapreduce.features.reuse.cluster.store_cache import StoreCache
+from mapreduce.features.reuse.contract import KEPT_S, Finished, Wanted
+from mapreduce.features.reuse.requests import UseCache
+from mapreduce.runners import bars
+from mapreduce.runners.cluster import notebook
+from tests.mapreduce.specs import job_spec
+from tests.support.checksums import with_the_same_crc
+from tests.support.waiting import DEADLINE_S
+
+DATA = bytes(range(250)) * 40
+LIMITS = Limits(size_bytes=10 * len(DATA), age_s=30 * DAY_S)
+
+
+class Running:
+    """A run of a job on the day `day`. Each of its tasks writes a piece and a part."""
+
+    def __init__(self, store: MemoryStore, name: str, day: float = 0, **fields: object) -> None:
+        self.store, spec = store, job_spec(name, **fields)
+        self.run = runs.new_run(f"{name}-1", spec, b"", Scheduler())
+        self.cache = StoreCache(store, self.run, LIMITS, lambda: day * DAY_S)
+        records.save_first(store, records.started(records.new(spec), self.run.id))
+
+    def attempt(self, index: int = 0) -> AttemptId:
+        return AttemptId(TaskId(self.run.last.name, "map", index), 1)
+
+    def save(self, *fingerprints: str, ttl_s: float | None = None) -> int:
+        return self.cache.save(list(itertools.starmap(self._task, enumerate(fingerprints))), ttl_s)
+
+    def _task(self, index: int, fingerprint: str) -> Finished:
+        sink = PieceSink(self.store, self.attempt(index))
+        sink.put(0, 0, 0, DATA)
+        pieces = sink.finish((Piece(index, 1, 0, 0, 1, 1, len(DATA)),), 0)
+        writer = outputs.open_output("store", "/out", self.store, self.run.id).open(
+            "part-00000", ""
+        )
+        writer.write(DATA, 1)
+        result = FullResult(pieces=pieces, parts=(writer.close(),))
+        return Finished(fingerprint, self.attempt(index), result)
+
+    def restore(self, fingerprint: str) -> FullResult | None:
+        return self.cache.restore([Wanted(fingerprint, self.attempt())])[0]
+
+    def read(self, result: FullResult) -> list[bytes | None]:
+        key = store_keys.block_key(self.run.last.name, next(iter(result.pieces)), 0)
+        part = outputs.open_output("store", "/out", self.store).read_part(result.parts[0])
+        return [self.store.get(key).value, b"".join(part)]
+
+    def end(self) -> None:
+        self.store.delete(store_keys.status(self.run.spec.name))
+        records.clean_up(self.store, self.run.id)
+        files.free(self.store, files.chunks_of(self.store, self.run.id))
+
+
+def saved(store: MemoryStore, name: str, day: float = 0, ttl_s: float | None = None) -> None:
+    run = Running(store, name, day)
+    run.save(name, ttl_s=ttl_s)
+    run.end()
+
+
+def evict(store: MemoryStore, day: float, limits: Limits = LIMITS) -> list[str]:
+    """Returns the jobs that still have entries."""
+    eviction.evict(store, limits, day * DAY_S)
+    collector = Collector(store, lease_s=3600, keep_deleted_s=0)
+    collector.collect()
+    collector.collect()
+    return sorted(one.job for one in eviction.usage(store))
+
+
+def test_what_was_used_longest_ago_is_evicted_and_leaves_nothing() -> None:
+    store = MemoryStore()
+    for day, name in enumerate("abcdef"):
+        saved(store, name, day)
+    user = Running(store, "user", day=6)
+    assert user.read(user.restore("a")) == [DATA, DATA]
+    user.end()
+    assert evict(store, day=7) == ["a", "d", "e", "f"]
+    assert evict(store, day=34.5) == ["a", "f"]
+    assert evict(store, day=40) == []
+    assert list(store.list("")) == []
+
+
+def test_the_work_of_a_failed_run_expires_after_a_day_unless_it_is_reused() -> None:
+    store = MemoryStore()
+    for name in "ab":
+        saved(store, name, ttl_s=KEPT_S)
+    assert Running(store, "soon", day=0.9).restore("a")
+    assert not Running(store, "late", day=1.1).restore("b")
+    assert evict(store, day=1.1) == ["a"]
+
+
+def test_a_run_saves_no_more_than_fits_and_keeps_it_while_it_runs() -> None:
+    store = MemoryStore()
+    assert Running(store, "large").save(*"abcdefg") == 5
+    assert evict(store, day=100, limits=Limits(0, 0)) == ["large"]
+
+
+@pytest.mark.parametrize("has_hold", [True, False], ids=["with a hold", "begun by release 0.6"])
+def test_running_job_keeps_a_cached_part_that_has_lost_its_entry(has_hold: bool) -> None:
+    store = MemoryStore()
+    Running(store, "a").save("a")
+    if not has_hold:
+        store.multi_delete(store.list(USES))
+        store.put(RUNS + "a-1", b"")
+    store.multi_delete(store.list(ENTRIES))
+    evict(store, day=0)
+    assert len(list(files.chunks_of(store, "a-1"))) == 1
+
+
+def test_ended_run_without_a_final_record_loses_only_its_cached_uploads() -> None:
+    store = MemoryStore()
+    Running(store, "a").save("a")
+    with files.Writer(store, owner="a-1") as uncached:
+        uncached.write(DATA)
+    eviction.clear(store, lambda entry: True, ended=["a-1"])
+    evict(store, day=0)
+    assert list(files.chunks_of(store, "a-1")) == list(uncached.manifest.chunk_keys)
+
+
+def test_parts_are_neither_saved_nor_restored_for_an_output_at_a_url() -> None:
+    store = MemoryStore()
+    saved(store, "a")
+    run = Running(store, "url", output="s3://bucket/out")
+    assert (run.save("b"), run.restore("a")) == (0, None)
+
+
+@pytest.mark.parametrize("prefix", ["piece:cache:entry:", "piece:{", "file:{"])
+def test_what_is_missing_or_damaged_is_not_restored(prefix: str) -> None:
+    store = MemoryStore()
+    saved(store, "a")
+    [key] = store.list(prefix)
+    if prefix != "piece:{":  # reduces find damaged pieces
+        store.put(key, b"damaged")
+        assert Running(store, "second").restore("a") is None
+    store.delete(key)
+    assert Running(store, "third").restore("a") is None
+
+
+@pytest.mark.parametrize("mib", [1, pytest.param(257, marks=pytest.mark.slow)])
+def test_a_part_of_any_size_is_restored_only_as_its_task_wrote_it(mib: int) -> None:
+    store = MemoryStore()
+    run, block = Running(store, "a"), bytes(files.CHUNK_BYTES)
+    output = outputs.open_output("store", "/out", store, run.run.id)
+    part = output.write("part-00000", "", [(block, 1)] * mib)
+    finished = Finished("a", run.attempt(), FullResult(parts=(part,)))
+    assert StoreCache(store, run.run, Limits()).save([finished])
+    assert Running(store, "second").restore("a")
+    last = max(store.list("file:{"))
+    store.delete(last)
+    store.put(last, with_the_same_crc(block))
+    third = Running(store, "third")
+    assert third.restore("a") is None
+    assert third.run.verified_bytes == (part.size_bytes, part.size_bytes)
+
+
+def test_a_part_without_digests_is_not_restored(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("dynamo.files.writing.digest_of", lambda chunk: b"")
+    monkeypatch.setattr("dynamo.files.manifest.digest_of", lambda chunk: b"")
+    store = MemoryStore()
+    saved(store, "a")
+    assert Running(store, "second").restore("a") is None
+
+
+def test_users_see_how_much_reused_output_is_verified(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    store = Interrupted()
+    first = Running(store, "a")
+    output = outputs.open_output("store", "/out", store, first.run.id)
+    for name in "xy":
+        part = output.write("part-00000", "", [(bytes(2 << 20), 1)])
+        finished = Finished(name, first.attempt(), FullResult(parts=(part,)))
+        assert StoreCache(store, first.run, Limits()).save([finished])
+    second, seen = Running(store, "second"), []
+    started = records.started(records.new(second.run.spec), second.run.id)
+
+    def watch() -> None:
+        seen.append(live_record.refreshed(started, second.run))
+        store.before = 0
+
+    store.before, store.meanwhile = 0, watch
+    assert all(second.cache.restore([Wanted(name, second.attempt()) for name in "xy"]))
+    record = seen[-1]  # before the second part is read
+    assert "  verify   2 of 4 MiB of reused output checked" in job_view.details(record)
+    assert job_page.stages(record)[0][:2] == ("verify", 50.0)
+    assert job_page.headline(record) == "Checking the output that is reused."
+    assert "2 of 4" in notebook.job(record)
+    with bars.job_bars() as show:
+        show(as_status(record))
+    assert re.search("verify .*2/4", capsys.readouterr().err)
+    assert second.run.verified_bytes == (4 << 20, 4 << 20)
+
+
+def test_a_run_that_is_killed_stops_reading_parts() -> None:
+    store = MemoryStore()
+    saved(store, "a")
+    killed = Running(store, "killed")
+    killed.run.ending = End(JobState.KILLED)
+    assert killed.restore("a") is None
+
+
+def test_long_look_ups_leave_the_master_its_threads() -> None:
+    store, threads, go_on = MemoryStore(), Threads(1), threading.Event()
+    keeper = SimpleNamespace(limits=LIMITS)
+    leader = SimpleNamespace(store=store, threads=threads, cache_keeper=keeper)
+    drivers = [RunDriver(leader, Running(store, name).run) for name in "ab"]
+    slow = UseCache(lambda _: go_on.wait(DEADLINE_S))
+    look_ups = [gevent.spawn(driver.perform, slow) for driver in drivers]
+    gevent.sleep(0)
+    threads.call(go_on.set)
+    threads.close()
+    assert [one.get() for one in look_ups] == [True, True]
+
+
+def test_a_record_of_any_size_is_read_only_as_it_was_written() -> None:
+    store = MemoryStore()
+    run, record = Running(store, "a"), DATA * 1000
+    run.cache.write_record("key", record)
+    assert run.cache.read_record("key") == record
+    assert Running(store, "b", owner="eve").cache.read_record("key") is None
+    store.put(next(store.list("file:{")), b"damaged")
+    assert run.cache.read_record("key") is None
+
+
+def test_a_run_keeps_what_it_uses_when_the_entry_is_replaced() -> None:
+    store = MemoryStore()
+    saved(store, "a")
+    user, other = Running(store, "user"), Running(store, "other")
+    result = user.restore("a")
+    other.save("a")
+    other.end()
+    evict(store, day=0)
+    assert user.read(result) == [DATA, DATA]
+
+
+class Interrupted(MemoryStore):
+    """Calls `meanwhile` before the call number `before`, counted from when that is set."""
+
+    before = -1
+    meanwhile: Callable[[], object]
+
+    def __getattribute__(self, name: str) -> object:
+        if name in ("get", "put", "list", "multi_get", "multi_put", "multi_delete"):
+            self.before -= 1
+            if self.before == -1:
+                self.meanwhile()
+        return super().__getattribute__(name)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("interrupted", ["look-up", "eviction"])
+def test_what_a_look_up_returns_is_never_evicted(interrupted: str) -> None:
+    outcomes = set()
+    for before in itertools.count():
+        store, found = Interrupted(), []
+        saved(store, "a")
+        user = Running(store, "user")
+        calls = [lambda: found.append(user.restore("a")), lambda: evict(store, day=100)]  # noqa: B023
+        first, store.meanwhile = calls if interrupted == "look-up" else reversed(calls)
+        store.before = before
+        first()
+        if store.before >= 0:
+            break
+        evict(store, day=100)
+        assert found[0] is None or user.read(found[0]) == [DATA, DATA], before
+        outcomes.add(found[0] is None)
+    assert outcomes == {True, False}

@@ -1,0 +1,65 @@
+"""A pytest plugin: with `--strict-skips`, a test that lacks a program or a library fails.
+
+CI installs everything that tests need, so a skip there would hide a test. Only the reasons in
+`UNAVOIDABLE` remain skips, because no installation changes them.
+"""
+
+import re
+from collections.abc import Generator
+from typing import TypeVar
+
+import pytest
+
+UNAVOIDABLE = (
+    # The test makes no sense for this parameter or this user.
+    r"does not apply: ",
+    # A shallow clone, or sources without git.
+    r"the repository's history lacks ",
+    # The kernel refuses, as it does in many containers.
+    r"network namespaces (need root|are not allowed here)",
+    r"mounts are not allowed here",
+    r"no file system can be mounted here: mount: ",
+    r"bubblewrap does not work here",
+    r"no tcp6 here",
+)
+"""Patterns for the beginning of a reason."""
+COMPILED = (r"needs the compiled core", r"could not import 'plyvel'")
+"""Further ones, for the part of CI that runs without these on purpose."""
+
+Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--strict-skips", action="store_true", help="fail tests that lack a program or a library"
+    )
+    parser.addoption(
+        "--may-lack-compiled",
+        action="store_true",
+        help="with --strict-skips: still skip tests that need LevelDB or the compiled core",
+    )
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Report, Report]:
+    return _checked((yield), item.config)
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, Report, Report]:
+    """A whole module can be skipped while it is imported."""
+    return _checked((yield), collector.config)
+
+
+def _checked(report: Report, config: pytest.Config) -> Report:
+    if config.getoption("strict_skips") and report.skipped and not hasattr(report, "wasxfail"):
+        _file, _line, message = report.longrepr
+        reason = message.removeprefix("Skipped: ")
+        allowed = UNAVOIDABLE + (COMPILED if config.getoption("may_lack_compiled") else ())
+        if not any(re.match(pattern, reason) for pattern in allowed):
+            report.outcome = "failed"
+            report.longrepr = (
+                f"--strict-skips forbids this skip: {reason}\n"
+                "Add what is missing to .ci/install, or the reason to tests/plugins/skips.py."
+            )
+    return report

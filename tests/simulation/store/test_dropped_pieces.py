@@ -1,0 +1,240 @@
+"""The master's own cleanup on simulated nodes: in the end no disk has a trace of dropped pieces,
+and all others are still there. Messages are late, doubled and out of order."""
+
+from dataclasses import replace
+from itertools import count
+
+import msgspec
+import pytest
+
+from dynamo.disk.contract import HINTS
+from dynamo.errors import Unreachable
+from dynamo.fencing import FencedStore
+from dynamo.net.client import dropping, paging
+from dynamo.net.transport.failures import failure
+from dynamo.protocol.messages import (
+    CommitPlan,
+    DropEphemeral,
+    Envelope,
+    ErrorReply,
+    Get,
+    Item,
+    Progress,
+    Put,
+    StageChange,
+)
+from dynamo.simulation.plan import Plan
+from dynamo.simulation.world import World
+from dynamo.store import Reading, Store, Written
+from dynamo.values.cluster import Change, ChangeKind
+from mapreduce.cluster import records
+from mapreduce.cluster.master.dispatcher import PENDING_DELETIONS_S
+from mapreduce.engine.plan import store_keys
+from mapreduce.engine.runs import piece_deletion
+from mapreduce.errors import TermOver
+from mapreduce.features.reuse.cluster import entries
+from tests.support import lengths
+
+ENDED, RUNNING = "wc-1a2b.1", "wc-1a2b.10"
+PREFIX = store_keys.pieces_of_subjob(ENDED)
+
+
+def blocks(subjob, attempt=1):
+    return [store_keys.block(subjob, number % 6, number, attempt, 0, 0) for number in range(12)]
+
+
+class Nodes(Store):
+    """Four nodes, as a client sees them. Time passes while it waits for a reply."""
+
+    def __init__(self, seed):
+        settings = replace(Plan.settings, expiry_batch=2, anti_entropy_s=0.0, gossip_s=5.0)
+        plan = Plan(seed, nodes=4, duplication=0.05, slow=0.1, slow_s=0.05, settings=settings)
+        self.world = World(plan)
+        self.clock, self.machines = self.world.clock, self.world.machines
+        self.random = plan.stream("test")
+        self.members = plan.node_names
+        """As the client knows them."""
+        self._ids, self._replies, self._dropper = count(1), {}, dropping.Dropper()
+        self.world.network.receivers["client"] = self._receive
+        self.clock.run(for_s=1.0)
+
+    def _receive(self, envelope):
+        if not isinstance(envelope.message, Progress):
+            self._replies.setdefault((envelope.message.id, envelope.sender), envelope.message)
+        return True
+
+    def ask_each(self, names, request):
+        id = next(self._ids)
+        for name in names:
+            message = msgspec.structs.replace(request, id=id)
+            self.world.network.send(Envelope("client", name, message))
+        self.clock.run(lambda: all((id, one) in self._replies for one in names), dropping.SILENCE_S)
+        return {name: self._replies.get((id, name), Unreachable(name)) for name in names}
+
+    def ask(self, key, request):
+        owner = next(name for name in self.locate(key) if self.machines[name].answers())
+        reply = self.ask_each([owner], request)[owner]
+        if isinstance(reply, ErrorReply):
+            raise failure(reply, "request", key)
+        return reply
+
+    def locate(self, key, **options):
+        return self.world.owners(key)
+
+    def _read(self, key, options):
+        [copy] = self.ask(key, Get(0, (key,))).siblings
+        return Reading(copy.values, copy.context)
+
+    def _write(self, key, value, options):
+        now = self.world.wall
+        lifetime = {"expires_at": options.expires_at(now), "ephemeral": options.ephemeral}
+        put = Put(0, (Item(key, value),), now, durable=options.fsync, **lifetime)
+        return Written(self.ask(key, put).nodes)
+
+    def _entries(self, listing, options):
+        return paging.entries(lambda request: self.ask(request.prefix, request), listing, options)
+
+    def _drop_ephemeral(self, prefix):
+        return self._dropper.drop(prefix, self.members, self.ask_each)
+
+    def put_pieces(self, keys):
+        for key in keys:
+            self.put(key, b"block", ttl_s=3600, ephemeral=True, durable=True)
+
+    def traces(self):
+        """Each node and disk key with a copy, hint, tombstone or index entry of `ENDED`."""
+        return [
+            (name, disk_key)
+            for name, machine in self.machines.items()
+            for disk_key in machine.disk.snapshot()
+            if PREFIX.encode() in disk_key and store_keys.PENDING_DROPS.encode() not in disk_key
+        ]
+
+    def repeat(self, times):
+        for _ in range(times):
+            self.clock.run(for_s=PENDING_DELETIONS_S)
+            piece_deletion.repeat_pending(self)
+
+    def check_end(self):
+        self.repeat(3)
+        assert not self.traces()
+        assert list(self.list("piece:")) == sorted(blocks(RUNNING))
+
+
+@pytest.fixture(params=lengths.first(range(30), in_ci=2))
+def nodes(request):
+    nodes = Nodes(request.param)
+    nodes.put_pieces(blocks(RUNNING) + blocks(ENDED))
+    return nodes
+
+
+def test_late_puts_go_even_after_a_repetition_that_has_found_nothing(nodes):
+    piece_deletion.drop(nodes, PREFIX)
+    for attempt in 2, 3:
+        nodes.repeat(attempt - 1)
+        assert not nodes.traces()
+        nodes.put_pieces(blocks(ENDED, attempt))
+    nodes.check_end()
+
+
+def test_hints_go_while_their_owner_is_down(nodes):
+    nodes.machines["n2"].crash()
+    nodes.put_pieces(blocks(ENDED, 2))
+    nodes.clock.run(for_s=3.0)
+    assert any(disk_key.startswith(HINTS[0]) for _, disk_key in nodes.traces())
+    piece_deletion.drop(nodes, PREFIX)
+    assert {name for name, _ in nodes.traces()} == {"n2"}
+    nodes.machines["n2"].start()
+    nodes.check_end()
+
+
+def test_hints_go_that_are_delivered_after_their_owner_was_swept(nodes):
+    nodes.machines["n2"].crash()
+    nodes.put_pieces(blocks(ENDED, 2))
+    nodes.clock.run(for_s=3.0)
+    fallback = next(name for name, disk_key in nodes.traces() if disk_key.startswith(HINTS[0]))
+    nodes.machines[fallback].crash()
+    nodes.machines["n2"].start()
+    nodes.clock.run(for_s=5.0)
+    piece_deletion.drop(nodes, PREFIX)
+    assert {name for name, _ in nodes.traces()} == {fallback}
+    nodes.machines[fallback].start()
+    nodes.clock.run(for_s=5.0)
+    assert "n2" in dict(nodes.traces())
+    nodes.check_end()
+
+
+def test_a_node_that_crashes_in_its_sweep_and_stays_down_is_swept_when_it_returns(nodes):
+    victim = nodes.machines[nodes.random.choice(nodes.members)]
+    commit = victim.disk.commit
+
+    def crash_after_a_slice(writes, **options):
+        commit(writes, **options)
+        if any(PREFIX.encode() in key and value is None for key, value in writes):
+            del victim.disk.commit
+            nodes.clock.after(0.0, victim.crash)
+
+    victim.disk.commit = crash_after_a_slice
+    piece_deletion.drop(nodes, PREFIX)
+    nodes.repeat(3)
+    assert {name for name, _ in nodes.traces()} == {victim.name}
+    victim.start()
+    nodes.check_end()
+
+
+def test_a_drop_waits_for_a_member_that_the_client_has_not_heard_of(nodes):
+    nodes.members = ["n1", "n2", "n3"]
+    piece_deletion.drop(nodes, PREFIX)
+    nodes.repeat(3)
+    assert nodes.traces()
+    nodes.members.append("n4")
+    nodes.check_end()
+
+
+def test_pieces_go_that_a_leaving_node_hands_off_meanwhile(nodes):
+    nodes.world.network.calm = True  # a doubled command is refused
+    staged = nodes.ask("any", StageChange(0, Change(ChangeKind.LEAVE, "n4")))
+    nodes.ask("any", CommitPlan(0, staged.cluster.ring_state.ring_version))
+    nodes.clock.run(lambda: nodes.machines["n4"].node.ownership.dropped > 0, for_s=60.0)
+    piece_deletion.drop(nodes, PREFIX)
+    nodes.check_end()
+    assert "n4" not in nodes.world.cluster.ring_state.members
+
+
+def test_a_former_leader_begins_no_drop(nodes):
+    """Its successor may have missed the subjob's result, and then needs the pieces."""
+
+    def refuse(written_at):
+        raise TermOver(1)
+
+    with pytest.raises(TermOver):
+        piece_deletion.drop(FencedStore(nodes, refuse), PREFIX)
+    nodes.repeat(1)
+    assert list(nodes.list(PREFIX)) == sorted(blocks(ENDED))
+
+
+def test_the_late_drop_of_a_former_leader_takes_nothing_that_its_successor_needs(nodes):
+    needed = blocks("wc-1a2b.2") + blocks("wc-9f3c.1")
+
+    def confirm_and_pause(written_at):
+        piece_deletion.drop(nodes, PREFIX)
+        nodes.check_end()
+        nodes.put_pieces(needed)
+        nodes.world.trace.clear()
+
+    piece_deletion.drop(FencedStore(nodes, confirm_and_pause), PREFIX)
+    arrived = [one.envelope.message for one in nodes.world.trace if hasattr(one, "envelope")]
+    assert DropEphemeral in map(type, arrived)
+    assert list(nodes.list("piece:")) == sorted(blocks(RUNNING) + needed)
+
+
+def test_pieces_that_a_failed_run_keeps_for_reuse_outlast_the_drop_of_its_earlier_step(nodes):
+    run = store_keys.run_of(ENDED)
+    nodes.machines["n3"].crash()
+    piece_deletion.drop(nodes, PREFIX)
+    nodes.put(entries.RUNS + run, b"")
+    records.clean_up(nodes, run)
+    nodes.machines["n3"].start()
+    nodes.repeat(3)
+    assert not nodes.traces()
+    assert list(nodes.list("piece:{")) == sorted(blocks(RUNNING))

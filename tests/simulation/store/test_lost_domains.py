@@ -1,0 +1,71 @@
+"""Whole hosts and zones are lost while members and replicas change: no acknowledged write is."""
+
+from dataclasses import replace
+
+import pytest
+
+from dynamo.protocol.node import Node
+from dynamo.simulation.network import Note
+from dynamo.simulation.plan import Plan
+from dynamo.simulation.run import simulate
+from dynamo.simulation.world import World
+from dynamo.values.domains import Domains
+from tests.simulation.store.worlds import report
+
+
+def in_domains(seed):
+    return Plan.drawn(seed).in_domains()
+
+
+def with_stale_replicas(seed):
+    """Replicas miss writes that nothing brings them later."""
+    plan = Plan(seed, keys=60, operations=40, loss=0.2, cuts=6, outages=3).in_domains()
+    return replace(plan, settings=replace(plan.settings, anti_entropy_s=0.0))
+
+
+def shrinking(seed):
+    plan = replace(with_stale_replicas(seed), lost_domains=0, changes=2, replicas=(1,))
+    return replace(plan, nodes=3, hosts=3, zones=0)
+
+
+def is_lost_in_a_change(run):
+    notes = [e for e in run.trace if isinstance(e, Note) and "loses its disk" in e.text]
+    return any(0 < note.at - at < 0.5 for note in notes for at in run.history.changed_at)
+
+
+def finds_a_lost_write(world, node_type=Node, first_seed=1):
+    runs = (simulate(world(seed), node_type) for seed in range(first_seed, first_seed + 60))
+    return any(violation.rule == "lost write" for run in runs for violation in run.violations)
+
+
+@pytest.mark.slow
+def test_no_rule_is_broken():
+    runs = [simulate(in_domains(seed)) for seed in range(1, 9)]
+    runs += [simulate(shrinking(seed)) for seed in range(1, 3)]
+    for run in runs:
+        assert not run.violations, report(run)
+    assert any(map(is_lost_in_a_change, runs))
+
+
+class DoesNotCatchUp(Node):
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.gossip._catch_up = lambda partitions: None
+
+
+@pytest.mark.slow
+def test_fewer_replicas_lose_writes_unless_the_remaining_ones_catch_up():
+    assert finds_a_lost_write(shrinking, DoesNotCatchUp, first_seed=104)
+
+
+@pytest.mark.slow
+def test_a_lost_host_leaves_partitions_unknown_unless_replicas_are_spread(monkeypatch):
+    monkeypatch.setattr(Domains, "crowding", lambda self, node, others: (False, 0, 0))
+    monkeypatch.setattr(World, "can_lose", lambda self, names: True)
+
+    def crowded(seed):
+        plan = replace(with_stale_replicas(seed), lost_domains=1)  # or all hosts might be lost
+        return replace(plan, nodes=7, hosts=3, zones=0, changes=0)
+
+    runs = (simulate(crowded(seed)) for seed in range(1, 20))
+    assert any(violation.rule == "no answer" for run in runs for violation in run.violations)

@@ -1,0 +1,140 @@
+"""One disk is slow or hangs while clients update one key with conditional puts.
+
+No request may fail or take long, and each update that succeeds is in the result once. Each remedy
+is taken out in turn, and the runs must notice.
+"""
+
+import math
+from itertools import count
+
+import pytest
+
+from dynamo.protocol.cluster.disk_watch import RECOVERY_S
+from dynamo.protocol.messages import Condition, Envelope, ErrorReason, Item, Put
+from dynamo.protocol.requests import coordinator
+from dynamo.protocol.requests.conditional_put import PendingConditionalPut
+from dynamo.protocol.requests.pending import PendingRequest
+from dynamo.simulation.history import Operation
+from dynamo.simulation.plan import Plan
+from dynamo.simulation.run import simulate
+from dynamo.simulation.workload import REST_S, VirtualClient
+from dynamo.simulation.world import Machine
+from tests.simulation.store.worlds import report
+from tests.support import lengths
+
+KEY = "key1"
+FAULT_AT, MENDED_AT, END_AT = 1.5, 4.0, 8.0
+RUSHES = (FAULT_AT, MENDED_AT + RECOVERY_S)
+"""Around these times the puts move to another owner, and clients make no pauses."""
+RUSH_S = 0.2
+
+
+class LoyalClient(VirtualClient):
+    """Like the real client, it asks the first owner, and stays with a node that answers."""
+
+    def nodes_for(self, operation):
+        return list(self._world.owners(operation.key))
+
+    def _rest(self):
+        now = self._world.clock.now
+        until_rush_s = [max(at - RUSH_S / 2 - now, 0.0) for at in RUSHES if now < at + RUSH_S / 2]
+        self._world.clock.after(min([0.4 * self._random.random(), *until_rush_s]), self._begin)
+
+    def _take_back(self, operation, reply):
+        """A put that was written is repeated late, when others have replaced it."""
+        self._world.clock.after(0.4 if reply.dots else 0.0, super()._take_back, operation, reply)
+
+
+def updates(world, client):
+    """Append a word of its own to the value, as `dynamo.update` would."""
+    for number in count():
+        if world.clock.now > END_AT:
+            return
+        yield (get := Operation("get", KEY))
+        if get.succeeded:
+            read = get.siblings
+            value = b" ".join([*read.values[:1], f"{client.name}.{number}".encode()])
+            saw = tuple(version.written_at for version in read.versions)
+            yield Operation("put", KEY, value, read.context, saw, condition=Condition.UNCHANGED)
+
+
+def run(seed, fsync_s, machine_type=Machine):
+    def work(world):
+        first = world.machines[world.owners(KEY)[0]]
+        world.clock.after(FAULT_AT, first.delay_fsync, fsync_s)
+        world.clock.after(MENDED_AT, first.delay_fsync, 0.0)
+        ids = count(1)
+        clients = [LoyalClient(name, world, ids, plan.pause_s) for name in plan.client_names]
+        for client in clients:
+            client.follow(updates(world, client))
+        # The commit that hangs may be that of another key, while puts of this one are reading.
+        other = Put(0, (Item(world.neighbour_of(KEY, same_partition=True), b""),), 1.0)
+        world.network.receivers["bystander"] = lambda reply: True
+        world.clock.after(FAULT_AT, first.receive, Envelope("bystander", first.name, other))
+        world.clock.run(until=lambda: all(client.has_ended() for client in clients))
+        world.clock.run(for_s=REST_S)
+
+    plan = Plan(seed, nodes=3 + seed % 2, clients=4, keys=1, patience_s=60.0, slow_disks=1)
+    return simulate(plan, machine_type=machine_type, workload=work)
+
+
+def faults(done):
+    """What is wrong with a run."""
+    operations = done.history.operations
+    puts = [op for op in operations if op.kind == "put"]
+    found = {violation.rule for violation in done.violations}
+    if any(not op.succeeded and op.refusal is not ErrorReason.CONFLICT for op in operations):
+        found.add("a request has failed")
+    if any(len(op.siblings.values) > 1 for op in operations if op.siblings):
+        found.add("two puts have won")
+    result = next(iter(done.copies[KEY].values())).values[0].split()
+    if sorted(result) != sorted(op.value.split()[-1] for op in puts if op.succeeded):
+        found.add("the result is not that of the successful puts")
+    # Only the requests at the begin of a fault wait for its first commit to be overdue.
+    if any(op.began_at > FAULT_AT + 1.0 and op.ended_at - op.began_at > 0.9 for op in operations):
+        found.add("the disk is not avoided")
+    return found
+
+
+@pytest.mark.guarantee("a disk is slow")
+@lengths.seeds(in_ci=2, long=40)
+@pytest.mark.parametrize("fsync_s", [1.0, math.inf])
+def test_clients_go_on_and_each_update_counts_once(fsync_s, seeds):
+    for seed in seeds:
+        done = run(seed, fsync_s)
+        assert not faults(done), report(done)
+
+
+def is_found(fault, fsync_s=math.inf, machine_type=Machine, first_seed=1):
+    """`first_seed` saves time: most seeds miss the moments in which two puts can win."""
+    seeds = range(first_seed, first_seed + 100)
+    return any(fault in faults(run(seed, fsync_s, machine_type)) for seed in seeds)
+
+
+class NeverOverdue(Machine):
+    def make_watch(self):
+        return None
+
+
+@pytest.mark.slow
+def test_a_node_that_does_not_time_its_commits_is_detected():
+    assert is_found("a request has failed", math.inf, NeverOverdue)
+    assert is_found("the disk is not avoided", 1.0, NeverOverdue)
+
+
+@pytest.mark.slow
+def test_a_put_that_conflicts_with_its_own_successor_is_detected(monkeypatch):
+    monkeypatch.setattr(PendingConditionalPut, "_was_replaced", lambda self, current: False)
+    assert is_found("the result is not that of the successful puts")
+
+
+@pytest.mark.slow
+def test_a_node_that_goes_on_with_a_put_that_it_gave_back_is_detected(monkeypatch):
+    monkeypatch.setattr(PendingConditionalPut, "give_back", PendingRequest.give_back)
+    assert is_found("two puts have won", first_seed=12)
+
+
+@pytest.mark.slow
+def test_a_node_that_takes_conditional_puts_right_after_its_recovery_is_detected(monkeypatch):
+    monkeypatch.setattr(coordinator, "HANDOVER_S", 0.0)
+    assert is_found("two puts have won", first_seed=14)

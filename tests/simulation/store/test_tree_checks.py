@@ -1,0 +1,49 @@
+"""Hash trees stay those of their index under faults, and the simulation notices if they don't."""
+
+from dataclasses import replace
+
+import pytest
+
+from dynamo.disk.contract import index_key
+from dynamo.disk.write_batch import WriteBatch
+from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.trees import Trees
+from dynamo.simulation.plan import Plan
+from dynamo.simulation.run import simulate
+from dynamo.values.hashtree import segment_of
+from tests.support.lengths import first
+
+pytestmark = pytest.mark.slow
+
+PLAN = Plan(seed=1, nodes=4, keys=30, operations=60, restarts=8, crashes=6, full_disks=3, changes=2)
+
+
+def broken_rules(plan):
+    return {violation.rule for violation in simulate(plan).violations}
+
+
+def finds_wrong_tree():
+    return any("wrong tree" in broken_rules(replace(PLAN, seed=seed)) for seed in range(1, 11))
+
+
+@pytest.mark.parametrize("seed", first(list(range(1, 21)), in_ci=2))
+def test_trees_stay_right_when_their_hashing_spans_many_writes_and_faults(seed, monkeypatch):
+    monkeypatch.setattr("dynamo.protocol.replica.trees.SLICE", 1)
+    monkeypatch.setattr("dynamo.protocol.replica.trees.PAUSE_S", 0.01)
+    assert not broken_rules(replace(PLAN, seed=seed, bit_flips=3).scrubbed())
+
+
+def test_a_tree_that_keeps_dropped_copies_is_found(monkeypatch):
+    def remove(trees, partition, key):
+        trees._staging.delete(index_key(partition, segment_of(key), key))
+
+    monkeypatch.setattr(Trees, "remove", remove)
+    assert finds_wrong_tree()
+
+
+def test_saved_trees_that_outlast_a_write_are_found(monkeypatch):
+    monkeypatch.setattr(saved_trees, "LIST_KEY", b"mtrees")
+    monkeypatch.setattr(saved_trees, "tree_key", b"mtree%d".__mod__)
+    take = saved_trees.take
+    monkeypatch.setattr(saved_trees, "take", lambda staging: take(WriteBatch(staging.disk)))
+    assert finds_wrong_tree()

@@ -1,0 +1,54 @@
+"""Create virtual environments for the supported Python versions, and run commands in them."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.support.paths import ROOT
+
+CONSTRAINTS = ROOT / "constraints.txt"
+PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["classifiers"]))
+"""The supported versions, oldest first."""
+QUICKLY = {"CFLAGS": "-O0 -g0", "PIP_COMPILE": "no", "PYTHONDONTWRITEBYTECODE": ""}
+"""Compiling is most of an installation: don't optimize C, and compile modules only on use."""
+ENVIRONMENT = QUICKLY | {
+    name: value
+    for name, value in os.environ.items()
+    if name not in (*QUICKLY, "PYTHONPATH", "VIRTUAL_ENV", "MAPREDUCE_CORE")
+}
+
+
+def run(folder: Path, *command: object) -> str:
+    """What a command printed; fails the test with it if the exit code isn't 0."""
+    done = subprocess.run(
+        [str(word) for word in command],
+        cwd=folder,
+        env=ENVIRONMENT,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    )
+    assert done.returncode == 0, done.stdout
+    return done.stdout
+
+
+def new_python(folder: Path, base: str | Path = sys.executable) -> Path:
+    """The interpreter of a new virtual environment."""
+    run(folder.parent, base, "-m", "venv", folder)
+    return folder / "bin" / "python"
+
+
+def find_python(version: str) -> Path:
+    """The interpreter of this version; skips the test if there is none."""
+    found = shutil.which(f"python{version}")
+    # Version managers also have commands for versions that are switched off.
+    if not found or subprocess.run([found, "--version"], capture_output=True).returncode:
+        pytest.skip(f"needs python{version} on PATH")
+    return Path(found).resolve()
