@@ -34,7 +34,7 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
 	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
 
-.PHONY: help install install-large core demo docs test test-python test-lowest test-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## What can be made
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -87,6 +87,9 @@ QUICK := not slow and not faults and not systems and not long
 test: $(DEVELOPERS)  ## The quick tests, in about 3.5 minutes on two cores (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
+test-spawn: $(DEVELOPERS)  ## The quick tests, with servers and commands started as new processes instead of forks
+	$(PYTEST) -m '$(QUICK)' --spawn
+
 test-python: $(DEVELOPERS)  ## The shuffle's tests and the conformance tests in one process, without the compiled core (SHORT=1)
 	MAPREDUCE_CORE=python $(PYTEST) \
 		-m '$(if $(SHORT),$(QUICK),not faults and not systems and not long) and not core_only' \
@@ -122,7 +125,7 @@ test-more: $(LARGE)  ## The tests marked long, and more examples of all property
 
 # The tests have the simulation's first 50 seeds.
 test-long: $(LARGE)  ## All that CI leaves out; it goes on after a part has failed
-	$(MAKE) --no-print-directory --keep-going test-more test-python test-lowest fuzz-core simulate \
+	$(MAKE) --no-print-directory --keep-going test-more test-spawn test-python test-lowest fuzz-core simulate \
 		EXAMPLES=300 SEED=51 SEEDS=500
 
 # Tracing can disturb tests of memory and signals, so the report follows even if a test fails.
