@@ -24,7 +24,7 @@ from benchmarks.cluster import Running, cluster
 from benchmarks.s3_clients import REGION, start_gateway
 from dynamo import files
 from dynamo.files.catalog.calls import in_batches
-from dynamo.open_files import allow_many_files
+from dynamo.system.open_files import allow_many_files
 from mapreduce.cluster.launch.cluster_keys import SETTING
 
 MB = 10**6

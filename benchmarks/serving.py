@@ -35,8 +35,8 @@ from benchmarks.measured import ROOT
 from benchmarks.programs.neighbours import CONFIG, LINES, SPARE
 from dynamo import files
 from dynamo.config import load
-from dynamo.cpus import usable_cpus
 from dynamo.net.client import Client
+from dynamo.system.resources import usable_cpus
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from dynamo import atomic, ending, release
+from dynamo import release
 from dynamo.cli.errors import CommandGroup
 from dynamo.cli.options import (
     become_server,
@@ -29,6 +29,7 @@ from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import BatchFailed, CorruptData, DynamoError, RequestError
 from dynamo.store import Reading, Store
+from dynamo.system import atomic, shutdown
 
 MAX_LISTED = 100
 """At most this many files that could not be stored are listed."""
@@ -347,7 +348,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
             files.read_target(store, target)  # refuse before the input is used up
             with files.Writer(store, keep_small=True, resume=transfers.outlasting) as writer:
                 shutil.copyfileobj(sys.stdin.buffer, writer, files.CHUNK_BYTES)
-            with ending.held_back():
+            with shutdown.held_back():
                 writer.publish(target)
         return
     if len(sources) == 1 and not recursive and not Path(sources[0]).exists():

@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
-from dynamo import ending
 from dynamo.cli import streams
 from dynamo.errors import DynamoError, RequestError
+from dynamo.system import shutdown
 from mapreduce.terminal import safe_text
 
 
@@ -77,7 +77,7 @@ class CommandGroup(click.Group):
 
     def main(self, *args: Any, **extra: Any) -> Any:
         streams.complete_short_writes()
-        with ending.by_signal():
+        with shutdown.by_signal():
             return super().main(*args, **extra)
 
     def invoke(self, ctx: click.Context) -> Any:

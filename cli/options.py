@@ -12,13 +12,14 @@ from typing import TYPE_CHECKING
 
 import click
 
-from dynamo import addresses, ending, host_names, keyfiles
+from dynamo import addresses, host_names, keyfiles
 from dynamo.cli.plain_options import local_files
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
 from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, Unreachable
 from dynamo.store import Store
+from dynamo.system import shutdown
 from mapreduce.cluster.launch import worker_counts
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ def become_server(config: ClusterConfig) -> None:
     DYNAMO_KEY and DYNAMO_CONFIG are overridden, so that the server and its tasks use the
     servers' key and this cluster.ini.
     """
-    ending.prepare_server()
+    shutdown.prepare_server()
     before = {name: os.environ.pop(name, None) for name in (keyfiles.ENVIRONMENT, CONFIG)}
     os.environ[CONFIG] = str(config.path.absolute())
     if config.keys is not None:

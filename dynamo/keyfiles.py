@@ -21,8 +21,8 @@ from typing import Annotated
 
 import msgspec
 
-from dynamo.atomic import replacing
 from dynamo.errors import UNDECODABLE, ConfigError
+from dynamo.system.atomic import replacing
 
 SERVER_KEY = "server.key"
 ENVIRONMENT = "DYNAMO_KEY"

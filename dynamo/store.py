@@ -21,9 +21,9 @@ from dynamo.arguments import check_limit, check_string
 from dynamo.arguments import check_value as check_value
 from dynamo.errors import BatchFailed, Conflict, DynamoError, Overtaken, RequestError
 from dynamo.errors import TooLarge as TooLarge
-from dynamo.interrupts import RemoteResult
 from dynamo.options import PAGE_KEYS, Listing, PutOptions, ReadOptions, Resolver, check_resolver
 from dynamo.own_keys import is_own
+from dynamo.system.interrupts import RemoteResult
 from dynamo.values import register, versions
 from dynamo.values.groups import end_of
 from dynamo.values.lifetimes import UpdateContext

@@ -22,8 +22,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-from dynamo import config, ending
+from dynamo import config
 from dynamo.cli.ui import command as ui_command
+from dynamo.system import shutdown
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
@@ -57,7 +58,7 @@ class Shell:
     def run(self, command: str) -> str:
         """Run a command and return its standard output. Raises `Failed` if it fails."""
         # Defer Ctrl-C, because the cluster can't be stopped while `mapreduce up` is running.
-        with ending.held_back():
+        with shutdown.held_back():
             done = subprocess.run(
                 command, shell=True, cwd=self.folder, env=self._env, stdin=subprocess.DEVNULL,
                 capture_output=True, encoding="utf-8", timeout=DEADLINE_S, check=False,
@@ -73,7 +74,7 @@ class Shell:
 def main() -> int:
     """Run the demo. Return 0 if all its checks pass, and 1 otherwise."""
     try:
-        with ending.by_signal(), temporary_shell() as shell:
+        with shutdown.by_signal(), temporary_shell() as shell:
             print("# Five store nodes, each with a worker beside it. Long outputs are shortened.")
             link = start_cluster(shell, nodes=5)
             owners = put_and_get(shell)
@@ -196,7 +197,7 @@ def temporary_shell() -> Iterator[Shell]:
         try:
             yield Shell(Path(folder))
         finally:
-            with ending.held_back():
+            with shutdown.held_back():
                 if (path := Path(folder, "cluster.ini")).exists():
                     ClusterProcesses(config.load(path)).down(lambda line: None)
 

@@ -18,7 +18,6 @@ from dynamo.net import wire
 from dynamo.net.transport.probe import statuses_of
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
-from dynamo.open_files import allow_many_files
 from dynamo.protocol.messages import (
     ClusterReply,
     Envelope,
@@ -30,6 +29,7 @@ from dynamo.protocol.messages import (
 from dynamo.protocol.settings import Settings
 from dynamo.simulation.large_cluster import LargeCluster
 from dynamo.simulation.world import Machine
+from dynamo.system.open_files import allow_many_files
 from dynamo.values.cluster import ClusterState, Member
 
 PARTITIONS = 1024

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
-from dynamo import ending, release
+from dynamo import release
 from dynamo.cli import version
 from dynamo.cli.cluster import ssh
 from dynamo.cli.cluster.ssh import CommandResult
@@ -21,6 +21,7 @@ from dynamo.cli.views import servers_view
 from dynamo.config import ClusterConfig, HostConfig
 from dynamo.config.sections import read_sections
 from dynamo.keyfiles import SERVER_KEY
+from dynamo.system import shutdown
 from mapreduce.cluster.launch.cluster_processes import START_S, Say
 from mapreduce.cluster.launch.start_deadline import StartDeadline
 
@@ -51,7 +52,7 @@ def up(config: ClusterConfig, copy: bool, say: Say) -> None:
     try:
         on_hosts(config.hosts, lambda host: _start(config, host, started[host.name], say))
     except BaseException:
-        with ending.held_back():
+        with shutdown.held_back():
             _stop_again(config, started, say)
         raise
     _wait_for_all(config, say)

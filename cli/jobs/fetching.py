@@ -6,11 +6,11 @@ from pathlib import Path
 
 import click
 
-from dynamo import ending
 from dynamo.cli.store import file_transfer
 from dynamo.cli.views import show
 from dynamo.errors import RequestError
 from dynamo.files.downloads import Download
+from dynamo.system import shutdown
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs import open_output, snapshots
 from mapreduce.data.outputs.folder import FolderOutput
@@ -40,7 +40,7 @@ def fetch(cluster: Connections, record: JobRecord, target: Path, replace: bool) 
         downloads = _plan(cluster, record, Path(new))
         file_transfer.download(cluster.store, downloads)
         names = [str(download.target.relative_to(new)) for download in downloads]
-        with local.locked(), ending.held_back():
+        with local.locked(), shutdown.held_back():
             is_in_use = local.made() or any(os.path.lexists(target / name) for name in names)
             if is_in_use and not _replaces_download(target, replace):
                 raise RequestError(

@@ -11,9 +11,9 @@ from typing import Any
 
 import click
 
-from dynamo import ending
 from dynamo.cli.errors import CommandError, CommandGroup
 from dynamo.cli.plain_options import CONTEXT_SETTINGS
+from dynamo.system.shutdown import prepare_server
 from mapreduce.runners.jsonwire.messages import NewMasterJob, Shutdown, encode
 from mapreduce.runners.jsonwire.processes import serve_master, serve_worker
 
@@ -80,7 +80,7 @@ def master(port: int, heartbeat_s: float, missed: int) -> None:
     Example:
       mapreduce json master 6000
     """
-    ending.prepare_server()
+    prepare_server()
     asyncio.run(serve_master(port, heartbeat_s, missed, partial(click.echo, err=True)))
 
 
@@ -98,7 +98,7 @@ def worker(master_port: int, worker_port: int, heartbeat_s: float) -> None:
     Example:
       mapreduce json worker 6000 6001
     """
-    ending.prepare_server()
+    prepare_server()
     asyncio.run(serve_worker(master_port, worker_port, heartbeat_s, partial(click.echo, err=True)))
 
 

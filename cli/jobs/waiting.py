@@ -8,9 +8,9 @@ from contextlib import contextmanager
 import click
 import msgspec
 
-from dynamo import ending
 from dynamo.cli.errors import CommandError
 from dynamo.cli.views import job_view, show
+from dynamo.system import shutdown
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.launch.processes import wait_for
 from mapreduce.data.locations import KEYS
@@ -46,7 +46,7 @@ def wait_and_tell(
     Ctrl-C, SIGTERM and SIGHUP stop the waiting, not the job. A second Ctrl-C kills the job, after a
     confirmation. Returns the job's record, and only if the job has succeeded.
     """
-    with ending.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
+    with shutdown.held_back([signal.SIGTERM, signal.SIGHUP]) as signals, ctrl_c() as presses:
 
         def detached() -> bool:
             return bool(signals) or presses() > 0
@@ -100,7 +100,7 @@ def ctrl_c() -> Iterator[Callable[[], int]]:
         if len(presses) > 1:
             signal.signal(signal.SIGINT, before)
 
-    with ending.handled(note, [signal.SIGINT]):
+    with shutdown.handled(note, [signal.SIGINT]):
         yield lambda: len(presses)
 
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import click
 
-from dynamo import atomic
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_store
 from dynamo.cli.plain_options import json_option
@@ -16,6 +15,7 @@ from dynamo.cli.store.request_options import request_options
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import Conflict, OutcomeUnknown
+from dynamo.system import atomic
 from dynamo.values.register import is_version
 
 ABSENT = "absent"

@@ -9,7 +9,7 @@ from typing import BinaryIO
 
 import click
 
-from dynamo import atomic, files
+from dynamo import files
 from dynamo.cli.views import show
 from dynamo.errors import FileMissing, RequestError
 from dynamo.files import Manifest, Progress
@@ -17,6 +17,7 @@ from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
 from dynamo.files.publishing import Markers, marked, outputs_of
 from dynamo.store import Store
+from dynamo.system import atomic
 from mapreduce.data.inputs import publishing
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, transfer

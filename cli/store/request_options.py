@@ -13,9 +13,9 @@ from typing import Any
 
 import click
 
-from dynamo import ending
 from dynamo.errors import RequestError
 from dynamo.options import Resolver
+from dynamo.system import shutdown
 
 Command = Callable[..., Any]
 
@@ -68,7 +68,7 @@ class ResolverType(click.ParamType):  # type: ignore[type-arg]  # click 8.1's ha
         except Exception as error:
             self.fail(f"{file} can't be run: {type(error).__name__}: {error}", param, ctx)
         finally:
-            ending.finalize_user_objects_at_exit()
+            shutdown.finalize_user_objects_at_exit()
 
 
 def _with_clear_errors(name: str, function: Callable[[Sequence[bytes]], Any]) -> Resolver:

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import click
 
-from dynamo import atomic, ending
 from dynamo.cli.options import config_file_option, ready_option, say_ready
 from dynamo.config import ClusterConfig
 from dynamo.config.keys import address as checked
 from dynamo.config.keys import check_open, check_reach, public_url
 from dynamo.errors import RequestError
+from dynamo.system import atomic, shutdown
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 
 ADDRESS = "127.0.0.1:7480"
@@ -51,7 +51,7 @@ def ui(address: str | None, url: str | None, ready_fd: int | None, config: Clust
         raise RequestError(f"the dashboard needs more packages: pip install {' '.join(PACKAGES)}")
     from dynamo.cli.ui import server
 
-    ending.prepare_server()
+    shutdown.prepare_server()
     if ready_fd is None:
         server.serve(config, address, url, lambda link: click.echo(f"the dashboard is at {link}"))
         return

@@ -9,10 +9,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Literal, TypeVar
 
-from dynamo import atomic, foreign
+from dynamo import foreign
 from dynamo.backup import format
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey
 from dynamo.errors import CorruptData, DynamoError, RequestError
+from dynamo.system import atomic
 
 LOCKS = "locks"
 PARTIAL = ".partial"

@@ -14,7 +14,7 @@ from dynamo.config.model import (
     WorkerConfig,
 )
 from dynamo.config.sections import Section
-from dynamo.cpus import usable_cpus
+from dynamo.system.resources import usable_cpus
 
 LIMITS = ("cpu_share", "memory_mb", "disk_mb", "open_files", "processes")
 """The worker settings that only a sandbox can enforce."""

@@ -6,11 +6,12 @@ from pathlib import Path
 
 from fsspec.callbacks import Callback
 
-from dynamo import atomic, files
+from dynamo import files
 from dynamo.file_system.selection import Pair
 from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
 from dynamo.store import Store
+from dynamo.system import atomic
 
 FILES_AT_ONCE = 4
 """The number of parallel downloads, each of one large file or one batch of small files."""

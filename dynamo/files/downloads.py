@@ -48,7 +48,7 @@ def fetch(
 ) -> None:
     """Download the files of a batch, creating their local folders.
 
-    `open_target` opens a local file for writing; `dynamo.atomic` has suitable functions.
+    `open_target` opens a local file for writing; `dynamo.system.atomic` has suitable functions.
     """
     for folder in {posixpath.dirname(file.target) for file in batch}:
         Path(folder).mkdir(parents=True, exist_ok=True)

@@ -11,8 +11,8 @@ from typing import TypeVar
 from dynamo.files.chunks import Expected, checked, read_chunks
 from dynamo.files.index import section_in
 from dynamo.files.manifest import DIGEST_BYTES, Extent, Manifest
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import Reading, Store
+from dynamo.system.interrupts import OneLineInterrupt
 
 WINDOW_CHUNKS = 4
 """The number of chunks that are uploaded or downloaded in one call, which is called a window."""

@@ -16,8 +16,8 @@ from dynamo.errors import DynamoError
 from dynamo.files import Manifest
 from dynamo.files.catalog import conditional
 from dynamo.files.ranges import chunks_between
-from dynamo.finalizers import in_a_thread
 from dynamo.store import Store
+from dynamo.system.finalizers import in_a_thread
 
 log = logging.getLogger("dynamo.files")
 

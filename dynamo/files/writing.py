@@ -32,8 +32,8 @@ from dynamo.files.manifest import (
 from dynamo.files.ranges import WINDOW_CHUNKS, WINDOWS
 from dynamo.files.reading import Progress
 from dynamo.files.targets import check_target, publish_upload
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import Reading, Store
+from dynamo.system.interrupts import OneLineInterrupt
 
 CHUNK_BYTES = 1 << 20
 EXTENT_BYTES = 16 << 20

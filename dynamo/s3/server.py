@@ -10,18 +10,19 @@ from collections.abc import Callable
 
 import uvicorn
 
-from dynamo import addresses, asgi, ending, keyfiles, release
+from dynamo import addresses, asgi, keyfiles, release
 from dynamo.config import ClusterConfig, GatewayConfig
 from dynamo.errors import ConfigError, NodeFailed
 from dynamo.keyfiles import KeyFile
 from dynamo.net.client import Client
 from dynamo.net.server import exporter
-from dynamo.open_files import allow_many_files
 from dynamo.s3 import connections, messages
 from dynamo.s3.application import Application
 from dynamo.s3.callers import Callers
 from dynamo.s3.gateway import Gateway
 from dynamo.s3.metrics import METRICS
+from dynamo.system import shutdown
+from dynamo.system.open_files import allow_many_files
 
 STOP_S = 2
 """How long open requests may take when the server stops."""
@@ -52,7 +53,7 @@ def serve(config: ClusterConfig, me: GatewayConfig, ready: Callable[[], None]) -
         gc.freeze()  # keeps full collections from scanning all imported modules again
         gc.set_threshold(10_000)  # high enough that open requests alone trigger no collection
         # uvicorn raises the signal again after its shutdown, so a handler must be installed.
-        with ending.handled(stop, (signal.SIGTERM, signal.SIGINT)):
+        with shutdown.handled(stop, (signal.SIGTERM, signal.SIGINT)):
             metrics.is_ready = True
             ready()  # connections wait in the listener until the server accepts them
             server.run(sockets=[listener])

@@ -7,11 +7,11 @@ import time
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 
-from dynamo.cpus import usable_cpus
 from dynamo.simulation import ladder
 from dynamo.simulation.network import Passage
 from dynamo.simulation.plan import FAULTS
 from dynamo.simulation.run import Run, Verdict, command, simulate, verdicts
+from dynamo.system.resources import usable_cpus
 
 PROGRESS_S = 5.0
 """The interval between progress lines when many seeds are run."""

@@ -20,8 +20,8 @@ from functools import partial
 from pathlib import Path
 
 from dynamo.config import ClusterConfig
-from dynamo.ending import held_back
 from dynamo.errors import DynamoError
+from dynamo.system.shutdown import held_back
 from examples.faces import photos, recognize
 from mapreduce import Cluster
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses

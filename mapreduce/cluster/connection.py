@@ -24,10 +24,10 @@ import mapreduce.errors as job_errors
 from dynamo import host_names, keyfiles
 from dynamo.addresses import check_all
 from dynamo.errors import DynamoError, NotPermitted, Unreachable
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.net.identity import Identity, Incompatible
 from dynamo.net.transport import connection as rpc
 from dynamo.store import check_value
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster.master_sockets import MasterSockets, NotListening, Replaced, SocketThread
 
 if TYPE_CHECKING:  # slow to import, for commands that only ask

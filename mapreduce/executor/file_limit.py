@@ -7,7 +7,7 @@ uses fewer processes.
 import os
 import sys
 
-from dynamo import open_files
+from dynamo.system import open_files
 
 FILES_PER_PROCESS = 8
 """File descriptors per task process: six stay open, and more are needed to start or end it."""

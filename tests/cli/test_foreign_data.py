@@ -11,13 +11,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from dynamo import atomic, files
+from dynamo import files
 from dynamo.backup import upkeep
 from dynamo.backup.lock import locked
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.files.catalog import parts
 from dynamo.files.catalog.collector import Collector
 from dynamo.foreign import _report_counter
+from dynamo.system import atomic
 from examples import wordcount
 from mapreduce import Cluster, Items, Job
 from mapreduce.cluster import records

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from dynamo import ending
 from dynamo.cli.store import file_transfer
 from dynamo.config import load
 from dynamo.files import CHUNK_BYTES
 from dynamo.store import MemoryStore
+from dynamo.system import shutdown
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
@@ -66,7 +66,7 @@ def wait_for_task(folder: Path) -> None:
 
 @pytest.mark.parametrize(
     "number",
-    [signal.SIGINT, *(pytest.param(n, marks=pytest.mark.slow) for n in ending.SIGNALS[1:])],
+    [signal.SIGINT, *(pytest.param(n, marks=pytest.mark.slow) for n in shutdown.SIGNALS[1:])],
 )
 def test_a_job_that_is_ended_can_be_run_again(tmp_path: Path, start, number: int) -> None:
     running = start(*job(seconds=60))
@@ -162,7 +162,7 @@ def test_an_upload_that_is_interrupted_leaves_nothing(
     monkeypatch.setattr(transfers, "Event", Noted)
     (tmp_path / "large").write_bytes(bytes(40 * CHUNK_BYTES))
     store = Interrupting()
-    with ending.held_back(), pytest.raises(KeyboardInterrupt):
+    with shutdown.held_back(), pytest.raises(KeyboardInterrupt):
         signal.signal(signal.SIGINT, once())
         transfers.upload(
             store, file_transfer.plan_uploads([str(tmp_path / "large")], "/x", recursive=False)
@@ -184,7 +184,7 @@ def once() -> Callable[[int, object], None]:
 def test_what_must_not_be_half_done_is_not_interrupted() -> None:
     before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
     done = False
-    with pytest.raises(KeyboardInterrupt), ending.held_back() as waiting:
+    with pytest.raises(KeyboardInterrupt), shutdown.held_back() as waiting:
         signal.raise_signal(signal.SIGINT)
         assert waiting == [signal.SIGINT]
         done = True

@@ -20,9 +20,9 @@ from tests.support.source_modules import ENGINE, inside, named
 # From the lowest to the highest. A layer imports only those before it.
 STORE = named(
     "dynamo",
-    """release errors interrupts ending cpus sizes finalizers atomic crc malloc asgi addresses
-    host_names own_keys foreign keyfiles inifile config values disk protocol arguments options store
-    update people open_files files manifest fencing backup simulation net file_system s3""",
+    """release errors system sizes crc asgi addresses host_names own_keys foreign keyfiles inifile
+    config values disk protocol arguments options store update people files manifest fencing backup
+    simulation net file_system s3""",
 )
 FEATURES = (
     "mapreduce.features",
@@ -45,8 +45,8 @@ BELOW_THE_STORE = named("dynamo", "disk protocol")
 DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
-    """release errors interrupts ending cpus sizes finalizers atomic crc malloc options store people
-    arguments own_keys foreign open_files files fencing values.versions""",
+    """release errors system sizes crc options store people arguments own_keys foreign files fencing
+    values.versions""",
 )
 """All that mapreduce sees of the store."""
 CONNECTS = named("mapreduce", "cluster features.reuse.cluster runners.cluster.connections")

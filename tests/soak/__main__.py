@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from dynamo import ending
+from dynamo.system import shutdown
 from tests.soak import report
 from tests.soak.cluster import SoakCluster
 from tests.soak.soak import Soak
@@ -23,7 +23,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--large-files", action="store_true", help="with killed uploads, and no node dead for good"
     )
     options = parser.parse_args(arguments)
-    with ending.by_signal(), tempfile.TemporaryDirectory(prefix="dynamo-soak-") as folder:
+    with shutdown.by_signal(), tempfile.TemporaryDirectory(prefix="dynamo-soak-") as folder:
         return soaked(Path(folder), options.minutes * 60, options.seed, options.large_files)
 
 

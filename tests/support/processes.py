@@ -1,6 +1,6 @@
 """Prints how many processes `make test` uses on this machine."""
 
-from dynamo.cpus import usable_cpus, usable_memory_bytes
+from dynamo.system.resources import usable_cpus, usable_memory_bytes
 
 MOST = 8
 

@@ -11,7 +11,6 @@ import msgspec
 from gevent import GreenletExit
 
 from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
-from dynamo.interrupts import RemoteResult
 from dynamo.net import wire
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport.failures import failure
@@ -31,6 +30,7 @@ from dynamo.protocol.messages import (
 )
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import MAX_REQUEST_S
+from dynamo.system.interrupts import RemoteResult
 
 log = logging.getLogger("dynamo.client")
 

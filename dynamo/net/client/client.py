@@ -25,7 +25,6 @@ import dynamo.people as people
 from dynamo.addresses import check_all
 from dynamo.arguments import check_key, check_replicas, check_string, check_timeout, check_value
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
-from dynamo.interrupts import RemoteResult
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
@@ -65,6 +64,7 @@ from dynamo.protocol.messages import (
     repeated,
 )
 from dynamo.store import Dropped, Reading, Scanned, Sightings, Store, Written
+from dynamo.system.interrupts import RemoteResult
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
 

@@ -6,7 +6,7 @@ ZeroMQ and libev abort the whole process if they can't open theirs.
 import gc
 import os
 
-import dynamo.open_files as open_files
+import dynamo.system.open_files as open_files
 from dynamo.errors import Unreachable
 
 CLIENT_FILES = 12

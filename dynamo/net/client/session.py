@@ -22,13 +22,13 @@ from gevent.monkey import is_module_patched
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.file_limit as file_limit
 from dynamo.errors import Unreachable
-from dynamo.interrupts import is_interrupt
 from dynamo.net.client.rounds import Rounds
 from dynamo.net.client.router import Router
 from dynamo.net.identity import Identity
 from dynamo.net.transport.hub import BLOCKED_S, CLOSED, HubThread
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.settings import MAX_REQUEST_S
+from dynamo.system.interrupts import is_interrupt
 
 log = logging.getLogger("dynamo.client")
 

@@ -23,7 +23,6 @@ from dynamo.files.catalog import folders
 from dynamo.files.catalog.leases import PATIENCE
 from dynamo.files.listing import summarize
 from dynamo.keyfiles import Role
-from dynamo.malloc import keep_freed_memory
 from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
@@ -35,7 +34,6 @@ from dynamo.net.server.witness import Witness
 from dynamo.net.transport.access import access_control, caller, connection
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
-from dynamo.open_files import allow_many_files
 from dynamo.options import PutOptions
 from dynamo.protocol.messages import (
     Get,
@@ -51,6 +49,8 @@ from dynamo.protocol.node import Node
 from dynamo.protocol.overtaken import OvertakenPut
 from dynamo.protocol.settings import Settings
 from dynamo.store import check_key, check_value
+from dynamo.system.malloc import keep_freed_memory
+from dynamo.system.open_files import allow_many_files
 
 log = logging.getLogger("dynamo.server")
 

@@ -20,11 +20,11 @@ from zmq.error import ZMQError
 from zmq.utils import z85
 
 import dynamo.people as people
-from dynamo import atomic
 from dynamo.errors import DynamoError, NotPermitted
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.transport import tcp
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.system import atomic
 
 log = logging.getLogger("dynamo.access")
 

@@ -24,8 +24,8 @@ from gevent.hub import Hub, get_hub
 from gevent.monkey import get_original, is_module_patched
 
 from dynamo.errors import RequestError, Unreachable
-from dynamo.interrupts import RemoteResult, is_interrupt
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.system.interrupts import RemoteResult, is_interrupt
 
 log = logging.getLogger("dynamo.hub")
 

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from dynamo import ending
 from dynamo.config import load
 from dynamo.errors import DynamoError, RequestError
+from dynamo.system import shutdown
 from mapreduce.cluster.allocation import servers, signals
 from mapreduce.cluster.allocation.meeting import Rendezvous
 from mapreduce.cluster.allocation.watch import Watch
@@ -75,7 +75,7 @@ class Command:
             return process.poll() is not None
 
         try:
-            with ending.handled(forward, signals.FORWARDED):
+            with shutdown.handled(forward, signals.FORWARDED):
                 self._watch.until(has_ended)
         finally:
             servers.stop(process)

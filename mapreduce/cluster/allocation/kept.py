@@ -12,10 +12,10 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from dynamo import atomic
 from dynamo.config import load
 from dynamo.errors import RequestError
 from dynamo.net.server import relocation
+from dynamo.system import atomic
 from mapreduce.cluster.allocation.meeting import make_private
 
 

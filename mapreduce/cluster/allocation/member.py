@@ -14,9 +14,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from dynamo import ending
-from dynamo.cpus import granted_memory_bytes, usable_cpus
 from dynamo.errors import NodeFailed, RequestError
+from dynamo.system import shutdown
+from dynamo.system.resources import granted_memory_bytes, usable_cpus
 from mapreduce.cluster.allocation import leftovers, servers, signals, slurm
 from mapreduce.cluster.allocation.command import Command
 from mapreduce.cluster.allocation.kept import Kept
@@ -40,7 +40,7 @@ def run(command: Sequence[str], keep: Path | None, interface: str | None) -> int
     slurm.complete_variables()
     meeting = Rendezvous(Path(f".mapreduce-{step.name}").absolute())
     try:
-        with ending.handled(lambda *_: None, signals.WARNINGS), contextlib.ExitStack() as stack:
+        with shutdown.handled(lambda *_: None, signals.WARNINGS), contextlib.ExitStack() as stack:
             member = Member(meeting, step, Kept(keep.absolute()) if keep else None, stack)
             stack.enter_context(member.attending())
             return member.follow(interface) if step.rank else member.lead(command, interface)
@@ -118,7 +118,7 @@ class Member:
         self._stage("workers")
         self._start_worker(layout, ip)
         # Ignore Ctrl-C, because the user's command decides whether that ends the cluster.
-        with ending.handled(lambda *_: None, [signal.SIGINT]):
+        with shutdown.handled(lambda *_: None, [signal.SIGINT]):
             self._stage("end")
         return 0
 
@@ -189,7 +189,7 @@ class Member:
             meeting.post("failures", rank)
             raise
         finally:
-            with ending.held_back():
+            with shutdown.held_back():
                 self._leave()
 
     def _leave(self) -> None:

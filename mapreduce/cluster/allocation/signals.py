@@ -10,7 +10,7 @@ import threading
 from collections.abc import Iterator
 from types import FrameType
 
-from dynamo.ending import Handler
+from dynamo.system.shutdown import Handler
 
 WARNINGS = signal.SIGUSR1, signal.SIGUSR2
 """The signals that `sbatch --signal` is usually told to send before a Slurm job's time limit."""

@@ -14,8 +14,8 @@ from typing import NamedTuple
 
 import psutil
 
-from dynamo.cpus import granted_memory_bytes, slurm_cpus, slurm_number, slurm_tasks_here
 from dynamo.errors import RequestError
+from dynamo.system.resources import granted_memory_bytes, slurm_cpus, slurm_number, slurm_tasks_here
 from mapreduce.engine.processes import machine
 
 LOOPBACK = "127.0.0.1"

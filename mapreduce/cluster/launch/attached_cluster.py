@@ -13,9 +13,10 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from dynamo import ending, keyfiles
+from dynamo import keyfiles
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import DynamoError, RequestError
+from dynamo.system import shutdown
 from mapreduce.cluster.launch import new_config
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 
@@ -39,7 +40,7 @@ def main(nodes: int, workers: int, folder: str = "") -> None:
             print(config.keys / keyfiles.SERVER_KEY if config.keys else "", flush=True)
             sys.stdin.read()
         finally:
-            with ending.held_back():
+            with shutdown.held_back():
                 cluster.down(_ignore)
 
 
@@ -64,7 +65,7 @@ def _ignore(_line: str) -> None:
 
 if __name__ == "__main__":
     try:
-        with ending.by_signal():
+        with shutdown.by_signal():
             main(int(sys.argv[1]), int(sys.argv[2]), *sys.argv[3:])
     except (DynamoError, OSError) as error:
         sys.exit(str(error))

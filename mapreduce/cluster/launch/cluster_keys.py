@@ -11,10 +11,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from dynamo import atomic, keyfiles
+from dynamo import keyfiles
 from dynamo.config import ClusterConfig
 from dynamo.config.sections import read_sections
 from dynamo.errors import ConfigError
+from dynamo.system import atomic
 
 FOLDER = "keys"
 SETTING = f"keys = {FOLDER}"

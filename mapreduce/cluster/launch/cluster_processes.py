@@ -19,9 +19,10 @@ from pathlib import Path
 
 import msgspec
 
-from dynamo import addresses, atomic, ending, foreign
+from dynamo import addresses, foreign
 from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
+from dynamo.system import atomic, shutdown
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
 from mapreduce.cluster.launch.start_deadline import StartDeadline
@@ -237,7 +238,7 @@ class ClusterProcesses:
                 log_starts[server] = log.stat().st_size if log.exists() else 0
                 started.append(server)
                 # Defer signals, because `down` could not find a process without a record file.
-                with ending.held_back():
+                with shutdown.held_back():
                     pipes[server] = self._launch(server)
             waiting = dict(pipes)
             for server in self._as_they_answer(pipes, deadline, log_starts, may_wait):
@@ -312,7 +313,7 @@ class ClusterProcesses:
     def _stop(self, running: Sequence[Server]) -> list[Server]:
         """Stop servers and delete their records. Return the servers that needed SIGKILL."""
         live = {server: process for server in running if (process := self.process(server))}
-        with ending.held_back():
+        with shutdown.held_back():
             killed = processes.stop(live.values(), STOP_S)
         for server in running:
             self._record(server).unlink(missing_ok=True)

@@ -26,8 +26,8 @@ from dynamo.net.server import exporter
 from dynamo.net.transport.access import Caller, access_control, caller
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
-from dynamo.open_files import allow_many_files
 from dynamo.store import Store
+from dynamo.system.open_files import allow_many_files
 from mapreduce.cluster import messages
 from mapreduce.cluster.description import Description
 from mapreduce.cluster.master import metrics as master_metrics

@@ -31,8 +31,8 @@ from dynamo.net.identity import Identity
 from dynamo.net.server import exporter
 from dynamo.net.transport.connection import Connection, ConnectionLost
 from dynamo.net.transport.sockets import shared
-from dynamo.open_files import allow_many_files
 from dynamo.store import Store
+from dynamo.system.open_files import allow_many_files
 from mapreduce.cluster import serverlog
 from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode, for_one_report
 from mapreduce.cluster.serverlog import ServerLog

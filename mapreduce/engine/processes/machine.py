@@ -5,7 +5,12 @@ import os
 import re
 from pathlib import Path
 
-from dynamo.cpus import allowed_cpus, allowed_memory_bytes, granted_memory_bytes, usable_cpus
+from dynamo.system.resources import (
+    allowed_cpus,
+    allowed_memory_bytes,
+    granted_memory_bytes,
+    usable_cpus,
+)
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.scheduling.resources import Resources
 

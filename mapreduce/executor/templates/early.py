@@ -6,7 +6,7 @@ This module must stay quick to import, because the two processes overlap only af
 import contextlib
 import os
 
-from dynamo.cpus import usable_cpus
+from dynamo.system.resources import usable_cpus
 from mapreduce.engine.processes import inheritance, killing
 from mapreduce.engine.processes.worker_limits import UNLIMITED
 from mapreduce.executor import file_limit, launching, thread_counts

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Self
 
-from dynamo.cpus import usable_memory_bytes
+from dynamo.system.resources import usable_memory_bytes
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.processes import process_tree
 from mapreduce.engine.processes.machine import VISIBLE_DEVICES

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
 from mapreduce.cluster.allocation import leftovers
 from mapreduce.cluster.allocation.meeting import Rendezvous

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 import msgspec
 
 from dynamo.errors import DynamoError
-from dynamo.interrupts import OneLineInterrupt
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan.specs import JobSpec

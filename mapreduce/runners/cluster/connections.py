@@ -13,9 +13,9 @@ from dynamo import keyfiles, people
 from dynamo.config import ENVIRONMENT, ClusterConfig
 from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, DynamoError
-from dynamo.finalizers import in_a_thread
 from dynamo.net.client import Client
 from dynamo.net.transport.hub import in_a_hub
+from dynamo.system.finalizers import in_a_thread
 from mapreduce.cluster.connection import Connection
 
 LocalPath = str | os.PathLike[str]

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from dynamo import files
 from dynamo.errors import DynamoError
-from dynamo.interrupts import OneLineInterrupt
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.connection import Record
 from mapreduce.cluster.history import PastTask

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from dynamo.errors import ConfigError, DynamoError
-from dynamo.interrupts import OneLineInterrupt
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster.launch import attached_cluster
 from mapreduce.runners.cluster.client import Cluster
 

@@ -21,7 +21,7 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import IO, Any, BinaryIO
 
-from dynamo import atomic
+from dynamo.system import atomic
 from mapreduce.engine.processes import killing
 from mapreduce.engine.usercode.executables.piping import why_not
 from mapreduce.errors import ProgramFailed

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from dynamo import atomic
+from dynamo.system import atomic
 from mapreduce.errors import JobError
 from mapreduce.runners.jsonwire import actions
 from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment

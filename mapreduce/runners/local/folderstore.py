@@ -9,10 +9,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from urllib.parse import quote, unquote
 
-from dynamo import atomic
 from dynamo.errors import Conflict, RequestError
 from dynamo.options import PutOptions, ReadOptions
 from dynamo.store import Reading, Store, Written, check_key
+from dynamo.system import atomic
 
 _NAME_CHARACTERS = 200
 """The maximum length of a path component. Longer keys are divided into nested folders.

@@ -12,9 +12,9 @@ from queue import Empty, SimpleQueue
 
 import msgspec
 
-from dynamo.cpus import usable_memory_bytes
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
+from dynamo.system.interrupts import OneLineInterrupt
+from dynamo.system.resources import usable_memory_bytes
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import killing, machine, task_limits
 from mapreduce.engine.processes.worker_limits import WorkerLimits

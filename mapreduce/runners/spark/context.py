@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeVar
 
-from dynamo.cpus import usable_cpus
+from dynamo.system.resources import usable_cpus
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
 from mapreduce.executor.thread_counts import thread_counts

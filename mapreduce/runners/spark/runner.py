@@ -20,9 +20,9 @@ import msgspec
 
 import mapreduce.runners.spark.context as spark_context
 import mapreduce.runners.spark.tasks as spark_tasks
-from dynamo import atomic
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.store import MemoryStore
+from dynamo.system import atomic
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs.parts import tag_for
 from mapreduce.data.outputs.tree import temporary_folder

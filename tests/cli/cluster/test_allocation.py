@@ -10,9 +10,9 @@ import psutil
 import pytest
 from click.testing import CliRunner
 
-from dynamo import ending
 from dynamo.cli.mapreduce import main
 from dynamo.errors import NodeFailed
+from dynamo.system import shutdown
 from mapreduce.cluster.allocation import servers, signals, slurm, watch
 from mapreduce.cluster.allocation.kept import Kept
 from mapreduce.cluster.allocation.meeting import Rendezvous
@@ -110,7 +110,7 @@ def test_the_second_signal_spares_a_cleanup_and_the_third_does_not(number):
     def leave(*_):
         sys.exit()
 
-    with ending.handled(leave, [number]):
+    with shutdown.handled(leave, [number]):
         with signals.sparing_cleanup():
             for _ in range(2):
                 with pytest.raises(SystemExit):
@@ -324,10 +324,10 @@ nodes = load(os.environ["MAPREDUCE_ALLOCATION"] + "/cluster.ini").nodes
 print(*(node.host for node in nodes), counters.get("reduce_tasks_on_host", 0))
 """
 LARGE_HOST = """
-import dynamo.cpus
+import dynamo.system.resources
 
-dynamo.cpus.allowed_cpus = lambda: 64
-dynamo.cpus.allowed_memory_bytes = lambda *_: 8 << 30
+dynamo.system.resources.allowed_cpus = lambda: 64
+dynamo.system.resources.allowed_memory_bytes = lambda *_: 8 << 30
 """
 
 

@@ -13,11 +13,11 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
-from dynamo import atomic
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
+from dynamo.system import atomic
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from dynamo import atomic
+from dynamo.system import atomic
 
 both = pytest.mark.parametrize("open_file", [atomic.create, atomic.overwrite])
 

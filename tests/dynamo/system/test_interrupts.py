@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from dynamo.interrupts import OneLineInterrupt
 from dynamo.net.client import Client
+from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster.connection import Connection
 from tests.support.waiting import DEADLINE_S, wait_until
 

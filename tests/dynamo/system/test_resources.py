@@ -6,7 +6,7 @@ import os
 import psutil
 import pytest
 
-from dynamo import cpus
+from dynamo.system import resources
 
 
 def version_1(folder, quota):
@@ -33,18 +33,18 @@ def test_the_lowest_quota_above_a_process_counts(kind, groups, root, files, expe
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
-    assert cpus.cgroup_quota(tmp_path) == expected
+    assert resources.cgroup_quota(tmp_path) == expected
 
 
 def test_without_cgroups_there_is_no_quota(tmp_path):
-    assert cpus.cgroup_quota(tmp_path) == math.inf
+    assert resources.cgroup_quota(tmp_path) == math.inf
 
 
 @pytest.mark.parametrize(("quota", "expected"), [(math.inf, 5), (9, 5), (2.5, 3), (0.1, 1)])
 def test_the_lower_of_affinity_and_quota_is_rounded_up(quota, expected, monkeypatch):
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: set(range(5)), raising=False)
-    monkeypatch.setattr(cpus, "cgroup_quota", lambda process: quota)
-    assert cpus.usable_cpus() == expected
+    monkeypatch.setattr(resources, "cgroup_quota", lambda process: quota)
+    assert resources.usable_cpus() == expected
 
 
 def test_memory_is_the_lowest_limit_of_a_cgroup_and_its_ancestors(tmp_path):
@@ -52,9 +52,9 @@ def test_memory_is_the_lowest_limit_of_a_cgroup_and_its_ancestors(tmp_path):
     (tmp_path / "mountinfo").write_text(f"1 0 0:1 / {tmp_path}/fs rw - cgroup2 cgroup2 rw\n")
     (tmp_path / "fs/jobs/mine").mkdir(parents=True)
     (tmp_path / "fs/jobs/mine/memory.max").write_text("max\n")
-    assert cpus.usable_memory_bytes(tmp_path) == psutil.virtual_memory().total
+    assert resources.usable_memory_bytes(tmp_path) == psutil.virtual_memory().total
     (tmp_path / "fs/jobs/memory.max").write_text("4096000\n")
-    assert cpus.usable_memory_bytes(tmp_path) == 4_096_000
+    assert resources.usable_memory_bytes(tmp_path) == 4_096_000
 
 
 @pytest.mark.parametrize(
@@ -70,5 +70,5 @@ def test_further_limits_lower_the_usable_but_not_the_granted_memory(
     (tmp_path / "cgroup").write_text(f"{group}\n")
     (tmp_path / "mountinfo").write_text(f"1 0 0:1 / {tmp_path} rw - {kind} {kind} rw\n")
     (tmp_path / name).write_text(f"{text}\n")
-    assert cpus.usable_memory_bytes(tmp_path) == 4_096_000
-    assert cpus.granted_memory_bytes(tmp_path) == psutil.virtual_memory().total
+    assert resources.usable_memory_bytes(tmp_path) == 4_096_000
+    assert resources.granted_memory_bytes(tmp_path) == psutil.virtual_memory().total

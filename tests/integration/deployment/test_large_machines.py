@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from dynamo.config import load
-from dynamo.cpus import granted_memory_bytes, usable_cpus
+from dynamo.system.resources import granted_memory_bytes, usable_cpus
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.cli.store.growing import Growing
 from tests.integration.job_cluster import HeldJob, JobCluster

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
-from dynamo import ending
+from dynamo.system import shutdown
 from mapreduce.api import Input, Step
 from mapreduce.engine.plan import options, plan_version
 from mapreduce.engine.plan.graph import mappers_of
@@ -66,7 +66,7 @@ def load_source(source: bytes, filename: str, name: str) -> ModuleType:
     try:
         exec(compile(source, filename, "exec", dont_inherit=True), module.__dict__)
     finally:
-        ending.finalize_user_objects_at_exit()
+        shutdown.finalize_user_objects_at_exit()
     return module
 
 

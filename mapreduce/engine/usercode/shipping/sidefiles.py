@@ -19,9 +19,10 @@ from typing import Any
 
 import msgspec
 
-from dynamo import atomic, files
+from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Store
+from dynamo.system import atomic
 from mapreduce.data.inputs import Files
 from mapreduce.data.locations import JOBS
 from mapreduce.engine.plan.specs import JobSpec, SideFile

@@ -20,8 +20,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from dynamo import atomic, foreign
+from dynamo import foreign
 from dynamo.crc import crc32
+from dynamo.system import atomic
 from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from dynamo import cpus
 from dynamo.config import WorkerConfig
+from dynamo.system import resources
 from mapreduce import Dataset
 from mapreduce.cluster.launch.worker_resources import declared
 from mapreduce.engine.processes import machine
@@ -35,7 +35,7 @@ def enter(monkeypatch):
 )
 def test_the_share_of_a_task_of_slurm(enter, variables, share):
     enter(**variables)
-    assert (cpus.slurm_cpus(), cpus.slurm_memory_bytes() // MIB) == share
+    assert (resources.slurm_cpus(), resources.slurm_memory_bytes() // MIB) == share
 
 
 def test_a_worker_offers_its_share_and_runs_a_larger_task_alone(enter):
@@ -53,4 +53,4 @@ def test_a_local_run_keeps_to_its_share_and_warns_of_larger_tasks(enter, capsys)
     assert Dataset.range(2).map(abs, memory="200MiB").collect() == [0, 1]
     assert "runs alone" in capsys.readouterr().err
     with pytest.raises(JobError, match="ask for less"):
-        Dataset.range(2).map(abs, cpus=cpus.allowed_cpus() + 1).collect()
+        Dataset.range(2).map(abs, cpus=resources.allowed_cpus() + 1).collect()
