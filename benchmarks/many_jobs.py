@@ -18,7 +18,7 @@ from benchmarks import filled
 from benchmarks.cluster import Running, cluster
 from benchmarks.dashboard import dashboard
 from dynamo.cli.options import open_master
-from dynamo.cli.ui.questions import search_jobs
+from dynamo.cli.ui.cached_queries import search_jobs
 from dynamo.disk.engines import default_engine, disk_class
 from mapreduce import Cluster, Items, Job
 from mapreduce.cluster import records

@@ -10,7 +10,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from benchmarks.cluster import Running
-from dynamo import keyfiles, people
+from dynamo import keyfiles, users
 from dynamo.config import load
 from dynamo.keyfiles import Role
 from dynamo.net.client import inspect
@@ -63,7 +63,7 @@ def start_gateway(running: Running) -> Endpoint:
     path, address = running.config.path, f"127.0.0.1:{free_ports(1)[0]}"
     path.write_text(f"{path.read_text()}[s3 g1]\naddress = {address}\n")
     servers = keyfiles.read(keyfiles.of_cluster(running.config.keys))
-    people.add(running.client, new_key("ann", Role.USER, cluster=servers.cluster))
+    users.add(running.client, new_key("ann", Role.USER, cluster=servers.cluster))
     (access_key, secret), key = credentials.issue(running.client, servers, "ann")
     processes, nodes = ClusterProcesses(load(path)), set(running.config.node_addresses.values())
     processes.up(say=lambda line: None)

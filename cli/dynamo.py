@@ -13,6 +13,7 @@ from typing import Any
 import click
 
 from dynamo import release
+from dynamo.cli.common_options import CONTEXT_SETTINGS, hide_s3_option, json_option, local_files
 from dynamo.cli.errors import CommandGroup
 from dynamo.cli.options import (
     become_server,
@@ -22,7 +23,6 @@ from dynamo.cli.options import (
     ready_option,
     say_ready,
 )
-from dynamo.cli.plain_options import CONTEXT_SETTINGS, hide_s3_option, json_option, local_files
 from dynamo.cli.store.dashed_values import DashedValues, value_of
 from dynamo.cli.store.request_options import refuse_for_files, request_options
 from dynamo.cli.views import show

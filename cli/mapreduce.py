@@ -2,8 +2,8 @@
 
 import click
 
+from dynamo.cli.common_options import CONTEXT_SETTINGS
 from dynamo.cli.errors import CommandGroup
-from dynamo.cli.plain_options import CONTEXT_SETTINGS
 from dynamo.cli.version import version_option
 
 

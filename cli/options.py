@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import click
 
 from dynamo import addresses, host_names, keyfiles
-from dynamo.cli.plain_options import local_files
+from dynamo.cli.common_options import local_files
 from dynamo.config import ENVIRONMENT as CONFIG
 from dynamo.config import ClusterConfig, load
 from dynamo.config.from_key import check_environment_path, load_for_client

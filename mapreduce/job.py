@@ -54,7 +54,7 @@ from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
 from mapreduce.features.environments import masking, variables
 from mapreduce.features.environments import requirements as requirements_file
-from mapreduce.runners import choice
+from mapreduce.runners import dispatch
 from mapreduce.runners.result import Progress, RunResult, warn_of_modules
 
 if TYPE_CHECKING:
@@ -352,7 +352,7 @@ class Job:
             )
             streaming.check_installed(self.steps, spec.files)
             program = self._program(inputs)
-            result = choice.run_with(
+            result = dispatch.run_with(
                 runner, spec, code, progress, processes=processes, program=program
             )
         except BaseException as error:
@@ -522,7 +522,8 @@ def _dependencies(depends_on: object) -> tuple[Dependency, ...]:
 
 
 def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
-    from mapreduce.features.own_modules.of_program import compared  # lazy: commands don't need it
+    # Imported lazily, because commands do not need it.
+    from mapreduce.features.own_modules.submitter_checksums import compared
 
     return compared(code, by_value, **job)
 

@@ -150,7 +150,7 @@ def no_chosen_key() -> None:
 @pytest.fixture
 def no_second_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     """For a test that counts requests, or needs them at one node, also on a busy machine."""
-    monkeypatch.setattr("dynamo.net.client.second_requests.MIN_WAIT_S", float("inf"))
+    monkeypatch.setattr("dynamo.net.client.hedged_requests.MIN_WAIT_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)

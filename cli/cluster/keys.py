@@ -8,8 +8,9 @@ import click
 import msgspec
 from msgspec.structs import replace
 
-from dynamo import keyfiles, people
+from dynamo import keyfiles, users
 from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.common_options import CONTEXT_SETTINGS, json_option
 from dynamo.cli.errors import CommandGroup
 from dynamo.cli.options import (
     config_file_option,
@@ -18,7 +19,6 @@ from dynamo.cli.options import (
     ssh_option,
     unread_config_option,
 )
-from dynamo.cli.plain_options import CONTEXT_SETTINGS, json_option
 from dynamo.cli.store.s3 import first_gateway
 from dynamo.cli.views import gateway_view, servers_view, show
 from dynamo.config import ClusterConfig
@@ -147,7 +147,7 @@ def add(name: str, role: str, to: Path | None, config: ClusterConfig) -> None:
         raise RequestError(f"{path} exists already; name another file with -o") from None
     try:
         with open_store(config) as store:
-            people.add(store, key, own.name)
+            users.add(store, key, own.name)
     except BaseException:
         path.unlink()
         raise
@@ -223,7 +223,7 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
     """
     _own_key(config, Role.READER)
     with open_store(config) as store:
-        users = people.everyone(store)
+        all_users = users.everyone(store)
     value = [
         {
             **msgspec.structs.asdict(user),
@@ -231,9 +231,9 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
             "buckets": list(user.buckets) or None,
             "access_key": user.access_key.partition("/")[0],
         }
-        for user in users
+        for user in all_users
     ]
-    show.answer(as_json, value, [show.table(CELLS, users)])
+    show.answer(as_json, value, [show.table(CELLS, all_users)])
 
 
 @keys_group.command(short_help="Revoke a user's key.")
@@ -251,7 +251,7 @@ def revoke(name: str, config: ClusterConfig) -> None:
     """
     own = _own_key(config, Role.ADMIN)
     with open_store(config) as store:
-        people.revoke(store, name, own.name)
+        users.revoke(store, name, own.name)
     click.echo(f"the key of {name} is revoked; servers refuse it within seconds")
 
 
@@ -386,7 +386,7 @@ class Rotation:
     def _revoke_access_keys(self) -> None:
         """Revoke all S3 credentials, since anyone with the old server key can derive them."""
         with Client(self._config.node_addresses.values(), key=self._file) as store:
-            revoked = people.revoke_access_keys(store, Role.SERVER)
+            revoked = users.revoke_access_keys(store, Role.SERVER)
         if listed := ", ".join(sorted({user.name for user in revoked if not user.buckets})):
             click.echo(f"{listed}: S3 credentials revoked; `mapreduce keys s3` makes new ones")
         for tool in (user for user in revoked if user.buckets):

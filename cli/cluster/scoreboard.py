@@ -6,9 +6,9 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_master, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import node_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, Unreachable

@@ -9,8 +9,8 @@ import click
 from click.core import ParameterSource
 
 from dynamo import keyfiles
+from dynamo.cli.common_options import json_option
 from dynamo.cli.options import load_config, open_master, unread_config_option
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import show
 from dynamo.errors import RequestError, Unreachable
 from mapreduce.cluster.connection import Connection

@@ -9,8 +9,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import json_option
 from dynamo.cli.options import config_option, open_cluster, open_master, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import job_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError

@@ -13,8 +13,8 @@ from dynamo.files.downloads import Download
 from dynamo.system import shutdown
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs import open_output, snapshots
+from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.outputs.folder import FolderOutput
-from mapreduce.data.outputs.listed import FILES
 from mapreduce.engine.runs import named_files
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import output_changes, polling

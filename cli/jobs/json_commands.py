@@ -11,8 +11,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import CONTEXT_SETTINGS
 from dynamo.cli.errors import CommandError, CommandGroup
-from dynamo.cli.plain_options import CONTEXT_SETTINGS
 from dynamo.system.shutdown import prepare_server
 from mapreduce.runners.jsonwire.messages import NewMasterJob, Shutdown, encode
 from mapreduce.runners.jsonwire.processes import serve_master, serve_worker

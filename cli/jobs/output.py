@@ -16,7 +16,7 @@ from dynamo.errors import RequestError
 from dynamo.files import Progress
 from mapreduce.data import formats, merging, outputs
 from mapreduce.data.outputs import snapshots
-from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.outputs.parts import tag_in
 from mapreduce.data.outputs.snapshots import ReadPart, Success
 from mapreduce.engine.plan.specs import JobSpec

@@ -4,8 +4,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import details_option, local_files
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, name_value_pairs
-from dynamo.cli.plain_options import details_option, local_files
 from dynamo.errors import RequestError
 from mapreduce.executor.templates import early
 from mapreduce.terminal import safe_text
@@ -83,7 +83,7 @@ def run(
     from dynamo.cli.jobs import executable_description, job_description
     from dynamo.cli.views import job_view
     from mapreduce.features.report.record import of_summary
-    from mapreduce.runners import choice
+    from mapreduce.runners import dispatch
     from mapreduce.runners.local import pipes
     from mapreduce.runners.local import runner as local
 
@@ -102,6 +102,6 @@ def run(
                 click.echo(safe_text(line))
         return
     own: dict[str, Any] = {"limit": limit, "master": master, "settings": settings}
-    result = choice.run_with(runner, spec, code, progress=True, processes=processes, **own)
+    result = dispatch.run_with(runner, spec, code, progress=True, processes=processes, **own)
     for line in job_view.at_the_end(of_summary(result.summary, output), details):
         click.echo(safe_text(line), err=True)

@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from dynamo import keyfiles
+from dynamo.cli.common_options import details_option, local_files
 from dynamo.cli.errors import CommandError, with_notes
 from dynamo.cli.jobs import fetching, job_creation, stored_source
 from dynamo.cli.jobs.executable_description import PROGRAMS
@@ -19,7 +20,6 @@ from dynamo.cli.jobs.job_description import default_name, source_in
 from dynamo.cli.jobs.job_options import JobCommand, dry_run_option, reuse_flags
 from dynamo.cli.jobs.waiting import Interrupted
 from dynamo.cli.options import config_option, open_cluster
-from dynamo.cli.plain_options import details_option, local_files
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError

@@ -5,14 +5,14 @@ from typing import Any
 
 import click
 
-from dynamo.backup import quorum, saving, upkeep
+from dynamo.backup import maintenance, quorum, saving
 from dynamo.backup.folder import LOCKS, Damaged, Folder
 from dynamo.backup.format import Backup
 from dynamo.backup.inspection import Damage
 from dynamo.backup.lock import locked
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import load_config, open_store, unread_config_option
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
@@ -98,7 +98,7 @@ def backup(
     elif drop:
         numbers = [folder.chosen(number) for number in drop]
         with locked(folder) as confirm_lock:
-            upkeep.drop(folder, numbers, confirm_lock)
+            maintenance.drop(folder, numbers, confirm_lock)
         show.answer(as_json, {"dropped": numbers}, _dropped(numbers))
     else:
         _back_up(folder, load_config(ctx, config), keep, repair, as_json)
@@ -149,7 +149,7 @@ def warn_of_earlier_cluster(folder: Folder) -> None:
 
     After a cluster is lost, the latest backup may be of its new, empty replacement.
     """
-    _, others = upkeep.by_cluster(upkeep.readable(folder))
+    _, others = maintenance.by_cluster(maintenance.readable(folder))
     if others:
         remedy = f"`dynamo restore --at {others[0].number}` restores the last of them"
         warn(f"{_other_cluster_warning(others)}; {remedy}")
@@ -198,7 +198,7 @@ def survey(config: ClusterConfig) -> tuple[ClusterState, Client]:
 def _back_up(
     folder: Folder, config: ClusterConfig, keep: int | None, repair: bool, as_json: bool
 ) -> None:
-    latest = next(upkeep.readable(folder), None)
+    latest = next(maintenance.readable(folder), None)
     if latest and latest.cluster != config.name:
         raise RequestError(
             f"{folder.url} has backups of the cluster {latest.cluster!r}, and this is "
@@ -226,11 +226,11 @@ def _back_up(
 
 
 def _surplus(folder: Folder, keep: int) -> list[int]:
-    own, others = upkeep.by_cluster(upkeep.readable(folder))
+    own, others = maintenance.by_cluster(maintenance.readable(folder))
     if others:
         warn(f"{_other_cluster_warning(others)}: --keep leaves them, --drop NUMBER drops one")
-    surplus = upkeep.surplus(own, keep)
-    needed = upkeep.last_whole(folder, own)
+    surplus = maintenance.surplus(own, keep)
+    needed = maintenance.last_whole(folder, own)
     for path, number in needed.items():
         if number in surplus:
             warn(f"backup {number} is not dropped: it is the last that has {path} whole")
@@ -242,12 +242,12 @@ def _try_to_drop(
 ) -> str:
     """Drop the backups `numbers`. Return "" on success, or else the reason for the failure."""
     try:
-        if not upkeep.is_safe_to_drop(folder, numbers, latest):
+        if not maintenance.is_safe_to_drop(folder, numbers, latest):
             return (
                 f"backup {latest} shares damaged files with an earlier one; `dynamo backup "
                 f"{folder.url} --repair` writes them again"
             )
-        upkeep.drop(folder, numbers, confirm_lock)
+        maintenance.drop(folder, numbers, confirm_lock)
     except Damaged as damaged:
         return str(damaged)
     return ""
@@ -269,7 +269,7 @@ def _list(folder: Folder, as_json: bool) -> None:
     folder.chosen()
     warn_of_unfinished(folder)
     warn_of_earlier_cluster(folder)
-    entries = [described(backup) for backup in upkeep.readable(folder)][::-1]
+    entries = [described(backup) for backup in maintenance.readable(folder)][::-1]
     damaged = set(folder.numbers()) - {entry["backup"] for entry in entries}
     warn(*(f"backup {number} is damaged" for number in sorted(damaged)))
     show.answer(as_json, entries, [show.table(CELLS, entries)])
@@ -279,7 +279,7 @@ def _verify(folder: Folder, as_json: bool) -> None:
     folder.chosen()
     warn_of_unfinished(folder)
     with copy_bar("verify") as progress:
-        damage = upkeep.verify(folder, folder.numbers(), progress)
+        damage = maintenance.verify(folder, folder.numbers(), progress)
     lines = []
     for number, faults in damage.items():
         lines += [f"backup {number} is {'damaged:' if faults else 'whole'}", *damage_lines(faults)]

@@ -5,9 +5,9 @@ from functools import partial
 
 import click
 
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig

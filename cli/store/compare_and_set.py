@@ -7,9 +7,9 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.dashed_values import DashedValues, value_of
 from dynamo.cli.store.request_options import request_options
 from dynamo.cli.views import show

@@ -17,11 +17,11 @@ import click
 from msgspec import structs
 
 from dynamo import files
+from dynamo.cli.common_options import json_option
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.file_counter import counting
-from dynamo.cli.store.folder_states import Kept, Restoration, Versions, is_success, restoration
-from dynamo.cli.store.table_states import table_of
+from dynamo.cli.store.undelete_selection import Kept, Restoration, Versions, is_success, restoration
+from dynamo.cli.store.undelete_tables import table_of
 from dynamo.cli.views import node_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, FileMissing, IsAFolder, RequestError

@@ -10,8 +10,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import hide_s3_option, json_option
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import hide_s3_option, json_option
 from dynamo.cli.store.file_counter import counting
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig

@@ -7,9 +7,9 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
-from dynamo import keyfiles, people, sizes
+from dynamo import keyfiles, sizes, users
+from dynamo.cli.common_options import json_option
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, NotPermitted, RequestError
@@ -124,7 +124,7 @@ def _check_admin(config: ClusterConfig) -> None:
 
 
 def _check_people(store: Store, names: Iterable[str]) -> None:
-    known = {user.name for user in people.everyone(store) if user.can_write and not user.revoked_at}
+    known = {user.name for user in users.everyone(store) if user.can_write and not user.revoked_at}
     for name in sorted(set(names) - known):
         raise RequestError(
             f"{name} has no key that may write, so nothing was changed; `mapreduce keys list` "

@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import hide_s3_option, json_option
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import hide_s3_option, json_option
 from dynamo.cli.store.dashed_values import DashedValues
 from dynamo.cli.store.request_options import request_options
 from dynamo.cli.views import show

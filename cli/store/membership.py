@@ -11,8 +11,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import json_option
 from dynamo.cli.options import check_listening, config_file_option, config_option
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.planning import Plan, plan_of
 from dynamo.cli.views import plan_view, show, tolerance_view, transfers_view
 from dynamo.config import ClusterConfig

@@ -15,9 +15,9 @@ from dynamo.backup.comparing import Found
 from dynamo.backup.format import Backup, SavedKey, Value
 from dynamo.backup.restoring import Plan, Restore
 from dynamo.backup.saving import SUCCESS
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_master, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.store import backup as backups
 from dynamo.cli.store import restored_outputs
 from dynamo.cli.store.backup import counted, warn

@@ -18,8 +18,8 @@ import msgspec
 from dynamo import files
 from dynamo.backup.comparing import Found
 from dynamo.backup.format import manifest_of
-from dynamo.backup.pipeline import Pipeline
 from dynamo.backup.restoring import Plan, Restore
+from dynamo.backup.thread_pool import Pipeline
 from dynamo.errors import CorruptData, FileMissing
 from dynamo.files import outputs
 from dynamo.files.catalog import calls
@@ -28,7 +28,7 @@ from dynamo.files.paths import parents
 from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import UPDATE
-from mapreduce.data.outputs import listed, ownership
+from mapreduce.data.outputs import file_list, ownership
 from mapreduce.data.outputs.parts import holds_output, is_main, is_part, tag_in
 
 _DATA_EXTENSIONS = (
@@ -98,7 +98,7 @@ def remove_outdated(store: Store, conflict: Conflict) -> None:
         readings = {
             path: reading
             for path, reading in conflict.outdated.items()
-            if path.endswith(f"/{listed.FILES}") == is_list
+            if path.endswith(f"/{file_list.FILES}") == is_list
         }
         outputs.remove(store, readings)
 
@@ -173,11 +173,11 @@ def _without_nested_outputs(folder: str, paths: Collection[str]) -> set[str]:
 
 def _listed_among(store: Store, prefix: str, paths: Collection[str]) -> set[str]:
     """Return the `paths` that `_FILES` lists, and the path of `_FILES` itself."""
-    listed_names = {listed.FILES}
-    if prefix + listed.FILES in paths:
+    listed_names = {file_list.FILES}
+    if prefix + file_list.FILES in paths:
         with suppress(FileMissing, CorruptData):
-            content = b"".join(files.read(store, prefix + listed.FILES))
-            listed_names.update(listed.decoded(content) or ())
+            content = b"".join(files.read(store, prefix + file_list.FILES))
+            listed_names.update(file_list.decoded(content) or ())
     return {path for path in paths if path.removeprefix(prefix) in listed_names}
 
 

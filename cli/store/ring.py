@@ -7,8 +7,8 @@ from typing import Any
 
 import click
 
+from dynamo.cli.common_options import json_option
 from dynamo.cli.options import check_listening, config_option
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.store.dashed_values import DashedValues
 from dynamo.cli.views import explanation, show, tolerance_view
 from dynamo.cli.views.node_view import in_natural_order

@@ -6,9 +6,9 @@ from typing import Any
 import click
 
 from dynamo import keyfiles
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.plain_options import json_option
 from dynamo.cli.views import node_view, show, tolerance_view
 from dynamo.cli.views.node_view import Statuses, milliseconds, rate
 from dynamo.config import ClusterConfig

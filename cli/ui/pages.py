@@ -20,7 +20,7 @@ from starlette.staticfiles import StaticFiles
 from dynamo import keyfiles
 from dynamo.cli.cluster import scoreboard
 from dynamo.cli.ui import browsing, cluster_page, job_page, step_graph, timeline
-from dynamo.cli.ui.questions import Answer, JobList, Questions, ask_in_parallel
+from dynamo.cli.ui.cached_queries import Answer, JobList, Questions, ask_in_parallel
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
 from dynamo.errors import DynamoError
 from dynamo.keyfiles import Role

@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import uvicorn
 
 from dynamo import addresses, asgi
+from dynamo.cli.ui.cached_queries import Questions
 from dynamo.cli.ui.guard import Guard, Sessions
 from dynamo.cli.ui.pages import Pages
-from dynamo.cli.ui.questions import Questions
 from dynamo.config import ClusterConfig
 from dynamo.errors import NodeFailed
 

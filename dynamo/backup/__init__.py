@@ -9,7 +9,7 @@ quorum       decides how many replicas a backup reads
 saving       takes a backup
 outputs      handles job outputs that changed during a backup
 inspection   finds damage in a backup, and the keys that it affects
-upkeep       verifies and drops backups
+maintenance  verifies and drops backups
 comparing    compares a backup with a store
 space        estimates whether a restore fits on the disks
 restoring    decides what a restore writes, and in which order

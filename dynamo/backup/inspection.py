@@ -8,7 +8,7 @@ from typing import NamedTuple
 from dynamo.backup import format
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import SavedKey, Segment
-from dynamo.backup.pipeline import Pipeline, Progress
+from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.files import index
 from dynamo.files.chunks import Expected, expected_of
 from dynamo.files.manifest import Extent, Manifest, route_of

@@ -24,8 +24,8 @@ from dynamo.backup.comparing import Comparison, Found
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import Damage, Inspector
-from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.saving import JOBS, SUCCESS, is_saved
+from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.backup.writing import Writer
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import moves

@@ -25,8 +25,8 @@ from dynamo.backup import format, inspection, outputs
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import SavedExtent
-from dynamo.backup.pipeline import Pipeline, Progress
 from dynamo.backup.quorum import Quorum
+from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.errors import BatchFailed, CorruptData, QuorumFailed
 from dynamo.files import publishing
 from dynamo.files.catalog import damage

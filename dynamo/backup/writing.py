@@ -16,7 +16,7 @@ from dynamo.backup import format
 from dynamo.backup.folder import Folder
 from dynamo.backup.format import SavedKey
 from dynamo.backup.inspection import sections_in
-from dynamo.backup.pipeline import Pipeline, Progress
+from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.errors import BatchFailed, RequestError
 from dynamo.files import index
 from dynamo.files.catalog import calls, keys, leases, naming

@@ -32,8 +32,8 @@ from dynamo.disk import losses, record
 from dynamo.disk.compaction import Compaction
 from dynamo.disk.contract import DAMAGE_REMEDY, RECORD_KEYS, Usage, Write
 from dynamo.disk.folder import CURRENT, DATA_SUFFIXES, Anchor, database_files, locked, move_aside
+from dynamo.disk.free_space import REMEDY, FreeSpace, mib
 from dynamo.disk.ledger import FORMAT_KEY, KNOWN_FORMATS, OWN_KEYS, Change, Inventory, Ledger
-from dynamo.disk.room import REMEDY, FreeSpace, mib
 from dynamo.disk.unreadable import Unreadable, raise_if_transient
 from dynamo.disk.value_files import Reference, ValueFiles, reference_in
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from dynamo.disk.folder import CURRENT, database_files, new_subfolder
-from dynamo.disk.room import mib
+from dynamo.disk.free_space import mib
 from dynamo.disk.value_files import ValueFiles, sync_folder
 
 log = logging.getLogger("dynamo.disk")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from dynamo import keyfiles, people
+from dynamo import keyfiles, users
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.client import Client
 from dynamo.s3 import credentials
@@ -93,7 +93,7 @@ class Callers:
         try:
             if time.monotonic() - self._read_at >= age_s:
                 servers = keyfiles.read(path)  # read each time, as the key may have changed
-                self._use(servers, credentials.valid(servers, people.everyone(self.own)))
+                self._use(servers, credentials.valid(servers, users.everyone(self.own)))
                 self._read_at = time.monotonic()
         finally:
             self._reading.release()

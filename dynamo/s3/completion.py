@@ -12,7 +12,7 @@ from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls, conditional, moves, parts
 from dynamo.files.catalog.conditional import Condition
 from dynamo.files.manifest import Manifest, manifests_among, newest
-from dynamo.s3 import checksums, descriptions, documents, joining, multipart, names
+from dynamo.s3 import checksums, documents, joining, metadata, multipart, names
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
 from dynamo.s3.errors import S3Error
@@ -98,7 +98,7 @@ def _join(call: Call, upload: Upload, chosen: Sequence[Chosen], etag: str) -> mo
         raise S3Error("InvalidRequest", f"{OBJECT_SIZE} is wrong: it is {size_bytes}")
     with files.concatenated(call.store, _contents(call, upload, manifests, sources)) as file:
         sums = _checksums(call, upload, manifests, file)
-        headers = (*descriptions.stored_headers(upload.record), *sums.items())
+        headers = (*metadata.stored_headers(upload.record), *sums.items())
         return parts.join(call.store, multipart.with_metadata(call, file, etag, headers), sources)
 
 

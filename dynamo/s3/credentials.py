@@ -1,7 +1,7 @@
 """The credentials of S3 clients, and the CURVE keys with which gateways act for those clients.
 
 An access key is a random name. HMAC derives two things from that name and the servers' secret
-key: the S3 secret, and a second CURVE key for the user. `dynamo.people` lists the second key
+key: the S3 secret, and a second CURVE key for the user. `dynamo.users` lists the second key
 like any other, so nodes apply the user's permissions to it, and no secret is stored.
 
 A *tool* is a client that is restricted to certain buckets. It has no key file, so it can reach
@@ -17,13 +17,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from dynamo import people
+from dynamo import users
 from dynamo.errors import RequestError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.transport.sockets import key_pair
-from dynamo.people import Person
 from dynamo.s3 import names
 from dynamo.store import Store
+from dynamo.users import Person
 
 
 class Credentials(NamedTuple):
@@ -77,7 +77,7 @@ def valid(servers: KeyFile, everyone: list[Person]) -> dict[str, Grant]:
 
 def issue(store: Store, servers: KeyFile, name: str) -> tuple[Credentials, KeyFile]:
     """Return the S3 credentials and the derived key of `name`, creating them if necessary."""
-    everyone = people.everyone(store)
+    everyone = users.everyone(store)
     for access_key, (key, _) in valid(servers, everyone).items():
         if key.name == name:
             return derive(servers, access_key), key
@@ -100,7 +100,7 @@ def issue_for_tool(
     The tool may use only `buckets`, which must not be empty.
     """
     wanted = tuple(sorted(set(map(_checked, buckets))))
-    for user in people.everyone(store):
+    for user in users.everyone(store):
         if user.name != name or user.revoked_at:
             continue
         if not user.buckets:
@@ -134,7 +134,7 @@ def _add(
     access_key = "DY" + base64.b32encode(secrets.token_bytes(15)).decode()[:18]
     stored = "/".join([access_key, *buckets])
     key = key_of(servers, Person(name=name, role=role, public="", added_at=0.0, access_key=stored))
-    people.add(store, key, servers.name, stored)
+    users.add(store, key, servers.name, stored)
     return derive(servers, access_key), key
 
 

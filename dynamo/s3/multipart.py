@@ -17,14 +17,14 @@ import msgspec
 from dynamo import files
 from dynamo.files.catalog import moves, parts
 from dynamo.files.manifest import Headers, Manifest, manifests_among
-from dynamo.s3 import buckets, checksums, descriptions, documents, joining, names, objects
+from dynamo.s3 import buckets, checksums, documents, joining, metadata, names, objects
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
-from dynamo.s3.descriptions import etag_of
 from dynamo.s3.documents import elements
 from dynamo.s3.errors import S3Error
 from dynamo.s3.listing import PAGE_KEYS, encoder, manifests_at
 from dynamo.s3.messages import Reply
+from dynamo.s3.metadata import etag_of
 from dynamo.values import groups
 
 MAX_PARTS = 10_000
@@ -54,7 +54,7 @@ def create(call: Call) -> Reply:
     names.check_contents(request.key, MIN_PART_BYTES)
     wanted = {name: request.headers[name] for name in CHECKSUM if name in request.headers}
     checksums.asked_for(wanted)  # raises if the algorithm is not supported
-    headers = ((KEY, request.key), *descriptions.stored_headers(request.headers), *wanted.items())
+    headers = ((KEY, request.key), *metadata.stored_headers(request.headers), *wanted.items())
     buckets.require(store, request.bucket)
     files.read_target(store, path)
     upload_id = parts.new_id()

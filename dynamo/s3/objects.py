@@ -13,20 +13,20 @@ from dynamo.errors import DynamoError
 from dynamo.files.catalog import calls, moves, naming
 from dynamo.files.catalog.conditional import Condition
 from dynamo.files.manifest import Headers, Manifest, manifests_among
-from dynamo.s3 import buckets, checksums, conditions, descriptions, documents, names
+from dynamo.s3 import buckets, checksums, conditions, documents, metadata, names
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
-from dynamo.s3.descriptions import etag_of
 from dynamo.s3.documents import elements
 from dynamo.s3.errors import S3Error, not_implemented, translated
 from dynamo.s3.messages import SLICE_BYTES, Download, Reply, header_of
+from dynamo.s3.metadata import etag_of
 from dynamo.s3.write_conditions import condition_of
 from dynamo.store import Store
 
 SOURCE = "x-amz-copy-source"
 DIRECTIVE = "x-amz-metadata-directive"
 ATTRIBUTES = "x-amz-object-attributes"
-OVERRIDES = tuple(f"response-{name}" for name in descriptions.KEPT)
+OVERRIDES = tuple(f"response-{name}" for name in metadata.KEPT)
 MAX_DELETED_KEYS = 1000
 
 
@@ -44,7 +44,7 @@ def get(call: Call) -> Reply:
     """Handle GetObject and HeadObject."""
     request = call.request
     file = find(call.store, request.bucket, request.key).manifest
-    headers = descriptions.headers_of(file)
+    headers = metadata.headers_of(file)
     if not conditions.is_modified(request.headers, headers["etag"], file.modified_at):
         return Reply(304, {name: headers[name] for name in ("etag", "last-modified")})
     for name in request.query.keys() & OVERRIDES:
@@ -81,14 +81,14 @@ def attributes(call: Call) -> Reply:
     wanted = request.headers.get(ATTRIBUTES, "").replace(",", " ").split()
     fields = {name: value for name, value in known.items() if name in wanted}
     reply = documents.reply("GetObjectAttributesResponse", **fields)
-    reply.headers["last-modified"] = descriptions.headers_of(file)["last-modified"]
+    reply.headers["last-modified"] = metadata.headers_of(file)["last-modified"]
     return reply
 
 
 def put(call: Call) -> Steps[Reply]:
     request = call.request
     path = names.writable_path(request.bucket, request.key)
-    headers = descriptions.stored_headers(request.headers)
+    headers = metadata.stored_headers(request.headers)
     buckets.require(call.store, request.bucket)
     with condition_of(request.headers) as condition:
         reply = yield from upload(call, path, headers, condition)
@@ -132,12 +132,12 @@ def copy(call: Call) -> Reply:
     if source.source == path and directive == "COPY":
         raise S3Error("InvalidRequest", f"a copy of a key to itself needs {DIRECTIVE}: REPLACE")
     names.check_contents(request.key, source.manifest.size_bytes)
-    metadata = descriptions.stored_headers(
+    stored_headers = metadata.stored_headers(
         request.headers if directive == "REPLACE" else dict(source.manifest.headers)
     )
     files.read_target(store, path)
     sums = _checksums_of_copy(call, source.manifest)
-    headers = (*metadata, *sums.items())
+    headers = (*stored_headers, *sums.items())
     new = msgspec.structs.replace(
         source.manifest, modified_at=time.time(), writer=call.store.person, headers=headers
     )

@@ -9,7 +9,6 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from dynamo.s3 import (
-    absent,
     bodies,
     buckets,
     checksums,
@@ -18,12 +17,13 @@ from dynamo.s3 import (
     listing,
     multipart,
     objects,
+    unsupported,
     write_conditions,
 )
 from dynamo.s3.call import Run
-from dynamo.s3.descriptions import METADATA
 from dynamo.s3.errors import not_implemented
 from dynamo.s3.messages import Request
+from dynamo.s3.metadata import METADATA
 from dynamo.s3.signatures import PAYLOAD
 
 
@@ -59,14 +59,14 @@ ROUTES = (
     Route("DeleteBucket", "DELETE bucket", buckets.delete),
     Route("GetBucketLocation", "GET bucket location", buckets.location),
     Route("GetBucketVersioning", "GET bucket versioning", buckets.versioning),
-    Route("GetBucketTagging", "GET bucket tagging", absent.setting("NoSuchTagSet", "tags")),
-    Route("DeleteBucketTagging", "DELETE bucket tagging", absent.delete_tags),
+    Route("GetBucketTagging", "GET bucket tagging", unsupported.setting("NoSuchTagSet", "tags")),
+    Route("DeleteBucketTagging", "DELETE bucket tagging", unsupported.delete_tags),
     Route("GetBucketCors", "GET bucket cors",
-          absent.setting("NoSuchCORSConfiguration", "rules for CORS")),
+          unsupported.setting("NoSuchCORSConfiguration", "rules for CORS")),
     Route("GetBucketLifecycleConfiguration", "GET bucket lifecycle",
-          absent.setting("NoSuchLifecycleConfiguration", "lifecycle rules")),
+          unsupported.setting("NoSuchLifecycleConfiguration", "lifecycle rules")),
     Route("GetObjectLockConfiguration", "GET bucket object-lock",
-          absent.setting("ObjectLockConfigurationNotFoundError", "locks")),
+          unsupported.setting("ObjectLockConfigurationNotFoundError", "locks")),
     Route("ListMultipartUploads", "GET bucket uploads", multipart.list_uploads,
           (*_LISTING, "max-uploads", "key-marker", "upload-id-marker")),
     Route("ListObjectsV2", "GET bucket list-type", listing.list_objects_v2,
@@ -86,10 +86,10 @@ ROUTES = (
     Route("AbortMultipartUpload", "DELETE key uploadId", multipart.abort),
     Route("ListParts", "GET key uploadId", multipart.list_parts,
           ("max-parts", "part-number-marker")),
-    Route("GetObjectTagging", "GET key tagging", absent.get_tags),
-    Route("PutObjectTagging", "PUT key tagging", absent.put_tags, (), _BODY),
-    Route("DeleteObjectTagging", "DELETE key tagging", absent.delete_tags),
-    Route("ListObjectAnnotations", "GET key annotation", absent.list_annotations,
+    Route("GetObjectTagging", "GET key tagging", unsupported.get_tags),
+    Route("PutObjectTagging", "PUT key tagging", unsupported.put_tags, (), _BODY),
+    Route("DeleteObjectTagging", "DELETE key tagging", unsupported.delete_tags),
+    Route("ListObjectAnnotations", "GET key annotation", unsupported.list_annotations,
           ("annotation-prefix", "max-annotation-results")),
     Route("GetObjectAttributes", "GET key attributes", objects.attributes, (),
           (objects.ATTRIBUTES, "x-amz-max-parts", "x-amz-part-number-marker")),

@@ -1,8 +1,8 @@
 """Moves large bodies between clients and the store.
 
 While a transfer waits for its client, it keeps only about `SLICE_BYTES` in memory. When the
-client is ready, the transfer takes a turn with large buffers (see `lanes`). At the end of the
-turn, an upload stores its buffered data, and a download discards the data that it read ahead.
+client is ready, the transfer takes a turn with large buffers (see `buffer_limits`). At the end of
+the turn, an upload stores its buffered data, and a download discards the data that it read ahead.
 """
 
 from collections.abc import Awaitable, Callable, Generator
@@ -12,9 +12,9 @@ from typing import Any
 from dynamo import files
 from dynamo.errors import CorruptData
 from dynamo.s3.bodies import Arrival
+from dynamo.s3.buffer_limits import TURN_BYTES, Lanes, Turn
 from dynamo.s3.call import Running
 from dynamo.s3.exchange import Exchange
-from dynamo.s3.lanes import TURN_BYTES, Lanes, Turn
 from dynamo.s3.messages import SLICE_BYTES, Download, Reply
 
 BLOCK_BYTES = 1 << 20

@@ -62,7 +62,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     draining: bool = False
     """True if the worker must get no further tasks, because a master has asked it to drain."""
     trouble: str = ""
-    """Why the worker can't run any task, or "" (see `mapreduce.cluster.worker.fitness`)."""
+    """Why the worker can't run any task, or "" (see `mapreduce.cluster.worker.health_check`)."""
     goodbye: bool = False
     """True in the last report of a worker that stops. It hands back all unfinished attempts."""
     has_joined: bool = False

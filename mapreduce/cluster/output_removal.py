@@ -5,7 +5,7 @@ from dynamo.files.catalog import calls
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.locations import PUBLISHING, is_url
-from mapreduce.data.outputs import Output, listed, merged_name, open_output, ownership
+from mapreduce.data.outputs import Output, file_list, merged_name, open_output, ownership
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.report.record import JobRecord, has_written
@@ -48,7 +48,7 @@ def remove(store: Store, record: JobRecord, spec: JobSpec | None) -> str | None:
 
 def _foreign_merged_files(names: list[str], spec: JobSpec | None) -> set[str]:
     """Return the merged files that may be a user's. `spec` describes the output, if it is known."""
-    if listed.FILES in names:
+    if file_list.FILES in names:
         return set()
     if spec is None:
         return ownership.doubtful_merged_files(names)

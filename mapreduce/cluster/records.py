@@ -25,7 +25,7 @@ from mapreduce.cluster import output_removal
 from mapreduce.data import inputs, outputs
 from mapreduce.data.inputs.publishing import between_commits, check_listing
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE, is_url
-from mapreduce.data.outputs import turns
+from mapreduce.data.outputs import commit_locking
 from mapreduce.data.parallel import in_parallel
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note
@@ -205,9 +205,9 @@ def recover_output(store: Store, record: JobRecord) -> None:
             update = record.run if record.updates_table else ""
             output = outputs.open_output("store", record.output, store, update=update)
             if record.state is JobState.SUCCEEDED:
-                turns.finish(output, record.run)
+                commit_locking.finish(output, record.run)
             else:
-                turns.recover(output, record.run)
+                commit_locking.recover(output, record.run)
 
 
 def may_read(path: str, folder: str) -> bool:

@@ -32,7 +32,7 @@ from mapreduce.executor.prefetch import STUCK_S, PrefetchWindow
 from mapreduce.executor.process import OpenEndpoint, TaskProcess
 from mapreduce.executor.resource_monitor import ResourceMonitor
 from mapreduce.executor.slots import Setup, Slot, Slots
-from mapreduce.executor.templates.stock import TemplateBusy
+from mapreduce.executor.templates.pool import TemplateBusy
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.environments import installations, masking
 from mapreduce.features.environments.requirements import InstallTask

@@ -37,8 +37,8 @@ from mapreduce.features.environments.requirements import InstallTask
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse.code import watching
 from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.skipping.record_ranges import SomeRecords, all_records
 from mapreduce.features.skipping.selection import SelectedTask
-from mapreduce.features.skipping.some_records import SomeRecords, all_records
 
 
 class Host(NamedTuple):

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from mapreduce.engine.processes import inheritance, killing, sandbox, syscalls
 from mapreduce.engine.processes.inheritance import Inheritance
+from mapreduce.engine.processes.inherited_state import surroundings
 from mapreduce.engine.processes.launched import Spawned
-from mapreduce.engine.processes.surroundings import surroundings
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
 

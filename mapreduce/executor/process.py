@@ -38,7 +38,7 @@ from mapreduce.executor import launching
 from mapreduce.executor.child_channel import ChildChannel
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig, Rest, Rested, Resume
-from mapreduce.executor.templates import stock
+from mapreduce.executor.templates import pool
 from mapreduce.features.diagnostics.usage_watch import UsageWatch
 from mapreduce.features.environments import masking
 from mapreduce.features.outcomes import Outcome
@@ -111,7 +111,7 @@ class TaskProcess:
         self._process: Launched
         try:
             if is_fork:
-                self._process = stock.fork(origin, fds, self.scratch)
+                self._process = pool.fork(origin, fds, self.scratch)
             else:
                 self._process = launching.spawned(fds, self.scratch, config.allowance, origin)
         except Exception:

@@ -20,7 +20,7 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
-from mapreduce.data.outputs import Part, turns
+from mapreduce.data.outputs import Part, commit_locking
 from mapreduce.data.outputs.snapshots import Success
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note, advice_in, distinct
@@ -48,7 +48,7 @@ from mapreduce.features.reuse.effects import fingerprinting
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
 from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.features.reuse.reuser import Reuser
-from mapreduce.runners.local.errands import in_a_process
+from mapreduce.runners.local.auxiliary_tasks import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runners.result_files import ResultFiles
@@ -119,7 +119,7 @@ class Driver:
         self._output = self.run.open_output(store)
         self._claim = contextlib.ExitStack()
         if spec.changes_output:
-            turns.settle_dead(self._output)
+            commit_locking.settle_dead(self._output)
         effects.plan_first(store, self.run)
         tables.check_output(spec, self._output)
         store.put(store_keys.code(spec.name), code)
@@ -148,7 +148,7 @@ class Driver:
 
     def _recover(self) -> None:
         try:
-            turns.recover(self._output, self.run.unique_id)
+            commit_locking.recover(self._output, self.run.unique_id)
         except (OSError, DynamoError) as error:
             error.add_note(
                 f"if {self._output} has no _SUCCESS, it is incomplete, and the files of the old "

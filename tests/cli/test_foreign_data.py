@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import pytest
 
 from dynamo import files
-from dynamo.backup import upkeep
+from dynamo.backup import maintenance
 from dynamo.backup.lock import locked
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.files.catalog import parts
@@ -33,7 +33,7 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import SideFile
 from mapreduce.engine.processes import sandbox, scratch
 from mapreduce.engine.runs import piece_deletion
-from mapreduce.engine.shuffle.runs import Runs
+from mapreduce.engine.shuffle.spill_files import Runs
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError, JobFailed, OutputExists
 from mapreduce.features.environments import installations
@@ -306,7 +306,7 @@ def test_dropping_a_backup_warns_about_a_foreign_file(store, tmp_path, reported,
     back_up(store, folder)
     create(name)
     with locked(folder) as confirm_lock:
-        upkeep.drop(folder, folder.numbers(), confirm_lock)
+        maintenance.drop(folder, folder.numbers(), confirm_lock)
     assert local_files() == [name]
     assert reported() == [name]
 

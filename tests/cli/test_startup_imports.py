@@ -44,7 +44,7 @@ IN_NO_PROCESS = (
 ONLY_IN_TASKS = (
     "mapreduce.executor.handlers",
     *named("mapreduce.engine", "tasks.attempt_context usercode.executables.running"),
-    *named("mapreduce.engine.shuffle", "blocks gathering lines pairs partitioning tables"),
+    *named("mapreduce.engine.shuffle", "blocks lines pairs partitioning reduce_input tables"),
 )
 ONLY_IN_THE_COMMAND = (
     "click",

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from dynamo import people
+from dynamo import users
 from dynamo.errors import CorruptData, DynamoError, NotPermitted, RequestError
 from dynamo.keyfiles import Role
 from dynamo.net import wire
@@ -146,6 +146,6 @@ def test_a_report_is_understood_or_refused(data: bytes) -> None:
 @given(st.lists(st.binary(max_size=100), max_size=2))
 def test_the_list_of_people_is_understood_or_refused(values: list[bytes]) -> None:
     try:
-        people.decode(values)
+        users.decode(values)
     except DynamoError as error:
         assert isinstance(error, CorruptData)

@@ -5,7 +5,7 @@ import io
 from pathlib import Path
 from typing import NamedTuple
 
-from dynamo import files, keyfiles, people
+from dynamo import files, keyfiles, users
 from dynamo.config import ClusterConfig
 from dynamo.keyfiles import Role
 from dynamo.net.client import Client
@@ -44,7 +44,7 @@ class Keyed(NamedTuple):
         path = self.folder / f"{name}.key"
         keyfiles.write(path, new_key(name, role, cluster="test", servers=servers))
         with self.client(self.server_key) as store:
-            people.add(store, keyfiles.read(path))
+            users.add(store, keyfiles.read(path))
         wait_until(lambda: self._is_known(str(path)), f"the servers to know {name}")
         return str(path)
 

@@ -2,7 +2,7 @@
 
 import inspect
 
-from dynamo import people
+from dynamo import users
 from dynamo.cli.cluster.restart.hosts import Inventory
 from dynamo.cli.jobs.job_creation import Arguments
 from dynamo.disk import record
@@ -26,7 +26,7 @@ from mapreduce.cluster.master.job_table import JobQuery
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
-from mapreduce.data.outputs import Part, keys_commit, turns
+from mapreduce.data.outputs import Part, commit_locking, keys_commit
 from mapreduce.data.slices import Split
 from mapreduce.engine.plan import provenance
 from mapreduce.engine.runs import listings
@@ -73,7 +73,7 @@ def client(schema):
     schema.add("stored deleted file", trash.Deleted)
     schema.add("stored lease", leases.Holder)
     schema.add("stored rules of folders", dict[str, folders.Rule])
-    schema.add("stored people", list[people.Person])
+    schema.add("stored people", list[users.Person])
     schema.add("summary of a file in a listing", listing.Summary)
     schema.add("what the collector reads of a job", jobs._Record)
     schema.add("what the collector reads of the cache", jobs._Cached)
@@ -109,7 +109,7 @@ def job(schema):
     schema.add("stored list of uploaded files", dict[str, str | uploads.ListedFile])
     schema.add("stored summary of an output", Summary)
     schema.add("inline output", list[Part])
-    schema.add("stored update of a table", turns.Begun)
+    schema.add("stored update of a table", commit_locking.Begun)
     schema.add("stored listings", listings.Listed)
     schema.add("what readers of pickles read of a summary", provenance._Summary)
     schema.add("what readers of pickles read of a job", provenance._Record)

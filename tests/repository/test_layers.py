@@ -21,7 +21,7 @@ from tests.support.source_modules import ENGINE, inside, named
 STORE = named(
     "dynamo",
     """release errors system sizes crc asgi addresses host_names own_keys foreign keyfiles inifile
-    config values disk protocol arguments options store update people files manifest fencing backup
+    config values disk protocol arguments options store update users files manifest fencing backup
     simulation net file_system s3""",
 )
 FEATURES = (
@@ -45,7 +45,7 @@ BELOW_THE_STORE = named("dynamo", "disk protocol")
 DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
-    """release errors system sizes crc options store people arguments own_keys foreign files fencing
+    """release errors system sizes crc options store users arguments own_keys foreign files fencing
     values.versions""",
 )
 """All that mapreduce sees of the store."""

@@ -179,7 +179,7 @@ class Parents:
     def choose_for_templates(self) -> None:
         """Give each template the parent that has most of its imports."""
         from mapreduce.executor import launching
-        from mapreduce.executor.templates import stock
+        from mapreduce.executor.templates import pool
 
         def start_first(origin: launching.Origin) -> None:
             if not self.are_used:  # A parent can be chosen only when the job's imports are known.
@@ -194,7 +194,7 @@ class Parents:
                 self._for_tasks = TASKS
 
         start, launching.template = launching.template, template
-        start_early, stock.start_first = stock.start_first, start_first
+        start_early, pool.start_first = pool.start_first, start_first
 
     def close(self) -> None:
         self.are_used = False

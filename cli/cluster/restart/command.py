@@ -14,9 +14,9 @@ from dynamo.cli.cluster.restart.patience import STALLED_S
 from dynamo.cli.cluster.restart.plan import Step
 from dynamo.cli.cluster.restart.rolling import RollingRestart
 from dynamo.cli.cluster.up_down import this_host
+from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_file_option, open_master, open_store, ssh_option
-from dynamo.cli.plain_options import json_option
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
 from mapreduce.cluster.launch.cluster_processes import Say

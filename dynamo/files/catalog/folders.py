@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from dynamo import people, sizes
+from dynamo import sizes, users
 from dynamo.errors import (
     UNDECODABLE,
     CorruptData,
@@ -320,6 +320,6 @@ def _ask(store: Store, timeout_s: float | None) -> _Known:
 
     began_at = time.monotonic()
     folders = load(values_of)
-    everyone = people.decode(values_of(people.KEY)).values() if folders.rules else ()
+    everyone = users.decode(values_of(users.KEY)).values() if folders.rules else ()
     admins = {user.name for user in everyone if user.role is Role.ADMIN and not user.revoked_at}
     return _Known(folders, {*admins, Role.SERVER.value}, began_at)

@@ -1,7 +1,7 @@
 """Groups keys into batches, which travel in one request because the same nodes store them.
 
 A call with many keys is cut into batches of one partition each, which have the same owners even
-while partitions move to other nodes. `dynamo.net.client.windows` sends them.
+while partitions move to other nodes. `dynamo.net.client.flow_control` sends them.
 
 Single puts and gets of many callers are coalesced: requests that arrive together become one, and
 each caller gets its own reply. For a node a put in a batch takes a third of the time of a single

@@ -21,17 +21,17 @@ import dynamo.net.client.dropping as dropping
 import dynamo.net.client.paging as paging
 import dynamo.net.client.scanning as scanning
 import dynamo.net.traffic as traffic
-import dynamo.people as people
+import dynamo.users as users
 from dynamo.addresses import check_all
 from dynamo.arguments import check_key, check_replicas, check_string, check_timeout, check_value
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
+from dynamo.net.client.flow_control import FIRST_KEYS, Window, WindowCall, WindowSender
 from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
-from dynamo.net.client.windows import FIRST_KEYS, Window, WindowCall, WindowSender
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport import probe
 from dynamo.net.transport.hub import HubThread
@@ -153,7 +153,7 @@ class Client(Store):
 
     @property
     def person(self) -> str:
-        return people.acting(self._key)
+        return users.acting(self._key)
 
     def __enter__(self) -> "Client":
         return self

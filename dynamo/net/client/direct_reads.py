@@ -16,9 +16,9 @@ from typing import NamedTuple
 import msgspec
 
 from dynamo.net.client.calls import Operation
+from dynamo.net.client.hedged_requests import MIN_WAIT_S
 from dynamo.net.client.node_choice import candidates_for
 from dynamo.net.client.ring_refresh import RingRefresh
-from dynamo.net.client.second_requests import MIN_WAIT_S
 from dynamo.net.traffic import Traffic
 from dynamo.protocol.messages import Get, GetReply, Message
 from dynamo.values.versions import without_values

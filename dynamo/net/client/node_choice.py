@@ -3,8 +3,8 @@
 from collections.abc import Mapping, Sequence
 
 from dynamo.net.client.calls import Operation
+from dynamo.net.client.hedged_requests import HedgedRequests
 from dynamo.net.client.ring_refresh import RingRefresh
-from dynamo.net.client.second_requests import HedgedRequests
 from dynamo.protocol.messages import Envelope, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200

@@ -1,8 +1,8 @@
 """Connections by which nodes see that a client's process exists, even while it is stopped.
 
 The collector keeps the chunks of such a client's upload. The connections carry only a periodic
-call (`dynamo.net.server.witness`). The client's ordinary links can't serve this purpose, because
-they close their connection after each timeout.
+call (`dynamo.net.server.client_liveness`). The client's ordinary links can't serve this purpose,
+because they close their connection after each timeout.
 """
 
 import os

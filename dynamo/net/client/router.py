@@ -29,10 +29,10 @@ from dynamo.host_names import problems
 from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome
 from dynamo.net.client.direct_reads import DirectReads
+from dynamo.net.client.hedged_requests import BURST, HedgedRequests
 from dynamo.net.client.node_choice import candidates_for, choose
 from dynamo.net.client.presence import Presence
 from dynamo.net.client.ring_refresh import RingRefresh
-from dynamo.net.client.second_requests import BURST, HedgedRequests
 from dynamo.net.client.write_window import WriteWindow
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport.connection import KeyRefused

@@ -14,7 +14,7 @@ import gevent
 import msgspec
 from zmq.error import ZMQError
 
-import dynamo.people as people
+import dynamo.users as users
 from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.disk.local import LocalDisk
@@ -26,11 +26,11 @@ from dynamo.keyfiles import Role
 from dynamo.net import layout, wire
 from dynamo.net.identity import Identity
 from dynamo.net.server import exporter, node_metrics, relocation
-from dynamo.net.server.collecting import collecting, lease_s
+from dynamo.net.server.client_liveness import Witness
+from dynamo.net.server.collector_thread import collecting, lease_s
 from dynamo.net.server.disk_identity import DiskIdentity, claim, identify
 from dynamo.net.server.loop import NodeLoop
 from dynamo.net.server.permissions import refusal_for
-from dynamo.net.server.witness import Witness
 from dynamo.net.transport.access import access_control, caller, connection
 from dynamo.net.transport.rpc import Server
 from dynamo.net.transport.sockets import shared
@@ -84,7 +84,7 @@ class NodeService:
         """Watch an uploading client's connection, to tell later whether it is paused or dead.
 
         `number` is the client's number for the connection. Returns the id of this node's
-        connection watcher; see `dynamo.net.server.witness`.
+        connection watcher; see `dynamo.net.server.client_liveness`.
         """
         caller.get().require(Role.USER, "upload files")
         check_key(client)
@@ -203,7 +203,7 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     disk_identity = identify(disk, node.data)
     loop = NodeLoop(lambda reason: _load_node(config, name, disk, reason), disk, config.timeout_s)
     metrics.add(node_metrics.METRICS, lambda: node_metrics.figures(loop))
-    access = access_control(shared(), lambda: loop.read([people.KEY], 0, 0)[people.KEY])
+    access = access_control(shared(), lambda: loop.read([users.KEY], 0, 0)[users.KEY])
     witness = Witness(PATIENCE * lease_s(config))
     service = NodeService(loop, witness, disk_identity, config.timeout_s)
     rpc = Server(service, wire.REFUSED_BYTES + (1 << 20), access=access)
@@ -308,7 +308,7 @@ def _load_node(config: ClusterConfig, name: str, disk: LocalDisk, read_only: str
             timeout_s=config.timeout_s,
             reap_after_s=config.reap_after_s,
             latency_target_s=config.latency_target_ms / 1000,
-            reserved_keys=frozenset({people.KEY, folders.RULES, folders.SIZES}),
+            reserved_keys=frozenset({users.KEY, folders.RULES, folders.SIZES}),
             summarize=summarize,
         ),
         disk,

@@ -2,7 +2,7 @@
 
 For each new connection, ZeroMQ asks this module whether to accept its public key (ZAP, ZeroMQ
 RFC 27). By then the peer has proved that it holds the secret key, and no message has been read.
-The accepted keys are those of the cluster's servers and of the users in `dynamo.people`.
+The accepted keys are those of the cluster's servers and of the users in `dynamo.users`.
 """
 
 import logging
@@ -19,7 +19,7 @@ from zmq.constants import REP, SRCFD
 from zmq.error import ZMQError
 from zmq.utils import z85
 
-import dynamo.people as people
+import dynamo.users as users
 from dynamo.errors import DynamoError, NotPermitted
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.transport import tcp
@@ -76,7 +76,7 @@ connection: ContextVar[int] = ContextVar("connection", default=-1)
 class AccessControl:
     """Accepts or refuses connections to the sockets of `context` by their public keys.
 
-    `read` returns the stored list of users (`people.KEY`), or raises `DynamoError`. The list is
+    `read` returns the stored list of users (`users.KEY`), or raises `DynamoError`. The list is
     also cached in a local file, because a server that has just started may not reach the store.
     """
 
@@ -89,9 +89,9 @@ class AccessControl:
         self.on_new_key: Callable[[], None] = lambda: None
         """A callback that makes the server listen again after its key file has changed."""
         self._file = Path(key.path).with_name("people.json")
-        self._people: people.People = {}
+        self._people: users.People = {}
         with suppress(OSError, DynamoError):
-            self._people = people.decode([self._file.read_bytes()])
+            self._people = users.decode([self._file.read_bytes()])
         self._socket = context.socket(REP)
         self._socket.linger = 0
         self._socket.bind(ZAP)
@@ -148,7 +148,7 @@ class AccessControl:
                 if _listens_with(before) != _listens_with(self._key):
                     self.on_new_key()
             try:
-                current = people.decode(self._read())
+                current = users.decode(self._read())
             except DynamoError as error:
                 log.debug("can't read the list of keys: %s", error)
             else:
@@ -160,7 +160,7 @@ class AccessControl:
 
     def _save(self) -> None:
         with suppress(OSError):  # the file is only a cache for the next start
-            atomic.write(self._file, people.encode(self._people))
+            atomic.write(self._file, users.encode(self._people))
 
     def _report(self) -> None:
         while True:
@@ -170,7 +170,7 @@ class AccessControl:
             _refused.clear()
 
 
-def _log_changes(before: people.People, now: people.People) -> None:
+def _log_changes(before: users.People, now: users.People) -> None:
     for public, person in now.items():
         if public not in before:
             log.warning("%s was added by %s", person, person.added_by or "someone")

@@ -12,7 +12,7 @@ from dynamo.config import load
 from dynamo.errors import DynamoError, RequestError
 from dynamo.system import shutdown
 from mapreduce.cluster.allocation import servers, signals
-from mapreduce.cluster.allocation.meeting import Rendezvous
+from mapreduce.cluster.allocation.rendezvous import Rendezvous
 from mapreduce.cluster.allocation.watch import Watch
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.processes import Process

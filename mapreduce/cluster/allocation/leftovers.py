@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from dynamo.store import MemoryStore
-from mapreduce.cluster.allocation.meeting import Rendezvous
+from mapreduce.cluster.allocation.rendezvous import Rendezvous
 from mapreduce.data.outputs import open_output
 from mapreduce.data.outputs.folder import FolderOutput
 

@@ -19,9 +19,9 @@ from dynamo.system import shutdown
 from dynamo.system.resources import granted_memory_bytes, usable_cpus
 from mapreduce.cluster.allocation import leftovers, servers, signals, slurm
 from mapreduce.cluster.allocation.command import Command
-from mapreduce.cluster.allocation.kept import Kept
+from mapreduce.cluster.allocation.keep_folder import Kept
 from mapreduce.cluster.allocation.layout import MASTER, Card, Layout, Share
-from mapreduce.cluster.allocation.meeting import Rendezvous, Topic, is_visible, make_private
+from mapreduce.cluster.allocation.rendezvous import Rendezvous, Topic, is_visible, make_private
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.watch import POLL_S, Ended, Watch
 from mapreduce.cluster.launch import cluster_keys

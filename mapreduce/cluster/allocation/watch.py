@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dynamo.errors import NodeFailed
-from mapreduce.cluster.allocation.meeting import SILENCE_S, Rendezvous, version_of
+from mapreduce.cluster.allocation.rendezvous import SILENCE_S, Rendezvous, version_of
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.slurm import Step
 

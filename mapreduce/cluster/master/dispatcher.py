@@ -29,9 +29,9 @@ from dynamo.store import Store
 from mapreduce.cluster import records
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master import abandoned
+from mapreduce.cluster.master.auxiliary_tasks import Errands
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.cluster.master.calls.mailbox import Mailbox
-from mapreduce.cluster.master.errands import Errands
 from mapreduce.cluster.master.job_table import JobTable
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.outages import is_outage, retry
@@ -40,7 +40,7 @@ from mapreduce.cluster.master.stored import runs
 from mapreduce.cluster.master.stored.decisions import RETRY_S, Decisions, is_undecided
 from mapreduce.cluster.master.stored.journal import Journal
 from mapreduce.cluster.master.stored.roster import Roster
-from mapreduce.cluster.master.table_turns import TableTurns
+from mapreduce.cluster.master.table_commit_queue import TableTurns
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord

@@ -17,7 +17,7 @@ from dynamo.store import Store
 from mapreduce.cluster import history, inline_output, records
 from mapreduce.cluster.history import PastTask
 from mapreduce.cluster.master import live_record
-from mapreduce.cluster.master.errands import Errands
+from mapreduce.cluster.master.auxiliary_tasks import Errands
 from mapreduce.cluster.master.job_table import JobTable
 from mapreduce.cluster.master.key_writer import KeyWriter
 from mapreduce.cluster.master.masterlog import MasterLog
@@ -25,7 +25,7 @@ from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.stored import rewritten_parts, runs, saved_subjobs, takeover
 from mapreduce.cluster.master.stored.decisions import Decisions
 from mapreduce.cluster.master.stored.journal import Journal
-from mapreduce.cluster.master.table_turns import TableTurns
+from mapreduce.cluster.master.table_commit_queue import TableTurns
 from mapreduce.cluster.master.threads import Threads, in_own_thread
 from mapreduce.cluster.records import JobRecord
 from mapreduce.cluster.serverlog import in_one_line

@@ -17,7 +17,7 @@ import msgspec
 from gevent.event import Event
 from zmq.error import ZMQError
 
-from dynamo import addresses, people, release
+from dynamo import addresses, release, users
 from dynamo.config import MasterConfig
 from dynamo.errors import NodeFailed, RequestError
 from dynamo.keyfiles import Role
@@ -258,7 +258,7 @@ def serve(
     )
     metrics = exporter.Exporter(f"master {me.name}", me.metrics)
     metrics.add(master_metrics.METRICS, lambda: master_metrics.figures(me.name, leadership))
-    access = access_control(context, lambda: reading.call(store.get, people.KEY).values)
+    access = access_control(context, lambda: reading.call(store.get, users.KEY).values)
     rpc = Server(MasterService(me.name, leadership, description), CALL_LIMIT_BYTES, access=access)
     stopped = Event()
 

@@ -37,7 +37,7 @@ from mapreduce.cluster import serverlog
 from mapreduce.cluster.messages import Report, ReportReply, decode_reply, encode, for_one_report
 from mapreduce.cluster.serverlog import ServerLog
 from mapreduce.cluster.worker import metrics as worker_metrics
-from mapreduce.cluster.worker.fitness import Fitness
+from mapreduce.cluster.worker.health_check import Fitness
 from mapreduce.cluster.worker.log_aggregation import LogAggregator
 from mapreduce.engine.processes.worker_limits import UNLIMITED, WorkerLimits
 from mapreduce.engine.scheduling.events import AttemptId

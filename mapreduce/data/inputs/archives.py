@@ -25,7 +25,7 @@ from lzma import LZMAError
 from pathlib import Path
 from typing import IO, Any, cast
 
-import mapreduce.data.inputs.overlooked as overlooked
+import mapreduce.data.inputs.hidden_files as hidden_files
 import mapreduce.data.inputs.seekable as seekable
 from mapreduce.data.codecs import SHORT_TARS, Archive, archive_of, decompress
 from mapreduce.data.inputs.naming import is_hidden, may_be_overlooked
@@ -70,15 +70,15 @@ def unpacked(
                 if may_be_overlooked(inside):
                     hidden_data.append(inside)
                 continue
-            extensions.add(overlooked.extension(inside))
+            extensions.add(hidden_files.extension(inside))
             yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
     if hidden and not extensions:
         raise BadRecord(
             f"everything in {path!r} is hidden, such as {hidden!r}: names that begin with . or _ "
             "are skipped; rename the files and pack them again"
         )
-    if hidden_data := overlooked.without_notes(hidden_data, extensions):
-        warn(overlooked.in_archive(path, hidden_data))
+    if hidden_data := hidden_files.without_notes(hidden_data, extensions):
+        warn(hidden_files.in_archive(path, hidden_data))
 
 
 def _read(path: str, opened: Callable[[], IO[bytes]]) -> Iterator[bytes]:

@@ -19,7 +19,7 @@ import re
 from collections.abc import Callable, Iterable, Sequence
 from fnmatch import fnmatchcase
 
-import mapreduce.data.inputs.overlooked as overlooked
+import mapreduce.data.inputs.hidden_files as hidden_files
 from mapreduce.data.locations import SUCCESS
 from mapreduce.errors import InputMissing
 
@@ -90,8 +90,8 @@ def select(
     if selected or (is_empty_output and not pattern):
         left_out = sorted(set(names).difference(selected))
         data = [name for name in left_out if may_be_overlooked(name, parts)]
-        read = map(overlooked.extension, selected)
-        overlooked.note(path, pattern, overlooked.without_notes(data, read))
+        read = map(hidden_files.extension, selected)
+        hidden_files.note(path, pattern, hidden_files.without_notes(data, read))
         return selected
     if hidden := next((n for n in names if _matches(n.split("/"), parts, fnmatchcase)), None):
         raise InputMissing(
@@ -110,12 +110,12 @@ def _is_metadata(name: str) -> bool:
 def may_be_overlooked(path: str, pattern: Sequence[str] = ("**",)) -> bool:
     """Return whether a hidden file looks like data and would match the glob if not hidden."""
     names = path.split("/")
-    return overlooked.looks_like_data(names[-1]) and _matches(names, pattern, fits_as_data)
+    return hidden_files.looks_like_data(names[-1]) and _matches(names, pattern, fits_as_data)
 
 
 def fits_as_data(name: str, part: str) -> bool:
     """Match like `fits_unless_hidden`, but accept hidden names that look like data."""
-    fits = fnmatchcase if overlooked.looks_like_data(name) else fits_unless_hidden
+    fits = fnmatchcase if hidden_files.looks_like_data(name) else fits_unless_hidden
     return fits(name, part)
 
 

@@ -15,7 +15,7 @@ from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import is_open_file
-from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.parallel import in_parallel
 from mapreduce.data.slices import COMPLETE, Slice
 from mapreduce.errors import JobError, NotUploaded

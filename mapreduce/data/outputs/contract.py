@@ -17,7 +17,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
-import mapreduce.data.outputs.listed as listed
+import mapreduce.data.outputs.file_list as file_list
 import mapreduce.data.outputs.ownership as ownership
 from dynamo import foreign
 from dynamo.errors import DynamoError
@@ -94,7 +94,7 @@ class Output(ABC):
             self.check_absent()
             return []
         entries = self.entries()
-        job_files = self.listed_names() if listed.FILES in entries else None
+        job_files = self.listed_names() if file_list.FILES in entries else None
         entries = entries if job_files is None else self.all_entries()
         ownership.check(str(self), entries, is_table=bool(self.update), listed=job_files)
         self.check_writable()
@@ -123,16 +123,16 @@ class Output(ABC):
 
     def listed_names(self) -> set[str] | None:
         """Return the file names listed in `_FILES`, or None if there is no such list."""
-        has_list = self.exists(listed.FILES)
-        return listed.decoded(b"".join(self.read(listed.FILES))) if has_list else None
+        has_list = self.exists(file_list.FILES)
+        return file_list.decoded(b"".join(self.read(file_list.FILES))) if has_list else None
 
     def made(self, is_chosen: Choice = is_part) -> list[str]:
         """Return the files that a commit created, in the order in which to remove them."""
         names = self.names()
-        if listed.FILES not in names or (job_files := self.listed_names()) is None:
+        if file_list.FILES not in names or (job_files := self.listed_names()) is None:
             return made_by_commit(names, is_chosen)
         success = [SUCCESS] if SUCCESS in names else []
-        return [*success, *sorted(job_files.intersection(self.all_entries())), listed.FILES]
+        return [*success, *sorted(job_files.intersection(self.all_entries())), file_list.FILES]
 
     def written_by_commit(self, merged: str | None, is_new: Choice = is_part) -> list[str]:
         """Return `made(is_new)` without a user's merged files, and warn that they are kept.
@@ -141,7 +141,7 @@ class Output(ABC):
         earlier release, every merged file is taken for the commit's.
         """
         names = self.made(is_new)
-        if merged is None or listed.FILES in names:
+        if merged is None or file_list.FILES in names:
             return names
         kept = ownership.merged_files(names) - {merged}
         return list(foreign.skip(str(self), names, lambda name: name not in kept))

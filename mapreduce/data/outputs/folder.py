@@ -17,7 +17,7 @@ from typing import BinaryIO
 import mapreduce.data.outputs.claims as claims
 import mapreduce.data.outputs.folder_lock as folder_lock
 from mapreduce.data.locations import TEMPORARY
-from mapreduce.data.outputs.listed import folders_around, is_reserved
+from mapreduce.data.outputs.file_list import folders_around, is_reserved
 from mapreduce.data.outputs.parts import Part
 from mapreduce.data.outputs.tree import MOVES_AT_ONCE, TreeOutput, partitions_around
 from mapreduce.errors import JobError

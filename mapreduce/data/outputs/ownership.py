@@ -2,7 +2,7 @@
 
 A job's files are recognized by name (see `parts`). Users choose names such as merged.csv
 too, so only `part-*` is sufficient by itself; other names need evidence that a job wrote the
-folder. For the "files" format, the list in `_FILES` decides instead (see `listed`). Hidden
+folder. For the "files" format, the list in `_FILES` decides instead (see `file_list`). Hidden
 files are ignored and kept.
 
 If another program creates a file with the name of one of the job's parts during the run, the job

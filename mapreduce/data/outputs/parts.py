@@ -10,8 +10,8 @@
     merged.csv              replaces all parts of the main output: their concatenation
     _SUCCESS                the summary as JSON; it marks the output as complete
     _PUBLISHING             empty; it exists while a commit changes the folder
-    _FILES                  lists the files if the user has named them (`listed`)
-    _UPDATE                 names the commit that is in progress (`turns`)
+    _FILES                  lists the files if the user has named them (`file_list`)
+    _UPDATE                 names the commit that is in progress (`commit_locking`)
     _LOCK                   locked by the process that commits to a local folder (`folder_lock`)
 
 Names end with the extension of the format. Readers of the folder skip a named output whose name

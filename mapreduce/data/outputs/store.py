@@ -13,7 +13,7 @@ from dynamo.files.catalog import calls, contents
 from dynamo.store import Store
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.contract import Output, as_json
-from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.outputs.parts import (
     Choice,
     Part,

@@ -15,7 +15,7 @@ from dynamo.files.catalog.calls import raise_failed
 from dynamo.files.manifest import manifests_among
 from dynamo.store import Reading, Store
 from mapreduce.data.locations import SUCCESS
-from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.outputs.ownership import decode_merged, encode_merged
 from mapreduce.data.parallel import in_parallel
 

@@ -28,7 +28,7 @@ from typing import Any, BinaryIO
 import mapreduce.data.outputs.claims as claims
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
-from mapreduce.data.outputs.listed import FILES, folders_around, is_valid
+from mapreduce.data.outputs.file_list import FILES, folders_around, is_valid
 from mapreduce.data.outputs.ownership import decode_merged, encode_merged
 from mapreduce.data.outputs.parts import Choice, Part, is_main, is_part, made_by_commit, tag_for
 from mapreduce.errors import JobError, OutputExists

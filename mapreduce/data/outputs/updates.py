@@ -3,7 +3,7 @@
 An update is an `Output.replace` of only some files. The new files' names contain the run's
 tag, so they never collide with older files, and a rollback can identify them.
 
-The updates of a table run one at a time (`turns`).
+The updates of a table run one at a time (`commit_locking`).
 """
 
 import contextlib
@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-import mapreduce.data.outputs.turns as turns
+import mapreduce.data.outputs.commit_locking as commit_locking
 from dynamo.errors import DynamoError
 from mapreduce.data.formats import hive
 from mapreduce.data.locations import PUBLISHING, SUCCESS, UPDATE
@@ -73,7 +73,7 @@ class TableUpdate:
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """Exclude other commits during the block, and refresh `files`."""
-        with turns.commit_lock(self.folder, self._run):
+        with commit_locking.commit_lock(self.folder, self._run):
             self.files = self._known.sizes_in(self.folder)
             yield
 
@@ -104,26 +104,26 @@ class TableUpdate:
     ) -> None:
         """Publish the parts, whose names must contain the run's tag.
 
-        After a failure this can be repeated, or undone with `turns.recover`. `check` is called
-        before the first change. It raises unless the parts fit the table, and returns the
+        After a failure this can be repeated, or undone with `commit_locking.recover`. `check` is
+        called before the first change. It raises unless the parts fit the table, and returns the
         schemas that the table will have.
         """
         folder = self.folder
         run = self._run
         with self.alone():
-            if (begun := turns.begun_in(folder)) is None:
+            if (begun := commit_locking.begun_in(folder)) is None:
                 if folder.is_replaced_by(run) or (not parts and folder.exists(SUCCESS)):
                     return
                 self._check_complete()
                 self._check_spelling(parts)
                 folder.check_distinct((part.name for part in parts), self.files)
-                begun = turns.Begun(run, check())
+                begun = commit_locking.Begun(run, check())
                 folder.mark(UPDATE, msgspec.json.encode(begun))
             complete = {**summary, "schemas": begun.schemas}
             old = made_by_commit(self.files, self.is_replaced(parts))
             folder.replace(run, parts, complete, of_any_job=True, old=old)
             with contextlib.suppress(DynamoError, OSError):  # the next update tries it again
-                turns.settle(folder, begun)
+                commit_locking.settle(folder, begun)
 
     def _check_complete(self) -> None:
         if self.folder.exists(PUBLISHING) and not self.folder.exists(SUCCESS):

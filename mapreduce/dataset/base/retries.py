@@ -25,7 +25,7 @@ from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejection
 from mapreduce.engine.plan.reject_limit import TooManyRejects
 from mapreduce.engine.usercode import awaiting, frames
 from mapreduce.engine.usercode.current import RETRIES_COUNTER
-from mapreduce.engine.usercode.returned import guarded
+from mapreduce.engine.usercode.stop_iteration import guarded
 from mapreduce.values.snapshots import snapshot
 from mapreduce.values.spare_copies import spare_copy
 

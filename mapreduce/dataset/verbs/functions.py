@@ -27,7 +27,7 @@ from mapreduce.dataset.base.operations import (
     not_a_pair,
 )
 from mapreduce.dataset.base.retries import Retryable, materialize
-from mapreduce.engine.usercode.returned import SAFE_TYPES, guarded
+from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES, guarded
 from mapreduce.errors import JobError
 
 

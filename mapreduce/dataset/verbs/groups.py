@@ -31,7 +31,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.verbs.functions import ReturnsMany, items_in
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
-from mapreduce.engine.usercode.returned import SAFE_TYPES
+from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
 from mapreduce.errors import JobError
 from mapreduce.values.partials import Partial
 

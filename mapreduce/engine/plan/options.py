@@ -5,7 +5,7 @@ the command line (`dynamo.cli.jobs.job_options`) are derived from these classes.
 
 To add an option, add a field here, and either a parameter of the same name to `mapreduce.Job`
 or a field to `mapreduce.Step`. Jobs that were stored earlier get the default. An option is
-included in task fingerprints unless `mapreduce.features.reuse.ingredients` lists it as harmless.
+included in task fingerprints unless `mapreduce.features.reuse.fingerprints` lists it as harmless.
 """
 
 import functools

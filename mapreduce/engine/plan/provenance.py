@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
-from dynamo import files, people
+from dynamo import files, users
 from dynamo.errors import UNDECODABLE, CorruptData, FileMissing, RequestError
 from dynamo.store import Store
 from mapreduce.data.locations import SUCCESS, links
@@ -33,7 +33,7 @@ def read_digests(store: Store, prefix: str, names: Iterable[str] = ()) -> dict[s
 
 def has_other_writers(store: Store, person: str) -> bool:
     """Return whether any user other than `person` has, or once had, write access."""
-    return any(user.name != person and user.can_write for user in people.everyone(store))
+    return any(user.name != person and user.can_write for user in users.everyone(store))
 
 
 def shared_store(store: Store, owner: str, path: str, source: Source) -> tuple[Store, str] | None:

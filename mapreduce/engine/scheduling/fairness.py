@@ -3,7 +3,7 @@
 The user with the fewest slots comes first, regardless of their number of jobs, like the
 pools of Hadoop's fair scheduler. Among that user's jobs, the job with the fewest slots
 relative to its priority comes first, so a new short job gets its share at once. Ties go to
-a job that holds a slot between stages (see `places`), then to whoever has waited longest.
+a job that holds a slot between stages (see `held_slots`), then to whoever has waited longest.
 
 A job is skipped while all its tasks wait for a worker near their data (Zaharia et al.,
 "Delay Scheduling", EuroSys 2010, section 3).

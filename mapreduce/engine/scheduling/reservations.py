@@ -9,7 +9,7 @@ waiting for a GPU leaves no CPU idle.
 The reserved worker may be running a task that takes days. So a reservation moves to another worker
 after a wait. The wait doubles with each move, until it is long enough for a worker's tasks to end.
 
-A job that is between stages reserves the slot that it used last (see `places`).
+A job that is between stages reserves the slot that it used last (see `held_slots`).
 
 Only that wait is stored. The reservations follow from the order of the jobs at each decision.
 """

@@ -7,7 +7,7 @@ more than once.
 
 Rules (defaults are in `policy`, sources in docs/reference/scheduling.md):
 - A free slot goes to the user with the fewest slots, and then to their job with the fewest slots
-  relative to its priority: `fairness`. A slot is held for a job between its stages: `places`.
+  relative to its priority: `fairness`. A slot is held between a job's stages: `held_slots`.
   A task that has waited long may take a slot from a user who has more: `preemption`.
 - A task runs on a worker near its data if one is free soon: `placement`.
 - A task that requests CPUs, memory or GPUs runs where they are free, and reserves them when its

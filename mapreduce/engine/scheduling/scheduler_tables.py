@@ -10,7 +10,7 @@ from functools import partial
 
 from mapreduce.engine.scheduling import events, placement, retry
 from mapreduce.engine.scheduling.events import AttemptId, Locality
-from mapreduce.engine.scheduling.places import Places
+from mapreduce.engine.scheduling.held_slots import Places
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.stages import Backoff, Person, ScheduledSubjob, Stage
 from mapreduce.engine.scheduling.status import StatusViews

@@ -155,7 +155,7 @@ class Person:
     served: int = 0
     """The sequence number of the latest task assignment to this user, or 0. It breaks ties."""
     places: int = 0
-    """How many of this user's jobs hold a slot between stages (see the module `places`)."""
+    """How many of this user's jobs hold a slot between stages (see the module `held_slots`)."""
 
 
 @dataclass(slots=True, eq=False)
@@ -196,7 +196,7 @@ class ScheduledSubjob:
     siblings: "list[ScheduledSubjob]" = field(default_factory=list, repr=False)
     """The other running jobs of the same group, such as parallel steps of one run."""
     place: str = ""
-    """The worker on which a slot is held for the job's next stage, or "" (see `places`)."""
+    """The worker on which a slot is held for the job's next stage, or "" (see `held_slots`)."""
     outage: Outage | None = None
     """The store outage that has interrupted attempts since a task last succeeded."""
     reservation_wait: ReservationWait | None = None

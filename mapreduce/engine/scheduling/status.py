@@ -9,7 +9,7 @@ import msgspec
 
 from mapreduce.engine.scheduling import fairness, reservations
 from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, TaskId
-from mapreduce.engine.scheduling.places import Places
+from mapreduce.engine.scheduling.held_slots import Places
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.engine.scheduling.resources import NOTHING, Capacity
 from mapreduce.engine.scheduling.stages import Backoff, Person, ScheduledSubjob, Stage

@@ -10,12 +10,12 @@ from typing import Any
 import mapreduce.engine.shuffle.lines.collector as linecollector
 import mapreduce.engine.shuffle.pairs.collector as collector
 from mapreduce.engine.shuffle.combining import Fold
-from mapreduce.engine.shuffle.gathering import group_by_key as grouped
-from mapreduce.engine.shuffle.gathering import group_by_map as by_map
 from mapreduce.engine.shuffle.lines.text import LinePairs
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Put
+from mapreduce.engine.shuffle.reduce_input import group_by_key as grouped
+from mapreduce.engine.shuffle.reduce_input import group_by_map as by_map
 
 __all__ = ["Collector", "Fold", "LineCollector", "LinePairs", "by_map", "grouped"]
 

@@ -19,7 +19,7 @@ from mapreduce.data.digests import Hasher
 from mapreduce.data.formats.pickled import StepEncoder, TypedEncoder, WritePickle
 from mapreduce.data.inputs.sources import SPLITS_LIMIT
 from mapreduce.data.locations import KEYS
-from mapreduce.data.outputs import Output, Part, PartWriter, listed, partitions
+from mapreduce.data.outputs import Output, Part, PartWriter, file_list, partitions
 from mapreduce.data.outputs.parts import USER_NAMED, portion_name
 from mapreduce.engine.plan.specs import SubjobSpec
 from mapreduce.engine.scheduling.events import AttemptId
@@ -96,7 +96,7 @@ class AttemptOutput:
     def _write_each(self, pairs: Iterable[Pair]) -> None:
         """Write each (name, content) pair as a file, before user code can delete its source."""
         for key, content in map(calling.check_pair, pairs):
-            blocks = returned_files.blocks_of(name := listed.checked(key), content)
+            blocks = returned_files.blocks_of(name := file_list.checked(key), content)
             self._closed.append(self._folder.write(USER_NAMED + name, str(self._attempt), blocks))
 
     def _write_files(self, files: Files, make_encoder: _MakeEncoder | None) -> None:

@@ -21,14 +21,14 @@ from mapreduce.engine.plan import notes
 from mapreduce.engine.plan.reject_limit import RejectLimit
 from mapreduce.engine.plan.specs import OUR_FILES, MapTask, SubjobSpec, TaskResult, TaskSpec
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
-from mapreduce.engine.shuffle.gathering import (
+from mapreduce.engine.shuffle.partitioning import Partitioning
+from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.shuffle.reduce_input import (
     group_by_key,
     group_by_map,
     group_in_ranges,
     reduce_or_group,
 )
-from mapreduce.engine.shuffle.partitioning import Partitioning
-from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.engine.tasks import (
     broadcast,
     mapping,

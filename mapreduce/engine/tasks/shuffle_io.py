@@ -16,7 +16,6 @@ from mapreduce.engine.shuffle import blocks, contract
 from mapreduce.engine.shuffle.columns import Results
 from mapreduce.engine.shuffle.combining import CombineAll, Combiner, Fold
 from mapreduce.engine.shuffle.contract import Gather as Gather
-from mapreduce.engine.shuffle.gathering import group_by_key
 from mapreduce.engine.shuffle.lines.collector import LineCollector, can_be_sorted
 from mapreduce.engine.shuffle.ordering import PLAIN
 from mapreduce.engine.shuffle.pairs.collector import Collector
@@ -24,6 +23,7 @@ from mapreduce.engine.shuffle.partial_aggregation import aggregate_of, partial_a
 from mapreduce.engine.shuffle.partitioning import HashPartitioner, Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import KEPT_PIECE_TTL_S, PIECE_TTL_S, Group, LineForm, Piece
+from mapreduce.engine.shuffle.reduce_input import group_by_key
 from mapreduce.engine.shuffle.tables.item_collector import ItemCollector
 from mapreduce.engine.tasks import output_types, piece_fetcher
 from mapreduce.engine.tasks.attempt_context import AttemptContext

@@ -40,7 +40,7 @@ from mapreduce.engine.usercode.method_checks import (
     check_takes,
     is_generator,
 )
-from mapreduce.engine.usercode.returned import SAFE_TYPES, guarded
+from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES, guarded
 from mapreduce.errors import (
     BadPair,
     NotAPair,

@@ -5,7 +5,7 @@ as clean as a new interpreter, but starts in milliseconds instead of seconds.
 
 template  the template's own program
 fork      the executor's side of one fork
-stock     the executor's side of its templates: which one serves a job, and when it ends
+pool      the executor's side of its templates: which one serves a job, and when it ends
 early     starts the first template while the program still prepares its job
 imports   what a template imports for a job
 messages  what the two sides send

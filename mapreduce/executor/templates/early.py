@@ -10,7 +10,7 @@ from dynamo.system.resources import usable_cpus
 from mapreduce.engine.processes import inheritance, killing
 from mapreduce.engine.processes.worker_limits import UNLIMITED
 from mapreduce.executor import file_limit, launching, thread_counts
-from mapreduce.executor.templates import stock
+from mapreduce.executor.templates import pool
 
 
 def start_template(runner: str | None, *, has_env: bool) -> None:
@@ -24,7 +24,7 @@ def start_template(runner: str | None, *, has_env: bool) -> None:
     with contextlib.suppress(OSError):  # The run will meet the same error, and report it.
         if launching.forks(UNLIMITED, {}):
             variables = thread_counts.thread_counts(1, os.environ)
-            stock.start_first(launching.Origin(launching.here(), variables))
+            pool.start_first(launching.Origin(launching.here(), variables))
 
 
 def _suits_local_run() -> bool:

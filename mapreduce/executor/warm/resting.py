@@ -18,7 +18,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.engine.processes.surroundings import settings
+from mapreduce.engine.processes.inherited_state import settings
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.executor.messages import Rested

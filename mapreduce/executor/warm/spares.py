@@ -19,7 +19,7 @@ from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.launching import Origin
 from mapreduce.executor.messages import ChildConfig, Rest
 from mapreduce.executor.process import TaskProcess
-from mapreduce.executor.templates.stock import end_templates
+from mapreduce.executor.templates.pool import end_templates
 
 if TYPE_CHECKING:
     from mapreduce.executor.warm.uses import Uses

@@ -5,7 +5,7 @@ Read `contract` for the terms, and then `reuser`.
 contract      the interface of a cache
 reuser        the hooks through which a run's lifecycle restores and saves tasks
 lookup        finds cached subjobs and tasks
-ingredients   computes the fingerprints of tasks and of whole subjobs
+fingerprints  computes the fingerprints of tasks and of whole subjobs
 versions      detects changes to input files
 reads         detects changes to other files and values that tasks have read
 code          fingerprints the job's code, in a task process

@@ -24,7 +24,7 @@ from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
 from mapreduce.features.reuse.contract import Finished, Wanted
-from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
 
 T = TypeVar("T")

@@ -23,9 +23,9 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.features.outcomes import FullResult, Reads, StepPrints
-from mapreduce.features.reuse import effects, ingredients, reasons, versions
+from mapreduce.features.reuse import effects, fingerprints, reasons, versions
 from mapreduce.features.reuse.contract import Wanted
-from mapreduce.features.reuse.ingredients import Recipe, TaskPrints, digest
+from mapreduce.features.reuse.fingerprints import Recipe, TaskPrints, digest
 from mapreduce.features.reuse.reads import Checker
 from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
 from mapreduce.features.reuse.rewritten import Rewritten
@@ -109,7 +109,7 @@ class Lookup:
         for subjob in run.subjobs.values():
             step = subjob.step
             named = self.checker.with_named_files(step)
-            own = ingredients.recipe(run, subjob, named, self._files[step], self.recipes)
+            own = fingerprints.recipe(run, subjob, named, self._files[step], self.recipes)
             self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
         self.job_key = digest("last run", run.spec.series or run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()

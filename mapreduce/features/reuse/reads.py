@@ -17,7 +17,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
 from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY
-from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
 

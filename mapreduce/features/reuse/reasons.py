@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from mapreduce.features.outcomes import CodePrint
-from mapreduce.features.reuse.ingredients import Recipe
+from mapreduce.features.reuse.fingerprints import Recipe
 
 SHOWN = 3
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from mapreduce.features.reuse import effects, versions
-from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.reuse.versions import FileVersion
 

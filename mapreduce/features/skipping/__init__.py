@@ -2,5 +2,5 @@
 
 search         finds the records that make a task fail; start here
 selection      describes a task that processes only some of its records
-some_records   filters the records while such a task runs
+record_ranges  filters the records while such a task runs
 """

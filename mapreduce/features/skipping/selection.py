@@ -1,4 +1,4 @@
-"""The kind of task that processes only some records. `some_records` carries it out."""
+"""The kind of task that processes only some records. `record_ranges` carries it out."""
 
 from collections.abc import Iterable
 

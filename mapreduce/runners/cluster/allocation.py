@@ -18,11 +18,11 @@ from dynamo.store import MemoryStore
 from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
 from mapreduce.cluster.allocation import leftovers
-from mapreduce.cluster.allocation.meeting import Rendezvous
+from mapreduce.cluster.allocation.rendezvous import Rendezvous
 from mapreduce.cluster.launch.processes import start_time
 from mapreduce.data import inputs, outputs
 from mapreduce.data.locations import KEYS, anchored, is_url, source_of
-from mapreduce.data.outputs import turns
+from mapreduce.data.outputs import commit_locking
 from mapreduce.engine.plan.specs import Caller, JobSpec
 from mapreduce.engine.processes import inheritance
 from mapreduce.engine.runs import tables
@@ -129,7 +129,7 @@ def _checked_output(spec: JobSpec, name: str) -> outputs.Output:
     update = name if spec.updates_table else ""
     output = outputs.open_output("local", spec.output, store, update=update, writer=name)
     if spec.changes_output:
-        turns.settle_dead(output)
+        commit_locking.settle_dead(output)
     inputs.check("local", spec.inputs, store)
     tables.check_output(spec, output)
     return output

@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Callable
 from pathlib import Path
 
-from dynamo import keyfiles, people
+from dynamo import keyfiles, users
 from dynamo.config import ENVIRONMENT, ClusterConfig
 from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, DynamoError
@@ -144,7 +144,7 @@ class Connections:
         if (self.config, self._key) != (config, keyfiles.chosen(config.client_key)):
             return False
         try:
-            self.store.get(people.KEY, r=1, timeout_s=CHECK_S)
+            self.store.get(users.KEY, r=1, timeout_s=CHECK_S)
         except DynamoError:
             return False
         return True

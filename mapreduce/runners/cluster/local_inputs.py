@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from dynamo.errors import RequestError
 from dynamo.store import Store
-from mapreduce.data.inputs import lake_tables, overlooked
+from mapreduce.data.inputs import hidden_files, lake_tables
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.sources import InputFile
@@ -86,7 +86,7 @@ def _is_in(store: Store, path: str) -> bool:
 
 def groups(paths: Iterable[str]) -> dict[str, Group]:
     """Return the files of each input, and warn about hidden files, which are not uploaded."""
-    with overlooked.collected() as hidden:
+    with hidden_files.collected() as hidden:
         by_input = {text: group(text) for text in paths}
     for text in hidden.warnings(
         str(file) for entry in by_input.values() for file in entry.files.values()

@@ -11,7 +11,7 @@ from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.engine.plan import store_keys
 from mapreduce.features.report.record import TASKS_LIMIT, JobRecord, current_steps
-from mapreduce.runners.printed import Printed, news
+from mapreduce.runners.task_output import Printed, news
 
 READ_AT_ONCE = 50
 POLL_S = 0.5

@@ -41,7 +41,7 @@ from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 from mapreduce.executor.loaded_code import with_requirements
 from mapreduce.features.report.record import JobRecord
-from mapreduce.features.skipping.some_records import all_records
+from mapreduce.features.skipping.record_ranges import all_records
 from mapreduce.runners.local.packstore import PackStore
 from mapreduce.values.snapshots import snapshot
 

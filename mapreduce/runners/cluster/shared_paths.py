@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from mapreduce.cluster.allocation.meeting import SILENCE_S, Rendezvous, version_of
+from mapreduce.cluster.allocation.rendezvous import SILENCE_S, Rendezvous, version_of
 from mapreduce.cluster.launch.processes import wait_for
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob

@@ -26,19 +26,19 @@ from mapreduce.engine.usercode import preloading
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.executor.executor import Executor
 from mapreduce.executor.file_limit import slots_that_fit
-from mapreduce.executor.templates.stock import end_templates
+from mapreduce.executor.templates.pool import end_templates
 from mapreduce.executor.thread_counts import thread_warnings
 from mapreduce.executor.warm.spares import Spares
 from mapreduce.features.checks import check_requests, request_warnings
 from mapreduce.features.diagnostics.idle_slots import IdleWatch
 from mapreduce.features.outcomes import Outcome
 from mapreduce.runners.driver import Driver
-from mapreduce.runners.local import errands, process_count
+from mapreduce.runners.local import auxiliary_tasks, process_count
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.local.packstore import PackStore
-from mapreduce.runners.printed import Printed
 from mapreduce.runners.result import Progress, RunResult
 from mapreduce.runners.start_warnings import warn_once
+from mapreduce.runners.task_output import Printed
 
 _TICK_S = 0.2
 
@@ -155,12 +155,16 @@ def _run_tasks(
 
     driver.start, driver.kill = executor.start, executor.kill
     driver.run_errand = functools.partial(
-        errands.run_all, executor, done, slots=worker.slots, max_attempts=driver.spec.max_attempts
+        auxiliary_tasks.run_all,
+        executor,
+        done,
+        slots=worker.slots,
+        max_attempts=driver.spec.max_attempts,
     )
     # A run without reuse needs fingerprints only at times when this executor is not idle,
     # so it keeps the driver's default of a separate process.
     if driver.spec.reuses:
-        driver.fingerprint = functools.partial(errands.run_single, executor, done)
+        driver.fingerprint = functools.partial(auxiliary_tasks.run_single, executor, done)
     driver.handle(worker)
     driver.begin()
     while not driver.ended:

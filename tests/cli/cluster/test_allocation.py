@@ -14,8 +14,8 @@ from dynamo.cli.mapreduce import main
 from dynamo.errors import NodeFailed
 from dynamo.system import shutdown
 from mapreduce.cluster.allocation import servers, signals, slurm, watch
-from mapreduce.cluster.allocation.kept import Kept
-from mapreduce.cluster.allocation.meeting import Rendezvous
+from mapreduce.cluster.allocation.keep_folder import Kept
+from mapreduce.cluster.allocation.rendezvous import Rendezvous
 from mapreduce.engine.processes import inheritance
 from tests.integration import releases
 from tests.integration.slurm.scripts import HELD, contents, write

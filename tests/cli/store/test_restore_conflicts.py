@@ -9,7 +9,7 @@ from dynamo import files
 from dynamo.backup.restoring import Restore
 from dynamo.errors import Unreachable
 from dynamo.files.catalog import folders
-from mapreduce.data.outputs import listed
+from mapreduce.data.outputs import file_list
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import back_up, contents, local, write
 
@@ -25,8 +25,8 @@ RUNS = {
     "fewer parts": ({"part-00000": b"old", "part-00001": b"old"}, {"part-00000": b"new"}),
     "other partitions": ({"day=1/part-00000": b"old"}, {"day=2/part-00000": b"new"}),
     "listed files": (
-        {"a.png": b"old", "_FILES": listed.encoded(["a.png"])},
-        {"may/b.png": b"new", "_FILES": listed.encoded(["may/b.png"])},
+        {"a.png": b"old", "_FILES": file_list.encoded(["a.png"])},
+        {"may/b.png": b"new", "_FILES": file_list.encoded(["may/b.png"])},
     ),
 }
 

@@ -6,7 +6,7 @@ import pytest
 
 from dynamo.files.catalog import naming
 from dynamo.files.smallfiles import write_many
-from mapreduce.data.outputs import listed, open_output
+from mapreduce.data.outputs import file_list, open_output
 from mapreduce.data.outputs.parts import tag_for, tagged
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.updates import TableUpdate
@@ -133,7 +133,7 @@ def test_named_files_of_two_runs_are_not_mixed(dynamo, store):
     states = []
     for run in "old", "new":
         output, names = StoreOutput(store, "/out", run), ["same.png", f"may/{run}.png"]
-        output.file_list = listed.encoded(names)
+        output.file_list = file_list.encoded(names)
         output.replace(run, [output.write(one, "", [(run.encode(), 1)]) for one in names], {})
         states.append(contents(store))
     dynamo("undelete", "/out")

@@ -6,9 +6,9 @@ import msgspec
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from dynamo.cli.ui import browsing
+from dynamo.cli.ui.cached_queries import Answer, search_jobs
 from dynamo.cli.ui.pages import Pages
 from dynamo.cli.ui.preview import preview
-from dynamo.cli.ui.questions import Answer, search_jobs
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from mapreduce.cluster.history import PastAttempt, PastTask
@@ -39,7 +39,7 @@ def record(state: JobState = JobState.RUNNING, **others: Any) -> JobRecord:
 
 
 class Cluster:
-    """Answers as `dynamo.cli.ui.questions.Questions` does."""
+    """Answers as `dynamo.cli.ui.cached_queries.Questions` does."""
 
     def __init__(self, config: ClusterConfig, job: JobRecord | None) -> None:
         self.config = config

@@ -2,8 +2,8 @@
 
 import threading
 
-from dynamo.cli.ui import questions
-from dynamo.cli.ui.questions import Answer, Question
+from dynamo.cli.ui import cached_queries
+from dynamo.cli.ui.cached_queries import Answer, Question
 from dynamo.errors import Unreachable
 from mapreduce.errors import JobError
 from tests.support.waiting import DEADLINE_S, wait_until
@@ -71,9 +71,9 @@ def test_what_was_asked_before_a_change_is_asked_again() -> None:
 
 def test_a_slow_answer_is_asked_for_less_often(monkeypatch) -> None:
     now = 1000.0
-    monkeypatch.setattr(questions.time, "monotonic", lambda: now)
-    monkeypatch.setattr(questions, "FIRST_WAIT_S", DEADLINE_S)
-    monkeypatch.setattr(questions, "NEXT_WAIT_S", DEADLINE_S)
+    monkeypatch.setattr(cached_queries.time, "monotonic", lambda: now)
+    monkeypatch.setattr(cached_queries, "FIRST_WAIT_S", DEADLINE_S)
+    monkeypatch.setattr(cached_queries, "NEXT_WAIT_S", DEADLINE_S)
 
     def ask() -> float:
         nonlocal now

@@ -4,8 +4,8 @@ from contextlib import closing
 
 import pytest
 
-from dynamo.cli.ui import questions
-from dynamo.cli.ui.questions import log_end, log_keys
+from dynamo.cli.ui import cached_queries
+from dynamo.cli.ui.cached_queries import log_end, log_keys
 from dynamo.store import MemoryStore
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.features.report.record import StageRecord, StepRecord, TaskRecord
@@ -42,7 +42,7 @@ def test_a_task_is_chosen(store: MemoryStore, task: str, found: list[str]) -> No
 
 
 def test_running_tasks_come_first(store: MemoryStore, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(questions, "LOGS_LIMIT", 3)
+    monkeypatch.setattr(cached_queries, "LOGS_LIMIT", 3)
     running = record(step=2, tasks=(TaskRecord(attempt="map-00001.1", worker="w1", seconds=1.0),))
     attempts = [key.rpartition(":")[2] for key in log_keys(store, running, "")]
     assert attempts == ["map-00001.1", "map-00000.1", "map-00000.2"]
@@ -73,8 +73,11 @@ def test_end_of_a_very_long_last_line_is_shown(end: str) -> None:
 
 
 def test_logs_follow_the_job_to_its_next_step(store: MemoryStore, tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(questions, "FIRST_WAIT_S", DEADLINE_S)
-    with closing(questions.Questions(write_config(tmp_path))) as cache, monkeypatch.context() as m:
+    monkeypatch.setattr(cached_queries, "FIRST_WAIT_S", DEADLINE_S)
+    with (
+        closing(cached_queries.Questions(write_config(tmp_path))) as cache,
+        monkeypatch.context() as m,
+    ):
         m.setattr(cache, "store", store)
         for step in (1, 2):
             assert {log.step for log in cache.logs(record(step=step), "").value} == {str(step)}

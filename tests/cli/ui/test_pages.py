@@ -10,7 +10,7 @@ import pytest
 from dynamo import keyfiles
 from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing
-from dynamo.cli.ui.questions import Answer
+from dynamo.cli.ui.cached_queries import Answer
 from dynamo.cli.views import tolerance_view
 from dynamo.config import ClusterConfig
 from dynamo.keyfiles import KeyFile, Role

@@ -1,6 +1,6 @@
 """Each attempt is a bar at its time, beside those of its worker at the same time."""
 
-from dynamo.cli.ui import questions, timeline
+from dynamo.cli.ui import cached_queries, timeline
 from mapreduce.cluster.history import PastAttempt, PastTask
 
 
@@ -26,6 +26,6 @@ def test_attempts_at_the_same_time_have_lanes() -> None:
 def test_tasks_without_times_are_not_shown_as_running() -> None:
     of_earlier_master = task(0, 103.0, None)
     tasks = [of_earlier_master, task(1, 104.0, 105.0)]
-    assert questions.latest(tasks) == tasks[1:]
+    assert cached_queries.latest(tasks) == tasks[1:]
     (row,) = timeline.draw(tasks, 1, 100.0, 110.0).rows
     assert [bar.attempt for bar in row.bars] == ["map-00001.1"]

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from dynamo import files
-from dynamo.backup import format, space, upkeep
+from dynamo.backup import format, maintenance, space
 from dynamo.backup.comparing import Found
 from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.files.catalog import moves
@@ -109,7 +109,7 @@ def test_a_damaged_extent_names_its_files_and_the_rest_is_restored(folder):
     back_up(store, folder)
     extent_of(folder, hurt).write_bytes(b"")
     plan, _ = check(folder, target := MemoryStore())
-    assert plan.damage == upkeep.verify(folder, [1])[1]
+    assert plan.damage == maintenance.verify(folder, [1])[1]
     assert (plan.damage.files, plan.held_back) == (
         {"/out/run/part-0", "/copy"},
         {"/out/run/_SUCCESS"},
@@ -137,7 +137,7 @@ def test_the_loss_of_any_segment_leaves_no_unit_that_claims_to_be_complete(folde
     for segment in segments:
         whole = folder.read(segment.name)
         folder.delete([segment.name])
-        assert upkeep.verify(folder, [1])[1].segments == {segment}
+        assert maintenance.verify(folder, [1])[1].segments == {segment}
         restore(folder, empty := MemoryStore())
         restore(folder, used := filled(b"other", 30))
         for unit, last in units.items():
@@ -164,9 +164,9 @@ def test_saved_chunks_are_checked_against_the_digests_of_their_file(folder, size
         folder.add_object(segment.name, format.encode_segment([entry]))
     else:
         folder.add_object(format.extent_name(manifest.extents[0]), format.encode_extent([junk]))
-    assert upkeep.verify(folder, [1])[1].files == {"/state"}
+    assert maintenance.verify(folder, [1])[1].files == {"/state"}
     back_up(store, folder, repair=True)
-    assert not upkeep.verify(folder, [1])[1]
+    assert not maintenance.verify(folder, [1])[1]
 
 
 def test_a_repair_writes_only_the_damaged_objects_again(folder):
@@ -177,7 +177,7 @@ def test_a_repair_writes_only_the_damaged_objects_again(folder):
     for path in (extent_of(folder, hurt), Path(folder.url, segment.name)):
         path.write_bytes(path.read_bytes()[:-1])
     assert 300_000 < back_up(store, folder, repair=True).written_bytes < 310_000
-    assert not any(upkeep.verify(folder, [1, 2]).values())
+    assert not any(maintenance.verify(folder, [1, 2]).values())
 
 
 def test_a_bad_sector_hurts_one_file(folder, monkeypatch):

@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from dynamo import files
-from dynamo.backup import format, lock, quorum, upkeep
+from dynamo.backup import format, lock, maintenance, quorum
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import SavedKey, Value
 from dynamo.errors import CorruptData, DynamoError, QuorumFailed, RequestError
@@ -83,11 +83,13 @@ def restored(folder, number=None, **options):
 
 
 def surplus(folder, keep):
-    return upkeep.surplus(upkeep.by_cluster(upkeep.readable(folder))[0], keep)
+    return maintenance.surplus(maintenance.by_cluster(maintenance.readable(folder))[0], keep)
 
 
 def damaged_objects(folder):
-    return {number: one.objects for number, one in upkeep.verify(folder, folder.numbers()).items()}
+    return {
+        number: one.objects for number, one in maintenance.verify(folder, folder.numbers()).items()
+    }
 
 
 @pytest.fixture
@@ -203,7 +205,7 @@ def test_dropping_frees_what_only_old_backups_of_this_cluster_need(folder):
     Path(folder.url, "extents", "README").write_text("not ours")
     old = surplus(folder, keep=2)
     assert old == [2]
-    upkeep.drop(folder, old, lambda: None)
+    maintenance.drop(folder, old, lambda: None)
     assert len(folder.names("extents")) == len(folder.names("segments")) == 3
     assert [restored(folder, number)["/a"][0] for number in folder.numbers()] == [0, 2, 3]
     assert Path(folder.url, "extents", "README").exists()
@@ -251,7 +253,7 @@ def test_nothing_is_dropped_when_the_records_are_not_listed(full, folder):
     records = Path(folder.url, "backups")
     away = records.rename(records.with_name("away"))
     with pytest.raises(DynamoError, match="nothing was dropped"):
-        upkeep.drop(folder, [1], lambda: None)
+        maintenance.drop(folder, [1], lambda: None)
     away.rename(records)
     assert damaged_objects(folder) == {1: {}, 2: {}}
 
@@ -350,7 +352,7 @@ def test_nothing_is_dropped_while_a_kept_backup_is_unreadable(full, folder):
     back_up(full, folder)
     Path(folder.url, "backups", "000002.json").write_text("")
     with pytest.raises(Damaged):
-        upkeep.drop(folder, [1], lambda: None)
+        maintenance.drop(folder, [1], lambda: None)
     assert restored(folder, 1) == contents(full)
 
 
@@ -450,7 +452,7 @@ def test_backup_and_drop_keep_foreign_files(folder):
     write(store := MemoryStore(), "/large", bytes(300_000))
     back_up(store, folder, repair=True)
     with lock.locked(folder) as confirm:
-        upkeep.drop(folder, [1], confirm)
+        maintenance.drop(folder, [1], confirm)
     assert set(filter(Path.is_file, Path(folder.url).rglob("*"))) == foreign
 
 

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from dynamo import files
-from dynamo.backup import format, upkeep
+from dynamo.backup import format, maintenance
 from dynamo.backup.comparing import Found
 from dynamo.backup.folder import Damaged
 from dynamo.errors import CorruptData, QuorumFailed
@@ -243,8 +243,8 @@ def test_a_backup_restores_the_file_and_its_copy_once(store, joined, folder):
     moves.copy(store, {"/copy": "/joined"})
     backups.back_up(store, folder)
     second = backups.back_up(store, folder)
-    upkeep.drop(folder, [1], lambda: None)
-    assert (second.written_bytes, bool(upkeep.verify(folder, [2])[2])) == (0, False)
+    maintenance.drop(folder, [1], lambda: None)
+    assert (second.written_bytes, bool(maintenance.verify(folder, [2])[2])) == (0, False)
     page = ROOT / "docs/reference/backup-format.md"
     exec(page.read_text().split("```python")[1].split("```")[0], reader := {})
     assert b"".join(reader["read_file"](folder.url, 2, "/joined")) == joined
@@ -275,8 +275,8 @@ def test_a_backup_without_a_section_is_damaged_and_can_be_repaired(store, folder
     file = write(store, "/a")
     backups.back_up(store, folder), backups.back_up(store, folder)
     Path(folder.url, format.extent_name(file.extents[0])).unlink()
-    assert upkeep.verify(folder, [2])[2].files == {"/a"}
+    assert maintenance.verify(folder, [2])[2].files == {"/a"}
     with pytest.raises(Damaged):
-        upkeep.drop(folder, [1], lambda: None)
+        maintenance.drop(folder, [1], lambda: None)
     backups.back_up(store, folder)
-    assert not upkeep.verify(folder, [2])[2]
+    assert not maintenance.verify(folder, [2])[2]

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from dynamo import files
-from dynamo.backup import upkeep
+from dynamo.backup import maintenance
 from dynamo.cli.store import deletion, file_transfer
 from dynamo.cli.store.backup import _surplus, described
 from dynamo.errors import BatchFailed, BeingPublished, QuorumFailed, RequestError
@@ -403,4 +403,4 @@ def test_keep_drops_all_but_the_last_backup_that_has_the_output_whole(half, fold
 def test_a_half_output_in_a_backup_of_an_earlier_release_does_not_count_as_whole(half, folder):
     first, second, third = (back_up(one, folder).backup for one in (with_output(), half, half))
     silent = msgspec.structs.replace(second, left_out=(), incomplete=(), warnings=())
-    assert upkeep.last_whole(folder, [third, silent, first]) == {"/data/out": 1}
+    assert maintenance.last_whole(folder, [third, silent, first]) == {"/data/out": 1}

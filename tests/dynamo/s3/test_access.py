@@ -11,7 +11,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from dynamo import files, people, release
+from dynamo import files, release, users
 from dynamo.config import load
 from dynamo.errors import ConfigError
 from dynamo.files.catalog import folders
@@ -46,7 +46,7 @@ def test_only_the_right_credentials_get_in(cluster, bucket):
 
 def test_the_store_has_no_secret_and_the_credentials_stay(cluster, store):
     assert cluster.credentials("ann") == cluster.ann
-    assert cluster.ann[1].encode() not in store.get(people.KEY).value
+    assert cluster.ann[1].encode() not in store.get(users.KEY).value
     assert "ann (S3)" in cluster.command("keys", "list")
     assert f"export AWS_ENDPOINT_URL={cluster.url()}\n" in cluster.command("keys", "s3", "ann")
 
@@ -214,7 +214,7 @@ def test_a_new_key_of_the_servers_ends_all_credentials(tmp_path):
         assert "ann: S3 credentials revoked" in said
         assert "`mapreduce keys s3 charts --bucket=reports --role reader`" in said
         with cluster.store() as store:
-            assert [bool(one.revoked_at) for one in people.everyone(store)] == [False, True, True]
+            assert [bool(one.revoked_at) for one in users.everyone(store)] == [False, True, True]
         with closing(boto(cluster.url(), *cluster.ann)) as s3:
             assert code_of(s3.list_buckets) == "InvalidAccessKeyId"
         with closing(boto(cluster.url(), *cluster.credentials("ann"))) as s3:

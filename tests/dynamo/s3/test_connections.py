@@ -17,7 +17,7 @@ from botocore.credentials import Credentials
 from dynamo import files
 from dynamo.config import GatewayConfig
 from dynamo.errors import Unreachable
-from dynamo.s3 import application, connections, exchange, health, lanes, server
+from dynamo.s3 import application, buffer_limits, connections, exchange, health, server
 from dynamo.s3.callers import Callers
 from dynamo.s3.gateway import Gateway
 from dynamo.s3.messages import SLICE_BYTES
@@ -91,8 +91,8 @@ def serving():
 def narrow(monkeypatch):
     """A gateway with two threads and two lanes."""
     monkeypatch.setattr(application, "THREADS", 2)
-    monkeypatch.setattr(lanes, "LANES", 2)
-    monkeypatch.setattr(lanes, "MAX_WAIT_S", 0.2)
+    monkeypatch.setattr(buffer_limits, "LANES", 2)
+    monkeypatch.setattr(buffer_limits, "MAX_WAIT_S", 0.2)
     with serving() as served:
         yield served
 

@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 from dynamo import files
 from dynamo.cli.mapreduce import main
-from dynamo.cli.ui.questions import Questions
+from dynamo.cli.ui.cached_queries import Questions
 from dynamo.config import load
 from dynamo.keyfiles import Role
 from mapreduce import Cluster, Job

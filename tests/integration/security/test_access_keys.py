@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import zerorpc
 
-from dynamo import files, keyfiles, people
+from dynamo import files, keyfiles, users
 from dynamo.errors import BatchFailed, DynamoError, NotPermitted, RequestError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net import wire
@@ -124,7 +124,7 @@ def test_a_user_can_change_neither_members_nor_keys_nor_records_of_jobs(
     cluster: Keyed, ann: str
 ) -> None:
     with cluster.client(ann) as store:
-        for key in (people.KEY, "job:wc:code", "piece:{wc:00000}"):
+        for key in (users.KEY, "job:wc:code", "piece:{wc:00000}"):
             with pytest.raises(RequestError, match="may not write keys that begin with"):
                 store.put(key, b"mine")
         with pytest.raises(BatchFailed, match="1 are done"):
@@ -172,7 +172,7 @@ def test_a_revoked_key_ends_its_connections_and_opens_none(cluster: Keyed) -> No
     eve = cluster.add("eve", Role.USER)
     with cluster.client(eve) as before, cluster.client(cluster.server_key) as store:
         before.put("eve", b"was here")
-        people.revoke(store, "eve")
+        users.revoke(store, "eve")
 
         def is_refused() -> bool:
             try:
@@ -185,7 +185,7 @@ def test_a_revoked_key_ends_its_connections_and_opens_none(cluster: Keyed) -> No
         with cluster.client(eve) as after, pytest.raises(NotPermitted, match="does not accept"):
             after.get("eve")
         with pytest.raises(RequestError, match="eve has no valid key"):
-            people.revoke(store, "eve")
+            users.revoke(store, "eve")
 
 
 @pytest.mark.parametrize("kind", ["none", "unknown", "of another cluster"])

@@ -16,7 +16,7 @@ from mapreduce.engine.plan.specs import Code, JobSpec, SideFile
 from mapreduce.engine.usercode import preloading
 from mapreduce.errors import JobFailed
 from mapreduce.executor import launching
-from mapreduce.executor.templates import imports, stock
+from mapreduce.executor.templates import imports, pool
 from tests.mapreduce.bench import Bench, alive
 from tests.mapreduce.executor.programs import program
 from tests.mapreduce.executor.warm.notebook import Notebook
@@ -68,7 +68,7 @@ def test_but_not_for_a_new_module_of_the_user(notebook: Notebook) -> None:
 
 @pytest.mark.slow
 def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
-    notebook.patch.setattr(stock, "MAX_TEMPLATES", 2)
+    notebook.patch.setattr(pool, "MAX_TEMPLATES", 2)
     one, two, again, three = (
         notebook.run(TEMPLATE, env={"TOKEN": f"a long secret {n}"})[1] for n in (1, 2, 1, 3)
     )
@@ -345,7 +345,7 @@ def test_a_word_count_imports_nothing_of_the_engine_in_its_fork(tmp_path: Path) 
 
 @pytest.mark.slow
 def test_many_slots_wait_for_a_template_that_still_imports(notebook: Notebook) -> None:
-    gate, fork = notebook.home / "gate", stock.fork
+    gate, fork = notebook.home / "gate", pool.fork
     with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
 
     def open_gate_when_full(*arguments):
@@ -355,12 +355,12 @@ def test_many_slots_wait_for_a_template_that_still_imports(notebook: Notebook) -
             gate.touch()
             raise
 
-    def small_pair(pair=stock._socket_pair):
+    def small_pair(pair=pool._socket_pair):
         ours, theirs = pair()
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1)
         return ours, theirs
 
-    notebook.patch.setattr(stock, "fork", open_gate_when_full)
-    notebook.patch.setattr(stock, "_socket_pair", small_pair)
+    notebook.patch.setattr(pool, "fork", open_gate_when_full)
+    notebook.patch.setattr(pool, "_socket_pair", small_pair)
     numbers = Dataset.range(12, per_task=1).map(abs)
     assert numbers.collect(processes=12, max_attempts=1) == [*range(12)]

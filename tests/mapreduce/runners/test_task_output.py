@@ -6,9 +6,9 @@ from dynamo.store import MemoryStore
 from mapreduce import Job, Mapper
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
-from mapreduce.runners import printed
+from mapreduce.runners import task_output
 from mapreduce.runners.cluster import logs
-from mapreduce.runners.printed import Printed
+from mapreduce.runners.task_output import Printed
 from tests.mapreduce.features.report.records import record
 
 
@@ -42,12 +42,12 @@ def test_what_a_second_attempt_repeats_is_not_shown_again(capsys):
 
 
 def test_a_task_that_prints_a_lot_is_cut_and_others_are_still_shown(capsys, monkeypatch):
-    monkeypatch.setattr(printed, "JOB_LINES", printed.TASK_LINES + 3)
+    monkeypatch.setattr(task_output, "JOB_LINES", task_output.TASK_LINES + 3)
     lines = Printed(1, "see `mapreduce logs wc`")
     lines.show("1", "map-00000.1", "x\n" * 1_000_000, has_ended=False)
     lines.show("1", "map-00000.1", "x\n" * 1_000_001, has_ended=True)
     *first, notice = shown(capsys)
-    assert first == ["map-00000: x"] * printed.TASK_LINES
+    assert first == ["map-00000: x"] * task_output.TASK_LINES
     assert notice == "map-00000 has printed more than 100 lines; see `mapreduce logs wc`"
     lines.show("1", "map-00001.1", "a\nb\nc\nd\n", has_ended=True)
     assert shown(capsys) == [

@@ -10,7 +10,7 @@ from dynamo.errors import OutcomeUnknown, Unreachable
 from dynamo.files.catalog.calls import attempt, raise_failed
 from dynamo.net.client import paging
 from dynamo.net.client.presence import CALL_S, WITNESSES
-from dynamo.net.server.witness import QUIET_S
+from dynamo.net.server.client_liveness import QUIET_S
 from dynamo.net.transport.failures import failure
 from dynamo.protocol.messages import Envelope, ErrorReply, Get, Item, Put
 from dynamo.protocol.overtaken import OvertakenPut

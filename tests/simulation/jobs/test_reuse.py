@@ -18,7 +18,7 @@ from mapreduce.features.outcomes import CodePrint
 from mapreduce.features.reuse import effects
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.cluster.store_cache import StoreCache
-from mapreduce.features.reuse.ingredients import TaskPrints
+from mapreduce.features.reuse.fingerprints import TaskPrints
 from tests.simulation.jobs.lifecycle_faults import DEPOSES, without
 from tests.simulation.jobs.plan import DIAMOND, diamond
 from tests.simulation.jobs.reuse.plan import BAD_FILE, ReusePlan, drawn, first_version

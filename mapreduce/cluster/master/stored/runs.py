@@ -21,7 +21,7 @@ from mapreduce.cluster import inline_output, records
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.data import outputs
 from mapreduce.data.locations import KEYS, is_url
-from mapreduce.data.outputs import turns
+from mapreduce.data.outputs import commit_locking
 from mapreduce.data.outputs.store import manifest_of
 from mapreduce.data.outputs.store import sweep as sweep_store
 from mapreduce.data.parallel import in_parallel
@@ -198,7 +198,7 @@ def _restore(store: Store, run: Run, reason: str) -> None:
     """
     try:
         output = run.open_output(store)
-        turns.recover(output, run.id, _published_names(run))
+        commit_locking.recover(output, run.id, _published_names(run))
         is_replaced = output.is_replaced_by(run.id)
     except (DynamoError, OSError) as error:
         if is_full(error):

@@ -21,7 +21,7 @@ from mapreduce.engine.shuffle.lines.text import LineGroups, LinePairs, Lines, wh
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import MEMORY_BYTES, LineForm, Piece
-from mapreduce.engine.shuffle.runs import written
+from mapreduce.engine.shuffle.spill_files import written
 from mapreduce.errors import ScratchFailed
 
 RUN_BYTES = 8 << 20

@@ -11,7 +11,7 @@ from mapreduce.engine.shuffle.lines.sort import can_sort, merged
 from mapreduce.engine.shuffle.lines.text import whole_lines
 from mapreduce.engine.shuffle.piece_reader import Fetched, decode_block
 from mapreduce.engine.shuffle.pieces import LineForm, Piece
-from mapreduce.engine.shuffle.runs import written
+from mapreduce.engine.shuffle.spill_files import written
 
 
 def mergeable_form(pieces: Iterable[Piece]) -> LineForm | None:

@@ -27,7 +27,7 @@ from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.ordering import call_for
 from mapreduce.engine.shuffle.pairs.core import MAX_HELD_BYTES
 from mapreduce.engine.shuffle.pairs.object_groups import ListedGroup
-from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
+from mapreduce.engine.shuffle.spill_files import Runs, block_bytes_for
 
 _DECODED_BYTES = 32 << 10
 """The number of bytes decoded at a time, chosen so that the objects fit into the CPU cache."""

@@ -22,7 +22,7 @@ from mapreduce.engine.shuffle.ordering import call_for, group_rank
 from mapreduce.engine.shuffle.pairs.object_groups import ObjectGroups
 from mapreduce.engine.shuffle.pairs.sorted_values import SortedValues
 from mapreduce.engine.shuffle.pieces import Group
-from mapreduce.engine.shuffle.runs import Runs
+from mapreduce.engine.shuffle.spill_files import Runs
 
 if TYPE_CHECKING:
     from mapreduce.engine.shuffle.pairs.byte_groups import ByteGroups

@@ -25,8 +25,8 @@ from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.ordering import Descending, Rank
 from mapreduce.engine.shuffle.pairs.originals import Originals
 from mapreduce.engine.shuffle.pairs.tied_keys import Groups, group_tied, group_unsorted
-from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
 from mapreduce.engine.shuffle.sizes import LIST_BYTES, OBJECT_FACTOR, POINTER_BYTES, sampled_size
+from mapreduce.engine.shuffle.spill_files import Runs, block_bytes_for
 from mapreduce.errors import BadPair, ScratchFailed
 from mapreduce.values.portable_hash import (
     MIXED,

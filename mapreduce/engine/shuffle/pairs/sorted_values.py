@@ -11,8 +11,8 @@ from mapreduce.engine.shuffle.blocks import Block, decoded, encoded, encoded_ent
 from mapreduce.engine.shuffle.contract import GroupingOptions
 from mapreduce.engine.shuffle.dropped_values import raise_dropped
 from mapreduce.engine.shuffle.ordering import unsortable
-from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
 from mapreduce.engine.shuffle.sizes import OBJECT_FACTOR, POINTER_BYTES, sampled_size
+from mapreduce.engine.shuffle.spill_files import Runs, block_bytes_for
 from mapreduce.errors import ScratchFailed
 
 _MEMORY_SHARE = 4

@@ -15,7 +15,7 @@ from mapreduce.engine.shuffle.contract import GroupingOptions
 from mapreduce.engine.shuffle.dropped_values import guarded
 from mapreduce.engine.shuffle.ordering import Descending, Ordering, Rank
 from mapreduce.engine.shuffle.pairs.sorted_values import SortedValues
-from mapreduce.engine.shuffle.runs import FAN_IN
+from mapreduce.engine.shuffle.spill_files import FAN_IN
 from mapreduce.values.canonical import canonical
 from mapreduce.values.ties import ByLessThan
 

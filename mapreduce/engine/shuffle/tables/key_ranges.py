@@ -21,7 +21,7 @@ from mapreduce.engine.shuffle.contract import GroupingOptions
 from mapreduce.engine.shuffle.ordering import Descending, Ordering, Rank
 from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
 from mapreduce.engine.shuffle.pieces import Group
-from mapreduce.engine.shuffle.runs import Runs, block_bytes_for
+from mapreduce.engine.shuffle.spill_files import Runs, block_bytes_for
 
 HELD_SHARE = 2
 """Pairs are held up to 1/2 of the memory limit, as they are copied once to become one table."""

@@ -22,7 +22,7 @@ class Vault(Protocol):
 
 
 class Errands(Protocol):
-    """The interface to `mapreduce.cluster.master.errands`, which runs auxiliary tasks."""
+    """The interface to `mapreduce.cluster.master.auxiliary_tasks`, which runs auxiliary tasks."""
 
     def new_name(self, run: str) -> str: ...
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from dynamo.errors import DynamoError, QuorumFailed, Unreachable
-from dynamo.net.client.windows import FIRST_KEYS, MAX_KEYS, WindowSender
+from dynamo.net.client.flow_control import FIRST_KEYS, MAX_KEYS, WindowSender
 from dynamo.protocol.messages import PutReply
 
 TIMEOUT_S = 10.0

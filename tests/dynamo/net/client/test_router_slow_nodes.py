@@ -6,7 +6,7 @@ import gevent
 import pytest
 
 from dynamo.errors import Overloaded, QuorumFailed, Unreachable
-from dynamo.net.client import calls, router, second_requests, write_window
+from dynamo.net.client import calls, hedged_requests, router, write_window
 from dynamo.net.client.batches import LARGE_BATCH, CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation
 from dynamo.net.client.node_choice import choose
@@ -120,7 +120,7 @@ def test_small_batches_go_to_the_favourite_and_large_ones_to_the_least_busy_owne
     put = Operation("put", KEY, Put(1, (Item(KEY, b""),), 1.0), timeout_s=9.0)
     for members, node in ((1, "n1"), (LARGE_BATCH - 1, "n1"), (LARGE_BATCH, "n3")):
         batch = CoalescedOperation(2, [put] * members)
-        assert choose(batch, nodes.refresh, second_requests.HedgedRequests(), {}, nodes.now) == node
+        assert choose(batch, nodes.refresh, hedged_requests.HedgedRequests(), {}, nodes.now) == node
 
 
 def test_combined_gets_time_out_with_the_quorum_error_of_their_request(nodes):
@@ -146,7 +146,7 @@ def test_a_slow_get_goes_to_a_second_owner_which_is_then_preferred_for_a_while(n
     assert got.result(0).nodes == ("n2", "n3")
     nodes.get()
     nodes.answer("n2", GetReply, (EMPTY,), ("n2", "n3"))
-    nodes.wait(second_requests.AVOID_S)
+    nodes.wait(hedged_requests.AVOID_S)
     nodes.get()
     assert nodes.asked == ["n1", "n1"]
 
@@ -159,7 +159,7 @@ def test_where_all_nodes_are_slow_second_requests_add_little(nodes):
         extra += len(nodes.sent) - 1
         nodes.answer("n1", GetReply, (EMPTY,), ("n1",))
         nodes.sent.clear()
-    assert 1 <= extra <= 1 + 200 * second_requests.SHARE
+    assert 1 <= extra <= 1 + 200 * hedged_requests.SHARE
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ import pytest
 
 from dynamo.errors import Unreachable
 from dynamo.net.client import Client
-from dynamo.net.server import witness as module
-from dynamo.net.server.witness import CONFIRM_S, QUIET_S, Witness
+from dynamo.net.server import client_liveness as module
+from dynamo.net.server.client_liveness import CONFIRM_S, QUIET_S, Witness
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
 from tests.integration.namespaces import Network, why_not

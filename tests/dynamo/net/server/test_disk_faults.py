@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from dynamo import files, people
+from dynamo import files, users
 from dynamo.config import load
 from dynamo.disk.contract import NODE_NAME, Write
 from dynamo.disk.engines import disk_class, engine_of
@@ -184,7 +184,7 @@ def test_keys_and_rules_change_while_all_disks_are_full(configure):
     config = configure(nodes=2, reserve_mb=8)
     up(config)
     with client(config) as store:
-        people.add(store, ANN)
+        users.add(store, ANN)
         write(store, "/lab/file", LARGE)
     down(config)
     config = without_room(config)
@@ -192,8 +192,8 @@ def test_keys_and_rules_change_while_all_disks_are_full(configure):
     with client(config) as store:
         with pytest.raises((ReadOnly, QuorumFailed)):
             store.put("key", b"value")
-        people.revoke(store, "ann")
-        assert [bool(person.revoked_at) for person in people.everyone(store)] == [True]
+        users.revoke(store, "ann")
+        assert [bool(person.revoked_at) for person in users.everyone(store)] == [True]
         folders.change(store, "/lab", lambda _: folders.Rule(owner="bo"))
         with pytest.raises((ReadOnly, QuorumFailed)):  # the marks must wait
             census.take(store)

@@ -11,7 +11,7 @@ import pytest
 import zerorpc
 from msgspec.structs import replace
 
-from dynamo import keyfiles, people
+from dynamo import keyfiles, users
 from dynamo.errors import Unreachable
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.transport.access import AccessControl, caller
@@ -127,8 +127,8 @@ def test_a_person_s_key_file_learns_the_servers_new_key(file: Path, tmp_path: Pa
     old, new = keyfiles.read(file), new_key("server", cluster="test")
     ann = new_key("ann", Role.USER, cluster="test", servers=old.servers)
     keyfiles.write(tmp_path / "ann.key", ann)
-    person = people.Person(name="ann", role=Role.USER, public=ann.public, added_at=1.0)
-    file.with_name("people.json").write_bytes(people.encode({ann.public: person}))
+    person = users.Person(name="ann", role=Role.USER, public=ann.public, added_at=1.0)
+    file.with_name("people.json").write_bytes(users.encode({ann.public: person}))
     with serving(file) as address, SocketContext(keyfiles.read(tmp_path / "ann.key")) as context:
         keyfiles.replace(file, replace(old, servers=(old.public, new.public)))
 

@@ -16,7 +16,7 @@ from mapreduce.cluster import messages
 from mapreduce.cluster.master.leadership import Leadership
 from mapreduce.cluster.master.server import CALL_LIMIT_BYTES
 from mapreduce.cluster.messages import FINISHED_BYTES, OUTCOME_BYTES, ReportReply
-from mapreduce.cluster.worker import fitness, joining
+from mapreduce.cluster.worker import health_check, joining
 from mapreduce.engine.processes import scratch
 from mapreduce.engine.processes.worker_limits import UNLIMITED
 from mapreduce.engine.scheduling.events import JobState
@@ -94,7 +94,7 @@ def test_a_worker_that_has_joined_makes_its_files_again(temporary, monkeypatch):
 
 
 def test_a_worker_whose_python_is_gone_says_so(monkeypatch, tmp_path):
-    own = fitness.Fitness(UNLIMITED)
+    own = health_check.Fitness(UNLIMITED)
     own.check()
     assert own.trouble == ""
     monkeypatch.setattr("sys.executable", str(tmp_path / "python"))
@@ -126,7 +126,7 @@ class Leading:
 def test_a_worker_that_can_run_nothing_steps_back_until_it_can(
     term, tmp_path, temporary, monkeypatch, capfd
 ):
-    monkeypatch.setattr(fitness, "AGAIN_S", 0.01)
+    monkeypatch.setattr(health_check, "AGAIN_S", 0.01)
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     requests = term.requests
     temporary.rmdir()

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from mapreduce.data.outputs import turns
+from mapreduce.data.outputs import commit_locking
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.errors import JobError
 from tests.mapreduce.data.outputs.places import place_of
@@ -26,7 +26,7 @@ from tests.support.waiting import DEADLINE_S
 
 def with_a_dead_replacement(kind, tmp_path):
     place = with_old_rows(place_of(kind, tmp_path))
-    with pytest.raises(SystemExit), turns.replacing(place.output, "dead", lambda: None):
+    with pytest.raises(SystemExit), commit_locking.replacing(place.output, "dead", lambda: None):
         place.output.mark()
         place.output.back_up("dead")
         place.output.mark("day=9/part-00000", b"new")
@@ -36,7 +36,7 @@ def with_a_dead_replacement(kind, tmp_path):
 
 def test_a_dead_replacement_is_undone(tmp_path):
     place = with_a_dead_replacement("folder", tmp_path)
-    turns.settle_dead(folder_for(place))
+    commit_locking.settle_dead(folder_for(place))
     assert rows_in(place) == OLD
 
 
@@ -48,8 +48,8 @@ def test_without_locks_it_is_left_alone_and_its_backup_is_named(kind, tmp_path, 
     place = with_a_dead_replacement(kind, tmp_path)
     monkeypatch.setattr(fcntl, "flock", unsupported)
     before = place.output.files()
-    turns.settle_dead(folder_for(place))
-    turns.recover(folder_for(place), "refused")
+    commit_locking.settle_dead(folder_for(place))
+    commit_locking.recover(folder_for(place), "refused")
     with pytest.raises(JobError, match="out/_backup-"):
         update(place, "run", LATER)
     assert place.output.files() == before

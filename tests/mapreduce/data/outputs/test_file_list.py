@@ -7,7 +7,7 @@ import pytest
 from dynamo import files
 from dynamo.errors import DynamoError
 from mapreduce.data.inputs.store import StoreSource
-from mapreduce.data.outputs import listed
+from mapreduce.data.outputs import file_list
 from tests.mapreduce.data.outputs.commits import SUMMARY, written
 from tests.mapreduce.data.outputs.places import StorePlace, place_of
 
@@ -18,7 +18,7 @@ NEW = {"a": b"new", "c/_d.png": b"new", "same": b"new"}
 def is_cut(place, number, method, *arguments):
     """Call a method of the output, whose writes fail from `number` on."""
     faults = place.faulty(number, forever=True)
-    place.output.file_list = listed.encoded(NEW)
+    place.output.file_list = file_list.encoded(NEW)
     try:
         getattr(place.output, method)(*arguments)
     except (OSError, DynamoError):
@@ -33,7 +33,7 @@ def is_cut(place, number, method, *arguments):
 def test_a_failure_of_any_write_loses_nothing(kind, then, tmp_path):
     for number in count():
         place = place_of(kind, tmp_path / str(number))
-        place.output.file_list = listed.encoded(OLD)
+        place.output.file_list = file_list.encoded(OLD)
         place.output.commit(written(place, OLD), SUMMARY)
         place.output.mark(".mine", b"mine")
         replace = "replace", "run", written(place, NEW), SUMMARY
@@ -52,7 +52,7 @@ def test_a_failure_of_any_write_loses_nothing(kind, then, tmp_path):
 
 
 def commit(place, run, contents):
-    place.output.file_list = listed.encoded(contents)
+    place.output.file_list = file_list.encoded(contents)
     place.output.replace(run, written(place, contents), SUMMARY)
 
 

@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 
 from dynamo.errors import DynamoError
-from mapreduce.data.outputs import turns, url
+from mapreduce.data.outputs import commit_locking, url
 from mapreduce.data.outputs.parts import is_main
 from mapreduce.errors import JobError
 from tests.mapreduce.data.outputs.places import FaultyTree, StorePlace, place_of
@@ -58,10 +58,10 @@ def test_an_update_is_complete_or_absent_wherever_its_process_dies(kind, replace
         if then == "repeat":
             commit(folder, parts, replaces)
         elif then == "recover":
-            turns.recover(folder, "run")
+            commit_locking.recover(folder, "run")
         else:
             update(place, "later", LATER)
-            turns.recover(folder, "run")  # too late to matter
+            commit_locking.recover(folder, "run")  # too late to matter
             expected = expected + LATER
         folder.abandon()
         assert rows_in(place) == expected

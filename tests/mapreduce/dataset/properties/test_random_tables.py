@@ -13,7 +13,7 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base import operations
 from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.shuffles import joins
-from mapreduce.engine.shuffle import runs
+from mapreduce.engine.shuffle import spill_files
 from mapreduce.engine.shuffle.tables import item_collector, key_ranges
 from tests.mapreduce.dataset.random_tables import INLINE, KEYS, NUMBERS, Drawing, outcome, with_copy
 from tests.support import lengths
@@ -58,8 +58,8 @@ def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
         *((key_ranges, name) for name in ("HELD_SHARE", "MERGE_SHARE", "PORTION_SHARE")),
     ]:
         patch.setattr(module, name, getattr(module, name) << 18)
-    patch.setattr(runs, "FAN_IN", 3)
-    patch.setattr(runs, "_MIN_BLOCK_BYTES", 1)
+    patch.setattr(spill_files, "FAN_IN", 3)
+    patch.setattr(spill_files, "_MIN_BLOCK_BYTES", 1)
 
 
 @pytest.mark.max_cases(quick=2, slow=30)

@@ -12,7 +12,6 @@ from mapreduce.data.formats.arrow.tables import TablePairs
 from mapreduce.engine import shuffle
 from mapreduce.engine.shuffle import blocks
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
-from mapreduce.engine.shuffle.gathering import group_by_map, reduce_or_group
 from mapreduce.engine.shuffle.lines.collector import LineCollector
 from mapreduce.engine.shuffle.lines.text import LinePairs
 from mapreduce.engine.shuffle.pairs.collector import Collector
@@ -20,6 +19,7 @@ from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import LineForm
 from mapreduce.engine.shuffle.progress import ReduceProgress
+from mapreduce.engine.shuffle.reduce_input import group_by_map, reduce_or_group
 from mapreduce.engine.shuffle.tables.collector import TableCollector
 from mapreduce.errors import PieceLost
 from mapreduce.values.portable_hash import partition_of

@@ -13,7 +13,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from mapreduce.api import Pair
-from mapreduce.engine.shuffle import grouped, runs
+from mapreduce.engine.shuffle import grouped, spill_files
 from mapreduce.engine.shuffle.ordering import Ordering
 from mapreduce.engine.shuffle.pairs.collector import Collector
 from mapreduce.engine.shuffle.partitioning import Partitioning
@@ -130,7 +130,7 @@ def test_every_choice_gives_what_a_sequential_evaluation_gives(
 def test_more_runs_than_are_merged_at_once_are_merged_in_passes(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, descending: bool, sort_values: bool
 ) -> None:
-    monkeypatch.setattr(runs, "FAN_IN", 3)
+    monkeypatch.setattr(spill_files, "FAN_IN", 3)
     ordering = Ordering(descending=descending, sort_values=sort_values)
     generator = random.Random(4)
     maps = [

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from mapreduce.engine import shuffle
-from mapreduce.engine.shuffle.gathering import group_by_map
 from mapreduce.engine.shuffle.lines.collector import LineCollector
 from mapreduce.engine.shuffle.progress import ReduceProgress
+from mapreduce.engine.shuffle.reduce_input import group_by_map
 from tests.mapreduce.engine.shuffle import line_shuffle, pair_shuffle
 
 RECORDS = 1000

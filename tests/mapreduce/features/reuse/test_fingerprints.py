@@ -11,7 +11,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Layout, Subjob, SubjobResult
 from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.features.outcomes import CodePrint, StepPrints
-from mapreduce.features.reuse import ingredients
+from mapreduce.features.reuse import fingerprints
 
 SPLIT = Split((Slice("/work/step-1/a", 0, 9),), name="a 0")
 
@@ -31,13 +31,13 @@ def fingerprint(
     spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=steps, **options)
     run = Run("job", spec, Scheduler(), "store", "/work")
     run.of_step(0).result = SubjobResult(versions={"a": content, "b": content})
-    recipes: dict[Subjob, ingredients.Recipe] = {}
+    recipes: dict[Subjob, fingerprints.Recipe] = {}
     for one in run.subjobs.values():
         code = StepPrints({0: CodePrint(never="" if one.step else never)})
-        recipes[one] = ingredients.recipe(run, one, code, {}, recipes)
+        recipes[one] = fingerprints.recipe(run, one, code, {}, recipes)
     layout = Layout([*[SPLIT] * before, split], ((),) * partitions, partitions)
     own = run.subjobs[subjob]
-    prints = ingredients.TaskPrints(run, own, layout, recipes[own], {}, b"")
+    prints = fingerprints.TaskPrints(run, own, layout, recipes[own], {}, b"")
     return prints.maps(recipes[own].code)[-1]
 
 

@@ -15,7 +15,7 @@ import pytest
 from mapreduce import JOB_INPUTS, Dataset, Input, Job, Mapper, Reducer, Step
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
-from mapreduce.features.reuse import ingredients
+from mapreduce.features.reuse import fingerprints
 from tests.mapreduce.features.reuse.compared_runs import NAMED, InOrder, Runs, Telling
 from tests.mapreduce.features.reuse.here import Here, read
 from tests.mapreduce.features.reuse.rows import CLASSES, NONE, Failed, Project, Ran
@@ -91,14 +91,14 @@ def test_a_new_output_format_leaves_the_maps(runs: Runs) -> None:
 
 def test_only_fields_that_exist_are_left_out_of_fingerprints() -> None:
     fields = {one.name for kind in (JobSpec, StepSpec) for one in msgspec.structs.fields(kind)}
-    assert fields >= ingredients.HARMLESS | ingredients.IN_CODE | ingredients.OF_SPLITS
+    assert fields >= fingerprints.HARMLESS | fingerprints.IN_CODE | fingerprints.OF_SPLITS
 
 
 @pytest.mark.parametrize("field", InputSpec.__struct_fields__)
 def test_each_field_of_an_input_is_in_the_fingerprint(field: str) -> None:
     given = InputSpec("sales")
     other = msgspec.structs.replace(given, **{field: "other"})
-    assert ingredients._of_input(given, None) != ingredients._of_input(other, None)
+    assert fingerprints._of_input(given, None) != fingerprints._of_input(other, None)
 
 
 @pytest.mark.max_cases(slow=1)

@@ -14,9 +14,9 @@ from mapreduce.engine.plan.specs import ReduceTask
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.errors import JobFailed
 from mapreduce.features.outcomes import FullResult, Outcome, Skipped
+from mapreduce.features.skipping.record_ranges import SomeRecords
 from mapreduce.features.skipping.search import search, skip_bad_records
 from mapreduce.features.skipping.selection import SelectedTask
-from mapreduce.features.skipping.some_records import SomeRecords
 
 ATTEMPT = AttemptId(TaskId("job.1", "map", 0), 3)
 TASK = ReduceTask(attempt=ATTEMPT)

@@ -19,13 +19,13 @@ from mapreduce.engine import shuffle
 from mapreduce.engine.shuffle import blocks as blocks_module
 from mapreduce.engine.shuffle import piece_reader
 from mapreduce.engine.shuffle.combining import Fold
-from mapreduce.engine.shuffle.gathering import group_by_map
 from mapreduce.engine.shuffle.ordering import PLAIN
 from mapreduce.engine.shuffle.pairs.collector import Collector
 from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Fetch, Group, Piece
+from mapreduce.engine.shuffle.reduce_input import group_by_map
 from mapreduce.errors import BadRecord, PieceLost
 from mapreduce.values.portable_hash import partition_of
 from tests.mapreduce.engine.shuffle.pair_shuffle import Blocks

@@ -26,7 +26,7 @@ from hypothesis import strategies as st
 
 from mapreduce.api import Count, Sum
 from mapreduce.engine import shuffle
-from mapreduce.engine.shuffle import codes, runs
+from mapreduce.engine.shuffle import codes, spill_files
 from mapreduce.engine.shuffle.blocks import Packed, unpacked
 from mapreduce.engine.shuffle.borders import RangePartitioner
 from mapreduce.engine.shuffle.combining import CombineAll, Fold
@@ -342,7 +342,7 @@ def test_another_key_may_come_in_the_middle_of_a_task(other, combine):
 
 @lengths.pairs(path=["bytes", "objects"], memory_bytes=[1, LARGE], sort_values=[False, True])
 def test_a_key_may_have_very_many_values(path, memory_bytes, sort_values, monkeypatch):
-    monkeypatch.setattr(runs, "FAN_IN", 2)
+    monkeypatch.setattr(spill_files, "FAN_IN", 2)
     values = [*[5] * 5000, *random.Random(1).sample(range(1 << 30), 25_000)]
     maps = [[("k", value) for value in values], [("k", 0), ("z", 1), ("a", 2)]]
     ordering = Ordering(sort_values=sort_values)

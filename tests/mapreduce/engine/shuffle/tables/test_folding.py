@@ -19,17 +19,17 @@ from mapreduce.api import COMBINERS, REDUCERS, Count, Listed, Max, Mean, Min, Pa
 from mapreduce.data.columnar import hashing
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.arrow.tables import TablePairs
-from mapreduce.engine.shuffle import grouped, runs
+from mapreduce.engine.shuffle import grouped, spill_files
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.combining import Fold
 from mapreduce.engine.shuffle.contract import GroupingOptions
-from mapreduce.engine.shuffle.gathering import reduce_or_group
 from mapreduce.engine.shuffle.pairs.collector import Collector
 from mapreduce.engine.shuffle.partial_aggregation import aggregate_of
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.engine.shuffle.progress import ReduceProgress
+from mapreduce.engine.shuffle.reduce_input import reduce_or_group
 from mapreduce.engine.shuffle.tables import reducing as reducing_tables
 from mapreduce.engine.shuffle.tables.collector import TableCollector
 from mapreduce.engine.shuffle.tables.key_ranges import key_ranges
@@ -129,7 +129,7 @@ def small_parts() -> Iterator[None]:
     """Let sorted tables become Python objects in parts of two rows, and spill blocks of one."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(reducing_tables, "ROWS", 2)
-        patch.setattr(runs, "_MIN_BLOCK_BYTES", 1)
+        patch.setattr(spill_files, "_MIN_BLOCK_BYTES", 1)
         yield
 
 

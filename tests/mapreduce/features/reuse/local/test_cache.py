@@ -13,7 +13,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from mapreduce import Job
-from mapreduce.features.reuse.ingredients import digest
+from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.local.cache_folder import CacheFolder, Limits
 from tests.mapreduce.features.reuse.here import Here
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, NONE, Failed, Project

@@ -16,7 +16,7 @@ from dynamo.config import load
 from dynamo.errors import RequestError
 from dynamo.net.server import relocation
 from dynamo.system import atomic
-from mapreduce.cluster.allocation.meeting import make_private
+from mapreduce.cluster.allocation.rendezvous import make_private
 
 
 class Kept:

@@ -8,7 +8,7 @@ was deleted before one of them was created, or before an enclosing folder was de
 Existing files change only if `replace` is true. Restored files then overwrite the files at their
 paths. In a job's output, the parts of other runs are also deleted, because `_SUCCESS` promises that
 all parts come from one run. A commit gives all its files the same time, which identifies the run.
-A table that jobs have updated contains parts of many runs, and is handled by `table_states`.
+A table that jobs have updated contains parts of many runs, and is handled by `undelete_tables`.
 """
 
 import math
@@ -17,12 +17,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import NamedTuple
 
-from dynamo.cli.store.table_states import Tables
+from dynamo.cli.store.undelete_tables import Tables
 from dynamo.files import paths
 from dynamo.files.catalog import trash
 from dynamo.files.manifest import Manifest
 from mapreduce.data.locations import SUCCESS
-from mapreduce.data.outputs.listed import FILES
+from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.outputs.parts import made_by_commit, tag_in
 
 Kept = tuple[str, trash.Deleted]

@@ -8,7 +8,7 @@ from dynamo.backup import format, outputs
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, Segment
 from dynamo.backup.inspection import Damage, Inspector, saved_extents, sections_in
-from dynamo.backup.pipeline import Pipeline, Progress
+from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.errors import DynamoError
 
 DELETE_BATCH = 64
