@@ -1,6 +1,6 @@
 """`make bench`: every benchmark in order; `python -m benchmarks NAME...` runs those named.
 
-Each is a module of this package with a function `main()` that prints its own table.
+A benchmark is a module in one of `PACKAGES`, with a function `main()` that prints its table.
 """
 
 import importlib
@@ -8,6 +8,17 @@ import os
 import signal
 import sys
 import time
+from importlib.util import find_spec
+
+PACKAGES = (
+    "benchmarks.store",
+    "benchmarks.files",
+    "benchmarks.faults",
+    "benchmarks.tables",
+    "benchmarks.cluster_jobs",
+    "benchmarks.local_jobs",
+    "benchmarks",  # last, because `store` and `files` are also the names of its subpackages
+)
 
 BENCHMARKS = {
     "store": "puts and gets a second and latency, beside a bare zerorpc echo and etcd",
@@ -66,6 +77,12 @@ BENCHMARKS = {
 }
 
 
+def module_name(benchmark: str) -> str:
+    """Return the full name of a benchmark's module."""
+    candidates = (f"{package}.{benchmark}" for package in PACKAGES)
+    return next(filter(find_spec, candidates))
+
+
 def main(names: list[str]) -> int:
     unknown = [name for name in names if name not in BENCHMARKS]
     if unknown:
@@ -80,7 +97,7 @@ def main(names: list[str]) -> int:
     for name in names or BENCHMARKS:
         print(f"\n== {name}: {BENCHMARKS[name]}\n", flush=True)
         began = time.monotonic()
-        importlib.import_module(f"benchmarks.{name}").main()
+        importlib.import_module(module_name(name)).main()
         print(f"\n({time.monotonic() - began:.0f} s)", flush=True)
     return 0
 

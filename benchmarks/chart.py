@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from html import escape
 from typing import NamedTuple
 
-from benchmarks.measured import ROOT
+from benchmarks.support.measured import ROOT
 
 README = ROOT / "README.md"
 CHART = ROOT / "docs/_pictures/speed.svg"

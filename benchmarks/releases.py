@@ -5,7 +5,8 @@
 PYTHON is the interpreter of an environment with the other release. The two take turns, and each
 turn has a fresh cluster: three nodes with keys and fsync, three masters, a worker with two slots.
 The sort's CPU time is that of the servers, the tasks and the client, until its pieces are
-deleted. The sorted outputs are compared. The row `deletion` is that of `benchmarks.pieces`.
+deleted. The sorted outputs are compared. The row `deletion` is that of
+`benchmarks.cluster_jobs.pieces`.
 """
 
 import argparse
@@ -22,9 +23,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from timeit import timeit
 
-from benchmarks import cache, pieces, store, tables, tasks, tiny, warm
-from benchmarks.cluster import Running, cluster
+from benchmarks.baselines import warm
+from benchmarks.cluster_jobs import pieces, tasks, tiny
+from benchmarks.data import tables
 from benchmarks.programs import our_jobs
+from benchmarks.store import store
+from benchmarks.support import cache
+from benchmarks.support.cluster import Running, cluster
 from dynamo import files
 from mapreduce.runners.cluster.client import Cluster
 

@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.questions` for Dask's DataFrame: QUESTION OUTPUT FOLDER."""
+"""The questions of `benchmarks.tables.questions` for Dask's DataFrame: QUESTION OUTPUT FOLDER."""
 
 import sys
 from datetime import date

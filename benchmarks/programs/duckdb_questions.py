@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.questions` for DuckDB: QUESTION OUTPUT FOLDER."""
+"""The questions of `benchmarks.tables.questions` for DuckDB: QUESTION OUTPUT FOLDER."""
 
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The bulk work of `benchmarks.serving`. It runs in the folder of the cluster.
+"""The bulk work of `benchmarks.store.serving`. It runs in the folder of the cluster.
 
 python -m benchmarks.programs.neighbours NAME SCALE
 """

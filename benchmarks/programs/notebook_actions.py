@@ -1,5 +1,6 @@
 """Runs one kind of action again and again, and prints the CPU seconds of the first and of
-each later one. It uses only public names, so older versions run it too. See `benchmarks.processes`.
+each later one. It uses only public names, so older versions run it too. See
+`benchmarks.local_jobs.processes`.
 """
 
 import contextlib

@@ -6,9 +6,9 @@
 import sys
 import time
 
-from benchmarks.contest import SINCE_READY
 from benchmarks.programs.our_jobs import JOBS
 from benchmarks.programs.with_pyspark import MASTER, warm_up
+from benchmarks.support.contest import SINCE_READY
 from mapreduce.runners.spark.context import DEFAULTS, opened
 
 

@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.questions` as datasets: QUESTION OUTPUT FOLDER."""
+"""The questions of `benchmarks.tables.questions` as datasets: QUESTION OUTPUT FOLDER."""
 
 import sys
 from datetime import date, datetime

@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.questions` for Polars: QUESTION OUTPUT FOLDER."""
+"""The questions of `benchmarks.tables.questions` for Polars: QUESTION OUTPUT FOLDER."""
 
 import functools
 import os

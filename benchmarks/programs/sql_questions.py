@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.questions` in SQL, for DuckDB and Polars."""
+"""The questions of `benchmarks.tables.questions` in SQL, for DuckDB and Polars."""
 
 from itertools import pairwise
 from pathlib import Path

@@ -1,12 +1,12 @@
 """Dask's distributed scheduler on this machine, warm: tiny jobs and empty tasks. See
-`benchmarks.warm`."""
+`benchmarks.baselines.warm`."""
 
 import sys
 
 from dask import bag
 from distributed import Client
 
-from benchmarks.warm import LINES, NUMBERS, PROCESSES, say_seconds
+from benchmarks.baselines.warm import LINES, NUMBERS, PROCESSES, say_seconds
 
 
 def nothing(number: int) -> None:

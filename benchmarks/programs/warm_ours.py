@@ -1,9 +1,9 @@
-"""Trivial actions with one of our runners. See `benchmarks.actions`."""
+"""Trivial actions with one of our runners. See `benchmarks.local_jobs.actions`."""
 
 import json
 import sys
 
-from benchmarks.warm import NUMBERS, PROCESSES, WARM, timed
+from benchmarks.baselines.warm import NUMBERS, PROCESSES, WARM, timed
 from mapreduce import Dataset
 
 

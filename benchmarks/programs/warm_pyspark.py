@@ -1,10 +1,13 @@
-"""PySpark on this machine, local[2], warm: tiny jobs and empty tasks. See `benchmarks.warm`."""
+"""PySpark on this machine, local[2], warm: tiny jobs and empty tasks.
+
+See `benchmarks.baselines.warm`.
+"""
 
 import sys
 from operator import add
 
+from benchmarks.baselines.warm import LINES, say_seconds
 from benchmarks.programs.with_pyspark import session
-from benchmarks.warm import LINES, say_seconds
 
 
 def main(*arguments: str) -> None:

@@ -1,4 +1,4 @@
-"""Ray on this machine, warm: tiny jobs and empty tasks. See `benchmarks.warm`."""
+"""Ray on this machine, warm: tiny jobs and empty tasks. See `benchmarks.baselines.warm`."""
 
 import logging
 import sys
@@ -6,7 +6,7 @@ from collections import Counter
 
 import ray
 
-from benchmarks.warm import LINES, PROCESSES, say_seconds
+from benchmarks.baselines.warm import LINES, PROCESSES, say_seconds
 
 
 @ray.remote

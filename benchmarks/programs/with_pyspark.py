@@ -12,7 +12,7 @@ from pyspark import RDD, SparkContext
 from pyspark.sql import DataFrame, SparkSession
 from pyspark.sql import functions as f
 
-from benchmarks.contest import SINCE_READY
+from benchmarks.support.contest import SINCE_READY
 
 MASTER = "local[2]"
 PARTITIONS = 4

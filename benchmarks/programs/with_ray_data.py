@@ -16,8 +16,8 @@ import pyarrow.compute
 import ray
 from ray.data.context import ShuffleStrategy
 
-from benchmarks.contest import PROCESSES, SINCE_READY
 from benchmarks.programs import everyday_functions as user
+from benchmarks.support.contest import PROCESSES, SINCE_READY
 
 
 def _write_lines(output: Path, rows: ray.data.Dataset, line) -> None:

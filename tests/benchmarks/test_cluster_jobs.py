@@ -4,32 +4,25 @@ import sys
 
 import pytest
 
-from benchmarks import (
-    cache,
+from benchmarks import releases
+from benchmarks.baselines import warm
+from benchmarks.cluster_jobs import (
     dashboard,
-    deaths,
-    filled,
     jobs,
     large_plan,
-    lost_pieces,
     many_jobs,
-    many_keys,
     pieces,
     real_sorts,
-    releases,
-    request_cost,
     scans,
-    serving,
-    store,
-    straggler,
-    tables,
     tasks,
     tiny,
-    warm,
-    zipf,
 )
-from benchmarks.cluster import cluster
-from benchmarks.contest import Contestant, any_order, in_order
+from benchmarks.data import filled, tables, zipf
+from benchmarks.faults import deaths, lost_pieces, straggler
+from benchmarks.store import many_keys, request_cost, serving, store
+from benchmarks.support import cache
+from benchmarks.support.cluster import cluster
+from benchmarks.support.contest import Contestant, any_order, in_order
 from mapreduce import Cluster
 from tests.dynamo.disk.engines import ENGINES, engine_named
 

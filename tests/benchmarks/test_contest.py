@@ -5,9 +5,9 @@ from subprocess import PIPE, Popen
 
 import pytest
 
-from benchmarks import contest
-from benchmarks.contest import Aim, Contestant, any_order, hold, in_order, pipeline, ratio
-from benchmarks.measured import Measure, family, measure, peak_bytes
+from benchmarks.support import contest
+from benchmarks.support.contest import Aim, Contestant, any_order, hold, in_order, pipeline, ratio
+from benchmarks.support.measured import Measure, family, measure, peak_bytes
 
 SORT = Contestant("sort", pipeline('sort "$2" > "$1/part-0"'))
 REVERSED = Contestant("reversed", pipeline('sort -r "$2" > "$1/part-0"'))

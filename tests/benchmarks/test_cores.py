@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from benchmarks import cores
+from benchmarks.cluster_jobs import cores
 
 
 @pytest.mark.long

@@ -2,9 +2,9 @@
 
 import pytest
 
-from benchmarks import everyday
-from benchmarks.contest import one_round
+from benchmarks.local_jobs import everyday
 from benchmarks.programs import our_everyday
+from benchmarks.support.contest import one_round
 
 
 @pytest.mark.max_cases(slow=1)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks import promises
+from benchmarks.faults import promises
 
 
 @pytest.mark.long

@@ -6,7 +6,7 @@ from xml.etree import ElementTree
 import pytest
 
 from benchmarks import chart
-from benchmarks.measured import ROOT
+from benchmarks.support.measured import ROOT
 
 SUMMARY = ROOT / "benchmarks/README.md"
 TOPICS = sorted(set(SUMMARY.parent.glob("*.md")) - {SUMMARY})

@@ -4,8 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from benchmarks import questions, questions_data
+from benchmarks.data import questions_data
 from benchmarks.programs import dask_questions, duckdb_questions, our_questions, polars_questions
+from benchmarks.tables import questions
 from mapreduce import Cluster
 from mapreduce.data.formats.parquet.reading import ReadParquet
 from mapreduce.data.formats.parquet.writing import ParquetEncoder

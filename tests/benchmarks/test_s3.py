@@ -2,7 +2,7 @@
 
 import pytest
 
-from benchmarks import objects, s3
+from benchmarks.files import objects, s3
 
 pytestmark = pytest.mark.long
 

@@ -3,7 +3,7 @@
 import pytest
 
 from benchmarks import sizing
-from benchmarks.measured import ROOT
+from benchmarks.support.measured import ROOT
 
 
 def test_the_manual_has_the_table_of_the_model(capsys):

@@ -4,7 +4,8 @@ from decimal import Decimal
 
 import pytest
 
-from benchmarks import questions_data, tpch
+from benchmarks.data import questions_data
+from benchmarks.tables import tpch
 from mapreduce import Cluster
 from mapreduce.dataset.plan import filtered_joins, sizes
 

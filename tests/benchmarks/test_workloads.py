@@ -2,8 +2,7 @@
 
 import pytest
 
-from benchmarks import tables, zipf
-from benchmarks.contest import any_order, in_order
+from benchmarks.data import tables, zipf
 from benchmarks.programs import (
     handwritten_index,
     handwritten_join,
@@ -12,6 +11,7 @@ from benchmarks.programs import (
     our_jobs,
     our_pipelines,
 )
+from benchmarks.support.contest import any_order, in_order
 
 BY_HAND = {
     "words": handwritten_words,

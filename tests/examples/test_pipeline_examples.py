@@ -11,8 +11,8 @@ import duckdb
 import pyarrow.parquet
 import pytest
 
-from benchmarks import examples as benchmark
-from benchmarks.contest import any_order, python
+from benchmarks.local_jobs import examples as benchmark
+from benchmarks.support.contest import any_order, python
 from examples import clean_corpus, near_duplicates, shop_trends
 from mapreduce import Dataset
 from tests.examples.running import EXAMPLES, run

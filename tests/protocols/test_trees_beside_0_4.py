@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from benchmarks import many_keys
+from benchmarks.store import many_keys
 from dynamo import __version__
 from dynamo.cli.options import open_store
 from dynamo.config import load

@@ -1,4 +1,4 @@
-"""Large clusters agree and share partitions evenly. `benchmarks/scale.py` measures the cost."""
+"""Large clusters agree and share partitions evenly. The benchmark `scale` measures the cost."""
 
 from collections import Counter
 from functools import partial

@@ -4,7 +4,8 @@ from contextlib import closing
 
 import pytest
 
-from benchmarks import filled, serving
+from benchmarks.data import filled
+from benchmarks.store import serving
 from dynamo import __version__
 from dynamo.disk.contract import COPIES, key_of_copy
 from dynamo.disk.engines import default_engine, disk_class

@@ -145,7 +145,7 @@ def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, spl
 
 @pytest.mark.long
 def test_one_of_100_files_that_is_added_changed_or_removed_changes_a_tenth_at_most(tmp_path):
-    """In bytes, with files like those of benchmarks/reuse.py."""
+    """In bytes, with files like those of benchmarks/local_jobs/reuse.py."""
     folder, dice = tmp_path / "in", random.Random(0)
     sizes = {f"{number:03}.txt": dice.randrange(960_000, 980_000) for number in range(100)}
     before = set(planned(folder, sizes))

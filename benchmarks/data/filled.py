@@ -1,0 +1,124 @@
+"""Stores with millions of keys, for which puts would take an hour.
+
+`fill` writes one database directly, as a node leaves it after a `multi_put` of all keys, a
+compaction and a stop. It belongs to no node yet, so each of three nodes can start on a `copy`.
+"""
+
+import contextlib
+import os
+import shutil
+import tempfile
+import time
+from array import array
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from itertools import groupby
+from operator import itemgetter
+from pathlib import Path
+
+from benchmarks.support.cluster import Running
+from dynamo.disk import record
+from dynamo.disk.contract import INDEXED, Disk, Write, copy_key, index_key
+from dynamo.disk.engines import default_engine, disk_class, engine_of
+from dynamo.net.client import Client
+from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.trees import digest_of
+from dynamo.values import versions
+from dynamo.values.hashtree import HashTree, segment_of
+from dynamo.values.ring import position
+from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
+from mapreduce.cluster.launch.loopback import write_config
+
+PARTITIONS = 64
+"""The default of cluster.ini."""
+VALUE = b"x" * 100
+BATCH = 10_000
+
+
+def key_of(number: int) -> str:
+    return f"user:{number:011}"
+
+
+def fill(parent: Path, keys: int, engine: str = "") -> Path:
+    """The folder of a database with `VALUE` under so many keys. It is made in `parent`, unless an
+    earlier call has left it there. Never open it: take a `copy`."""
+    engine = engine or default_engine()
+    folder = parent / f"{engine}-{keys}"
+    if not folder.exists():
+        unfinished = folder.with_suffix(".unfinished")
+        shutil.rmtree(unfinished, ignore_errors=True)
+        with contextlib.closing(disk_class(engine)(unfinished, fsync=False)) as disk:
+            write(disk, keys, key_of, lambda number: VALUE)
+        unfinished.rename(folder)
+    return folder
+
+
+def write(
+    disk: Disk, count: int, key_of: Callable[[int], str], value_of: Callable[[int], bytes]
+) -> None:
+    """Fill an empty database with a key and a small value for each number below `count`.
+
+    The keys are written in the order of the disk, so that the engine has little to merge.
+    """
+    now = time.time()
+
+    @lru_cache
+    def record_of(value: bytes) -> bytes:
+        return record.of_siblings(versions.update(versions.EMPTY, None, "", value, now))
+
+    @lru_cache
+    def digest_for(value: bytes) -> bytes:
+        return digest_of(versions.update(versions.EMPTY, None, "", value, now))
+
+    partitions = [array("L") for _ in range(PARTITIONS)]
+    for number in range(count):
+        partitions[position(key_of(number)) * PARTITIONS >> 64].append(number)
+    _put(disk, [Write(INDEXED, str(now).encode())])
+    for partition, numbers in enumerate(partitions):
+        _put(disk, [Write(copy_key(partition, key_of(n)), record_of(value_of(n))) for n in numbers])
+    trees = {partition: HashTree() for partition in range(PARTITIONS)}
+    for partition, tree in trees.items():
+        digests = {key_of(n): digest_for(value_of(n)) for n in partitions[partition]}
+        placed = [(segment_of(key), key) for key in digests]
+        placed.sort(key=itemgetter(0))
+        _put(disk, [Write(index_key(partition, s, key), digests[key]) for s, key in placed])
+        for segment, group in groupby(placed, key=itemgetter(0)):
+            tree.toggle(segment, [(key.encode(), digests[key]) for _, key in group])
+    disk.commit(saved_trees.writes(trees), sync=False)
+
+
+def _put(disk: Disk, writes: list[Write]) -> None:
+    for first in range(0, len(writes), BATCH):
+        disk.commit(writes[first : first + BATCH], sync=False)
+
+
+def copy(filled: Path, target: Path) -> None:
+    """Copy a database within its file system. Sorted files never change, so they are linked."""
+    target.mkdir(parents=True)
+    for path in filled.iterdir():
+        if path.suffix in (".ldb", ".sst"):
+            os.link(path, target / path.name)
+        elif path.is_file():
+            shutil.copy(path, target)
+
+
+@contextlib.contextmanager
+def cluster(
+    filled: Path, *, masters: int = 0, workers: int = 0, settings: str = ""
+) -> Iterator[Running]:
+    """Start three nodes on copies of `filled`, like `benchmarks.support.cluster.cluster`."""
+    with tempfile.TemporaryDirectory(dir=filled.parent) as name:
+        settings = f"engine = {engine_of(filled)}\npartitions = {PARTITIONS}\n{settings}"
+        config = write_config(
+            Path(name), nodes=3, masters=masters, workers=workers, settings=settings
+        )
+        for node in config.nodes:
+            copy(filled, node.data)
+        servers = ClusterProcesses(config)
+        try:
+            servers.up(say=lambda line: None)
+            with Client(config.node_addresses.values(), timeout_s=60.0) as client:
+                client.get(key_of(0))
+                yield Running(Path(name), config, servers, client)
+        finally:
+            servers.down(say=lambda line: None)

@@ -1,0 +1,1 @@
+"""Benchmarks of failures and recovery. The results are in faults.md."""

@@ -1,0 +1,1 @@
+"""Benchmarks of jobs and pipelines on one machine. The results are in local-jobs.md."""

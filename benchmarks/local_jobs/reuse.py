@@ -1,0 +1,108 @@
+"""What reuse costs and saves, in a job of two steps over 100 files whose maps dominate; and how the
+time before the first task grows with the number of files.
+
+The aims: a first run with reuse takes at most 1.05 of one without, a run after one new file at most
+0.1, and planning grows linearly up to 100,000 files.
+"""
+
+import itertools
+import os
+import random
+import statistics
+import sys
+import tempfile
+from pathlib import Path
+from unittest import mock
+
+from benchmarks.support.measured import measure
+
+FILES, LINES = 100, 14_000
+"""Each file has about 1 MB."""
+ROUNDS = 1
+PLANNED_FILES = 1_000, 10_000, 100_000
+JOB = """
+import hashlib
+import mapreduce
+
+class Words(mapreduce.Mapper):
+    def map(self, key, line):
+        hashlib.pbkdf2_hmac("sha256", line.encode(), b"", 100)  # stands for parsing, or a model
+        return [(word, 1) for word in line.split()]
+
+class ByCount(mapreduce.Mapper):
+    def map(self, word, count):
+        yield count, 1
+
+job = mapreduce.Job("words", steps=[
+    mapreduce.Step(mapper=Words, reducer="sum", reducers=2),
+    mapreduce.Step(mapper=ByCount, reducer="sum"),
+])
+"""
+
+
+class Runs:
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._numbers = itertools.count()
+        (folder / "words.py").write_text(JOB)
+
+    def new_cache(self) -> None:
+        os.environ["XDG_CACHE_HOME"] = str(self._folder / f"cache-{next(self._numbers)}")
+
+    def seconds(self, inputs: Path, *flags: str) -> float:
+        """Of the whole command."""
+        output = self._folder / f"out-{next(self._numbers)}"
+        arguments = "run", self._folder / "words.py", inputs, "-o", output, *flags
+        return measure([sys.executable, "-m", "mapreduce", *map(str, arguments)]).seconds
+
+
+def write_book(path: Path) -> None:
+    words = random.Random(path.name).choices(range(5000), k=12 * LINES)
+    lines = (" ".join(f"w{word}" for word in words[at::LINES]) for at in range(LINES))
+    path.write_text("\n".join(lines))
+
+
+def saved(runs: Runs, books: Path) -> None:
+    books.mkdir()
+    for number in range(FILES):
+        write_book(books / f"{number:03}.txt")
+    print("| splits | without reuse | first run with it | nothing changed | one new file |")
+    print("|---|---|---|---|---|")
+    for splits, flags in (("one for each file", ["--task-per-file"]), ("the default", [])):
+        rounds = []
+        for number in range(ROUNDS):
+            runs.new_cache()
+            times = [runs.seconds(books, *flags)]
+            times += [runs.seconds(books, *flags, "--reuse") for _ in range(2)]
+            write_book(new := books / f"{30 * number:03}-new.txt")
+            rounds.append([*times, runs.seconds(books, *flags, "--reuse")])
+            new.unlink()
+        plain, *others = map(statistics.median, zip(*rounds))
+        cells = " | ".join(f"{one:.2f} s ({one / plain:.3f})" for one in others)
+        print(f"| {splits} | {plain:.2f} s | {cells} |", flush=True)
+
+
+def planning(runs: Runs, folder: Path) -> None:
+    """A dry run lists the files, plans a task for each, and looks all tasks up."""
+    folder.mkdir()
+    runs.new_cache()
+    print("\n| files and map tasks | dry run | for each further file |\n|---|---|---|")
+    before = 0, 0.0
+    for count in (1, *PLANNED_FILES):
+        for number in range(before[0], count):
+            (folder / f"{number}.txt").write_text("to be\n")
+        seconds = runs.seconds(folder, "--task-per-file", "--dry-run")
+        each = f"{(seconds - before[1]) / (count - before[0]) * 1e6:.0f} µs" if before[0] else ""
+        print(f"| {count:,} | {seconds:.2f} s | {each} |", flush=True)
+        before = count, seconds
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory(prefix="bench-reuse-") as name, mock.patch.dict(os.environ):
+        runs = Runs(Path(name))
+        saved(runs, Path(name, "books"))
+        planning(runs, Path(name, "many"))
+
+
+if __name__ == "__main__":
+    main()

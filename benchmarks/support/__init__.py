@@ -1,0 +1,1 @@
+"""Shared code that starts clusters, measures programs and caches their inputs."""

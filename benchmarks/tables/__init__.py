@@ -1,0 +1,1 @@
+"""Benchmarks of queries on tables. The results are in tables.md."""

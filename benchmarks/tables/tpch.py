@@ -1,0 +1,119 @@
+"""The 22 queries of TPC-H on Parquet with decimals: `Dataset` beside DuckDB, in one program.
+
+`python -m benchmarks.tables.tpch --help` has the options.
+"""
+
+import argparse
+import math
+import os
+import statistics
+import sys
+import time
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import duckdb
+
+from benchmarks.data import questions_data
+from benchmarks.programs import our_tpch
+from benchmarks.programs.sql_questions import TPCH
+from benchmarks.support import cache
+from benchmarks.support.contest import read_once
+from benchmarks.support.measured import ROOT, measure
+
+Answer = list[tuple[Any, ...]]
+
+
+def our_answer(number: int, folder: Path | str, **options: Any) -> Answer:
+    rows = getattr(our_tpch, f"tpch{number}")(our_tpch.Tables(folder, **options))
+    return [tuple(row.values()) for row in rows.collect(**options)]
+
+
+def duckdb_answer(number: int, folder: Path) -> Answer:
+    with duckdb.connect(config={"threads": 2}) as database:
+        for table in folder.iterdir():
+            database.execute(f"CREATE VIEW {table.name} AS FROM '{table}/*.parquet'")
+        rows = database.sql(TPCH[number]).fetchall()
+    return [] if rows == [(None,)] else rows  # a `Dataset` has no row for the sum of nothing
+
+
+def agree(ours: Answer, theirs: Answer) -> bool:
+    """Decimals and the order of rows are exact. DuckDB's means and quotients are floats."""
+    return len(ours) == len(theirs) and all(
+        math.isclose(one, other, rel_tol=1e-12) if isinstance(other, float) else one == other
+        for rows in zip(ours, theirs)
+        for one, other in zip(*rows, strict=True)
+    )
+
+
+def main(
+    numbers: Sequence[int] = tuple(TPCH), scale: float = 1.0, cpu: Sequence[Path] | None = None
+) -> None:
+    def write(path: Path) -> None:
+        questions_data.write_tpch(path, scale, for_pandas=False)
+
+    folder = cache.made(f"tpch-decimals-{scale}", write)
+    read_once(list(folder.iterdir()))
+    if cpu is None:
+        _compare_queries(numbers, folder)
+    else:
+        _compare_cpu_times(numbers, folder, cpu)
+
+
+def _compare_cpu_times(numbers: Sequence[int], folder: Path, checkouts: Sequence[Path]) -> None:
+    """Run the queries in a separate program for us, for DuckDB and for each other checkout."""
+    our_call = "our_answer(number, folder, processes=2)"
+    programs = {
+        "ours": (ROOT, sys.executable, our_call),
+        "DuckDB": (ROOT, sys.executable, "duckdb_answer(number, folder)"),
+        **{path.name: (path, ".venv/bin/python", our_call) for path in checkouts},
+    }
+    print("| | seconds | CPU seconds | our CPU time ÷ this | largest process, MiB |")
+    print("|---|---:|---:|---:|---:|")
+    results = {}
+    for name, (checkout, python, call) in programs.items():
+        code = (
+            "from pathlib import Path; from benchmarks.tables import tpch\n"
+            f"folder = Path({str(folder)!r})\n"
+            f"for number in {list(numbers)}: tpch.{call}"
+        )
+        result = results[name] = measure(["env", "-C", str(checkout), python, "-c", code])
+        ratio = results["ours"].cpu_s / result.cpu_s
+        times = f"{result.seconds:.1f} | {result.cpu_s:.1f} | {ratio:.2f}"
+        print(f"| {name} | {times} | {result.peak_bytes >> 20} |", flush=True)
+
+
+def _compare_queries(numbers: Sequence[int], folder: Path) -> None:
+    print("| query | ours, s | DuckDB, s | ratio |\n|---|---:|---:|---:|")
+    times = []
+    for number in numbers:
+        began = time.perf_counter()
+        ours = our_answer(number, folder, processes=2)
+        middle = time.perf_counter()
+        theirs = duckdb_answer(number, folder)
+        times.append((middle - began, time.perf_counter() - middle))
+        if not agree(ours, theirs):
+            raise SystemExit(f"the answers to query {number} differ")
+        _print_row(number, *times[-1])
+    _print_row("all", *map(sum, zip(*times)))
+    print(f"\nmedian ratio: {statistics.median(ours / theirs for ours, theirs in times):.1f}")
+
+
+def _print_row(name: object, ours_s: float, theirs_s: float) -> None:
+    print(f"| {name} | {ours_s:.1f} | {theirs_s:.2f} | {ours_s / theirs_s:.0f} |", flush=True)
+
+
+if __name__ == "__main__":
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as in `benchmarks.__main__`
+    parser = argparse.ArgumentParser(prog="python -m benchmarks.tables.tpch", description=__doc__)
+    parser.add_argument("--only", dest="numbers", nargs="+", type=int, choices=TPCH, default=TPCH)
+    parser.add_argument("--scale", type=float, default=1.0, help="1 has six million line items")
+    parser.add_argument(
+        "--cpu",
+        nargs="*",
+        type=Path,
+        metavar="CHECKOUT",
+        help="compare CPU time and memory instead, also with other checkouts that have a .venv",
+    )
+    main(**vars(parser.parse_args()))
