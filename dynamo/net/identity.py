@@ -4,6 +4,10 @@ Each call's header names the cluster that it is meant for (`dynamo.net.transport
 servers of other clusters refuse it. This guards against mistakes, such as an address that
 another cluster has taken over. It is not authentication. Key files provide that, but they
 can't tell a cluster from its copy, which has the same keys.
+
+Every server sends the cluster's name. Calls from servers to nodes also carry the id, unless the
+caller is a node with an empty data folder. A store client adopts the name and id of the first
+node that answers it, and from then on works only with nodes of that cluster.
 """
 
 import re

@@ -3,6 +3,12 @@
 Each try is one request and one Paxos round. If the coordinator picked the ballot, a delayed
 request could still take effect after its retry was answered. With the client's rising ballots,
 each try blocks the earlier ones, so its answer also decides their outcome.
+
+A retry looks for its call among the key's last 64 successful calls. If all of those calls are
+newer than the first try, that try may have succeeded and been forgotten, so the outcome is unknown.
+With a slow clock, even a fresh try would look that old. So a node sets `is_unwritten` in its reply
+if a try has failed before its value was proposed. The flag is never set for a request that was
+sent twice, because another node may have proposed the value.
 """
 
 from collections.abc import Callable

@@ -20,6 +20,41 @@ PAGE = (ROOT / "docs/operating/hosts.md").read_text("utf-8")
 PORTS = ("7400", "7401", "7402", "7410", "7411", "2222")
 END = "end of command"
 
+HOST_SECTION = """
+[host {host}]
+ssh = 127.0.0.1
+ssh_options = -p 2222 -i user_key -o UserKnownHostsFile=known_hosts \
+-o StrictHostKeyChecking=accept-new
+folder = {folder}
+python = /srv/mapreduce/.venv/bin/python
+"""
+HOST_FOLDERS = {"127.0.0.2": "/tmp/first", "127.0.0.3": "/tmp/second"}
+
+OVER_SSH = """
+```console
+$ ssh-keygen -q -t ed25519 -N '' -f host_key
+$ ssh-keygen -q -t ed25519 -N '' -f user_key
+$ /usr/sbin/sshd -f /dev/null -p 2222 -h $PWD/host_key -o ListenAddress=127.0.0.1 \
+-o StrictModes=no -o AuthorizedKeysFile=$PWD/user_key.pub -o PidFile=$PWD/sshd.pid
+$ mapreduce up --ssh | sort
+127.0.0.2: cluster.ini copied
+...
+all servers answer
+$ seq 1 1000 | dynamo put - /numbers
+...
+$ mapreduce examples wordcount > wc.py
+$ mapreduce submit wc.py /numbers -o /out --reducers 1
+...
+$ dynamo ls /out
+/out/_SUCCESS
+/out/part-00000
+$ mapreduce down --ssh
+...
+$ kill $(cat sshd.pid)
+```
+"""
+"""Commands that run the page's cluster through a local ssh server, after the page's commands."""
+
 pytestmark = pytest.mark.systems
 
 
@@ -88,7 +123,12 @@ class Shell:
 @pytest.mark.long
 @pytest.mark.skipif(SSHD is None or not shutil.which("ssh"), reason="needs ssh and sshd")
 def test_the_page_is_true(tmp_path: Path) -> None:
-    page = translated(PAGE, tmp_path)
+    hosts = "".join(
+        HOST_SECTION.format(host=host, folder=folder) for host, folder in HOST_FOLDERS.items()
+    )
+    page = PAGE.replace("# cluster.ini\n", f"# cluster.ini\n{hosts}")
+    assert hosts in page
+    page = translated(page + OVER_SSH, tmp_path)
     checker = doctest.OutputChecker()
     flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
     shell = Shell(tmp_path)
