@@ -1,5 +1,4 @@
-"""docs/guides/running-jobs.md and docs/reference/python-api.md are true, on a real cluster; and
-what commands say of mistakes and of Ctrl-C."""
+"""The pages on running jobs are true on a real cluster, and commands handle mistakes and Ctrl-C."""
 
 import contextlib
 import inspect
@@ -26,7 +25,7 @@ from tests.cli.pages import blocks, commands, prints
 from tests.support.paths import ROOT
 from tests.support.waiting import DEADLINE_S, wait_until
 
-PAGES = ("guides/running-jobs.md", "reference/python-api.md")
+PAGES = ("guides/running-jobs.md", "guides/failed-jobs.md", "reference/python-api.md")
 PAGE = "\n".join((ROOT / "docs" / name).read_text("utf-8") for name in PAGES)
 PAGE += "\n" + inspect.getdoc(LocalCluster)
 COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
@@ -65,8 +64,11 @@ def test_the_pages_are_true(folder: Path, config: ClusterConfig, mapreduce: Call
         else:
             for (program, *arguments), expected in commands(text):
                 result = CliRunner().invoke(COMMANDS[program], arguments)
-                may_fail = "first" in arguments and arguments[0] in ("run_job", "replay")
-                assert result.exit_code == 0 or may_fail, result.output
+                if arguments[0] in ("submit", "replay", "run") and "careless" in arguments[1]:
+                    assert result.exit_code == 1, result.output
+                    assert "IndexError" in result.output + repr(result.exception)
+                else:
+                    assert result.exit_code == 0, result.output
                 if expected:
                     prints(result, expected)
     assert [record["name"] for record in listed(mapreduce)] == ["plain"]
