@@ -1,5 +1,8 @@
-"""What `compare_and_set` must do in every `Store`. A test module subclasses `RegisterBattery` and
-provides the fixture `store`, which may hold other keys."""
+"""Contract tests for `compare_and_set` that every `Store` must pass.
+
+A test module subclasses `RegisterBattery` and provides the fixture `store`, which may contain other
+keys.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
@@ -16,7 +19,7 @@ class RegisterBattery:
     def key(self):
         return f"register-{uuid4().hex}"
 
-    def test_a_key_is_created_replaced_and_deleted_by_its_version(self, store, key):
+    def test_compare_and_set_creates_replaces_and_deletes_a_key(self, store, key):
         assert store.get_current(key) == Current((), None)
         first = store.compare_and_set(key, None, b"one")
         assert store.get_current(key) == Current((b"one",), first)
@@ -34,7 +37,7 @@ class RegisterBattery:
                 store.compare_and_set(key, version, b"other")
         assert store.get_current(key) == Current((b"same",), second)
 
-    def test_plain_writes_before_and_after_are_seen(self, store, key):
+    def test_compare_and_set_sees_plain_puts_and_deletes(self, store, key):
         store.put(key, b"plain")
         version = store.compare_and_set(key, store.get_current(key).version, b"set")
         store.delete(key)
@@ -42,7 +45,7 @@ class RegisterBattery:
             store.compare_and_set(key, version, b"late")
         assert store.get_current(key).value is None
 
-    def test_an_expired_lock_is_free_and_lost_to_its_holder(self, store, key):
+    def test_expired_lock_can_be_acquired_but_not_renewed(self, store, key):
         held = store.compare_and_set(key, None, b"ann", ttl_s=0.05)
         wait_until(lambda: store.get_current(key).version is None, "its end")
         with pytest.raises(Conflict, match="or has expired"):
@@ -51,12 +54,12 @@ class RegisterBattery:
         assert store.get_current(key).value == b"bob"
 
     @pytest.mark.parametrize("version", ["", "green", b"0123456789abcdef", {}])
-    def test_a_value_is_not_taken_for_a_version(self, store, key, version):
+    def test_compare_and_set_rejects_a_malformed_version(self, store, key, version):
         with pytest.raises(RequestError, match="a version is None, or a result of"):
             store.compare_and_set(key, version, b"value")
 
     @pytest.mark.slow
-    def test_sixteen_contenders_all_count(self, store, key):
+    def test_concurrent_compare_and_set_loses_no_increment(self, store, key):
         def increment(_):
             while True:
                 seen = store.get_current(key)

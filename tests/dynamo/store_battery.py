@@ -1,7 +1,7 @@
-"""What every `Store` must do; one battery for the twin in memory and the client of a cluster.
+"""Contract tests that every `Store` must pass, whether in memory or on a cluster.
 
 A test module subclasses `StoreBattery` and provides the fixture `store`. The store may be shared
-and hold other keys already: each test writes below a prefix of its own.
+and already contain other keys, so each test writes under its own prefix.
 """
 
 import threading
@@ -21,20 +21,20 @@ from tests.dynamo.register_battery import RegisterBattery
 from tests.support.waiting import wait_until
 
 
-def store_width(store: Store, key: str) -> int:
-    """As many as hold the key: then every one of them has seen a put."""
+def replica_count(store: Store, key: str) -> int:
+    """Return the number of the key's replicas."""
     return len(store.locate(key))
 
 
 class StoreBattery(RegisterBattery):
     @pytest.fixture
     def at(self) -> str:
-        """A prefix that no other test uses."""
+        """Return a key prefix that no other test uses."""
         return f"battery-{uuid4().hex}/"
 
-    # One key ---------------------------------------------------------------------------------
+    # Single-key operations -------------------------------------------------------------------
 
-    def test_what_is_put_is_read_back(self, store: Store, at: str) -> None:
+    def test_get_returns_the_value_that_was_put(self, store: Store, at: str) -> None:
         written = store.put(at + "colour", b"green")
         reading = store.get(at + "colour")
         assert reading.value == b"green"
@@ -43,7 +43,7 @@ class StoreBattery(RegisterBattery):
         assert written.nodes
         assert reading.nodes
 
-    def test_a_key_that_is_not_there_reads_as_nothing(self, store: Store, at: str) -> None:
+    def test_missing_key_has_no_values_and_an_empty_context(self, store: Store, at: str) -> None:
         reading = store.get(at + "nothing")
         assert reading.value is None
         assert reading.values == ()
@@ -52,19 +52,21 @@ class StoreBattery(RegisterBattery):
     @pytest.mark.parametrize(
         "value", [b"", b"\x00\xff\n", bytes(range(256)) * 5000], ids=["empty", "bytes", "large"]
     )
-    def test_a_value_is_any_bytes(self, store: Store, at: str, value: bytes) -> None:
+    def test_arbitrary_bytes_are_accepted_as_a_value(
+        self, store: Store, at: str, value: bytes
+    ) -> None:
         store.put(at + "key", value)
         assert store.get(at + "key").value == value
 
     @pytest.mark.parametrize(
         "name", ["a b", "ключ", "😀", "{}", "a{b}c", "//", "new\nline", "\x00"]
     )
-    def test_a_key_is_any_text(self, store: Store, at: str, name: str) -> None:
+    def test_arbitrary_string_is_accepted_as_a_key(self, store: Store, at: str, name: str) -> None:
         store.put(at + name, b"1")
         assert store.get(at + name).value == b"1"
         assert list(store.list(at)) == [at + name]
 
-    def test_subclasses_work_like_their_base_types(self, store: Store, at: str) -> None:
+    def test_numpy_scalars_are_accepted_as_arguments(self, store: Store, at: str) -> None:
         key = numpy.str_(at + "key")
         options = {"n": numpy.int64(3), "timeout_s": numpy.float64(100)}
         store.put(key, numpy.bytes_(b"1\0"), ttl_s=numpy.float64(3600), durable=1, **options)
@@ -90,12 +92,12 @@ class StoreBattery(RegisterBattery):
         with pytest.raises(RequestError, match="can't be written as UTF-8"):
             store.list(at, after="\ud800")
 
-    def test_a_later_put_replaces_an_earlier_one(self, store: Store, at: str) -> None:
+    def test_later_put_replaces_the_earlier_value(self, store: Store, at: str) -> None:
         for number in range(5):
             store.put(at + "key", b"%d" % number)
         assert store.get(at + "key").values == (b"4",)
 
-    def test_without_fsync_it_reads_the_same(self, store: Store, at: str) -> None:
+    def test_non_durable_put_and_delete_are_visible(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", durable=False)
         assert store.get(at + "key").value == b"1"
         store.delete(at + "key", durable=False)
@@ -103,14 +105,16 @@ class StoreBattery(RegisterBattery):
 
     # Contexts and siblings -------------------------------------------------------------------
 
-    def test_a_put_with_a_context_replaces_what_was_seen(self, store: Store, at: str) -> None:
+    def test_put_with_a_context_replaces_the_value_that_was_read(
+        self, store: Store, at: str
+    ) -> None:
         store.put(at + "key", b"1")
         seen = store.get(at + "key")
         store.put(at + "key", b"2", context=seen.context)
         assert store.get(at + "key").values == (b"2",)
         assert store.get(at + "key").context != seen.context
 
-    def test_two_writers_that_saw_the_same_leave_siblings(self, store: Store, at: str) -> None:
+    def test_two_puts_with_the_same_context_create_siblings(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1")
         seen = store.get(at + "key")
         store.put(at + "key", b"2", context=seen.context)
@@ -120,12 +124,12 @@ class StoreBattery(RegisterBattery):
         store.put(at + "key", b"4", context=both.context)
         assert store.get(at + "key").values == (b"4",)
 
-    def test_writers_that_saw_nothing_leave_siblings(self, store: Store, at: str) -> None:
+    def test_puts_with_an_empty_context_create_siblings(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", context=NOTHING_SEEN)
         store.put(at + "key", b"2", context=NOTHING_SEEN)
         assert sorted(store.get(at + "key").values) == [b"1", b"2"]
 
-    def test_equal_siblings_are_one_value(self, store: Store, at: str) -> None:
+    def test_equal_siblings_are_returned_as_one_value(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", context=NOTHING_SEEN)
         store.put(at + "key", b"1", context=NOTHING_SEEN)
         assert store.get(at + "key").values == (b"1",)
@@ -133,7 +137,7 @@ class StoreBattery(RegisterBattery):
     # Time to live ----------------------------------------------------------------------------
 
     @pytest.mark.parametrize("ephemeral", [False, True])
-    def test_a_value_is_gone_after_its_time(self, store: Store, at: str, ephemeral: bool) -> None:
+    def test_value_expires_after_its_ttl(self, store: Store, at: str, ephemeral: bool) -> None:
         store.put(at + "stays", b"1", ttl_s=3600.0, ephemeral=ephemeral)
         store.put(at + "goes", b"1", ttl_s=0.2, ephemeral=ephemeral)
         store.multi_put({at + "goes too": b"1"}, ttl_s=0.2, ephemeral=ephemeral)
@@ -148,7 +152,7 @@ class StoreBattery(RegisterBattery):
         store.put(at + "key", b"2")
         assert store.get(at + "key").values == (b"2",)
 
-    def test_an_ephemeral_key_is_put_and_deleted_like_any(self, store: Store, at: str) -> None:
+    def test_ephemeral_key_can_be_overwritten_and_deleted(self, store: Store, at: str) -> None:
         for value in (b"1", b"2"):
             store.put(at + "key", value, ttl_s=60.0, ephemeral=True)
             assert store.get(at + "key").values == (value,)
@@ -158,8 +162,10 @@ class StoreBattery(RegisterBattery):
         store.put(at + "key", b"3", ttl_s=60.0, ephemeral=True)
         assert store.get(at + "key").values == (b"3",)
 
-    def test_an_ephemeral_put_onto_what_is_to_last_is_refused(self, store: Store, at: str) -> None:
-        store.put(at + "key", b"1", w=store_width(store, at + "key"))
+    def test_ephemeral_put_over_a_non_ephemeral_value_is_refused(
+        self, store: Store, at: str
+    ) -> None:
+        store.put(at + "key", b"1", w=replica_count(store, at + "key"))
         with pytest.raises(RequestError, match="ephemeral put"):
             store.put(at + "key", b"2", ttl_s=60.0, ephemeral=True)
         items = {f"{at}key": b"2", f"{at}other": b"2"}
@@ -178,7 +184,7 @@ class StoreBattery(RegisterBattery):
             ({"if_absent": True, "if_context": NOTHING_SEEN}, "give only one of"),
         ],
     )
-    def test_options_that_make_no_sense_are_refused(
+    def test_invalid_put_options_are_refused(
         self, store: Store, at: str, options: dict[str, Any], text: str
     ) -> None:
         with pytest.raises(RequestError, match=text):
@@ -187,7 +193,7 @@ class StoreBattery(RegisterBattery):
 
     # Conditions and resolvers ----------------------------------------------------------------
 
-    def test_if_absent_puts_once(self, store: Store, at: str) -> None:
+    def test_put_if_absent_conflicts_while_the_key_exists(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", if_absent=True)
         with pytest.raises(Conflict) as refused:
             store.put(at + "key", b"2", if_absent=True)
@@ -198,7 +204,7 @@ class StoreBattery(RegisterBattery):
         store.put(at + "key", b"3", if_absent=True)
         assert store.get(at + "key").values == (b"3",)
 
-    def test_if_context_puts_unless_somebody_was_faster(self, store: Store, at: str) -> None:
+    def test_put_if_context_conflicts_after_another_write(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", if_context=NOTHING_SEEN)
         seen = store.get(at + "key")
         store.put(at + "key", b"2", if_context=seen.context)
@@ -206,7 +212,7 @@ class StoreBattery(RegisterBattery):
             store.put(at + "key", b"3", if_context=seen.context)
         assert store.get(at + "key").values == (b"2",)
 
-    def test_update_loses_no_change(self, store: Store, at: str) -> None:
+    def test_concurrent_updates_lose_no_change(self, store: Store, at: str) -> None:
         def add() -> None:
             for _ in range(5):
                 update(
@@ -220,7 +226,7 @@ class StoreBattery(RegisterBattery):
             thread.join()
         assert store.get(at + "key").values == (b"15",)
 
-    def test_siblings_are_resolved_as_asked(self, store: Store, at: str) -> None:
+    def test_get_applies_the_requested_resolver_to_siblings(self, store: Store, at: str) -> None:
         for value in (b"milk", b"eggs"):
             store.put(at + "key", value, context=NOTHING_SEEN)
         both = store.get(at + "key")
@@ -235,13 +241,13 @@ class StoreBattery(RegisterBattery):
 
     # Deletes ---------------------------------------------------------------------------------
 
-    def test_a_deleted_key_reads_as_nothing_and_is_not_listed(self, store: Store, at: str) -> None:
+    def test_deleted_key_has_no_values_and_is_not_listed(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1")
         assert store.delete(at + "key").nodes
         assert store.get(at + "key").values == ()
         assert list(store.list(at)) == []
 
-    def test_deleting_what_is_not_there_is_no_error(self, store: Store, at: str) -> None:
+    def test_deleting_a_missing_key_succeeds(self, store: Store, at: str) -> None:
         store.delete(at + "nothing")
         store.delete(at + "nothing", context=store.get(at + "nothing").context)
         assert store.get(at + "nothing").values == ()
@@ -253,16 +259,16 @@ class StoreBattery(RegisterBattery):
         assert store.get(at + "key").values == (b"2",)
         assert list(store.list(at)) == [at + "key"]
 
-    def test_a_delete_leaves_what_its_context_has_not_seen(self, store: Store, at: str) -> None:
+    def test_delete_with_a_stale_context_keeps_the_newer_value(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1")
         seen = store.get(at + "key")
         store.put(at + "key", b"2", context=seen.context)
         store.delete(at + "key", context=seen.context)
         assert store.get(at + "key").values == (b"2",)
 
-    # Many keys -------------------------------------------------------------------------------
+    # Multi-key operations --------------------------------------------------------------------
 
-    def test_many_keys_at_once(self, store: Store, at: str) -> None:
+    def test_multi_key_calls_write_read_and_delete_all_keys(self, store: Store, at: str) -> None:
         items = {f"{at}{number:04d}": b"%d" % number for number in range(300)}
         written = store.multi_put(items)
         assert written.keys() == items.keys()
@@ -274,12 +280,14 @@ class StoreBattery(RegisterBattery):
         assert store.multi_delete(items).keys() == items.keys()
         assert all(not reading.values for reading in store.multi_get(items).values())
 
-    def test_no_keys_at_once(self, store: Store) -> None:
+    def test_multi_key_calls_accept_empty_input(self, store: Store) -> None:
         assert store.multi_get([]) == {}
         assert store.multi_put({}) == {}
         assert store.multi_delete([]) == {}
 
-    def test_keys_may_come_from_a_generator_and_repeat(self, store: Store, at: str) -> None:
+    def test_multi_key_calls_accept_generators_and_duplicate_keys(
+        self, store: Store, at: str
+    ) -> None:
         store.put(at + "key", b"1")
         readings = store.multi_get(at + name for name in ("key", "other", "key"))
         assert {key: reading.value for key, reading in readings.items()} == {
@@ -289,7 +297,7 @@ class StoreBattery(RegisterBattery):
         store.multi_delete(at + name for name in ("key", "key"))
         assert store.get(at + "key").value is None
 
-    # Lists -----------------------------------------------------------------------------------
+    # Listing keys ----------------------------------------------------------------------------
 
     def test_keys_are_listed_by_prefix_in_order_of_code_points(self, store: Store, at: str) -> None:
         names = ["b", "a", "aa", "a/b", "ab", "ключ", "\uffff", "😀"]
@@ -298,13 +306,13 @@ class StoreBattery(RegisterBattery):
         assert list(store.list(at + "a")) == [at + name for name in ("a", "a/b", "aa", "ab")]
         assert list(store.list(at + "x")) == []
 
-    def test_a_list_can_go_on_behind_a_key(self, store: Store, at: str) -> None:
+    def test_listing_resumes_after_the_given_key(self, store: Store, at: str) -> None:
         store.multi_put({at + name: b"" for name in "abcd"})
         assert list(store.list(at, after=at + "b")) == [at + "c", at + "d"]
         assert list(store.list(at, after=at + "bb")) == [at + "c", at + "d"]
         assert list(store.list(at, after=at + "d")) == []
 
-    def test_a_list_takes_a_limit_and_a_delimiter(self, store: Store, at: str) -> None:
+    def test_listing_applies_limit_and_delimiter(self, store: Store, at: str) -> None:
         store.multi_put({at + name: b"" for name in ("a", "b|", "b|c", "b|d|e", "c|gone", "d")})
         store.delete(at + "c|gone")
 
@@ -317,16 +325,16 @@ class StoreBattery(RegisterBattery):
         with pytest.raises(RequestError, match="limit is a number of keys"):
             names(limit=-1)
 
-    def test_a_list_longer_than_a_page_is_whole(self, store: Store, at: str) -> None:
+    def test_listing_of_several_pages_is_complete(self, store: Store, at: str) -> None:
         keys = [f"{at}{number:05d}" for number in range(2500)]
         store.multi_put(dict.fromkeys(keys, b""), durable=False)
         store.multi_delete(keys[::7], durable=False)
         live = [key for place, key in enumerate(keys) if place % 7]
         assert list(store.list(at)) == live
 
-    # Places ----------------------------------------------------------------------------------
+    # Key placement ---------------------------------------------------------------------------
 
-    def test_a_key_lives_somewhere_and_keys_of_one_routing_part_together(
+    def test_keys_with_the_same_routing_part_share_their_replicas(
         self, store: Store, at: str
     ) -> None:
         places = store.locate(f"{{{at}}}:1")
@@ -335,10 +343,10 @@ class StoreBattery(RegisterBattery):
         written = store.put(f"{{{at}}}:1", b"1")
         assert set(written.nodes) <= set(places)
 
-    # What is refused -------------------------------------------------------------------------
+    # Invalid arguments -----------------------------------------------------------------------
 
     @pytest.mark.parametrize("key", ["", 5, None, b"bytes", "\ud800"])
-    def test_what_can_t_be_a_key_is_refused(self, store: Store, key: str) -> None:
+    def test_invalid_key_is_refused(self, store: Store, key: str) -> None:
         for call in (store.get, store.delete, store.locate, lambda k: store.put(k, b"")):
             with pytest.raises(RequestError, match="key"):
                 call(key)
@@ -350,7 +358,7 @@ class StoreBattery(RegisterBattery):
         with pytest.raises(TooLarge, match="key of 1,025 bytes is over the limit of 1,024"):
             store.put(longest + "k", b"1")
 
-    def test_the_limit_of_a_key_counts_its_bytes(self, store: Store) -> None:
+    def test_key_size_limit_is_measured_in_bytes(self, store: Store) -> None:
         with pytest.raises(TooLarge) as refused:
             store.get("ж" * 513)
         assert (refused.value.what, refused.value.size_bytes) == ("key", 1026)
@@ -362,14 +370,12 @@ class StoreBattery(RegisterBattery):
         assert store.get(at + "key").value == b"before"
 
     @pytest.mark.parametrize("value", ["text", None, 5, bytearray(b"1")])
-    def test_what_is_no_bytes_is_refused(self, store: Store, at: str, value: bytes) -> None:
+    def test_non_bytes_value_is_refused(self, store: Store, at: str, value: bytes) -> None:
         with pytest.raises(RequestError, match="a value is bytes, not"):
             store.put(at + "key", value)
         assert store.get(at + "key").values == ()
 
-    def test_one_bad_item_of_many_is_refused_before_any_is_written(
-        self, store: Store, at: str
-    ) -> None:
+    def test_batch_with_an_invalid_item_writes_nothing(self, store: Store, at: str) -> None:
         with pytest.raises(RequestError):
             store.multi_put({at + "good": b"1", at + "bad": "text"})  # type: ignore[dict-item]
         with pytest.raises(RequestError):
@@ -380,9 +386,9 @@ class StoreBattery(RegisterBattery):
             store.multi_delete([at + "good", ""])
         assert store.get(at + "good").values == (b"1",)
 
-    # Threads ---------------------------------------------------------------------------------
+    # Thread safety ---------------------------------------------------------------------------
 
-    def test_many_threads_may_write_at_once(self, store: Store, at: str) -> None:
+    def test_concurrent_threads_lose_no_writes(self, store: Store, at: str) -> None:
         def write(thread: int) -> None:
             for number in range(20):
                 store.put(f"{at}{thread}/{number}", b"%d" % number, context=NOTHING_SEEN)
@@ -396,16 +402,18 @@ class StoreBattery(RegisterBattery):
         assert len(list(store.list(at))) == 8 * 20 + 1
         assert len(store.get(at + "shared").values) == 8 * 20
 
-    # Compare-and-set and update, beside times to live and siblings ---------------------------
+    # Compare-and-set and update, combined with TTLs and siblings -----------------------------
 
-    def test_compare_and_set_replaces_all_siblings_that_last(self, store: Store, at: str) -> None:
+    def test_compare_and_set_replaces_a_value_whose_sibling_has_expired(
+        self, store: Store, at: str
+    ) -> None:
         store.put(at + "key", b"lasts", context=NOTHING_SEEN)
         store.put(at + "key", b"expires", context=NOTHING_SEEN, ttl_s=0.05)
         wait_until(lambda: store.get_current(at + "key").values == (b"lasts",), "an expiry")
         store.compare_and_set(at + "key", store.get_current(at + "key").version, b"one")
         assert store.get(at + "key").values == (b"one",)
 
-    def test_an_ephemeral_key_is_not_compared_and_set(self, store: Store, at: str) -> None:
+    def test_compare_and_set_refuses_an_ephemeral_key(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", ttl_s=1000, ephemeral=True)
         with pytest.raises(RequestError, match="not for ephemeral keys"):
             store.compare_and_set(at + "key", None, b"2")
@@ -423,13 +431,13 @@ class StoreBattery(RegisterBattery):
         update(store, at, lambda seen: seen.values[0], ttl_s=5000)
         assert expires_at() == pytest.approx(before + 4000, abs=100)
 
-    def test_an_update_tells_which_nodes_have_answered(self, store: Store, at: str) -> None:
+    def test_update_callback_sees_which_nodes_answered(self, store: Store, at: str) -> None:
         update(store, at, lambda seen: " ".join(seen.nodes).encode())
         nodes = store.get(at).values[0].decode().split()
         assert nodes and set(nodes) <= set(store.locate(at))
 
     @pytest.mark.slow
-    def test_updates_of_sixteen_threads_make_room(self, store: Store, at: str) -> None:
+    def test_contending_updates_succeed_within_twenty_attempts(self, store: Store, at: str) -> None:
         def increment(_: int) -> None:
             update(store, at, lambda seen: (seen.value or b"") + b"|", attempts=20)
 

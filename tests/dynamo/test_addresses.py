@@ -1,4 +1,4 @@
-"""Addresses that can't be any are refused where they are given, before anything is asked there."""
+"""Tests that invalid addresses are rejected before any connection is attempted."""
 
 import pytest
 
@@ -29,7 +29,7 @@ WRONG = {
 
 
 @pytest.mark.parametrize("text", WRONG)
-def test_what_is_no_address_is_refused_with_the_reason_and_an_example(text: str) -> None:
+def test_invalid_address_is_refused_with_a_reason_and_an_example(text: str) -> None:
     for take in (Client, Connection):
         for given in (text, [text], ["127.0.0.1:7401", text]):
             with pytest.raises(RequestError) as refused:
@@ -40,12 +40,12 @@ def test_what_is_no_address_is_refused_with_the_reason_and_an_example(text: str)
 
 
 @pytest.mark.parametrize("given", [[], [("127.0.0.1", 7401)], [7401]])
-def test_no_address_and_no_texts_are_refused(given: list[object]) -> None:
+def test_empty_address_list_and_non_string_addresses_are_refused(given: list[object]) -> None:
     with pytest.raises(RequestError, match="expected host:port"):
         Client(given)
 
 
-def test_one_address_may_be_given_as_it_is() -> None:
+def test_check_all_accepts_a_single_address_or_an_iterable() -> None:
     for good in (
         "127.0.0.1:7401",
         "localhost:1",
@@ -58,6 +58,6 @@ def test_one_address_may_be_given_as_it_is() -> None:
 
 
 @pytest.mark.parametrize("given", ["127.0.0.1:7401", ["127.0.0.1:7401"]])
-def test_a_cluster_is_told_by_its_file(given: object) -> None:
+def test_cluster_rejects_an_address_in_place_of_a_config_file(given: object) -> None:
     with pytest.raises(ConfigError, match=r"is not a cluster.ini: name the file that has"):
         Cluster(given)

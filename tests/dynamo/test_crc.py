@@ -1,4 +1,4 @@
-"""Earlier releases wrote their checksums with zlib."""
+"""Tests that `crc32` matches zlib, which earlier releases used for their checksums."""
 
 import zlib
 from random import Random
@@ -9,7 +9,7 @@ from dynamo.crc import crc32
 
 
 @pytest.mark.parametrize("size_bytes", [0, 1, 15, 16, 63, 64, 257, 5121, (1 << 20) + 3])
-def test_the_values_are_those_of_zlib_at_any_alignment_and_from_any_start(size_bytes):
+def test_crc32_matches_zlib_for_any_alignment_and_initial_value(size_bytes):
     data = Random(size_bytes).randbytes(size_bytes)
     assert crc32(data) == zlib.crc32(data)
     for offset in range(17):

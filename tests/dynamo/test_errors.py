@@ -1,4 +1,4 @@
-"""The messages of errors, and how errors pass between processes."""
+"""Tests for error messages and for pickling errors."""
 
 import pickle
 

@@ -1,4 +1,4 @@
-"""cluster.ini as people's editors save it, and as configparser would read it."""
+"""Tests that cluster.ini is parsed as by configparser, whichever editor saved the file."""
 
 import codecs
 import configparser
@@ -26,7 +26,7 @@ address = 127.0.0.1:7412
 ssh_options = -p 2222
     -i key
 """
-AS_SAVED = {
+EDITOR_VARIANTS = {
     "with a byte-order mark": codecs.BOM_UTF8 + PLAIN.encode(),
     "UTF-16 of Windows": codecs.BOM_UTF16_LE + PLAIN.encode("utf-16-le"),
     "UTF-16 of others": codecs.BOM_UTF16_BE + PLAIN.encode("utf-16-be"),
@@ -51,14 +51,16 @@ def saved(tmp_path: Path, data: bytes) -> Path:
     return tmp_path / "cluster.ini"
 
 
-@pytest.mark.parametrize("data", AS_SAVED.values(), ids=AS_SAVED.keys())
-def test_a_file_is_read_as_editors_save_it(tmp_path: Path, data: bytes) -> None:
+@pytest.mark.parametrize("data", EDITOR_VARIANTS.values(), ids=EDITOR_VARIANTS.keys())
+def test_encoding_and_formatting_do_not_change_the_parsed_config(
+    tmp_path: Path, data: bytes
+) -> None:
     expected = load(saved(tmp_path, PLAIN.encode()))
     assert expected.hosts[0].ssh_options == ("-p", "2222", "-i", "key")
     assert load(saved(tmp_path, data)) == expected
 
 
-NOT_READ = {
+UNREADABLE = {
     "an old code page": (PLAIN.encode("latin-1"), r":1: not valid UTF-8 \(byte 8\); save it"),
     "half a character": (codecs.BOM_UTF16_LE + b"[\0c", r":1: not valid UTF-16"),
     "UTF-16 without a mark": (b"[\0c\0]\0", r"it has zero bytes; save it as UTF-8"),
@@ -66,8 +68,8 @@ NOT_READ = {
 }
 
 
-@pytest.mark.parametrize(("data", "reason"), NOT_READ.values(), ids=NOT_READ.keys())
-def test_what_can_t_be_read_is_refused_with_the_way_out(
+@pytest.mark.parametrize(("data", "reason"), UNREADABLE.values(), ids=UNREADABLE.keys())
+def test_unreadable_config_is_refused_with_an_explanation(
     tmp_path: Path, data: bytes, reason: str
 ) -> None:
     with pytest.raises(ConfigError, match=reason):
@@ -86,9 +88,12 @@ lines = st.one_of(
 @pytest.mark.slow
 @settings(max_examples=3 * settings().max_examples)
 @given(st.lists(lines, max_size=8))
-def test_it_reads_what_configparser_reads(tmp_path_factory: pytest.TempPathFactory, text) -> None:
+def test_ini_parser_agrees_with_configparser(
+    tmp_path_factory: pytest.TempPathFactory, text
+) -> None:
     text = "\n".join(["[first]", *text])
-    assume(not re.search(r"^\s+\[.+\]", text, re.MULTILINE))  # here that is a section, too
+    # Unlike configparser, our parser always treats an indented header as a section.
+    assume(not re.search(r"^\s+\[.+\]", text, re.MULTILINE))
     parser = configparser.RawConfigParser(default_section="\n", inline_comment_prefixes=("#", ";"))
     path = tmp_path_factory.getbasetemp() / "any.ini"
     path.write_text(text)

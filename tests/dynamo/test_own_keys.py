@@ -1,4 +1,4 @@
-"""The forms of the cluster's own keys, against the functions that make such keys."""
+"""Tests that the patterns for the cluster's internal keys match the keys that it generates."""
 
 import pytest
 
@@ -16,7 +16,7 @@ SUBJOBS = (
 )
 
 
-def test_the_keys_of_jobs_and_files_are_own() -> None:
+def test_job_and_file_keys_are_recognized_as_internal() -> None:
     keys = [
         *(make(JOB) for make in (store_keys.spec, store_keys.status, store_keys.replaced)),
         store_keys.code(JOB, "0a1b2c3d"),
@@ -64,6 +64,6 @@ def test_the_keys_of_jobs_and_files_are_own() -> None:
         "cart:/a",
     ],
 )
-def test_a_key_that_only_begins_alike_is_an_applications(key: str) -> None:
+def test_application_key_with_an_internal_prefix_is_not_internal(key: str) -> None:
     assert not own_keys.is_own(key)
     assert not own_keys.is_transient(key)

@@ -1,4 +1,4 @@
-"""A size means the same in cluster.ini and in a job."""
+"""Tests for parsing sizes such as "4G" in cluster.ini and in jobs."""
 
 import pytest
 
@@ -21,11 +21,11 @@ from mapreduce import Step
         ("4000000000", 4 * 10**9),
     ],
 )
-def test_a_worker_and_a_step_read_memory_alike(text, size_bytes):
+def test_config_and_step_parse_memory_sizes_identically(text, size_bytes):
     assert keys.size(text) == Step(memory=text).memory == size_bytes
 
 
-def test_a_capacity_keeps_the_meaning_that_rings_have_stored():
+def test_node_capacity_units_stay_compatible_with_stored_rings():
     texts = ["500G", "500 GB", "2 TiB", "1M", "2", "0.5"]
     assert list(map(keys.capacity, texts)) == [5e11, 5e11, 2 << 40, 1e6, 2, 0.5]
     for text in ["0", "0 GB", "5000000", "0.5 MB", "1e3", "-1", ""]:
@@ -34,6 +34,6 @@ def test_a_capacity_keeps_the_meaning_that_rings_have_stored():
 
 
 @pytest.mark.parametrize("text", ["", "G", "-1G", "4X", "4 G B", "1,5G", "nan", "9" * 400])
-def test_other_texts_are_no_sizes(text):
+def test_malformed_size_is_rejected(text):
     with pytest.raises(ValueError, match="is not a size"):
         sizes.parse(text)

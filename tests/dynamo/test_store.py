@@ -1,4 +1,4 @@
-"""The store in memory does what every store must."""
+"""Tests for `MemoryStore`, including the contract that all stores share."""
 
 import itertools
 import warnings
@@ -19,7 +19,7 @@ class TestMemoryStore(StoreBattery):
 
 @pytest.mark.parametrize("call", ["get", "get_current"])
 @pytest.mark.parametrize("key", ["there", "missing"])
-def test_the_result_of_a_get_is_true_and_warns_once_of_that(call: str, key: str) -> None:
+def test_truth_testing_a_get_result_returns_true_and_warns_once(call: str, key: str) -> None:
     store = MemoryStore()
     store.put("there", b"")
     with warnings.catch_warnings(record=True, action="default") as shown:
@@ -30,7 +30,7 @@ def test_the_result_of_a_get_is_true_and_warns_once_of_that(call: str, key: str)
 
 
 @pytest.mark.parametrize("call", ["multi_get", "multi_get_versions", "multi_delete"])
-def test_one_string_stands_for_its_characters_and_warns_once(call: str) -> None:
+def test_string_passed_as_key_list_is_iterated_and_warns_once(call: str) -> None:
     with warnings.catch_warnings(record=True, action="default") as shown:
         results = [list(getattr(MemoryStore(), call)(key)) for key in ("42", "43")]
     [warning] = shown
@@ -45,7 +45,7 @@ def test_list_accepts_a_tuple_of_prefixes() -> None:
     assert list(store.list(("a", "c"))) == ["a1", "c1"]
 
 
-def test_two_writers_at_the_same_time_by_the_clock() -> None:
+def test_second_put_wins_when_timestamps_are_equal() -> None:
     store = MemoryStore(clock=lambda: 5.0)
     store.put("key", b"1")
     store.put("key", b"2")
@@ -72,7 +72,7 @@ def test_update_works_in_a_store_that_only_reads_and_writes() -> None:
     assert inner.get("hits").values == (b"||",)
 
 
-def test_compare_and_set_names_the_version_attribute() -> None:
+def test_passing_a_reading_as_version_suggests_its_version_attribute() -> None:
     store = MemoryStore()
     with pytest.raises(RequestError, match=r"get_current\(key\)\.version"):
         store.compare_and_set("a", store.get_current("a"), b"1")

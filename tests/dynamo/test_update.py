@@ -1,4 +1,4 @@
-"""`update` goes through the `get` and `put` of a program's own store."""
+"""Tests that `update` uses the `get` and `put` of a user's store subclass or wrapper."""
 
 import time
 
@@ -9,7 +9,7 @@ from dynamo.update import update
 
 
 class Tenant(MemoryStore):
-    """Changes keys and values."""
+    """A store that prefixes its keys and stores values in upper case."""
 
     def get(self, key):
         reading = super().get(f"ann/{key}")
@@ -19,8 +19,8 @@ class Tenant(MemoryStore):
         return super().put(f"ann/{key}", value.upper(), **options)
 
 
-class Narrow:
-    """Has no more than `update` needs."""
+class MinimalWrapper:
+    """A store wrapper with only the methods that `update` needs."""
 
     def __init__(self, inner, **options):
         self.inner, self.options = inner, options
@@ -32,7 +32,7 @@ class Narrow:
         return self.inner.put(key, value, if_context=if_context, **self.options)
 
 
-def longer(seen):
+def append_x(seen):
     assert seen.value in (None, b"x")
     return (seen.value or b"") + b"x"
 
@@ -42,36 +42,36 @@ def stored(store, key):
     return version
 
 
-@pytest.mark.parametrize("wrap", [lambda store: store, Narrow], ids=["subclass", "wrapper"])
+@pytest.mark.parametrize("wrap", [lambda store: store, MinimalWrapper], ids=["subclass", "wrapper"])
 @pytest.mark.parametrize("life", [{}, {"ttl_s": 5000}, {"ttl_s": 5000, "ephemeral": True}])
-def test_the_value_and_the_time_to_live_are_those_of_the_real_key(wrap, life):
+def test_update_keeps_the_ttl_in_a_store_that_rewrites_keys(wrap, life):
     store = Tenant()
     MemoryStore.put(store, "cart", b"x", ttl_s=1000)
     store.put("cart", b"x", **life)
     before = stored(store, "ann/cart")
-    update(wrap(store), "cart", longer)
+    update(wrap(store), "cart", append_x)
     after = stored(store, "ann/cart")
     assert (after.value, after.expires_at) == (b"XX", pytest.approx(before.expires_at, abs=100))
 
 
-def test_a_time_to_live_of_the_caller_or_the_wrapper_replaces_the_old_one():
+def test_update_with_an_explicit_ttl_replaces_the_old_ttl():
     store = Tenant()
-    update(store, "cart", longer, ttl_s=1000)
+    update(store, "cart", append_x, ttl_s=1000)
     first = stored(store, "ann/cart").expires_at
-    update(Narrow(store, ttl_s=5000), "cart", longer)
+    update(MinimalWrapper(store, ttl_s=5000), "cart", append_x)
     assert stored(store, "ann/cart").expires_at == pytest.approx(first + 4000, abs=100)
 
 
 @pytest.mark.parametrize("ephemeral", [False, True])
-def test_a_value_that_expires_during_the_update_does_not_become_eternal(ephemeral, monkeypatch):
+def test_value_that_expires_during_an_update_does_not_lose_its_ttl(ephemeral, monkeypatch):
     times = [time.time()]
     monkeypatch.setattr(time, "time", lambda: times[-1])
     store = Tenant(clock=time.time)
     store.put("cart", b"x", ttl_s=5, ephemeral=ephemeral)
-    update(store, "cart", lambda seen: times.append(times[-1] + 10) or longer(seen))
+    update(store, "cart", lambda seen: times.append(times[-1] + 10) or append_x(seen))
     times.append(times[-1] + 1)
     assert store.get("cart").value is None
-    update(store, "cart", longer)
+    update(store, "cart", append_x)
     times.append(times[-1] + 1000)
     assert store.get("cart").value == b"x"
 

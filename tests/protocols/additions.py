@@ -11,7 +11,7 @@ PROVEN = {
         "message DropEphemeralReply is new": _DROPS,
         "the list of buckets in Person.access_key is new": (
             "tests/dynamo/s3/test_beside_0_2.py"
-            "::test_the_old_release_never_widens_the_credentials_of_a_tool"
+            "::test_old_release_never_widens_bucket_scoped_credentials"
         ),
     },
     ("node", 14): {

@@ -1,4 +1,4 @@
-"""`dynamo://` without a cluster, and views of all files for comparisons."""
+"""An in-memory `dynamo://` file system, and helpers for comparing file contents."""
 
 from dynamo import files
 from dynamo.file_system import DynamoFileSystem
@@ -24,7 +24,7 @@ def local_contents(root):
 
 
 def collected(store):
-    """The store after the collector has dropped all deleted files."""
+    """Run the collector until all deleted files are dropped, and return the store."""
     collector = Collector(store, lease_s=3600, keep_deleted_s=0)
     collector.collect()
     collector.collect()
@@ -32,7 +32,7 @@ def collected(store):
 
 
 def unused_chunks(store):
-    """Chunks that neither a file nor a deleted one has."""
+    """Return the keys of chunks that no live or deleted file references."""
     kept = {key for _, one in trash.records_under(store) for key in one.manifest.chunk_keys}
     manifests = files.stat_many(store, store.list("/")).values()
     return set(store.list("file:")) - kept - {key for one in manifests for key in one.chunk_keys}

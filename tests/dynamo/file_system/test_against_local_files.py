@@ -1,5 +1,8 @@
-"""Random operations on `dynamo://` and on a local folder give the same files, or `dynamo://`
-refuses and changes nothing. The reference is `os`, `shutil` and `open`."""
+"""Compare random operations on `dynamo://` with the same operations on a local folder.
+
+Both must produce the same files, or `dynamo://` must refuse and change nothing. The reference is
+`os`, `shutil` and `open`.
+"""
 
 import array
 import os
@@ -18,7 +21,8 @@ from tests.dynamo.file_system.file_systems import contents, in_memory, local_con
 
 pytestmark = pytest.mark.slow
 
-# As patterns, "[a]" and "?" match "a". "a-b" sorts between "a" and "a/".
+# These names are edge cases: the globs "[a]" and "?" match "a", and "a-b" sorts between "a" and
+# "a/".
 NAMES = st.lists(st.sampled_from(["a", "b", "a-b", "[a]", "?"]), min_size=1, max_size=3)
 NEW = NAMES.map(lambda names: "/" + "/".join(names))
 EXISTING = st.runner().flatmap(lambda machine: st.sampled_from(machine.existing()))
@@ -37,7 +41,7 @@ def small_chunks(monkeypatch):
 
 
 def copy_local(source, target):
-    """As `cp -r`."""
+    """Copy a local file or folder as `cp -r` does."""
     if target.is_dir():
         target /= source.name
     if target == source:
@@ -45,13 +49,14 @@ def copy_local(source, target):
     if source.is_file():
         shutil.copyfile(source, target)
         return
-    with tempfile.TemporaryDirectory() as folder:  # the target may be inside the source
+    # Copy through a snapshot, because the target may be inside the source.
+    with tempfile.TemporaryDirectory() as folder:
         snapshot = shutil.copytree(source, f"{folder}/snapshot")
         shutil.copytree(snapshot, target, dirs_exist_ok=True, copy_function=shutil.copyfile)
 
 
 def move_local(source, target):
-    """As `mv`."""
+    """Move a local file or folder as `mv` does."""
     if target.is_dir() and target != source:
         target /= source.name
     source.rename(target)
@@ -76,17 +81,20 @@ class Comparison(RuleBasedStateMachine):
         return self.root / path[1:]
 
     def target(self, path):
-        """The store makes missing parents."""
+        """Return the local path after creating its parent folders, as the store would."""
         self.local(path).parent.mkdir(parents=True, exist_ok=True)
         return self.local(path)
 
     def text(self):
-        """No two files have the same, so that one can't stand in for another."""
+        """Return unique file contents, so that mixed-up files are detected."""
         self.writes += 1
         return f"é{self.writes}\n" * (1 + self.writes % 3)
 
     def compare(self, ours, theirs, may_refuse=False):
-        """Unless `may_refuse`, we refuse only what the local file system refuses."""
+        """Run an operation on both file systems.
+
+        Unless `may_refuse` is true, `dynamo://` may fail only if the local operation fails too.
+        """
         try:
             ours()
         except (RequestError, OSError):
@@ -94,11 +102,13 @@ class Comparison(RuleBasedStateMachine):
                 shutil.copytree(self.root, self.scratch / "saved")
                 with pytest.raises(OSError):
                     theirs()
-                shutil.rmtree(self.root)  # it may have done a part
+                # Restore the local folder, because the failed operation may have changed it.
+                shutil.rmtree(self.root)
                 (self.scratch / "saved").rename(self.root)
         else:
             theirs()
-        for folder, _, _ in os.walk(self.root, topdown=False):  # they may go with their last file
+        # In the store, a folder may disappear with its last file. Mirror that locally.
+        for folder, _, _ in os.walk(self.root, topdown=False):
             if not self.fs.isdir(folder.removeprefix(str(self.root))):
                 Path(folder).rmdir()
 
@@ -208,7 +218,8 @@ class Comparison(RuleBasedStateMachine):
     def both_have_the_same(self):
         assert contents(self.fs.store) == local_contents(self.root)
         assert not unused_chunks(self.fs.store)
-        for maxdepth in (None, 99):  # one listing, and one for each folder
+        # `find` makes a single listing without `maxdepth`, and one listing per folder with it.
+        for maxdepth in (None, 99):
             assert (self.fs.find("/", maxdepth, withdirs=True)[1:] or ["/a"]) == self.existing()
 
 

@@ -1,4 +1,4 @@
-"""`dynamo://` loses no file to a fault, to another writer, or to a key that is no path."""
+"""Tests that `dynamo://` loses no file to faults, concurrent writers or invalid paths."""
 
 import itertools
 import math
@@ -23,7 +23,7 @@ def fs():
 
 
 class Unreliable(MemoryStore):
-    """Carries out all requests, but loses the reply after `replies` others."""
+    """A store that executes every request but loses one reply, after `replies` successes."""
 
     replies = math.inf
 
@@ -55,7 +55,7 @@ def append_in_a_transaction(fs):
 
 
 @pytest.mark.parametrize("action", [move, append, append_in_a_transaction])
-def test_no_lost_reply_loses_data(action):
+def test_lost_reply_during_a_move_or_append_loses_no_data(action):
     for replies in itertools.count():
         fs = in_memory(Unreliable())
         fs.pipe({"/d/1": ONE, "/d/2": TWO})
@@ -82,7 +82,7 @@ def test_a_failed_download_leaves_the_old_file(tmp_path):
     assert [path.read_bytes() for path in tmp_path.iterdir()] == [new]
 
 
-def test_a_read_after_a_failed_one_returns_the_right_bytes():
+def test_read_retried_after_a_failure_returns_the_right_bytes():
     fs = in_memory(Unreliable())
     fs.pipe("/a", bytes(files.CHUNK_BYTES) + ONE)
     with fs.open("/a") as file:
@@ -103,7 +103,7 @@ def test_a_move_in_a_failed_transaction_keeps_the_file(fs):
     assert contents(fs.store) == {"/moved": ONE}
 
 
-def test_a_move_removes_only_what_it_has_copied(fs, monkeypatch):
+def test_move_removes_only_the_files_that_it_copied(fs, monkeypatch):
     fs.pipe({"/d/1": ONE, "/d/deep/2": TWO})
     write = naming.put
 
@@ -140,13 +140,13 @@ def test_a_refused_move_changes_nothing(fs, source, target, reason):
     assert contents(fs.store) == given
 
 
-def test_a_list_of_folders_moves_with_their_files(fs):
+def test_moving_a_list_of_folders_moves_their_files(fs):
     fs.pipe({"/d/1": ONE, "/e/2": TWO})
     fs.mv(["/d", "/e"], ["/f", "/g"], recursive=True)
     assert contents(fs.store) == {"/f/1": ONE, "/g/2": TWO}
 
 
-def test_a_name_is_a_pattern_only_if_it_does_not_exist(fs):
+def test_path_is_treated_as_a_glob_only_if_it_does_not_exist(fs):
     fs.pipe({"/v[1]": ONE, "/v1": TWO, "/v2": b"", "/v3": b""})
     assert fs.cat("/v[1]") == ONE
     fs.rm("/v[23]")
@@ -157,7 +157,7 @@ def test_a_name_is_a_pattern_only_if_it_does_not_exist(fs):
     ("mode", "other", "error"),
     [("ab", "/a", FileExistsError), ("xb", "/a", FileExistsError), ("wb", "/a/b", IsAFolder)],
 )
-def test_close_reports_a_faster_writer(fs, mode, other, error):
+def test_close_raises_if_a_concurrent_writer_took_the_path(fs, mode, other, error):
     with pytest.raises(error), fs.open("/a", mode) as file:
         file.write(ONE)
         fs.pipe(other, TWO)
@@ -165,7 +165,7 @@ def test_close_reports_a_faster_writer(fs, mode, other, error):
     assert not unused_chunks(fs.store)
 
 
-def test_put_file_in_the_mode_create_loses_to_a_faster_writer(fs, tmp_path):
+def test_put_file_in_create_mode_fails_if_another_writer_is_first(fs, tmp_path):
     (tmp_path / "a").write_bytes(ONE)
     faster = Callback(hooks={"rival": lambda *_, **__: fs.pipe("/a", TWO)})
     with pytest.raises(FileExistsError):
@@ -174,7 +174,7 @@ def test_put_file_in_the_mode_create_loses_to_a_faster_writer(fs, tmp_path):
     assert contents(fs.store) == {"/a": TWO, "/b": ONE}
 
 
-def test_a_stored_file_and_folder_of_one_name_can_be_separated(fs, tmp_path):
+def test_move_resolves_a_name_clash_between_a_file_and_a_folder(fs, tmp_path):
     files.publish_new(fs.store, {"/t": files.of_small_file(ONE), "/t/x": files.of_small_file(TWO)})
     with pytest.raises(RequestError, match="both a file and a folder"):
         fs.get("/t", str(tmp_path), recursive=True)
@@ -182,7 +182,7 @@ def test_a_stored_file_and_folder_of_one_name_can_be_separated(fs, tmp_path):
     assert contents(fs.store) == {"/file": ONE, "/t/x": TWO}
 
 
-def test_a_plain_value_is_not_moved(fs):
+def test_moving_a_folder_with_a_non_file_value_is_refused(fs):
     fs.pipe("/d/a", ONE)
     fs.store.put("/d/b", b"plain")
     with pytest.raises(CorruptData, match="plain value"):
@@ -199,7 +199,7 @@ def test_rmdir_removes_only_an_empty_folder(fs):
 
 
 @pytest.mark.parametrize("key", ["/d/../kept", "/d/e/../../../x/y", "/d/{}/x", "/d/..", "/d/e/"])
-def test_a_key_that_is_no_path_reaches_nothing_else(fs, tmp_path, key):
+def test_malformed_path_key_cannot_affect_files_outside_its_folder(fs, tmp_path, key):
     fs.pipe({"/d/fine": ONE, "/kept": TWO})
     fs.store.put(key.format(tmp_path), fs.store.get("/d/fine").value)
     for source in ("/d", "/d/", "/d/**", "/", ["/d"]):
@@ -210,7 +210,7 @@ def test_a_key_that_is_no_path_reaches_nothing_else(fs, tmp_path, key):
     assert contents(fs.store) == {"/kept": TWO}
 
 
-def test_arrays_of_any_shape_are_written(fs):
+def test_numpy_arrays_of_any_shape_can_be_written_to_a_file(fs):
     numpy = pytest.importorskip("numpy")
     grid = numpy.arange(12.0).reshape(3, 4)
     arrays = [grid, grid.T, grid[:, 1], grid[:0], grid[1, 1], numpy.array(["2020"], "M8[s]")]

@@ -1,4 +1,7 @@
-"""Files with an index. Chunks, extents and sections are tiny here, so 3 kB have three levels."""
+"""Tests for large files, whose extents are listed in a multi-level index.
+
+Chunks, extents and index sections are tiny here, so a 3 kB file has three levels.
+"""
 
 import io
 import pickle
@@ -67,7 +70,7 @@ def collect(store, keep_deleted_s=3600):
 
 
 def join(store, target, *paths):
-    """The sources are purged, so only the index of the new file names their uploads."""
+    """Join files and purge the sources, so that only the new index references their chunks."""
     sources = store.multi_get(paths)
     with files.concatenated(store, (files.stat(store, path) for path in paths)) as file:
         moves.join(store, target, file, sources)
@@ -86,7 +89,7 @@ def joined(store):
 @pytest.mark.parametrize(
     ("size_bytes", "depth"), [(300, 0), (301, 1), (900, 1), (901, 2), (2700, 2), (3000, 3)]
 )
-def test_any_range_has_the_bytes_of_the_file(store, size_bytes, depth):
+def test_range_reads_are_correct_at_every_index_depth(store, size_bytes, depth):
     data, moved, chance = DATA[:size_bytes], [], random.Random(size_bytes)
     file = files.write(store, "/a", io.BytesIO(data), progress=moved.append)
     assert (file.depth, file.is_sealed, sum(moved)) == (depth, True, size_bytes)
@@ -98,7 +101,7 @@ def test_any_range_has_the_bytes_of_the_file(store, size_bytes, depth):
             assert reader.read(stop - start) == data[start:stop]
 
 
-def test_a_range_reads_one_section_of_each_level(store):
+def test_range_read_fetches_one_index_section_per_level(store):
     costs = []
     for path, data in ("/short", DATA[:900]), ("/long", DATA * 8):
         write(store, path, data)
@@ -108,7 +111,7 @@ def test_a_range_reads_one_section_of_each_level(store):
     assert costs[1] < 1.2 * costs[0]
 
 
-def test_an_upload_that_fails_and_a_purge_leave_nothing(store):
+def test_failed_upload_and_purge_leave_no_index_sections_or_chunks(store):
     with pytest.raises(ZeroDivisionError), files.Writer(store) as writer:
         writer.write(DATA), 1 / 0
     write(store, "/a")
@@ -116,7 +119,7 @@ def test_an_upload_that_fails_and_a_purge_leave_nothing(store):
     assert list(store.list("")) == []
 
 
-def test_the_collector_keeps_what_only_an_index_names_until_the_file_is_gone(store, joined):
+def test_collector_keeps_indexed_chunks_until_the_file_is_gone(store, joined):
     collect(store)
     assert read(store, "/joined") == joined
     moves.move(store, {"/moved": "/joined"})
@@ -144,7 +147,7 @@ def test_a_copy_of_a_merged_output_outlives_the_original(store):
     assert [one.start for one in planned.extents] == list(range(0, 6000, 100))
 
 
-def test_nothing_is_collected_while_a_section_may_be_on_an_owner_that_is_down(store, joined):
+def test_collector_scan_fails_while_an_index_section_is_unreachable(store, joined):
     section, read_one = files.stat(store, "/joined").chunk_keys[0], store._read
 
     def read_many(names, options):
@@ -158,7 +161,7 @@ def test_nothing_is_collected_while_a_section_may_be_on_an_owner_that_is_down(st
 
 
 @pytest.mark.parametrize("problem", [damage.Problem.MISSING, damage.Problem.CHANGED])
-def test_a_lost_section_is_an_error_and_is_reported(store, problem):
+def test_lost_index_section_fails_reads_and_is_reported_as_damage(store, problem):
     file = write(store, "/a")
     section = file.chunk_keys[0]
     store.delete(section) if problem is damage.Problem.MISSING else store.put(section, b"other")
@@ -169,14 +172,14 @@ def test_a_lost_section_is_an_error_and_is_reported(store, problem):
     assert collect(store) == []
 
 
-def test_a_chunk_that_is_lost_below_the_index_is_found_without_reading(store):
+def test_missing_chunk_of_an_indexed_file_is_found_without_reading_the_file(store):
     file = write(store, "/a")
     store.delete(lost := next(contents.chunk_keys(store, [file])))
     assert scan.damaged(store, scan.Scan(store).run().incomplete) == {"/a": [lost]}
     assert damage.suspects(store, {"/a": file}) == {"/a"}
 
 
-def test_a_join_that_has_lost_its_lease_says_so(store, monkeypatch):
+def test_concatenation_raises_if_its_lease_has_ended(store, monkeypatch):
     monkeypatch.setattr(leases, "MIN_LEASE_S", 0)
     file = write(store, "/a")
     with pytest.raises(naming.LeaseEnded), files.concatenated(store, [file]):
@@ -195,7 +198,7 @@ def forged(store, upload, extent):
     return builder.finish()
 
 
-def test_the_index_of_a_task_cannot_name_the_chunks_of_others(store):
+def test_index_forged_by_a_task_cannot_read_or_delete_foreign_chunks(store):
     secret = write(store, "/secret", DATA[:100])
     file = forged(store, "job-1/4f2a", secret.extents[0])
     with pytest.raises(CorruptData, match="not the part of an index"):
@@ -205,7 +208,7 @@ def test_the_index_of_a_task_cannot_name_the_chunks_of_others(store):
 
 
 @pytest.mark.parametrize("is_inline", [True, False], ids=["inline", "odd route"])
-def test_a_task_cannot_hide_that_a_section_is_its_own(store, is_inline):
+def test_disguised_index_section_cannot_delete_foreign_chunks(store, is_inline):
     other = write(store, "/other", DATA[:100])
     section = msgspec.msgpack.encode(other)
     chunk = Chunk(len(section), zlib.crc32(section), section if is_inline else b"")
@@ -219,19 +222,19 @@ def test_a_task_cannot_hide_that_a_section_is_its_own(store, is_inline):
     assert read(store, "/other") == DATA[:100]
 
 
-def test_a_section_that_is_named_many_times_is_visited_once(store):
+def test_repeatedly_referenced_index_section_is_visited_once(store):
     file = write(store, "/a")
     repeated = msgspec.structs.replace(file, extents=file.extents * 50, digests=file.digests * 50)
     assert len(list(contents.with_sections(store, [repeated]))) == 10 + 4 + 2 + 1
     assert msgspec.structs.replace(file, depth=0).version != file.version
 
 
-def test_a_pickle_of_an_earlier_release_opens():
+def test_manifest_pickled_by_an_earlier_release_can_be_loaded():
     old = b"cdynamo.manifest\nManifest\n(I0\nF1.5\n(ttR."
     assert pickle.loads(old) == Manifest(0, 1.5, ())
 
 
-# Backups -----------------------------------------------------------------------------------------
+# Backups of indexed files ------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -239,7 +242,7 @@ def folder(tmp_path):
     return backups.local(tmp_path / "backups")
 
 
-def test_a_backup_restores_the_file_and_its_copy_once(store, joined, folder):
+def test_restored_indexed_file_shares_its_extents_with_its_copy(store, joined, folder):
     moves.copy(store, {"/copy": "/joined"})
     backups.back_up(store, folder)
     second = backups.back_up(store, folder)
@@ -257,7 +260,7 @@ def test_a_backup_restores_the_file_and_its_copy_once(store, joined, folder):
 
 
 @pytest.mark.parametrize("is_sealed", [True, False])
-def test_a_restore_sees_what_differs_below_the_index(store, folder, is_sealed):
+def test_backup_comparison_detects_changed_chunks_of_an_indexed_file(store, folder, is_sealed):
     file = write(store, "/a")
     if not is_sealed:
         store.put("/a", msgspec.msgpack.encode(msgspec.structs.replace(file, digests=b"")))
@@ -271,7 +274,7 @@ def test_a_restore_sees_what_differs_below_the_index(store, folder, is_sealed):
     assert backups.check(folder, store)[1] == {"/a": Found.SAME}
 
 
-def test_a_backup_without_a_section_is_damaged_and_can_be_repaired(store, folder):
+def test_missing_index_section_in_a_backup_is_detected_and_repaired(store, folder):
     file = write(store, "/a")
     backups.back_up(store, folder), backups.back_up(store, folder)
     Path(folder.url, format.extent_name(file.extents[0])).unlink()

@@ -1,4 +1,4 @@
-"""No name is both a file and a folder."""
+"""Tests that a path cannot be both a file and a folder."""
 
 import io
 from unittest.mock import patch
@@ -17,7 +17,7 @@ NAMES = st.text("a-0", min_size=1, max_size=2)
 
 
 @given(st.sets(st.tuples(NAMES, NAMES)), st.sets(NAMES), st.integers(1, 3))
-def test_a_folder_is_found_among_any_paths(stored, new, skipped_keys):
+def test_check_writable_finds_an_existing_folder_among_any_paths(stored, new, skipped_keys):
     store = MemoryStore()
     store.multi_put({f"/{folder}/{name}": b"" for folder, name in stored})
     folders = {folder for folder, _ in stored}
@@ -29,7 +29,7 @@ def test_a_folder_is_found_among_any_paths(stored, new, skipped_keys):
                 paths.check_writable(store, [*free, f"/{folder}"])
 
 
-def test_many_paths_need_one_listing():
+def test_checking_many_paths_needs_only_one_listing():
     store = MemoryStore()
     store.multi_put({f"/d/{number}": b"" for number in range(0, 500, 2)})
     with patch.object(store, "list", wraps=store.list) as listing:
@@ -38,7 +38,7 @@ def test_many_paths_need_one_listing():
 
 
 @pytest.mark.parametrize(("path", "error"), [("/d", IsAFolder), ("/d/file/x/y", NotAFolder)])
-def test_a_refused_file_leaves_nothing(path, error):
+def test_write_refused_for_a_file_folder_clash_leaves_no_chunks(path, error):
     store = MemoryStore()
     files.write(store, "/d/file", io.BytesIO(b"old"))
     with pytest.raises(error):

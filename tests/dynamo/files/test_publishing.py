@@ -1,4 +1,4 @@
-"""Copies, moves, listings and backups of a folder in which a job is publishing its output."""
+"""Tests for copying, moving, listing and backing up a folder while a job publishes to it."""
 
 import io
 from contextlib import suppress
@@ -33,7 +33,7 @@ def write(store, path, data=b""):
 
 
 def commit(store, text):
-    """Replace /data/out as a job does, with a pause after each step."""
+    """Replace /data/out as a job does, yielding after each step."""
     write(store, "/data/out/_PUBLISHING")
     yield
     for name in ("_SUCCESS", *PARTS):
@@ -49,8 +49,8 @@ def whole(text, folder="/data/out"):
     return {f"{folder}/{name}": text for name in (*PARTS, "_SUCCESS")}
 
 
-def below(store, folder):
-    """Without the mark, if it means nothing beside `_SUCCESS`."""
+def files_under(store, folder):
+    """Return the files under `folder`, ignoring `_PUBLISHING` if `_SUCCESS` exists."""
     found = {path: data for path, data in contents(store).items() if path.startswith(folder)}
     if f"{folder}/_SUCCESS" in found:
         found.pop(f"{folder}/_PUBLISHING", None)
@@ -58,7 +58,7 @@ def below(store, folder):
 
 
 class Racing(MemoryStore):
-    """After `calls_left` reads and listings, `happen` is called."""
+    """A store that calls `happen` after `calls_left` reads and listings."""
 
     calls_left = -1
 
@@ -89,8 +89,8 @@ def no_wait(monkeypatch):
 
 
 @pytest.fixture
-def half():
-    """A store whose commit has stopped before the last part; `rest` completes it."""
+def half_published():
+    """Return a store whose commit has paused before the last part. `store.rest()` resumes it."""
     store = with_output()
     steps = commit(store, b"new")
     for _ in range(len(PARTS) + 4):
@@ -100,9 +100,11 @@ def half():
 
 
 @pytest.fixture
-def ends_in_the_wait(half, monkeypatch):
+def ends_in_the_wait(half_published, monkeypatch):
     monkeypatch.setattr(publishing, "WAIT_S", 1e6)
-    monkeypatch.setattr(publishing, "time", SimpleNamespace(monotonic=lambda: 0.0, sleep=half.rest))
+    monkeypatch.setattr(
+        publishing, "time", SimpleNamespace(monotonic=lambda: 0.0, sleep=half_published.rest)
+    )
 
 
 # Copies and moves --------------------------------------------------------------------------------
@@ -110,26 +112,28 @@ def ends_in_the_wait(half, monkeypatch):
 
 @pytest.mark.parametrize("source", ["/data/out", "/data/", "/data/out/part-*", "/data/out/Year=1"])
 @pytest.mark.parametrize("call", ["copy", "mv", "get"])
-def test_half_an_output_is_neither_copied_nor_moved(half, call, source, tmp_path):
-    before, target = contents(half), f"{tmp_path}/" if call == "get" else "/copy/"
+def test_partly_published_output_is_neither_copied_nor_moved(
+    half_published, call, source, tmp_path
+):
+    before, target = contents(half_published), f"{tmp_path}/" if call == "get" else "/copy/"
     with pytest.raises(BeingPublished, match="publishing its output in '/data/out'"):
-        getattr(in_memory(half), call)(source, target, recursive=True)
-    assert contents(half) == before
+        getattr(in_memory(half_published), call)(source, target, recursive=True)
+    assert contents(half_published) == before
     assert not list(tmp_path.iterdir())
 
 
-def test_an_operator_can_look_at_it_take_single_files_and_delete_it(half):
-    fs = in_memory(half)
+def test_partly_published_output_allows_ls_single_file_copy_and_delete(half_published):
+    fs = in_memory(half_published)
     names = ["Year=1", "_PUBLISHING", "part-00000"]
     assert fs.ls("/data/out", detail=False) == [f"/data/out/{name}" for name in names]
     fs.copy("/data/out/part-00000", "/saved", recursive=True)
     fs.rm("/data/out", recursive=True)
-    assert contents(half) == {"/data/other": b"other", "/saved": b"new"}
+    assert contents(half_published) == {"/data/other": b"other", "/saved": b"new"}
 
 
 @pytest.mark.parametrize("call", ["copy", "mv"])
 @pytest.mark.parametrize("steps", [3, 7, 100])
-def test_a_commit_at_any_moment_leaves_a_whole_copy_or_none(call, steps):
+def test_copy_racing_with_a_commit_is_complete_or_fails(call, steps):
     refusals = 0
     for moment in range(1, 100):
         store = with_output()
@@ -143,11 +147,11 @@ def test_a_commit_at_any_moment_leaves_a_whole_copy_or_none(call, steps):
         else:
             if store.calls_left > 0:
                 break
-            assert below(store, "/copy") in (whole(b"old", "/copy"), whole(b"new", "/copy"))
+            assert files_under(store, "/copy") in (whole(b"old", "/copy"), whole(b"new", "/copy"))
     assert refusals
 
 
-def test_a_copy_that_fails_does_not_claim_to_be_complete(monkeypatch):
+def test_failed_copy_writes_no_success_marker(monkeypatch):
     store = with_output()
 
     def refuse(key, value, options, write=store._write):
@@ -158,7 +162,7 @@ def test_a_copy_that_fails_does_not_claim_to_be_complete(monkeypatch):
     monkeypatch.setattr(store, "_write", refuse)
     with pytest.raises((BatchFailed, QuorumFailed)):
         in_memory(store).copy("/data/out", "/copy", recursive=True)
-    assert list(below(store, "/copy")) == ["/copy/Year=1/part-00000", "/copy/part-00000"]
+    assert list(files_under(store, "/copy")) == ["/copy/Year=1/part-00000", "/copy/part-00000"]
 
 
 class Killed(BaseException):
@@ -166,7 +170,7 @@ class Killed(BaseException):
 
 
 def stopped_at_each_write(prepare, act, error):
-    """The stores in which the first, the second, ... write of `act` has raised `error`."""
+    """Yield one store for each write of `act`, in which that write has raised `error`."""
     for moment in count():
         store, writes = prepare(), count()
 
@@ -198,12 +202,12 @@ STOPS = [Killed(), QuorumFailed("put", "key", 2, [], ["n1"], 1.0)]
 @pytest.mark.parametrize("error", STOPS)
 @pytest.mark.parametrize("prepare", [with_output, with_two_outputs])
 @pytest.mark.parametrize("call", ["copy", "mv"])
-def test_an_interrupted_copy_or_move_leaves_success_only_beside_all_parts(call, prepare, error):
+def test_interrupted_copy_or_move_never_marks_partial_output_as_complete(call, prepare, error):
     def act(fs):
         getattr(fs, call)("/data/out/", "/copy", recursive=True)
 
     for store in stopped_at_each_write(prepare, act, error):
-        source, target = below(store, "/data/out"), below(store, "/copy")
+        source, target = files_under(store, "/data/out"), files_under(store, "/copy")
         if "/data/out/_SUCCESS" in source:
             assert source == whole(b"old")
         else:
@@ -212,8 +216,8 @@ def test_an_interrupted_copy_or_move_leaves_success_only_beside_all_parts(call, 
             assert target in (whole(b"old", "/copy"), whole(b"older", "/copy"))
         if source:
             act(in_memory(store))
-        assert below(store, "/copy") == whole(b"old", "/copy")
-        assert below(store, "/data/out") == ({} if call == "mv" else whole(b"old"))
+        assert files_under(store, "/copy") == whole(b"old", "/copy")
+        assert files_under(store, "/data/out") == ({} if call == "mv" else whole(b"old"))
 
 
 def delete_by_command(fs):
@@ -222,9 +226,9 @@ def delete_by_command(fs):
 
 @pytest.mark.parametrize("error", STOPS)
 @pytest.mark.parametrize("delete", [delete_by_command, lambda fs: fs.rm("/data", recursive=True)])
-def test_an_interrupted_delete_leaves_success_only_beside_all_parts(delete, error):
+def test_interrupted_delete_never_leaves_partial_output_marked_as_complete(delete, error):
     for store in stopped_at_each_write(with_output, delete, error):
-        left = below(store, "/data/out")
+        left = files_under(store, "/data/out")
         assert left == whole(b"old") or "/data/out/_SUCCESS" not in left
 
 
@@ -240,7 +244,7 @@ def put_by_command(fs, folder):
     "get", [get_by_command, lambda fs, folder: fs.get("/data/out/", str(folder), recursive=True)]
 )
 @pytest.mark.parametrize("over_older", [False, True])
-def test_a_download_that_fails_has_no_success(get, over_older, tmp_path):
+def test_failed_download_leaves_no_success_marker(get, over_older, tmp_path):
     if over_older:
         (tmp_path / "_SUCCESS").write_text("older")
     (tmp_path / "part-00001").mkdir()
@@ -253,7 +257,7 @@ def test_a_download_that_fails_has_no_success(get, over_older, tmp_path):
     "put", [put_by_command, lambda fs, folder: fs.put(f"{folder}/", "/up", recursive=True)]
 )
 @pytest.mark.parametrize("over_older", [False, True])
-def test_an_upload_that_fails_has_no_success(put, over_older, tmp_path, monkeypatch):
+def test_failed_upload_leaves_no_success_marker(put, over_older, tmp_path, monkeypatch):
     store = with_output()
     if over_older:
         write(store, "/up/_SUCCESS", b"older")
@@ -267,10 +271,10 @@ def test_an_upload_that_fails_has_no_success(put, over_older, tmp_path, monkeypa
     monkeypatch.setattr(store, "_write", refuse)
     with pytest.raises((BatchFailed, RequestError)):
         put(in_memory(store), tmp_path)
-    assert list(below(store, "/up")) == ["/up/Year=1/part-00000", "/up/part-00000"]
+    assert list(files_under(store, "/up")) == ["/up/Year=1/part-00000", "/up/part-00000"]
 
 
-# Listings ----------------------------------------------------------------------------------------
+# Listings during a commit ------------------------------------------------------------------------
 
 
 def through_fsspec(method, path):
@@ -303,35 +307,35 @@ PARTITIONS = {"ls": through_fsspec("ls", "/data/out/Year=1"), "S3": through_s3("
 @pytest.mark.usefixtures("ends_in_the_wait")
 @pytest.mark.parametrize("strict", [False, True])
 @pytest.mark.parametrize("way", LISTINGS)
-def test_a_listing_waits_for_the_end_of_a_commit(half, way, strict):
-    assert "part-00001" in LISTINGS[way](half, strict)
+def test_a_listing_waits_for_the_end_of_a_commit(half_published, way, strict):
+    assert "part-00001" in LISTINGS[way](half_published, strict)
 
 
 @pytest.mark.parametrize("listed", [*LISTINGS.values(), *PARTITIONS.values()])
-def test_then_it_has_the_files_that_are_there_unless_it_is_strict(half, listed):
-    assert "part-00000" in listed(half, False)
+def test_listing_of_a_stalled_commit_shows_existing_files_unless_strict(half_published, listed):
+    assert "part-00000" in listed(half_published, False)
     with pytest.raises(BeingPublished, match="'/data/out'") as raised:
-        listed(half, True)
+        listed(half_published, True)
     assert translated(raised.value).status == 503
 
 
-def test_a_process_waits_for_each_commit_only_once(half, monkeypatch):
+def test_repeated_listings_wait_for_the_same_commit_only_once(half_published, monkeypatch):
     slept = []
     clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
     monkeypatch.setattr(publishing, "WAIT_S", 2.0)
     monkeypatch.setattr(publishing, "time", clock)
     for _ in range(3):
-        in_memory(half).ls("/data/out")
+        in_memory(half_published).ls("/data/out")
     assert sum(slept) == pytest.approx(2.0, abs=0.1)
 
 
-def test_a_commit_through_fsspec_does_not_wait_for_itself(half, monkeypatch):
-    fs = in_memory(half, strict_listings=True)
+def test_a_commit_through_fsspec_does_not_wait_for_itself(half_published, monkeypatch):
+    fs = in_memory(half_published, strict_listings=True)
     monkeypatch.setattr(remote, "opened", lambda url, **options: (fs, "/data/out"))
     assert "part-00000" in UrlOutput("dynamo:///data/out").names()
 
 
-# Backups -----------------------------------------------------------------------------------------
+# Backups during a commit -------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -345,22 +349,22 @@ def restored(folder, store=None):
     return store
 
 
-def test_a_backup_saves_all_else_and_says_what_it_has_left_out(half, folder):
-    backup = back_up(half, folder).backup
+def test_backup_skips_partly_published_output_with_a_warning(half_published, folder):
+    backup = back_up(half_published, folder).backup
     assert contents(restored(folder)) == {"/data/other": b"other"}
     assert "/data/out is left out" in backup.warnings[0]
     assert (described(backup)["incomplete"], described(backup)["files"]) == (["/data/out"], 1)
 
 
 @pytest.mark.usefixtures("ends_in_the_wait")
-def test_a_backup_waits_for_a_short_commit(half, folder):
-    assert not back_up(half, folder).backup.warnings
-    assert below(restored(folder), "/data/out") == whole(b"new")
+def test_a_backup_waits_for_a_short_commit(half_published, folder):
+    assert not back_up(half_published, folder).backup.warnings
+    assert files_under(restored(folder), "/data/out") == whole(b"new")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("steps", [3, 7, 100])
-def test_a_commit_at_any_moment_is_whole_in_the_backup_or_is_named(tmp_path, steps):
+def test_backup_racing_with_a_commit_saves_all_output_or_reports_it_incomplete(tmp_path, steps):
     for moment in range(1, 100):
         store, folder = with_output(), local(tmp_path / str(moment))
         store.calls_left = moment
@@ -369,11 +373,11 @@ def test_a_commit_at_any_moment_is_whole_in_the_backup_or_is_named(tmp_path, ste
         if store.calls_left > 0:
             break
         expected = [{}] if backup.incomplete else [whole(b"old"), whole(b"new")]
-        assert below(restored(folder), "/data/out") in expected
+        assert files_under(restored(folder), "/data/out") in expected
     assert moment > 5
 
 
-def test_a_restore_spares_a_whole_output_that_the_backup_has_of_two_runs(folder):
+def test_restore_does_not_replace_complete_output_with_a_mix_of_two_runs(folder):
     store = with_output()
 
     def again_and_again():
@@ -384,23 +388,25 @@ def test_a_restore_spares_a_whole_output_that_the_backup_has_of_two_runs(folder)
     assert back_up(store, folder).backup.incomplete == ("/data/out",)
     with pytest.raises(BeingPublished):
         in_memory(restored(folder)).copy("/data/out", "/copy", recursive=True)
-    assert below(restored(folder, with_output()), "/data/out") == whole(b"old")
+    assert files_under(restored(folder, with_output()), "/data/out") == whole(b"old")
 
 
-def test_keep_drops_all_but_the_last_backup_that_has_the_output_whole(half, folder, capsys):
-    for store in (with_output(), with_output(), half, half):
+def test_pruning_keeps_the_last_backup_with_the_complete_output(half_published, folder, capsys):
+    for store in (with_output(), with_output(), half_published, half_published):
         back_up(store, folder)
     assert _surplus(folder, 1) == [3, 1]
     assert (
         "backup 2 is not dropped: it is the last that has /data/out whole"
         in capsys.readouterr().err
     )
-    half.rest()
-    back_up(half, folder)
+    half_published.rest()
+    back_up(half_published, folder)
     assert _surplus(folder, 1) == [4, 3, 2, 1]
 
 
-def test_a_half_output_in_a_backup_of_an_earlier_release_does_not_count_as_whole(half, folder):
-    first, second, third = (back_up(one, folder).backup for one in (with_output(), half, half))
+def test_partial_output_in_an_old_format_backup_is_not_considered_complete(half_published, folder):
+    first, second, third = (
+        back_up(one, folder).backup for one in (with_output(), half_published, half_published)
+    )
     silent = msgspec.structs.replace(second, left_out=(), incomplete=(), warnings=())
     assert maintenance.last_whole(folder, [third, silent, first]) == {"/data/out": 1}

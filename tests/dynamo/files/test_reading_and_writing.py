@@ -1,4 +1,4 @@
-"""Files over a store: any bytes come back; readers see one file or the other, never a mixture."""
+"""Tests that files are read back unchanged, and that readers never see a mix of two versions."""
 
 import io
 import random
@@ -19,7 +19,7 @@ from tests.dynamo.file_system.file_systems import collected
 
 PATH = "/books/emma.txt"
 TEXT = b"text\n" * SMALL_BYTES
-"""Too long for a manifest."""
+"""File contents that are too large to be stored inline in a manifest."""
 
 
 @pytest.fixture
@@ -40,7 +40,10 @@ def chunk_keys(store: MemoryStore) -> list[str]:
 
 
 def lines(size_bytes: int, seed: int = 1) -> bytes:
-    """Lines of 0 to 20,000 bytes, together of this size; the last may have no newline."""
+    """Return `size_bytes` of random lines, each up to 20,000 bytes long.
+
+    The last line may lack a newline.
+    """
     generator, parts, left = random.Random(seed), [], size_bytes
     while left > 0:
         line = generator.randbytes(generator.randrange(20_000)).replace(b"\n", b" ") + b"\n"
@@ -49,7 +52,7 @@ def lines(size_bytes: int, seed: int = 1) -> bytes:
     return b"".join(parts)
 
 
-# Contents ----------------------------------------------------------------------------------------
+# File contents -----------------------------------------------------------------------------------
 
 
 @pytest.mark.slow
@@ -70,7 +73,7 @@ def lines(size_bytes: int, seed: int = 1) -> bytes:
     ],
     ids=lambda data: f"{len(data)} bytes",
 )
-def test_a_file_comes_back_as_it_was(store: MemoryStore, data: bytes) -> None:
+def test_file_is_read_back_unchanged(store: MemoryStore, data: bytes) -> None:
     manifest = stored(store, data)
     assert contents(store) == data
     assert manifest.size_bytes == len(data)
@@ -78,7 +81,7 @@ def test_a_file_comes_back_as_it_was(store: MemoryStore, data: bytes) -> None:
     assert sorted(manifest.chunk_keys) == chunk_keys(store)
 
 
-def test_a_small_file_is_one_key(store: MemoryStore) -> None:
+def test_small_file_is_stored_in_a_single_key(store: MemoryStore) -> None:
     for size_bytes in (0, 1, SMALL_BYTES, SMALL_BYTES + 1):
         told: list[int] = []
         files.write(store, PATH, io.BytesIO(b"x" * size_bytes), progress=told.append)
@@ -88,7 +91,7 @@ def test_a_small_file_is_one_key(store: MemoryStore) -> None:
 
 
 def test_a_manifest_of_an_earlier_version_is_read(store: MemoryStore) -> None:
-    """Its chunks always had keys of their own, and two fields."""
+    """In the old format, a chunk record had two fields and the data was never inline."""
     store.put("file:{4f2a:00000}:00000", b"text")
     extent = ["4f2a:00000", 0, 4, True, [[4, zlib.crc32(b"text")]]]
     store.put(PATH, msgspec.msgpack.encode([4, 0.0, [extent]]))
@@ -97,7 +100,7 @@ def test_a_manifest_of_an_earlier_version_is_read(store: MemoryStore) -> None:
     assert list(store.list("")) == []
 
 
-def test_the_pieces_that_are_written_need_not_be_lines_or_chunks(store: MemoryStore) -> None:
+def test_chunking_does_not_depend_on_write_sizes(store: MemoryStore) -> None:
     data = lines(3 * CHUNK_BYTES)
     with files.Writer(store) as writer:
         for start in range(0, len(data), 77_777):
@@ -108,7 +111,7 @@ def test_the_pieces_that_are_written_need_not_be_lines_or_chunks(store: MemorySt
 
 
 @pytest.mark.slow
-def test_chunks_and_extents_are_cut_behind_newlines(store: MemoryStore) -> None:
+def test_chunks_and_extents_end_after_newlines(store: MemoryStore) -> None:
     data = lines(2 * EXTENT_BYTES)
     manifest = stored(store, data)
     assert len(manifest.extents) == 3
@@ -127,12 +130,12 @@ def test_chunks_and_extents_are_cut_behind_newlines(store: MemoryStore) -> None:
     assert third.offset == first.size_bytes + second.size_bytes == len(data) - third.size_bytes
 
 
-def test_an_extent_inside_a_long_record_says_so(store: MemoryStore) -> None:
+def test_extent_that_ends_mid_record_is_flagged(store: MemoryStore) -> None:
     manifest = stored(store, bytes(EXTENT_BYTES + CHUNK_BYTES))
     assert [extent.ends_record for extent in manifest.extents] == [False, True]
 
 
-def test_chunks_of_an_extent_share_their_routing_part_and_extents_do_not(
+def test_chunks_share_a_routing_key_only_within_an_extent(
     store: MemoryStore,
 ) -> None:
     manifest = stored(store, lines(EXTENT_BYTES + CHUNK_BYTES))
@@ -142,7 +145,7 @@ def test_chunks_of_an_extent_share_their_routing_part_and_extents_do_not(
     assert all(f"{{{first.route}}}" in key for key in first.chunk_keys)
 
 
-def test_any_range_can_be_read(store: MemoryStore) -> None:
+def test_any_byte_range_of_a_file_can_be_read(store: MemoryStore) -> None:
     data = lines(EXTENT_BYTES + 3 * CHUNK_BYTES)
     manifest = stored(store, data)
     edge = manifest.extents[1].offset
@@ -166,7 +169,7 @@ def test_any_range_can_be_read(store: MemoryStore) -> None:
 
 
 class ForgettingStore(MemoryStore):
-    """Keeps no chunks; counts the most bytes that came in one call."""
+    """A store that discards chunks and records the size of the largest `multi_put`."""
 
     largest_call = 0
 
@@ -176,7 +179,7 @@ class ForgettingStore(MemoryStore):
 
 
 class Zeros(io.RawIOBase):
-    """A source of so many bytes, made as they are read."""
+    """A stream of `size_bytes` zero bytes, generated on demand."""
 
     def __init__(self, size_bytes: int) -> None:
         self.left = size_bytes
@@ -201,7 +204,7 @@ def test_a_file_is_stored_in_constant_memory() -> None:
 
 
 class CountingStore(MemoryStore):
-    """Counts the most keys that were asked for in one call."""
+    """A store that records the largest number of keys in one `multi_get`."""
 
     largest_call = 0
 
@@ -212,7 +215,7 @@ class CountingStore(MemoryStore):
 
 
 @pytest.mark.slow
-def test_a_file_is_read_window_by_window() -> None:
+def test_file_is_read_in_bounded_batches_of_chunks() -> None:
     store = CountingStore()
     stored(store, lines(2 * EXTENT_BYTES))
     assert sum(map(len, files.read(store, PATH))) == 2 * EXTENT_BYTES
@@ -220,7 +223,7 @@ def test_a_file_is_read_window_by_window() -> None:
 
 
 @pytest.mark.slow
-def test_progress_tells_every_byte_once(store: MemoryStore) -> None:
+def test_progress_callback_counts_every_byte_once(store: MemoryStore) -> None:
     data = lines(2 * EXTENT_BYTES)
     up: list[int] = []
     down: list[int] = []
@@ -231,7 +234,7 @@ def test_progress_tells_every_byte_once(store: MemoryStore) -> None:
     assert len(up) > 2
 
 
-# Replacing, removing, failing --------------------------------------------------------------------
+# Replacing and removing files, and failed uploads ------------------------------------------------
 
 
 def test_the_chunks_of_a_replaced_file_are_collected(store: MemoryStore) -> None:
@@ -247,20 +250,20 @@ def test_publishing_the_same_file_again_keeps_its_chunks(store: MemoryStore) -> 
     assert contents(store) == TEXT
 
 
-def test_files_are_published_each_in_place_of_the_one_before(store: MemoryStore) -> None:
+def test_publishing_replaces_old_files_and_can_be_repeated(store: MemoryStore) -> None:
     stored(store, TEXT, "/b")
     writers = {path: files.Writer(store) for path in ("/a", "/b")}
     for path, writer in writers.items():
         writer.write(path.encode() + TEXT)
     manifests = {path: writer.close() for path, writer in writers.items()}
-    for _ in range(2):  # the second time after a failure, say
+    for _ in range(2):  # The second pass simulates a retry after a failure.
         for path, manifest in manifests.items():
             files.publish(store, path, manifest)
         assert [contents(store, path) for path in manifests] == [b"/a" + TEXT, b"/b" + TEXT]
     assert len(chunk_keys(collected(store))) == 2
 
 
-def test_nothing_is_seen_before_the_manifest_is_published(store: MemoryStore) -> None:
+def test_new_contents_are_invisible_until_the_manifest_is_published(store: MemoryStore) -> None:
     stored(store, b"old")
     with files.Writer(store) as writer:
         writer.write(lines(20 * CHUNK_BYTES))
@@ -281,7 +284,9 @@ def test_a_reader_of_a_replaced_file_can_finish(store: MemoryStore) -> None:
 
 
 @pytest.mark.slow
-def test_a_reader_of_a_collected_file_gets_an_error_not_a_mixture(store: MemoryStore) -> None:
+def test_reading_a_garbage_collected_file_fails_instead_of_mixing_versions(
+    store: MemoryStore,
+) -> None:
     stored(store, lines(4 * EXTENT_BYTES, seed=1))
     blocks = files.read(store, PATH)
     next(blocks)
@@ -291,7 +296,7 @@ def test_a_reader_of_a_collected_file_gets_an_error_not_a_mixture(store: MemoryS
         list(blocks)
 
 
-def test_an_upload_that_fails_leaves_nothing(store: MemoryStore) -> None:
+def test_aborted_upload_leaves_no_chunks_and_keeps_the_old_file(store: MemoryStore) -> None:
     stored(store, b"old")
     before = chunk_keys(store)
     with pytest.raises(ZeroDivisionError), files.Writer(store) as writer:
@@ -302,7 +307,7 @@ def test_an_upload_that_fails_leaves_nothing(store: MemoryStore) -> None:
 
 
 class FailingStore(MemoryStore):
-    """Fails the call of `multi_put` with this number."""
+    """A store in which `multi_put` call number `failing_call` raises `Unreachable`."""
 
     def __init__(self, failing_call: int) -> None:
         super().__init__()
@@ -316,7 +321,7 @@ class FailingStore(MemoryStore):
 
 
 @pytest.mark.parametrize("failing_call", [1, 2, 3])
-def test_a_store_that_fails_during_an_upload_keeps_no_chunk_of_it(failing_call: int) -> None:
+def test_store_failure_during_an_upload_leaves_no_chunks(failing_call: int) -> None:
     store = FailingStore(failing_call)
     with pytest.raises(Unreachable):
         stored(store, lines(2 * WINDOW_CHUNKS * CHUNK_BYTES + 5))
@@ -325,7 +330,7 @@ def test_a_store_that_fails_during_an_upload_keeps_no_chunk_of_it(failing_call: 
 
 
 class DeadStore(FailingStore):
-    """Fails all calls that write after the first failure."""
+    """A `FailingStore` in which `multi_delete` always fails, so that cleanup fails too."""
 
     def multi_delete(self, keys: Iterable[str], **options: object) -> dict[str, Written]:
         raise Unreachable("still no node answered")
@@ -333,7 +338,7 @@ class DeadStore(FailingStore):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("failing_call", range(3))
-def test_an_upload_that_resumes_sends_only_what_has_failed(
+def test_resumed_upload_resends_only_the_failed_chunks(
     store: MemoryStore, failing_call: int
 ) -> None:
     data, moved, windows = lines(10 * CHUNK_BYTES), [], []
@@ -353,7 +358,7 @@ def test_an_upload_that_resumes_sends_only_what_has_failed(
     assert len(windows) == 4
 
 
-def test_the_error_that_is_shown_is_the_first(store: MemoryStore) -> None:
+def test_cleanup_failure_does_not_mask_the_upload_error(store: MemoryStore) -> None:
     with pytest.raises(Unreachable, match=r"^no node answered"):
         stored(DeadStore(1), TEXT)
 
@@ -366,7 +371,7 @@ def test_purging_a_file_removes_its_chunks(store: MemoryStore) -> None:
         files.remove(store, PATH)
 
 
-def test_of_two_files_published_at_once_the_newest_is_read_and_the_next_replaces_both(
+def test_newest_sibling_manifest_is_read_and_the_next_write_replaces_both(
     store: MemoryStore,
 ) -> None:
     stored(store, b"first" + TEXT)
@@ -412,21 +417,21 @@ def test_a_damaged_compressed_chunk_is_an_error(store: MemoryStore) -> None:
             b"".join(files.read(store, "/file"))
 
 
-def test_a_damaged_chunk_is_an_error_that_names_it(store: MemoryStore) -> None:
+def test_error_for_a_damaged_chunk_names_the_chunk(store: MemoryStore) -> None:
     manifest = stored(store, TEXT)
     store.put(manifest.chunk_keys[0], b"tex!\n" * SMALL_BYTES)
     with pytest.raises(CorruptData, match=r"chunk file:\{.*\}:00000 from memory fails"):
         contents(store)
 
 
-def test_a_missing_chunk_is_an_error_that_names_it(store: MemoryStore) -> None:
+def test_error_for_a_missing_chunk_names_the_chunk(store: MemoryStore) -> None:
     manifest = stored(store, TEXT)
     store.delete(manifest.chunk_keys[0])
     with pytest.raises(CorruptData, match=r"chunk file:\{.*\}:00000 is missing on memory"):
         contents(store)
 
 
-def test_a_plain_value_is_no_file_and_is_left_alone(store: MemoryStore) -> None:
+def test_file_operations_refuse_a_plain_value_and_leave_it_unchanged(store: MemoryStore) -> None:
     store.put(PATH, b"plain")
     for call in (
         lambda: contents(store),
@@ -439,15 +444,13 @@ def test_a_plain_value_is_no_file_and_is_left_alone(store: MemoryStore) -> None:
 
 
 @pytest.mark.parametrize("path", ["", "a", "/", "//a", "/a/", "/a//b", "/../a", "/a/.", "a/b"])
-def test_what_can_t_name_a_file_is_refused_before_anything_is_stored(
-    store: MemoryStore, path: str
-) -> None:
+def test_invalid_path_is_refused_before_anything_is_stored(store: MemoryStore, path: str) -> None:
     with pytest.raises(RequestError, match="can't name a file"):
         files.write(store, path, io.BytesIO(b"text"))
     assert list(store.list("")) == []
 
 
-def test_a_file_that_is_not_there_is_one_clear_error(store: MemoryStore) -> None:
+def test_missing_file_error_has_the_path_and_a_hint(store: MemoryStore) -> None:
     for call in (
         lambda: contents(store),
         lambda: files.stat(store, PATH),
@@ -459,7 +462,7 @@ def test_a_file_that_is_not_there_is_one_clear_error(store: MemoryStore) -> None
         assert "`dynamo ls /`" in str(missing.value)
 
 
-# Many files --------------------------------------------------------------------------------------
+# Operations on many files ------------------------------------------------------------------------
 
 
 def test_files_below_a_folder_are_found_in_order(store: MemoryStore) -> None:
@@ -473,13 +476,14 @@ def test_files_below_a_folder_are_found_in_order(store: MemoryStore) -> None:
     assert files.paths_under(store, "/nothing") == []
 
 
-def test_a_file_and_a_folder_of_one_name_are_both_listed(store: MemoryStore) -> None:
+def test_file_and_folder_with_the_same_name_are_both_listed(store: MemoryStore) -> None:
     stored(store, b"", "/a")
-    files.publish_new(store, {"/a/b": files.of_small_file(b"")})  # as a concurrent writer may
+    # A concurrent writer can create this name clash.
+    files.publish_new(store, {"/a/b": files.of_small_file(b"")})
     assert files.paths_under(store, "/a") == ["/a", "/a/b"]
 
 
-def test_many_manifests_are_read_at_once(store: MemoryStore) -> None:
+def test_stat_many_returns_the_manifest_of_every_path(store: MemoryStore) -> None:
     paths = [f"/{number}" for number in range(10)]
     for number, path in enumerate(paths):
         stored(store, bytes(number), path)
@@ -490,13 +494,14 @@ def test_many_manifests_are_read_at_once(store: MemoryStore) -> None:
 
 
 @pytest.mark.slow
-def test_a_chunk_with_other_bytes_and_the_same_crc_is_not_read(store: MemoryStore) -> None:
+def test_corrupt_chunk_with_a_colliding_crc_is_detected(store: MemoryStore) -> None:
     data = bytes(EXTENT_BYTES + 2 * CHUNK_BYTES)
     parts = [files.write(store, f"/{name}", io.BytesIO(data)) for name in "ab"]
     merged = files.concatenate([files.of_small_file(b"head"), files.of_small_file(b""), *parts])
     files.publish(store, PATH, merged)
     assert contents(store) == b"head" + data + data
-    other = bytes.fromhex("410671db01").ljust(CHUNK_BYTES, b"\0")  # the polynomial of CRC-32
+    # These bytes are the CRC-32 polynomial, so they do not change the checksum.
+    other = bytes.fromhex("410671db01").ljust(CHUNK_BYTES, b"\0")
     assert zlib.crc32(other) == zlib.crc32(bytes(CHUNK_BYTES))
     store.put(merged.chunk_keys[-1], other)
     with pytest.raises(CorruptData, match="fails its checksum"):
@@ -505,14 +510,14 @@ def test_a_chunk_with_other_bytes_and_the_same_crc_is_not_read(store: MemoryStor
         smallfiles.read_many(store, {PATH: merged})
 
 
-def test_a_file_that_includes_one_without_digests_has_none(store: MemoryStore) -> None:
+def test_concatenation_lacks_digests_if_any_source_lacks_them(store: MemoryStore) -> None:
     large = msgspec.structs.replace(stored(store, lines(CHUNK_BYTES)), digests=b"")
     small = files.of_small_file(b"text")
     merged = files.concatenate([small, large])
     assert [one.is_sealed for one in (small, large, merged)] == [True, False, False]
 
 
-def test_a_file_without_digests_cannot_have_the_version_of_a_sealed_one() -> None:
+def test_file_without_digests_cannot_forge_the_version_of_a_file_with_digests() -> None:
     sealed = files.of_small_file(b"text")
     extent = msgspec.structs.replace(sealed.extents[0], route=sealed.version)
     assert Manifest(4, 0.0, (extent,)).version != sealed.version

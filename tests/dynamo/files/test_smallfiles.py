@@ -1,4 +1,4 @@
-"""Many small files in one call: the same files as one by one, in few round trips."""
+"""Tests for reading and writing many small files in few round trips."""
 
 import io
 from collections.abc import Iterable, Mapping
@@ -17,11 +17,11 @@ from tests.dynamo.file_system.file_systems import collected
 TEXT, OLD, NEW, REFUSED = (
     word + b"." * SMALL_BYTES for word in (b"text", b"old", b"new", b"refused")
 )
-"""Too long for a manifest."""
+"""File contents that are too large to be stored inline in a manifest."""
 
 
 class FlakyStore(MemoryStore):
-    """Counts calls of many keys; can't put the values that begin with `refused`, nor check keys."""
+    """A store that counts multi-key calls and fails to put values that begin with `refused`."""
 
     def __init__(self, refused: bytes = b"refused") -> None:
         super().__init__()
@@ -54,13 +54,13 @@ def contents(store: MemoryStore, path: str) -> bytes:
     return b"".join(files.read(store, path))
 
 
-def plain(manifest: Manifest) -> object:
-    """A manifest without what differs from upload to upload."""
+def comparable_parts(manifest: Manifest) -> object:
+    """Return the parts of a manifest that are the same for every upload of the contents."""
     extents = [msgspec.structs.replace(extent, route="") for extent in manifest.extents]
     return manifest.size_bytes, extents
 
 
-def test_files_are_the_same_as_one_by_one(store: FlakyStore) -> None:
+def test_write_many_stores_the_same_files_as_single_writes(store: FlakyStore) -> None:
     sizes = (0, 1, 1000, CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1)
     given = {f"/new/{size}": b"\n" * (size // 2) + bytes(size - size // 2) for size in sizes}
     found = write_many(store, given)
@@ -68,10 +68,12 @@ def test_files_are_the_same_as_one_by_one(store: FlakyStore) -> None:
     for path, data in given.items():
         assert contents(store, path) == data
         assert found[path] == files.stat(store, path)
-        assert plain(found[path]) == plain(files.write(store, "/alone", io.BytesIO(data)))
+        assert comparable_parts(found[path]) == comparable_parts(
+            files.write(store, "/alone", io.BytesIO(data))
+        )
 
 
-def test_they_are_read_together_and_their_checksums_tried(store: FlakyStore) -> None:
+def test_read_many_uses_one_call_and_verifies_checksums(store: FlakyStore) -> None:
     given = {"/empty": b"", "/one": TEXT, "/small": b"text", "/large": bytes(2 * CHUNK_BYTES + 1)}
     manifests = write_many(store, given)
     store.calls = 0
@@ -82,13 +84,16 @@ def test_they_are_read_together_and_their_checksums_tried(store: FlakyStore) -> 
         read_many(store, manifests)
 
 
-def test_they_take_three_calls_together(store: FlakyStore, monkeypatch) -> None:
-    monkeypatch.setattr("dynamo.files.catalog.leases._Held.age_s", 0.0)  # an old lease costs more
+def test_write_many_needs_three_store_calls_for_a_hundred_files(
+    store: FlakyStore, monkeypatch
+) -> None:
+    # Keep the lease fresh, because an old lease needs additional calls.
+    monkeypatch.setattr("dynamo.files.catalog.leases._Held.age_s", 0.0)
     write_many(store, {f"/{number}": TEXT for number in range(100)})
     assert store.calls == 3
 
 
-def test_they_replace_older_files_and_leave_nothing_of_them(store: FlakyStore) -> None:
+def test_write_many_replaces_old_files_and_their_chunks_are_collected(store: FlakyStore) -> None:
     write_many(store, {"/a": OLD, "/b": OLD})
     found = write_many(store, {"/a": NEW, "/b": NEW, "/c": NEW})
     assert {contents(store, path) for path in found} == {NEW}
@@ -96,7 +101,7 @@ def test_they_replace_older_files_and_leave_nothing_of_them(store: FlakyStore) -
     assert all(len(store.get(path).values) == 1 for path in found)
 
 
-def test_a_file_whose_chunk_can_not_be_stored_is_named_and_not_visible(store: FlakyStore) -> None:
+def test_file_with_a_failed_chunk_is_reported_and_not_published(store: FlakyStore) -> None:
     write_many(store, {"/b": OLD})
     with pytest.raises(BatchFailed, match=r"put: 2 of 4 files failed \('/b', '/d'\)") as caught:
         write_many(store, {"/a": TEXT, "/b": REFUSED, "/c": TEXT, "/d": REFUSED})
@@ -114,7 +119,7 @@ def test_a_manifest_that_may_have_been_stored_keeps_its_chunk() -> None:
     assert len(list(store.list("file:"))) == 2
 
 
-def test_a_plain_value_under_a_path_is_left_alone(store: FlakyStore) -> None:
+def test_write_many_does_not_overwrite_a_plain_value(store: FlakyStore) -> None:
     store.put("/a", b"plain")
     with pytest.raises(BatchFailed, match=r"1 of 2 files failed .*holds a plain value") as caught:
         write_many(store, {"/a": TEXT, "/b": TEXT})
@@ -123,12 +128,12 @@ def test_a_plain_value_under_a_path_is_left_alone(store: FlakyStore) -> None:
     assert contents(store, "/b") == TEXT
 
 
-def test_a_single_file_raises_its_own_error(store: FlakyStore) -> None:
+def test_write_many_of_one_file_raises_the_underlying_error(store: FlakyStore) -> None:
     with pytest.raises(Unreachable, match=r"^no node answered"):
         write_many(store, {"/a": REFUSED})
 
 
-def test_a_wrong_path_is_refused_before_anything_is_stored(store: FlakyStore) -> None:
+def test_write_many_refuses_an_invalid_path_before_storing_anything(store: FlakyStore) -> None:
     with pytest.raises(RequestError, match="can't name a file"):
         write_many(store, {"/a": TEXT, "b": TEXT})
     assert list(store.list("")) == []

@@ -1,4 +1,4 @@
-"""Files of the store as file objects, compared with Python's own."""
+"""Tests that `FileReader` and `FileWriter` behave like Python's file objects."""
 
 import gzip
 import io
@@ -18,7 +18,7 @@ TEXT = "".join(f"line {number} {'x' * (number % 30)}\n" for number in range(400)
 
 
 class RecordingStore(MemoryStore):
-    """Knows which chunks were read, and fails the writes of chunks on request."""
+    """A store that records which chunks are read, and fails writes while `fails` is true."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -38,7 +38,7 @@ class RecordingStore(MemoryStore):
 
 @pytest.fixture
 def store(monkeypatch: pytest.MonkeyPatch) -> RecordingStore:
-    """Its files have chunks of at most 100 bytes, four to an extent."""
+    """Return a store whose files have chunks of up to 100 bytes and extents of up to 400."""
     monkeypatch.setattr("dynamo.files.writing.CHUNK_BYTES", 100)
     monkeypatch.setattr("dynamo.files.writing.EXTENT_BYTES", 400)
     return RecordingStore()
@@ -66,7 +66,9 @@ def contents(store: RecordingStore) -> bytes:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
-def test_a_reader_does_what_a_local_file_does(store: RecordingStore, seed: int) -> None:
+def test_file_reader_matches_bytesio_for_random_reads_and_seeks(
+    store: RecordingStore, seed: int
+) -> None:
     chance = random.Random(seed)
     with FileReader(store, stored(store)) as ours:
         theirs = io.BytesIO(TEXT)
@@ -76,7 +78,8 @@ def test_a_reader_does_what_a_local_file_does(store: RecordingStore, seed: int) 
                 + [("seek", chance.randrange(len(TEXT) + 200))] * 3
             )
             results = [getattr(file, name)(argument) for file in (ours, theirs)]
-            if name == "read1":  # may return less, but not nothing before the end
+            # `read1` may return fewer bytes, but returns none only at the end of the file.
+            if name == "read1":
                 assert results[1].startswith(results[0]) and bool(results[0]) == bool(results[1])
                 theirs.seek(ours.tell())
             else:
@@ -94,10 +97,10 @@ def test_a_range_is_read_without_the_rest_of_the_file(
         assert len(store.chunks_read) == 1
         file.seek(0)
         assert file.read(1000) == TEXT[:1000]
-        assert len(store.chunks_read) < 25  # of more than a hundred
+        assert len(store.chunks_read) < 25  # The file has more than a hundred chunks.
 
 
-def test_close_publishes_and_an_error_does_not(store: RecordingStore) -> None:
+def test_file_is_published_on_close_but_not_after_an_exception(store: RecordingStore) -> None:
     with FileWriter(store, "/text") as file:
         file.write(TEXT)
         assert files.paths_under(store, "/") == []
@@ -107,7 +110,7 @@ def test_close_publishes_and_an_error_does_not(store: RecordingStore) -> None:
     with pytest.raises(ZeroDivisionError), FileWriter(store, "/text") as file:
         file.write(b"other" * 100)
         raise ZeroDivisionError
-    # These two pass no error on to the file that they wrap.
+    # TextIOWrapper and GzipFile do not pass the exception on to the file that they wrap.
     with pytest.raises(ZeroDivisionError):
         text = io.TextIOWrapper(gzip.GzipFile(fileobj=FileWriter(store, "/text"), mode="wb"))
         with text:
@@ -117,7 +120,7 @@ def test_close_publishes_and_an_error_does_not(store: RecordingStore) -> None:
     assert list(store.list("file:")) == chunks
 
 
-def test_a_file_that_is_written_because_of_an_error_is_published(store: RecordingStore) -> None:
+def test_file_written_in_an_exception_handler_is_published(store: RecordingStore) -> None:
     try:
         raise ZeroDivisionError
     except ZeroDivisionError:
@@ -126,7 +129,7 @@ def test_a_file_that_is_written_because_of_an_error_is_published(store: Recordin
     assert contents(store) == b"report"
 
 
-def test_a_file_that_lacks_a_part_is_not_published(store: RecordingStore) -> None:
+def test_file_is_not_published_after_a_failed_write(store: RecordingStore) -> None:
     stored(store)
     file = FileWriter(store, "/text")
     store.fails = True
@@ -167,7 +170,7 @@ def test_iteration_continues_after_a_failure_between_lines(store: RecordingStore
 
 
 @pytest.mark.parametrize("is_text", [False, True])
-def test_failure_within_a_line_requires_a_seek(store: RecordingStore, is_text: bool) -> None:
+def test_read_failure_within_a_line_requires_a_seek(store: RecordingStore, is_text: bool) -> None:
     reader = FileReader(store, stored(store, b"x" * 999))
     with io.TextIOWrapper(reader, "ascii") if is_text else reader as file:
         file.read(3)

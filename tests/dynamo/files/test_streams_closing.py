@@ -1,4 +1,7 @@
-"""A closed file is published, unless an error leaves its `with` block, whatever wraps the file."""
+"""Tests that closing a file publishes it, unless an exception escapes its `with` block.
+
+The same must hold when the file is wrapped for text or compression.
+"""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -109,7 +112,7 @@ DISCARDING = [
 @pytest.mark.parametrize("end", PUBLISHING + DISCARDING)
 @pytest.mark.parametrize(("mode", "new"), [("wb", b"new"), ("wt", "new")])
 @pytest.mark.parametrize("compression", [None, "gzip", "bz2", "xz", "zip"])
-def test_only_an_error_in_the_block_keeps_the_old_file(end, mode, new, compression):
+def test_closed_file_is_published_unless_its_with_block_raises(end, mode, new, compression):
     fs = in_memory()
     fs.pipe("/a", b"old", compression=compression)
 
@@ -120,7 +123,8 @@ def test_only_an_error_in_the_block_keeps_the_old_file(end, mode, new, compressi
             end(file)
         return fs.cat_file("/a", compression=compression)
 
-    with ThreadPoolExecutor() as threads:  # there a finalizer would publish too late
+    # Use a worker thread, where relying on a finalizer would publish the file too late.
+    with ThreadPoolExecutor() as threads:
         assert threads.submit(write_and_read).result() == (b"new" if end in PUBLISHING else b"old")
 
 
@@ -132,14 +136,14 @@ def test_an_error_in_the_block_of_fsspec_open_writes_nothing():
     assert not fs.exists("/a")
 
 
-def test_a_compressed_file_reports_that_it_was_not_published():
+def test_publish_error_propagates_through_a_compression_wrapper():
     fs = in_memory()
     with pytest.raises(IsAFolder), fs.open("/a", "w", compression="gzip"):
         fs.touch("/a/b")
 
 
 @pytest.mark.parametrize("option", ["encoding", "newline", "compression"])
-def test_a_wrong_option_keeps_the_old_file(option):
+def test_open_with_an_invalid_option_keeps_the_old_file(option):
     fs = in_memory()
     fs.pipe("/a", b"old")
     with suppress(LookupError, ValueError):

@@ -1,4 +1,4 @@
-"""A real cluster of three nodes: processes, sockets, LevelDB."""
+"""Fixtures for real clusters, with node processes, sockets and disks."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,25 +15,28 @@ from tests.support.serve_patiently import PATIENCE_S
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """A cluster that the tests of one module share and must not harm."""
+    """Yield a cluster that the tests of one module share and must not damage."""
     yield from running(tmp_path_factory.mktemp("cluster"), patient=True)
 
 
 @pytest.fixture
 def own_cluster(tmp_path: Path) -> Iterator[ClusterConfig]:
-    """A cluster for one test, which may kill what it likes."""
+    """Yield a private cluster whose nodes the test may kill."""
     yield from running(tmp_path)
 
 
 @pytest.fixture
 def four_nodes(tmp_path: Path) -> Iterator[ClusterConfig]:
-    """A cluster in which a node is left over to stand in for another."""
+    """Yield a four-node cluster, so that every key has a fallback node."""
     yield from running(tmp_path, nodes=4)
 
 
 @pytest.fixture
 def client(cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
-    """As patient as the nodes: conditional puts that left a paused node could both succeed."""
+    """Yield a client whose link timeout is as long as that of the nodes.
+
+    If the client failed over from a paused node, two conditional puts could both succeed.
+    """
     monkeypatch.setattr(link, "SILENCE_S", PATIENCE_S)
     with Client(addresses(cluster)) as client:
         yield client

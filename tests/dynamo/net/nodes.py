@@ -29,13 +29,15 @@ def kill(config: ClusterConfig, *names: str, with_signal: int = signal.SIGKILL) 
 
 
 def call(config: ClusterConfig, *arguments: str) -> Result:
-    """What the command `dynamo` does on this cluster."""
+    """Run the `dynamo` command on the cluster, and return the result."""
     return CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
 
 
 def end(config: ClusterConfig, name: str) -> None:
-    """Kill a node, and wait until the system has taken its port and its disk's lock from it: that
-    can be a moment after the process has ended, while its threads are cleaned up."""
+    """Kill a node, and wait until its port and its database lock are released.
+
+    The release can come shortly after the process exits, while its threads are cleaned up.
+    """
     kill(config, name)
     node = config.node(name)
     wait_until(lambda: _refuses(node.address), f"{node.address} to be free")

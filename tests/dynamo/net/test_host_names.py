@@ -1,4 +1,4 @@
-"""Names that are slow or unknown, and addresses that lead to the wrong node."""
+"""Tests for slow or unknown host names, and for addresses that lead to the wrong node."""
 
 from contextlib import ExitStack, closing
 from types import SimpleNamespace
@@ -23,7 +23,7 @@ from tests.support.running import running
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-def test_an_unknown_name_is_asked_ever_less_often_and_a_known_one_each_time(resolver, monkeypatch):
+def test_failed_dns_lookups_back_off_and_successes_are_not_cached(resolver, monkeypatch):
     now, asked_at = 0.0, {}
     monkeypatch.setattr(host_names, "time", SimpleNamespace(monotonic=lambda: now))
     for now in (step / 4 for step in range(32)):
@@ -40,20 +40,20 @@ def test_an_unknown_name_is_asked_ever_less_often_and_a_known_one_each_time(reso
 @pytest.mark.parametrize(
     ("host", "text"), [("db.test", "can't be"), ("slow.test", "has no answer")]
 )
-def test_a_client_names_the_name(host, text, resolver):
+def test_client_error_names_the_unresolved_host(host, text, resolver):
     with Client(f"{host}:1", timeout_s=0.2) as store:
         wait_until(lambda: f"{host} {text}" in str(store.status(timeout_s=0.1)), "the reason")
         with pytest.raises(Unreachable, match=f"{host} {text}"):
             store.get("key")
 
 
-def test_a_command_names_the_name(resolver):
+def test_command_error_names_the_unresolved_host(resolver):
     with pytest.raises(Unreachable, match=r"db\.test can't be resolved"):
         check_listening(SimpleNamespace(node_addresses={"n1": "db.test:1"}))
 
 
 @pytest.mark.slow
-def test_a_slow_name_holds_up_no_other_and_takes_one_thread(cluster, resolver):
+def test_slow_dns_lookup_runs_once_and_does_not_block_other_hosts(cluster, resolver):
     resolver.ips["db.test"] = "127.0.0.1"
     nodes = {"n0": "slow.test:1", "n1": with_host(cluster.node_addresses["n1"], "db.test")}
     check_listening(SimpleNamespace(node_addresses=nodes))
@@ -65,7 +65,7 @@ def test_a_slow_name_holds_up_no_other_and_takes_one_thread(cluster, resolver):
 
 
 @pytest.mark.slow
-def test_a_node_refuses_a_request_for_another(cluster):
+def test_node_refuses_a_request_addressed_to_another_node(cluster):
     def exchange(context):
         frame = wire.Frame("caller", 1, [Envelope("caller", "n2", GetRing(1))])
         with closing(Connection(cluster.node_addresses["n1"], DEADLINE_S, context)) as connection:
@@ -76,7 +76,7 @@ def test_a_node_refuses_a_request_for_another(cluster):
 
 
 @pytest.mark.faults
-def test_nodes_and_a_new_client_recover_from_crossed_addresses(tmp_path, monkeypatch):
+def test_nodes_and_a_new_client_recover_from_swapped_addresses(tmp_path, monkeypatch):
     monkeypatch.setattr(ring_refresh, "REFRESH_S", 0.1)
     with ExitStack() as stack:
         a, b, c = (stack.enter_context(Tunnel(f"127.0.0.1:{port}")) for port in free_ports(3))

@@ -1,4 +1,4 @@
-"""How a real client marks its calls, and what real nodes do with the marks."""
+"""Tests for how clients label calls as application or bulk traffic, and how nodes react."""
 
 import contextlib
 import io
@@ -54,14 +54,15 @@ with Client(sys.argv[1]) as store:
 
 
 @pytest.fixture
-def marks(client, monkeypatch):
-    """Those of the requests that `client`, or a new one, sends from now on."""
+def traffic_classes(client, monkeypatch):
+    """Record the traffic classes of the requests that any client sends from now on."""
     client.locate("key")
     found, envelope = set(), Operation.envelope
 
     def noting(operation, *arguments):
         sent = envelope(operation, *arguments)
-        if "marked" in operation.key or sent.may_wait_s:  # not the leases of earlier tests
+        # Ignore lease requests left over from earlier tests.
+        if "marked" in operation.key or sent.may_wait_s:
             found.add("bulk" if sent.may_wait_s else "application" if sent.is_application else "")
         return sent
 
@@ -70,30 +71,30 @@ def marks(client, monkeypatch):
 
 
 @pytest.mark.parametrize("name", CALLS)
-def test_a_call_is_marked_by_its_kind(name, client, marks):
+def test_each_call_is_labelled_with_its_traffic_class(name, client, traffic_classes):
     call, expected = CALLS[name]
     call(client)
-    assert marks == expected
+    assert traffic_classes == expected
 
 
-def test_a_task_is_no_application(cluster, marks, monkeypatch):
+def test_task_requests_are_not_application_traffic(cluster, traffic_classes, monkeypatch):
     monkeypatch.setenv(killing.MARK, "a task")
     with Client(addresses(cluster)) as client:
         client.get("marked")
         client.multi_get(MANY[:2])
         client.multi_delete(MANY[:2])
-    assert marks == {""}
+    assert traffic_classes == {""}
 
 
-def test_a_master_or_a_restore_is_no_application(client, marks):
+def test_client_counted_as_a_task_sends_no_application_traffic(client, traffic_classes):
     count_as_task(client)
     client.multi_put(dict.fromkeys(MANY[:2], b""))
-    assert marks == {""}
+    assert traffic_classes == {""}
 
 
 @contextlib.contextmanager
 def application(client):
-    """Gets go on during the block, and none fails."""
+    """Send gets in the background during the block, and check that none fails."""
     ended = threading.Event()
 
     def get():
@@ -117,7 +118,7 @@ def bulk_work(client):
 
 
 @pytest.mark.slow
-def test_bulk_work_yields_and_is_complete_also_beside_0_3(tmp_path, tmp_path_factory):
+def test_bulk_work_is_throttled_and_completes_alongside_release_0_3(tmp_path, tmp_path_factory):
     old = releases.earlier(releases.V0_3, tmp_path_factory)
     target = "latency_target_ms = 0.01"
     config = write_config(tmp_path, nodes=3, masters=0, workers=0, settings=target)

@@ -1,4 +1,4 @@
-"""Frames: what is sent is what arrives, and nothing else is let in."""
+"""Tests for encoding and decoding frames, and for rejecting invalid frames."""
 
 import pytest
 
@@ -165,12 +165,12 @@ MESSAGES: list[Message] = [
 
 
 @pytest.mark.parametrize("message", MESSAGES, ids=lambda message: type(message).__name__)
-def test_every_message_arrives_as_it_was_sent(message: Message) -> None:
+def test_every_message_survives_encoding_and_decoding(message: Message) -> None:
     frame = wire.Frame("client-1", 3, [Envelope("client-1", "n1", message)])
     assert wire.decode(wire.encode(frame)) == frame
 
 
-def test_every_kind_of_message_is_tried_above() -> None:
+def test_sample_messages_cover_every_message_type() -> None:
     assert {type(message) for message in MESSAGES} == set(Message.__args__)  # type: ignore[attr-defined]
 
 
@@ -185,12 +185,12 @@ def test_every_kind_of_message_is_tried_above() -> None:
         (wire.VERSION + bytes(wire.REFUSED_BYTES), "over the limit"),
     ],
 )
-def test_what_is_no_frame_is_refused_with_its_reason(data: object, complaint: str) -> None:
+def test_invalid_frame_is_refused_with_the_reason(data: object, complaint: str) -> None:
     with pytest.raises(CorruptData, match=complaint):
         wire.decode(data)
 
 
-def test_a_message_weighs_at_least_its_values() -> None:
+def test_estimated_message_size_includes_its_values() -> None:
     value = bytes(1 << 20)
     big = versions.update(versions.EMPTY, None, "a", value, 0.0)
     for message in (

@@ -1,4 +1,4 @@
-"""A port on loopback that leads to a server, as `ssh -L` makes one, over a slow link."""
+"""A loopback port forwarder that simulates `ssh -L` over a slow link."""
 
 import socket
 import time
@@ -9,18 +9,20 @@ from dynamo.addresses import split
 
 
 class Tunnel:
-    """Each connection has the rate in each direction. As with ssh, the caller's kernel takes
-    megabytes at once."""
+    """A TCP forwarder that limits each connection to `bytes_per_s` in each direction.
+
+    As with ssh, the caller's kernel accepts megabytes at once.
+    """
 
     def __init__(self, target, bytes_per_s=1e9, delay_s=0.0):
         self._delay_s = delay_s
         self.bytes_per_s = bytes_per_s
         self.is_open = Event()
-        """Clear it to let nothing through."""
+        """Clear this event to block all traffic."""
         self.is_open.set()
         self.carried_bytes = 0
         self.target = target
-        """Where new connections lead."""
+        """The address to which new connections are forwarded."""
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self._sockets = []
@@ -41,7 +43,7 @@ class Tunnel:
             each.close()
 
     def cut(self):
-        """End the present connections."""
+        """Shut down all current connections."""
         _shut_down(*self._sockets)
 
     def _start(self, work, *arguments):

@@ -11,7 +11,7 @@ NUMBERS = count()
 
 @pytest.fixture(scope="module", autouse=True)
 def no_other_service():
-    """Clients find no credentials and no endpoint but those that a test gives them."""
+    """Hide the environment's AWS and rclone settings, so clients use only the test's settings."""
     with pytest.MonkeyPatch.context() as patch:
         for name in [name for name in os.environ if name.startswith(("AWS_", "RCLONE_"))]:
             patch.delenv(name)

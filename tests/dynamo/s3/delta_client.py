@@ -1,7 +1,7 @@
-"""A process that uses a Delta table: `create URL`, `read URL`, or `append URL NAME`.
+"""A program that uses a Delta table: `create URL`, `read URL`, or `append URL NAME`.
 
-A writer appends one row after the other until its input is closed, and prints each row that was
-acknowledged. The environment has the gateway and the credentials.
+A writer appends rows until its standard input is closed, and prints each acknowledged row.
+Environment variables provide the gateway's address and the credentials.
 """
 
 import os
@@ -31,7 +31,7 @@ def append(url, name):
             return
         try:
             write(url, f"{name}-{number}")
-        except Exception as error:  # the row may or may not be in the table
+        except Exception as error:  # The row may or may not have been committed.
             print(error, file=sys.stderr)
         else:
             print(f"{name}-{number}", flush=True)

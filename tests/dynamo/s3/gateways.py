@@ -1,4 +1,4 @@
-"""A cluster with keys and two gateways, `plain` and `tls`, and clients for them."""
+"""Helpers for an authenticated cluster with two S3 gateways, `plain` and `tls`."""
 
 import json
 import subprocess
@@ -48,7 +48,7 @@ def write_cluster(folder):
 
 
 def boto(url, access_key, secret, verify=None, **options):
-    """A client that does not repeat requests."""
+    """Return a boto3 client that does not retry requests."""
     config = Config(
         signature_version="s3v4",
         retries={"total_max_attempts": 1},
@@ -74,7 +74,7 @@ class Gateways:
         return result.stdout
 
     def add(self, name, role="user"):
-        """The access key and the secret of a new person."""
+        """Add a user, and return the user's access key and secret."""
         self.command("keys", "add", name, "--role", role, "-o", self.folder / f"{name}.key")
         return self.credentials(name)
 
@@ -102,7 +102,7 @@ class Gateways:
         return closing(HTTPConnection(self.config.gateway("plain").address, timeout=DEADLINE_S))
 
     def signed(self, method, target, payload="UNSIGNED-PAYLOAD", headers=()):
-        """The headers of a request as botocore signs it, and the signer with that request."""
+        """Sign a request with botocore, and return its headers, the signer and the request."""
         request = AWSRequest(method, self.url() + target, dict(headers))
         signer = S3SigV4Auth(Credentials(*self.ann), "s3", "us-east-1")
         signer.payload = lambda _: payload
@@ -110,7 +110,7 @@ class Gateways:
         return dict(request.headers), signer, request
 
     def send(self, method, target, headers=(), body=None):
-        """The status and the body of the reply."""
+        """Send an HTTP request, and return the response's status and body."""
         with self.connection() as connection:
             connection.request(method, target, body, dict(headers))
             reply = connection.getresponse()

@@ -1,4 +1,4 @@
-"""Who gets in, and that no broken request stores anything."""
+"""Tests for S3 authentication and authorization, and that invalid requests store nothing."""
 
 import hashlib
 import io
@@ -26,7 +26,7 @@ DATA = b"x" * (2 * MIB)
 TEXT_CRC32 = "O4unxw=="
 
 
-def test_only_the_right_credentials_get_in(cluster, bucket):
+def test_gateway_accepts_only_correctly_signed_requests(cluster, bucket):
     access_key, secret = cluster.ann
     for keys, code in [
         ((access_key, secret[::-1]), "SignatureDoesNotMatch"),
@@ -44,14 +44,14 @@ def test_only_the_right_credentials_get_in(cluster, bucket):
     assert cluster.send("PUT", f"/{bucket}/a", headers)[0] == 200
 
 
-def test_the_store_has_no_secret_and_the_credentials_stay(cluster, store):
+def test_s3_credentials_are_stable_and_the_secret_is_not_stored(cluster, store):
     assert cluster.credentials("ann") == cluster.ann
     assert cluster.ann[1].encode() not in store.get(users.KEY).value
     assert "ann (S3)" in cluster.command("keys", "list")
     assert f"export AWS_ENDPOINT_URL={cluster.url()}\n" in cluster.command("keys", "s3", "ann")
 
 
-def test_a_reader_only_reads_until_the_key_is_revoked(cluster, s3, bucket):
+def test_reader_role_is_read_only_and_loses_access_when_revoked(cluster, s3, bucket):
     s3.put_object(Bucket=bucket, Key="a", Body=b"text")
     with cluster.client(credentials=cluster.add("rita", "reader")) as rita:
         assert read(rita, bucket, "a") == b"text"
@@ -61,7 +61,7 @@ def test_a_reader_only_reads_until_the_key_is_revoked(cluster, s3, bucket):
         wait_until(lambda: code_of(rita.list_buckets) == "InvalidAccessKeyId", "the refusal")
 
 
-def test_the_rule_of_a_folder_holds_for_each_call(cluster, s3, store, bucket):
+def test_folder_rule_applies_to_every_s3_write_call(cluster, s3, store, bucket):
     at, source = {"Bucket": bucket, "Key": "a"}, {"CopySource": f"{bucket}/a"}
     s3.put_object(**at, Body=DATA)
     upload = at | {"UploadId": s3.create_multipart_upload(**at)["UploadId"]}
@@ -91,7 +91,7 @@ def test_the_rule_of_a_folder_holds_for_each_call(cluster, s3, store, bucket):
     s3.delete_object(**at)
 
 
-def test_a_presigned_url_permits_its_own_request_for_its_time(cluster, s3, bucket):
+def test_presigned_url_allows_only_the_signed_request_until_it_expires(cluster, s3, bucket):
     def target(call, expires_s=600):
         url = s3.generate_presigned_url(call, {"Bucket": bucket, "Key": "a b+é"}, expires_s)
         return url.removeprefix(cluster.url())
@@ -113,20 +113,20 @@ def test_a_presigned_url_permits_its_own_request_for_its_time(cluster, s3, bucke
     ],
     ids=min,
 )
-def test_a_wrong_checksum_stores_nothing(s3, store, bucket, wrong):
+def test_upload_with_a_wrong_checksum_stores_nothing(s3, store, bucket, wrong):
     before = set(store.list("file:"))
     with refused("BadDigest"):
         s3.put_object(Bucket=bucket, Key="a", Body=DATA * 3, **wrong)
     assert (keys_in(s3, bucket), set(store.list("file:")) - before) == ([], set())
 
 
-def test_a_body_must_have_the_hash_that_is_signed(cluster, s3, bucket):
+def test_body_must_match_the_signed_hash(cluster, s3, bucket):
     headers, *_ = cluster.signed("PUT", f"/{bucket}/a", hashlib.sha256(b"text").hexdigest())
     assert b"XAmzContentSHA256Mismatch" in cluster.send("PUT", f"/{bucket}/a", headers, b"next")[1]
     assert keys_in(s3, bucket) == []
 
 
-def test_an_upload_whose_connection_ends_leaves_nothing(cluster, s3, store, bucket):
+def test_disconnected_upload_leaves_no_chunks(cluster, s3, store, bucket):
     before = set(store.list("file:"))
     headers, *_ = cluster.signed("PUT", f"/{bucket}/a")
     with cluster.connection() as connection:
@@ -136,7 +136,7 @@ def test_an_upload_whose_connection_ends_leaves_nothing(cluster, s3, store, buck
     assert keys_in(s3, bucket) == []
 
 
-def test_a_gateway_stops_while_clients_are_silent(cluster, s3, store, bucket):
+def test_gateway_stops_on_sigterm_despite_stalled_clients(cluster, s3, store, bucket):
     s3.put_object(Bucket=bucket, Key="large", Body=DATA * 16)
     before, gateway = set(store.list("file:")), cluster.process("s3-plain")
     with cluster.connection() as up, cluster.connection() as down:
@@ -150,7 +150,10 @@ def test_a_gateway_stops_while_clients_are_silent(cluster, s3, store, bucket):
 
 
 def in_signed_chunks(cluster, target, crc32):
-    """The headers and the body that AWS's clients for Java send, with botocore's signatures."""
+    """Return the headers and body of a chunked upload in the style of AWS's Java clients.
+
+    The signatures are computed by botocore.
+    """
     announced = {"x-amz-decoded-content-length": "4", "x-amz-trailer": "x-amz-checksum-crc32"}
     payload = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"
     announced["content-encoding"] = "aws-chunked"
@@ -195,7 +198,7 @@ def test_signed_chunks_and_their_trailer_are_checked(cluster, s3, bucket):
     assert "ContentEncoding" not in s3.head_object(Bucket=bucket, Key="a")
 
 
-def test_status_and_metrics_know_the_gateways(cluster, bucket):
+def test_status_and_metrics_include_the_gateways(cluster, bucket):
     rows = [row for row in json.loads(cluster.command("status", "--json")) if row["kind"] == "s3"]
     assert [(row["name"], row["state"]) for row in rows] == [("plain", "up"), ("tls", "up")]
     assert {row["version"] for row in rows} == {release.VERSION}
@@ -206,7 +209,7 @@ def test_status_and_metrics_know_the_gateways(cluster, bucket):
     assert all(metric.name in text for metric in METRICS)
 
 
-def test_a_new_key_of_the_servers_ends_all_credentials(tmp_path):
+def test_server_key_rotation_revokes_all_s3_credentials(tmp_path):
     with running(one_node(tmp_path, "keys = keys")):
         cluster = Gateways(load(tmp_path / "cluster.ini"))
         cluster.credentials("charts", "--bucket", "reports")
@@ -221,7 +224,7 @@ def test_a_new_key_of_the_servers_ends_all_credentials(tmp_path):
             s3.create_bucket(Bucket="new")
 
 
-def test_without_keys_it_serves_the_programs_of_its_machine(tmp_path):
+def test_keyless_gateway_accepts_any_credentials_but_no_foreign_host_header(tmp_path):
     config = one_node(tmp_path)
     url, command = config.gateways[0].url, [sys.executable, "-m", "dynamo.cli.dynamo", "s3"]
     with running(config) as servers, closing(boto(url, "anyone", "anyone")) as s3:
@@ -250,9 +253,7 @@ def test_without_keys_it_serves_the_programs_of_its_machine(tmp_path):
         ("trusted_network = yes", "", ""),
     ],
 )
-def test_other_addresses_than_loopback_need_tls_or_a_trusted_network(
-    tmp_path, settings, section, error
-):
+def test_non_loopback_gateway_needs_tls_or_a_trusted_network(tmp_path, settings, section, error):
     path = tmp_path / "cluster.ini"
     node, gateway = "[node n1]\naddress = 127.0.0.1:1", "[s3 g1]\naddress = 192.0.2.1:2"
     path.write_text("\n".join(["[cluster]", settings, node, gateway, section]))

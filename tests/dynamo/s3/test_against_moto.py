@@ -30,23 +30,27 @@ def moto():
     server._server.server_close()
 
 
-def essence(reply):
+def compared_fields(reply):
     if isinstance(reply, dict):
-        return {name: essence(one) for name, one in reply.items() if name in COMPARED and one != ""}
+        return {
+            name: compared_fields(one)
+            for name, one in reply.items()
+            if name in COMPARED and one != ""
+        }
     if isinstance(reply, list):
-        return list(map(essence, reply))
+        return list(map(compared_fields, reply))
     return reply.read() if hasattr(reply, "read") else reply
 
 
 def outcome(call, s3):
     try:
-        return essence(call(s3))
+        return compared_fields(call(s3))
     except ClientError as error:
         return error.response["Error"]["Code"]
 
 
 def random_call(chance, bucket, moto):
-    """Its name, the key that it writes, and a function of a client."""
+    """Return a random S3 call as (description, key, function that takes a client)."""
     pick = chance.choice
     key, source, data = pick(KEYS), pick(KEYS), chance.randbytes(pick([1, 9, 600]))
     at = {"Bucket": pick([bucket] * 20 + ["missing"]), "Key": key}
@@ -80,7 +84,10 @@ def random_call(chance, bucket, moto):
         return s3.copy_object(**at, **copied)
 
     def list_all(s3):
-        """moto's first version repeats the common prefixes on each page, so it gets only one."""
+        """List all objects.
+
+        Use a single page for moto, because its ListObjects v1 repeats common prefixes on each page.
+        """
         options = listing | ({"PaginationConfig": {}} if s3 is moto else {})
         return s3.get_paginator(version).paginate(**options).build_full_result()
 
@@ -105,13 +112,14 @@ def random_call(chance, bucket, moto):
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", [11, 13])
-def test_the_replies_are_those_of_moto(s3, moto, bucket, seed):
+def test_gateway_replies_match_moto_for_random_calls(s3, moto, bucket, seed):
     moto.create_bucket(Bucket=bucket)
     chance = random.Random(seed)
     for _ in range(150):
         name, key, call = random_call(chance, bucket, moto)
         ours = outcome(call, s3)
-        if ours == "InvalidArgument":  # the rule for names in docs/reference/s3-calls.md
+        # The gateway refuses some key names; see docs/reference/s3-calls.md.
+        if ours == "InvalidArgument":
             assert key in ("a", "a/b", "a//b", "b/"), name
         else:
             assert ours == outcome(call, moto), name

@@ -1,4 +1,4 @@
-"""Locks and the credentials of tools in the middle of an upgrade from the real release 0.2.0."""
+"""Tests for locks and bucket-scoped credentials during a rolling upgrade from release 0.2.0."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -39,7 +39,10 @@ def old(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def mixed(old, tmp_path_factory):
-    """A node and a gateway of each release. Every round needs the votes of both nodes."""
+    """Yield a cluster with one node and one gateway from each release.
+
+    Every Paxos round needs the votes of both nodes.
+    """
     folder = tmp_path_factory.mktemp("mixed")
     path = write_config(folder, nodes=2, masters=0, workers=0, settings="keys = keys").path
     gateways = "[s3 new]\naddress = 127.0.0.1:{}\n[s3 old]\naddress = 127.0.0.1:{}\n"
@@ -52,7 +55,7 @@ def mixed(old, tmp_path_factory):
         yield gateways
 
 
-def test_clients_of_both_releases_count_through_nodes_of_both(mixed, old):
+def test_compare_and_set_loses_no_increment_across_mixed_releases(mixed, old):
     with mixed.store() as store, ThreadPoolExecutor() as threads:
         by_proposer = {store.locate(f"count{i}")[0]: f"count{i}" for i in range(20)}
         keys = by_proposer["n1"], by_proposer["n2"]
@@ -62,7 +65,7 @@ def test_clients_of_both_releases_count_through_nodes_of_both(mixed, old):
         assert [store.get_current(key).value for key in keys] == [b"." * 20] * 2
 
 
-def test_the_old_release_never_widens_the_credentials_of_a_tool(mixed, old):
+def test_old_release_never_widens_bucket_scoped_credentials(mixed, old):
     def old_keys(*words):
         return old.run(mixed.folder, "mapreduce", "keys", *words).returncode
 
@@ -71,7 +74,7 @@ def test_the_old_release_never_widens_the_credentials_of_a_tool(mixed, old):
             ann.create_bucket(Bucket=gateway)
             ann.put_object(Bucket=gateway, Key="a", Body=b"text", IfNoneMatch="*")
     access_key, secret = charts = mixed.credentials("charts", "--bucket", "new")
-    assert old_keys("add", "bob") == 0  # it stores the list again
+    assert old_keys("add", "bob") == 0  # Adding a user makes the old release rewrite the user list.
     assert old_keys("add", "charts") == old_keys("s3", "charts") == 2
     with mixed.client("old", charts) as tool, refused("InvalidAccessKeyId"):
         read(tool, "new", "a")

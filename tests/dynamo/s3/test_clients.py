@@ -1,4 +1,4 @@
-"""Real clients, over HTTP and HTTPS."""
+"""Tests of the gateway with real S3 clients, over HTTP and HTTPS."""
 
 import io
 import os
@@ -42,7 +42,7 @@ def run(cluster, gateway):
 
 
 def runner(cluster, gateway, *who):
-    """Runs a program with the settings of docs/guides/s3.md."""
+    """Return a function that runs a program with the settings from docs/guides/s3.md."""
     lines = cluster.command("keys", "s3", *who).splitlines()
     settings = dict(line.removeprefix("export ").split("=") for line in lines)
     settings |= {
@@ -68,7 +68,7 @@ def runner(cluster, gateway, *who):
 
 
 @pytest.mark.max_cases(slow=1)
-def test_boto3(cluster, gateway, bucket):
+def test_boto3_uploads_and_downloads_objects(cluster, gateway, bucket):
     with cluster.client(gateway) as s3:
         sent = []
         s3.meta.events.register("before-send", lambda request, **_: sent.append(request.headers))
@@ -80,7 +80,7 @@ def test_boto3(cluster, gateway, bucket):
 
 
 @pytest.mark.long
-def test_s3fs(cluster, gateway, bucket):
+def test_s3fs_writes_appends_moves_and_deletes_files(cluster, gateway, bucket):
     fs = s3fs.S3FileSystem(
         key=cluster.ann[0],
         secret=cluster.ann[1],
@@ -100,7 +100,7 @@ def test_s3fs(cluster, gateway, bucket):
 
 
 @pytest.mark.long
-def test_pyarrow(cluster, gateway, bucket):
+def test_pyarrow_writes_reads_and_deletes_a_dataset_over_s3(cluster, gateway, bucket):
     fs = pyarrow.fs.S3FileSystem(
         access_key=cluster.ann[0],
         secret_key=cluster.ann[1],
@@ -118,7 +118,10 @@ def test_pyarrow(cluster, gateway, bucket):
 
 @cache
 def aws_of_version_2():
-    """pip installs version 1 under the same name."""
+    """Return the path of AWS CLI version 2, or skip the test.
+
+    The version is checked because pip installs version 1 under the same name.
+    """
     for path in filter(None, (shutil.which("aws", path=folder) for folder in os.get_exec_path())):
         said = subprocess.run([path, "--version"], capture_output=True, text=True, check=False)
         if said.stdout.startswith("aws-cli/2."):
@@ -128,7 +131,9 @@ def aws_of_version_2():
 
 @pytest.mark.long
 @pytest.mark.parametrize("gateway", lengths.first(["plain", "tls"], in_ci=1))
-def test_aws_copies_and_moves_within_the_store(run, cluster, gateway, s3, bucket, tmp_path):
+def test_aws_cli_copies_and_moves_objects_within_the_store(
+    run, cluster, gateway, s3, bucket, tmp_path
+):
     options = "--endpoint-url", cluster.url(gateway), "--ca-bundle", cluster.certificate
     aws, top = partial(run, aws_of_version_2(), *options, "s3"), f"s3://{bucket}"
     contents = {"a b": b"text", "large": LARGE}
@@ -144,7 +149,7 @@ def test_aws_copies_and_moves_within_the_store(run, cluster, gateway, s3, bucket
 
 
 @pytest.mark.long
-def test_rclone_syncs_and_checks(run, s3, bucket, tmp_path):
+def test_rclone_sync_mirrors_a_local_folder(run, s3, bucket, tmp_path):
     (tmp_path / "a b").mkdir()
     contents = {"a b/é+%&.txt": b"text", "empty": b"", "large": LARGE, "old": b"old"}
     for name, data in contents.items():
@@ -152,14 +157,15 @@ def test_rclone_syncs_and_checks(run, s3, bucket, tmp_path):
     sync = ("rclone", "sync", "--s3-upload-cutoff", "5M", tmp_path, f"store:{bucket}")
     run(*sync)
     (tmp_path / "old").unlink()
-    os.utime(tmp_path / "large", (1e9, 1e9))  # rclone then copies the file to itself
+    # A changed modification time makes rclone copy the object onto itself.
+    os.utime(tmp_path / "large", (1e9, 1e9))
     run(*sync)
     run("rclone", "check", tmp_path, f"store:{bucket}")
     assert keys_in(s3, bucket) == list(contents)[:-1]
     assert read(s3, bucket, "large") == LARGE
 
 
-def test_rclone_and_aws_work_in_the_one_bucket_of_a_tool(cluster, s3, bucket, tmp_path):
+def test_rclone_and_aws_cli_work_with_bucket_scoped_credentials(cluster, s3, bucket, tmp_path):
     run = runner(cluster, "plain", "mirror", "--bucket", "mirrored", "--role", "user")
     aws = partial(run, aws_of_version_2(), "--endpoint-url", cluster.url(), "s3")
     (tmp_path / "large").write_bytes(LARGE)
@@ -174,7 +180,7 @@ def test_rclone_and_aws_work_in_the_one_bucket_of_a_tool(cluster, s3, bucket, tm
 
 
 @pytest.mark.long
-def test_rclone_uploads_what_a_job_counts_and_polars_reads(
+def test_job_reads_an_rclone_upload_and_polars_reads_the_output(
     run, cluster, bucket, tmp_path, monkeypatch
 ):
     (tmp_path / "text").write_text("to be or\nnot to be\n")

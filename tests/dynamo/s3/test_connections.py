@@ -1,4 +1,4 @@
-"""Slow and silent clients. The gateway runs in this process, over a store in memory."""
+"""Tests for slow and stalled S3 clients, with an in-process gateway and an in-memory store."""
 
 import io
 import random
@@ -27,10 +27,10 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 DATA = random.Random(3).randbytes(6 * MIB)
 BUFFER_BYTES = 64 << 10
-"""Of each socket, so that the kernel can't take a whole file."""
+"""The socket buffer size, small enough that the kernel cannot buffer a whole file."""
 
 
-class Served:
+class InProcessGateway:
     def __init__(self, stack):
         self.store, self._stack = MemoryStore(), stack
         files.write(self.store, "/b/large", io.BytesIO(DATA))
@@ -52,7 +52,7 @@ class Served:
         return connection
 
     def begin(self, method, path, body=None, **headers):
-        """A connection on which the request was sent. A body is the beginning of `DATA`."""
+        """Send a request and return its connection. `body` must be a prefix of `DATA`."""
         request = AWSRequest(method, f"http://{self._address}{path}")
         signer = S3SigV4Auth(Credentials("anyone", "anyone"), "s3", "us-east-1")
         signer.payload = lambda _: "UNSIGNED-PAYLOAD"
@@ -74,7 +74,7 @@ class Served:
 @contextmanager
 def serving():
     with ExitStack() as stack:
-        served = Served(stack)
+        served = InProcessGateway(stack)
         thread = threading.Thread(target=served.run)
         thread.start()
         try:
@@ -88,8 +88,8 @@ def serving():
 
 
 @pytest.fixture
-def narrow(monkeypatch):
-    """A gateway with two threads and two lanes."""
+def small_gateway(monkeypatch):
+    """Yield a gateway that is limited to two threads and two full-speed transfers (lanes)."""
     monkeypatch.setattr(application, "THREADS", 2)
     monkeypatch.setattr(buffer_limits, "LANES", 2)
     monkeypatch.setattr(buffer_limits, "MAX_WAIT_S", 0.2)
@@ -113,46 +113,46 @@ def tracing():
 
 
 @pytest.mark.slow
-def test_waiting_downloads_hold_no_thread_and_little_memory(narrow, tracing):
+def test_waiting_downloads_hold_no_thread_and_little_memory(small_gateway, tracing):
     before = set(transfer_threads())
-    replies = [narrow.begin("GET", "/b/large").getresponse() for _ in range(12)]
+    replies = [small_gateway.begin("GET", "/b/large").getresponse() for _ in range(12)]
     wait_until(lambda: set(transfer_threads()) <= before, "the end of their threads")
     wait_until(lambda: held_bytes() < len(replies) * 3 * SLICE_BYTES, "little memory")
-    assert narrow.begin("GET", "/b/large").getresponse().read() == DATA
+    assert small_gateway.begin("GET", "/b/large").getresponse().read() == DATA
     for at in range(0, len(DATA), 2 * MIB):
         assert all(reply.read(2 * MIB) == DATA[at : at + 2 * MIB] for reply in replies[:3])
 
 
 @pytest.mark.slow
-def test_waiting_uploads_hold_no_thread_and_little_memory(narrow):
+def test_waiting_uploads_hold_no_thread_and_little_memory(small_gateway):
     before, sent_bytes = set(transfer_threads()), 2 * MIB - 1
-    uploads = [narrow.begin("PUT", f"/b/{number}", DATA[:sent_bytes]) for number in range(6)]
+    uploads = [small_gateway.begin("PUT", f"/b/{number}", DATA[:sent_bytes]) for number in range(6)]
 
     def stored_bytes():
-        chunks = narrow.store.multi_get(narrow.store.list("file:")).values()
+        chunks = small_gateway.store.multi_get(small_gateway.store.list("file:")).values()
         return sum(len(chunk.value) for chunk in chunks) - len(DATA)
 
     least_bytes = len(uploads) * (sent_bytes - 2 * SLICE_BYTES)
     wait_until(lambda: stored_bytes() > least_bytes, "the store to have what was sent")
     wait_until(lambda: set(transfer_threads()) <= before, "the end of their threads")
-    assert narrow.begin("PUT", "/b/quick", DATA).getresponse().status == 200
+    assert small_gateway.begin("PUT", "/b/quick", DATA).getresponse().status == 200
     for number, upload in enumerate(uploads):
         upload.send(DATA[sent_bytes:])
         assert upload.getresponse().status == 200
-        assert b"".join(files.read(narrow.store, f"/b/{number}")) == DATA
+        assert b"".join(files.read(small_gateway.store, f"/b/{number}")) == DATA
 
 
 @pytest.mark.slow
-def test_a_download_ends_with_its_connection(narrow):
-    connection = narrow.begin("GET", "/b/large")
+def test_download_stops_when_the_client_disconnects(small_gateway):
+    connection = small_gateway.begin("GET", "/b/large")
     connection.getresponse().close()
     connection.close()
-    wait_until(lambda: narrow.ended("GetObject", 200), "the end of the request")
-    assert narrow.application.counts.sent_bytes < len(DATA)
+    wait_until(lambda: small_gateway.ended("GetObject", 200), "the end of the request")
+    assert small_gateway.application.counts.sent_bytes < len(DATA)
 
 
 @pytest.mark.slow
-def test_a_connection_without_a_whole_request_is_closed(monkeypatch):
+def test_idle_connection_without_a_complete_request_is_closed(monkeypatch):
     monkeypatch.setattr(connections, "IDLE_S", 0.1)
     with serving() as served:
         mute, slow = served.connect(), served.connect()
@@ -164,39 +164,44 @@ def test_a_connection_without_a_whole_request_is_closed(monkeypatch):
 
 @pytest.mark.guarantee("a client of the S3 gateway is silent")
 @pytest.mark.slow
-def test_silent_transfers_end_and_leave_nothing(narrow, monkeypatch):
+def test_stalled_transfers_time_out_and_store_nothing(small_gateway, monkeypatch):
     monkeypatch.setattr(exchange, "SILENCE_S", 0.3)
-    before = list(narrow.store.list(""))
-    download, upload = narrow.begin("GET", "/b/large"), narrow.begin("PUT", "/b/a", DATA[:100])
-    wait_until(lambda: narrow.ended("GetObject", 400), "the end of the download")
+    before = list(small_gateway.store.list(""))
+    download, upload = (
+        small_gateway.begin("GET", "/b/large"),
+        small_gateway.begin("PUT", "/b/a", DATA[:100]),
+    )
+    wait_until(lambda: small_gateway.ended("GetObject", 400), "the end of the download")
     with pytest.raises(IncompleteRead):
         download.getresponse().read()
     assert b"RequestTimeout" in upload.getresponse().read()
-    wait_until(lambda: not narrow.server.server_state.connections, "the end of both connections")
-    assert list(narrow.store.list("")) == before
+    wait_until(
+        lambda: not small_gateway.server.server_state.connections, "the end of both connections"
+    )
+    assert list(small_gateway.store.list("")) == before
 
 
 @pytest.mark.slow
-def test_a_client_that_expects_100_continue_gets_it_for_an_empty_file_too(narrow):
-    connection = narrow.begin("PUT", "/b/empty", Expect="100-continue")
+def test_gateway_sends_100_continue_for_an_empty_upload(small_gateway):
+    connection = small_gateway.begin("PUT", "/b/empty", Expect="100-continue")
     assert connection.sock.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 100"
     reply = connection.getresponse()
     assert (reply.status, reply.will_close) == (200, False)
-    assert b"".join(files.read(narrow.store, "/b/empty")) == b""
+    assert b"".join(files.read(small_gateway.store, "/b/empty")) == b""
 
 
 @pytest.mark.slow
-def test_the_health_url_needs_no_signature_and_tells_whether_the_store_answers(narrow, monkeypatch):
+def test_health_url_needs_no_signature_and_reports_store_availability(small_gateway, monkeypatch):
     def down(*arguments):
         asked.append(arguments)
         raise Unreachable("no node answers")
 
     asked = []
-    assert narrow.unsigned("/health") == 200
-    assert narrow.unsigned("/health/a") == narrow.unsigned("/health?location") == 403
-    assert b"NoSuchBucket" in narrow.begin("GET", "/health").getresponse().read()
-    monkeypatch.setattr(narrow.store, "_read", down)
+    assert small_gateway.unsigned("/health") == 200
+    assert small_gateway.unsigned("/health/a") == small_gateway.unsigned("/health?location") == 403
+    assert b"NoSuchBucket" in small_gateway.begin("GET", "/health").getresponse().read()
+    monkeypatch.setattr(small_gateway.store, "_read", down)
     monkeypatch.setattr(health, "FRESH_S", 0)
-    assert narrow.unsigned("/health") == 503
+    assert small_gateway.unsigned("/health") == 503
     monkeypatch.setattr(health, "FRESH_S", 1e9)
-    assert (narrow.unsigned("/health"), len(asked)) == (503, 1)
+    assert (small_gateway.unsigned("/health"), len(asked)) == (503, 1)

@@ -1,4 +1,4 @@
-"""Credentials for single buckets."""
+"""Tests for S3 credentials that are restricted to specific buckets."""
 
 import copy
 import json
@@ -21,7 +21,7 @@ OPTIONS = "--bucket", OWN, "--bucket", "runs", "--role", "user"
 
 @pytest.fixture(scope="module")
 def tracker(cluster, s3):
-    """The gateways, as a tool that may write uses them."""
+    """Return a `Gateways` helper that uses writable, bucket-scoped credentials."""
     for bucket in OWN, OTHER:
         s3.create_bucket(Bucket=bucket)
         s3.put_object(Bucket=bucket, Key="a", Body=bucket.encode())
@@ -37,7 +37,7 @@ def send(gateways, method, target, headers=()):
 @pytest.mark.parametrize(
     "route", [one for one in ROUTES if one.name != "ListBuckets"], ids=lambda route: route.name
 )
-def test_no_call_reaches_another_bucket(tracker, route):
+def test_scoped_credentials_are_denied_every_call_on_other_buckets(tracker, route):
     method, target, *needed = route.form.split()
     query = "&".join(f"{name}=" for name in needed if name != SOURCE)
     headers = {SOURCE: f"{OWN}/a"} if SOURCE in needed else {}
@@ -62,13 +62,13 @@ def test_no_call_reaches_another_bucket(tracker, route):
         (f"{OWN}/../{OTHER}/a", 404),
     ],
 )
-def test_a_copy_reads_no_other_bucket(tracker, s3, source, status):
+def test_scoped_credentials_cannot_copy_from_another_bucket(tracker, s3, source, status):
     upload = s3.create_multipart_upload(Bucket=OWN, Key="copy")["UploadId"]
     for query in "", f"?partNumber=1&uploadId={upload}":
         assert send(tracker, "PUT", f"/{OWN}/copy{query}", {SOURCE: source})[0] == status
 
 
-def test_no_key_prefix_or_upload_leads_out_of_a_bucket(tracker, s3):
+def test_path_traversal_cannot_escape_a_bucket(tracker, s3):
     upload = s3.create_multipart_upload(Bucket=OTHER, Key="a")["UploadId"]
     with tracker.client() as tool:
         with refused("NoSuchKey"):
@@ -81,7 +81,7 @@ def test_no_key_prefix_or_upload_leads_out_of_a_bucket(tracker, s3):
     assert read(s3, OTHER, "a") == OTHER.encode()
 
 
-def test_by_default_a_tool_only_reads_until_it_is_revoked(cluster, tracker):
+def test_scoped_credentials_are_read_only_by_default_and_revocable(cluster, tracker):
     with closing(boto(cluster.url(), *cluster.credentials("charts", "--bucket", OWN))) as tool:
         assert [one["Name"] for one in tool.list_buckets()["Buckets"]] == [OWN]
         assert read(tool, OWN, "a") == OWN.encode()
@@ -91,7 +91,7 @@ def test_by_default_a_tool_only_reads_until_it_is_revoked(cluster, tracker):
         wait_until(lambda: code_of(tool.list_buckets) == "InvalidAccessKeyId", "the revocation")
 
 
-def test_the_credentials_are_printed_again_and_listed(cluster, tracker):
+def test_scoped_credentials_can_be_printed_again_and_listed(cluster, tracker):
     assert cluster.credentials("tracker") == cluster.credentials("tracker", *OPTIONS) == tracker.ann
     listed = {one["name"]: one for one in json.loads(cluster.command("keys", "list", "--json"))}
     assert (listed["tracker"]["buckets"], listed["ann"]["buckets"]) == ([OWN, "runs"], None)
@@ -119,10 +119,12 @@ def refusal(config, line):
         *((f"s3 new --bucket={name}", "everybody's") for name in ("tmp", "uploads", "_jobs")),
     ],
 )
-def test_the_command_refuses(tracker, line, said, tmp_path, monkeypatch):
+def test_keys_command_refuses_invalid_credential_requests(
+    tracker, line, said, tmp_path, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
     assert said in refusal(tracker.config, line)
 
 
-def test_a_cluster_without_keys_has_no_limits_to_give(tmp_path):
+def test_scoped_credentials_require_a_cluster_with_keys(tmp_path):
     assert "has no keys" in refusal(one_node(tmp_path), "s3 charts --bucket reports")

@@ -1,4 +1,7 @@
-"""Delta Lake commits with `If-None-Match: *`. Two winners of one commit would lose a row."""
+"""Tests for concurrent Delta Lake writers.
+
+Delta Lake commits with `If-None-Match: *`. If two writers won the same commit, a row would be lost.
+"""
 
 import signal
 import subprocess
@@ -19,15 +22,15 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 CLIENT = [sys.executable, "-P", str(Path(__file__).with_name("delta_client.py"))]
 WRITERS = {"a": "g", "b": "h", "c": "g", "d": "h"}
-"""Each with its gateway."""
+"""The gateway that each writer uses."""
 ROWS_IN_A_PHASE = 8
-"""Four of them may have won before the fault."""
+"""The rows to wait for after a fault. Up to four may have been committed before the fault."""
 URL = "s3://bucket/table"
 
 
 @pytest.fixture
 def config(tmp_path):
-    """Not the shared cluster, whose servers wait a minute for a paused node."""
+    """Configure a private cluster, because the shared cluster waits a minute for a paused node."""
     path = write_config(tmp_path, masters=0, workers=0).path
     gateways = (f"[s3 {n}]\naddress = 127.0.0.1:{port}\n" for n, port in zip("gh", free_ports(2)))
     path.write_text("\n".join([path.read_text(), *gateways]))
@@ -53,7 +56,9 @@ def environment(config, gateway):
 
 @pytest.mark.long
 @pytest.mark.parametrize("rounds", lengths.first([1, 6], in_ci=1))
-def test_each_acknowledged_row_is_in_the_table_once(config, servers, tmp_path, rounds):
+def test_delta_table_has_each_acknowledged_row_once_despite_node_faults(
+    config, servers, tmp_path, rounds
+):
     def run(command):
         options = {"env": environment(config, "g"), "timeout": DEADLINE_S, "text": True}
         return subprocess.check_output([*CLIENT, command, URL], **options)
@@ -84,7 +89,7 @@ def test_each_acknowledged_row_is_in_the_table_once(config, servers, tmp_path, r
             paused, killed = (by_label[f"node-n{(number + step) % 3 + 1}"] for step in (0, 1))
             paused.signal(signal.SIGSTOP)
             await_more_rows()
-            killed.signal(signal.SIGKILL)  # for a moment there is no majority
+            killed.signal(signal.SIGKILL)  # The cluster briefly has no majority.
             paused.signal(signal.SIGCONT)
             await_more_rows()
             servers.up(say=str)

@@ -1,4 +1,4 @@
-"""Servers are killed during uploads."""
+"""Tests that kill a gateway or a node during S3 uploads."""
 
 import random
 import signal
@@ -33,7 +33,9 @@ def upload(s3, bucket, key):
 
 @pytest.mark.long
 @pytest.mark.parametrize("victim", ["s3-plain", "node-n2"])
-def test_a_kill_loses_nothing_acknowledged_and_leaves_no_half_file(cluster, s3, bucket, victim):
+def test_killed_server_loses_no_acknowledged_upload_and_leaves_no_partial_file(
+    cluster, s3, bucket, victim
+):
     acknowledged, enough = [], Event()
     begun = {"Bucket": bucket, "Key": "1-begun"}
     begun["UploadId"] = s3.create_multipart_upload(**begun)["UploadId"]
@@ -42,7 +44,8 @@ def test_a_kill_loses_nothing_acknowledged_and_leaves_no_half_file(cluster, s3, 
     def keep_uploading(kind, other):
         client, numbers = s3, count()
         while not enough.is_set():
-            key, chosen, client = f"{kind}-{next(numbers)}", client, other  # if this one fails
+            # Switch to the other gateway unless this upload succeeds.
+            key, chosen, client = f"{kind}-{next(numbers)}", client, other
             with suppress(BotoCoreError, ClientError):
                 upload(chosen, bucket, key)
                 acknowledged.append(key)

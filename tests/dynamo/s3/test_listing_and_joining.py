@@ -1,4 +1,4 @@
-"""The order and the cost of listings, and joins of ranges, on a store in memory."""
+"""Tests for the order and cost of S3 listings, and for joining byte ranges, in memory."""
 
 import io
 from itertools import islice
@@ -30,7 +30,7 @@ class Counting(MemoryStore):
 
 @pytest.mark.slow
 @given(st.sets(TEXTS, max_size=30), TEXTS.map(lambda t: t[:2]), st.sampled_from("/.-") | TEXTS)
-def test_a_listing_goes_on_from_anywhere_in_the_order_of_s3(texts, prefix, delimiter):
+def test_listing_resumes_after_any_key_in_s3_order(texts, prefix, delimiter):
     store, written = MemoryStore(), {key for key in texts if names.path_of("b", key)}
     paths = [names.marker_of("b"), "/b/.s3-uploads/1/upload", "/b2/a"]
     store.multi_put(dict.fromkeys([*paths, *(names.path_of("b", key) for key in written)], b""))
@@ -43,7 +43,7 @@ def test_a_listing_goes_on_from_anywhere_in_the_order_of_s3(texts, prefix, delim
         assert listed == sorted(entry for entry in expected if entry[0] > after)
 
 
-def test_a_page_reads_neither_the_rest_of_the_bucket_nor_all_of_a_group():
+def test_listing_page_skips_grouped_keys_and_the_rest_of_the_bucket():
     store = Counting()
     store.multi_put({f"/b/{one}{n}": b"" for one in (".s3-uploads/", "a-", "c") for n in range(99)})
     page = [one[:2] for one in islice(keys.entries(store, "b", delimiter="-", expected=3), 3)]
@@ -51,7 +51,7 @@ def test_a_page_reads_neither_the_rest_of_the_bucket_nor_all_of_a_group():
     assert store.listed < 20
 
 
-def test_names_that_sort_before_a_marker_cost_no_read_for_each_folder():
+def test_names_sorting_before_folder_markers_need_no_read_per_folder():
     store = Counting()
     written = [f"{n}/.gitignore" for n in range(100)] + [f"{n}/" for n in range(0, 100, 3)]
     store.multi_put({names.path_of("b", key): b"" for key in written})
@@ -60,7 +60,7 @@ def test_names_that_sort_before_a_marker_cost_no_read_for_each_folder():
 
 
 @given(st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=4), st.integers(0, 12))
-def test_a_joined_file_has_the_bytes_of_its_ranges(ranges, middle):
+def test_joined_file_contains_the_bytes_of_its_source_ranges(ranges, middle):
     store, data = MemoryStore(), b"abcdefghijkl"
     source = files.concatenate(of_small_file(data[at : at + 4]) for at in (0, 4, 8))
 

@@ -1,4 +1,4 @@
-"""What the gateway does with the store, and where it differs from S3."""
+"""Tests for how the gateway maps objects and buckets to files, and where it differs from S3."""
 
 import hashlib
 import io
@@ -45,19 +45,20 @@ def chunks(store, path):
     return files.stat(store, path).chunk_keys
 
 
-def test_a_folder_is_a_bucket_and_outlasts_its_last_key(s3, store):
+def test_top_level_folder_is_a_bucket_that_survives_deleting_its_last_key(s3, store):
     files.write(store, "/Of_a_job/out/part", io.BytesIO(b"x" * 1000))
     assert "Of_a_job" in [one["Name"] for one in s3.list_buckets()["Buckets"]]
     (listed,) = s3.list_objects_v2(Bucket="Of_a_job")["Contents"]
     assert listed["ETag"] == s3.head_object(Bucket="Of_a_job", Key="out/part")["ETag"]
-    assert listed["ETag"].endswith('-1"')  # so nobody takes it for an MD5
+    # The suffix stops clients from treating the ETag as an MD5 hash.
+    assert listed["ETag"].endswith('-1"')
     s3.delete_object(Bucket="Of_a_job", Key="out/part")
     begin(s3, "Of_a_job", "unfinished")
     s3.delete_bucket(Bucket="Of_a_job")
     assert list(store.list("/Of_a_job/")) == []
 
 
-def test_a_description_outlasts_a_move_in_the_store(s3, store, bucket):
+def test_object_metadata_survives_a_move_in_the_store(s3, store, bucket):
     s3.put_object(Bucket=bucket, Key="a", Body=b"text", **DESCRIBED)
     moves.move(store, {f"/{bucket}/b": f"/{bucket}/a"})
     assert description(s3, bucket, "b") == DESCRIBED
@@ -68,7 +69,7 @@ def test_a_description_outlasts_a_move_in_the_store(s3, store, bucket):
 @pytest.mark.parametrize(
     "key", ["a//b", "/a", "./a", "a/../b", "file/a", "folder", "a/.s3-folder", ".s3-uploads/a"]
 )
-def test_a_key_without_a_path_is_refused_and_never_found(s3, bucket, key):
+def test_object_key_that_is_not_a_valid_path_is_refused_and_never_found(s3, bucket, key):
     for other in ("file", "folder/a"):
         s3.put_object(Bucket=bucket, Key=other)
     with refused("InvalidArgument"):
@@ -79,7 +80,7 @@ def test_a_key_without_a_path_is_refused_and_never_found(s3, bucket, key):
     assert keys_in(s3, bucket) == ["file", "folder/a"]
 
 
-def test_the_marker_of_a_folder_is_empty(s3, bucket):
+def test_folder_marker_must_be_empty(s3, bucket):
     s3.put_object(Bucket=bucket, Key="a/")
     with refused("InvalidArgument"):
         s3.put_object(Bucket=bucket, Key="b/", Body=b"text")
@@ -105,14 +106,14 @@ def test_the_marker_of_a_folder_is_empty(s3, bucket):
     ],
     ids=str,
 )
-def test_nothing_that_changes_the_meaning_is_ignored(s3, bucket, call, options):
+def test_unsupported_s3_options_are_refused_not_ignored(s3, bucket, call, options):
     s3.put_object(Bucket=bucket, Key="a", Body=b"text")
     with refused("NotImplemented"):
         getattr(s3, call)(Bucket=bucket, Key="a", **options)
     assert read(s3, bucket, "a") == b"text"
 
 
-def test_there_are_no_tags_and_no_settings(s3, bucket):
+def test_tags_and_bucket_settings_are_reported_as_empty(s3, bucket):
     at = {"Bucket": bucket, "Key": "a"}
     for call in (s3.get_object_tagging, s3.delete_object_tagging, s3.list_object_annotations):
         with refused("NoSuchKey"):
@@ -136,7 +137,7 @@ def test_there_are_no_tags_and_no_settings(s3, bucket):
             call(Bucket="missing")
 
 
-def test_each_key_has_the_one_version_null(s3, bucket):
+def test_each_object_has_a_single_version_with_id_null(s3, bucket):
     for key in ("a b", "c/d", "c/e", "é"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"text")
     pages = s3.get_paginator("list_object_versions").paginate(
@@ -153,7 +154,7 @@ def test_each_key_has_the_one_version_null(s3, bucket):
     assert keys_in(s3, bucket) == ["c/d", "c/e"]
 
 
-def test_headers_may_ask_for_what_happens_anyway(s3, bucket):
+def test_headers_that_request_default_behaviour_are_accepted(s3, bucket):
     usual = {"Tagging": "", "RequestPayer": "requester", "ObjectLockLegalHoldStatus": "OFF"}
     s3.put_object(Bucket=bucket, Key="a", Body=b"text", BucketKeyEnabled=False, **usual)
     s3.copy_object(Bucket=bucket, Key="b", CopySource=f"{bucket}/a", AnnotationDirective="EXCLUDE")
@@ -161,7 +162,7 @@ def test_headers_may_ask_for_what_happens_anyway(s3, bucket):
     assert (keys_in(s3, bucket), read(s3, bucket, "b")) == (["b"], b"text")
 
 
-def test_one_get_finds_a_bucket_until_its_file_is_gone(monkeypatch):
+def test_bucket_existence_check_lists_once_and_notices_deletion(monkeypatch):
     store, listings = MemoryStore(), []
     listed = store._list
     monkeypatch.setattr(store, "_list", lambda *what: listings.append(what) or listed(*what))
@@ -174,7 +175,7 @@ def test_one_get_finds_a_bucket_until_its_file_is_gone(monkeypatch):
     assert not buckets.exists(store, "b")
 
 
-def test_other_calls_for_buckets_are_not_taken_for_ours(s3, bucket):
+def test_unsupported_bucket_calls_return_not_implemented(s3, bucket):
     for call in (s3.delete_bucket_policy, s3.get_bucket_acl):
         with refused("NotImplemented"):
             call(Bucket=bucket)
@@ -183,7 +184,7 @@ def test_other_calls_for_buckets_are_not_taken_for_ours(s3, bucket):
     s3.head_bucket(Bucket=bucket)
 
 
-def test_two_gateways_share_an_upload_and_no_byte_is_moved(cluster, s3, store, bucket):
+def test_multipart_upload_spans_gateways_and_completes_without_copying(cluster, s3, store, bucket):
     upload, blocks = begin(s3, bucket, "a", **DESCRIBED), [LARGE[: 5 * MIB], b"end"]
     with cluster.client("tls") as other:
         etags = [
@@ -199,13 +200,14 @@ def test_two_gateways_share_an_upload_and_no_byte_is_moved(cluster, s3, store, b
         etag = complete(other, upload, etags)["ETag"]
     digests = b"".join(hashlib.md5(block).digest() for block in blocks)
     assert etag == f'"{hashlib.md5(digests).hexdigest()}-2"'
-    assert complete(s3, upload, etags)["ETag"] == etag  # as after a lost reply
+    # A client repeats the call like this after a lost reply.
+    assert complete(s3, upload, etags)["ETag"] == etag
     assert (read(s3, bucket, "a"), description(s3, bucket, "a")) == (b"".join(blocks), DESCRIBED)
     assert chunks(store, f"/{bucket}/a") == of_part
     assert list(store.list(f"/{bucket}/.s3-uploads/")) == []
 
 
-def test_copies_share_their_chunks_and_only_cut_extents_are_stored_again(s3, store, bucket):
+def test_copies_share_chunks_and_rewrite_only_partly_copied_extents(s3, store, bucket):
     s3.put_object(Bucket=bucket, Key="a", Body=LARGE)
     source, original = {"Bucket": bucket, "Key": "a"}, chunks(store, f"/{bucket}/a")
     s3.copy_object(Bucket=bucket, Key="whole", CopySource=source)
@@ -223,7 +225,7 @@ def test_copies_share_their_chunks_and_only_cut_extents_are_stored_again(s3, sto
     assert read(s3, bucket, "in-parts") == LARGE
 
 
-def test_a_wrong_checksum_of_the_whole_file_completes_nothing(s3, bucket):
+def test_multipart_completion_refuses_a_wrong_checksum_or_size(s3, bucket):
     upload = begin(s3, bucket, "a", ChecksumAlgorithm="CRC32", ChecksumType="FULL_OBJECT")
     etags = [s3.upload_part(**upload, PartNumber=1, Body=b"text")["ETag"]]
     with refused("BadDigest"):
@@ -253,7 +255,7 @@ def test_uploads_and_parts_are_listed_in_pages(s3, bucket):
         s3.list_parts(**uploads[0] | {"Key": "b/c"})
 
 
-def test_a_lost_chunk_is_an_error_and_never_a_short_file(s3, store, bucket):
+def test_corrupt_chunk_fails_the_download_instead_of_truncating_it(s3, store, bucket):
     s3.put_object(Bucket=bucket, Key="a", Body=LARGE[: 3 * MIB])
     store.put(chunks(store, f"/{bucket}/a")[-1], b"other bytes")
     with pytest.raises(Exception, match="IncompleteRead"):
@@ -266,13 +268,15 @@ def test_a_lost_chunk_is_an_error_and_never_a_short_file(s3, store, bucket):
     ("name", "value"),
     [("crc32", "cbf43926"), ("crc32c", "e3069283"), ("crc64nvme", "ae8b14860a799888")],
 )
-def test_each_crc_has_its_check_value(name, value):
+def test_each_crc_algorithm_gives_its_standard_check_value(name, value):
     expected = b64encode(bytes.fromhex(value)).decode()
     assert checksums.compute(checksums.PREFIX + name, [b"1234", b"", b"56789"]) == expected
 
 
 @pytest.mark.parametrize("is_hidden", [False, True])
-def test_commands_can_hide_markers_and_parts(cluster, s3, store, bucket, tmp_path, is_hidden):
+def test_hide_s3_option_hides_folder_markers_and_pending_uploads(
+    cluster, s3, store, bucket, tmp_path, is_hidden
+):
     def dynamo(*arguments):
         options = ["--config", cluster.config.path, *["--hide-s3"] * is_hidden]
         result = CliRunner().invoke(main, list(map(str, [*arguments, *options])))
@@ -295,7 +299,7 @@ def test_commands_can_hide_markers_and_parts(cluster, s3, store, bucket, tmp_pat
     assert list(store.list(f"/{bucket}-copy/")) == [f"/{bucket}-copy/{one}" for one in expected]
 
 
-def test_markers_are_no_deleted_files_and_leave_room_for_an_output(s3, store, bucket):
+def test_folder_markers_skip_the_trash_and_do_not_block_job_output(s3, store, bucket):
     open_output("store", f"/{bucket}", store).check_absent()
     for key in "a/", "a/b", "a/":
         s3.put_object(Bucket=bucket, Key=key)
@@ -304,14 +308,14 @@ def test_markers_are_no_deleted_files_and_leave_room_for_an_output(s3, store, bu
     assert list(trash.versions(store, f"/{bucket}")) == [f"/{bucket}/a/b"]
 
 
-def test_forms_and_preflights_are_not_implemented(s3, bucket):
+def test_form_uploads_and_cors_preflights_are_not_implemented(s3, bucket):
     url = s3.generate_presigned_post(bucket, "a")["url"]
     form = {"content-type": "multipart/form-data; boundary=x"}
     for method, headers in ("POST", form), ("OPTIONS", {}):
         assert urllib3.request(method, url, headers=headers, body=b"").status == 501
 
 
-def test_only_a_strict_gateway_refuses_to_list_half_an_output(cluster, s3, store, bucket):
+def test_only_a_strict_gateway_refuses_to_list_partly_published_output(cluster, s3, store, bucket):
     for name in ("_PUBLISHING", "part-00000"):
         files.write(store, f"/{bucket}/out/{name}", io.BytesIO())
     with cluster.client("tls") as strict, ThreadPoolExecutor(1) as thread:

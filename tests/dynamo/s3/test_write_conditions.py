@@ -1,4 +1,4 @@
-"""`If-None-Match: *` and `If-Match` on each call that writes a file."""
+"""Tests for `If-None-Match: *` and `If-Match` on each S3 call that writes a file."""
 
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -54,7 +54,9 @@ def code_of(write, *arguments, **condition):
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("write", [put, copy, complete])
-def test_of_racing_writers_one_wins_and_the_others_get_412(cluster, s3, store, bucket, write):
+def test_one_racing_conditional_write_wins_and_the_others_get_412(
+    cluster, s3, store, bucket, write
+):
     def race(header, **condition):
         def contend(client):
             body = uuid4().bytes * 500
@@ -80,7 +82,7 @@ def test_of_racing_writers_one_wins_and_the_others_get_412(cluster, s3, store, b
         race("If-None-Match", IfNoneMatch="*")
 
 
-def test_all_writers_win_in_turn_while_the_condition_holds(s3, bucket):
+def test_concurrent_writes_all_succeed_while_the_etag_still_matches(s3, bucket):
     etag = put(s3, bucket, b"same")
     with ThreadPoolExecutor(6) as threads:
         assert set(threads.map(lambda _: put(s3, bucket, b"same", IfMatch=etag), range(6))) == {
@@ -88,7 +90,7 @@ def test_all_writers_win_in_turn_while_the_condition_holds(s3, bucket):
         }
 
 
-def test_roles_rules_and_quotas_apply(cluster, s3, store, bucket):
+def test_conditional_writes_obey_roles_folder_rules_and_quotas(cluster, s3, store, bucket):
     path, etag = f"/{bucket}/a", put(s3, bucket, b"ann's")
     version = store.get_current(path).version
     folders.change(store, f"/{bucket}", lambda _: folders.Rule(owner="ann"))
@@ -118,7 +120,7 @@ def is_refused(store, key, version):
     return False
 
 
-def test_a_write_outlasts_a_time_without_a_majority(cluster, s3, store, bucket):
+def test_conditional_write_survives_a_brief_loss_of_the_majority(cluster, s3, store, bucket):
     nodes = [cluster.process(f"node-{name}") for name in store.locate(f"/{bucket}/a")[1:]]
     for node in nodes:
         node.signal(signal.SIGSTOP)
@@ -133,7 +135,7 @@ def test_a_write_outlasts_a_time_without_a_majority(cluster, s3, store, bucket):
     assert read(s3, bucket, "a") == b"text"
 
 
-def test_the_collector_hears_of_proposals_from_all_nodes_or_fails(cluster, store, bucket):
+def test_collector_scan_fails_unless_all_nodes_report_open_proposals(cluster, store, bucket):
     assert list(proposed_values(store, f"/{bucket}/")) == []
     addresses = [*cluster.config.node_addresses.values(), f"127.0.0.1:{free_ports(1)[0]}"]
     with Client(addresses, key=cluster.config.keys / "server.key") as one_is_down:
@@ -142,7 +144,7 @@ def test_the_collector_hears_of_proposals_from_all_nodes_or_fails(cluster, store
         Scan(one_is_down, is_report=True).run()
 
 
-def test_an_outcome_that_stays_unknown_is_503_and_keeps_the_chunks():
+def test_write_with_an_unknown_outcome_returns_503_and_keeps_its_chunks():
     class Silent(MemoryStore):
         def _swap(self, key, version, value, options):
             self.proposed = value

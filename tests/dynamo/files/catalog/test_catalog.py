@@ -1,5 +1,7 @@
-"""Leases, copies, deleted files and the collector, case by case. tests/simulation/files has the
-races."""
+"""Tests for upload leases, copies, deleted files and the garbage collector.
+
+Race conditions are tested in tests/simulation/files.
+"""
 
 import gc
 import io
@@ -26,7 +28,7 @@ LEASE_S, KEEP_S = 100, 1000
 
 
 class Failing(MemoryStore):
-    """Raises `error` for each put with a value."""
+    """A store whose puts raise `error` when it is set. Deletes still succeed."""
 
     error = None
 
@@ -42,8 +44,8 @@ def store():
 
 
 @pytest.fixture
-def later(store, monkeypatch):
-    """Lets seconds pass for a collector, which has a round every ten of them."""
+def advance(store, monkeypatch):
+    """Return a function that advances a fake clock and runs the collector every ten seconds."""
     now = [0.0]
     clock = SimpleNamespace(time=lambda: now[0], monotonic=lambda: now[0])
     for module in (collector, leases, trash):
@@ -51,13 +53,13 @@ def later(store, monkeypatch):
     monkeypatch.setattr(leases, "_process", SimpleNamespace(held={}, start_beating=int))
     collecting = Collector(store, LEASE_S, KEEP_S)
 
-    def later(seconds, beating=True, **options):
+    def advance(seconds, beating=True, **options):
         for _ in range(seconds // 10):
             now[0] += 10
             leases.beat(list(leases._process.held) if beating else [])
             collecting.collect(**options)
 
-    return later
+    return advance
 
 
 def write(store, path, data):
@@ -70,18 +72,18 @@ def uploaded(store, data):
     return writer.manifest
 
 
-def test_an_upload_may_take_any_time(store, later):
+def test_upload_with_heartbeats_never_loses_its_lease(store, advance):
     manifest = uploaded(store, ONE)
-    later(10 * LEASE_S)
+    advance(10 * LEASE_S)
     files.publish(store, "/a", manifest)
     assert contents(store) == {"/a": ONE}
     assert list(store.list(keys.RECORDS)) == []
 
 
-def test_an_upload_that_was_silent_too_long_fails_and_replaces_nothing(store, later):
+def test_upload_with_an_expired_lease_fails_and_keeps_the_old_file(store, advance):
     write(store, "/a", ONE)
     manifest = uploaded(store, TWO)
-    later(2 * LEASE_S, beating=False)
+    advance(2 * LEASE_S, beating=False)
     for _ in range(2):
         with pytest.raises(Unreachable, match="'/a' was not written"):
             files.publish(store, "/a", manifest)
@@ -89,82 +91,86 @@ def test_an_upload_that_was_silent_too_long_fails_and_replaces_nothing(store, la
 
 
 @pytest.mark.parametrize(("live", "leases_long"), [({"a", "c"}, 1), ({"c"}, leases.PATIENCE)])
-def test_a_lease_lasts_longer_if_all_its_witnesses_have_restarted(store, later, live, leases_long):
+def test_lease_lasts_longer_if_all_nodes_watching_the_writer_have_restarted(
+    store, advance, live, leases_long
+):
     store.witnesses = lambda: ("replaced",)
     manifest = uploaded(store, ONE)
     store.witnesses = lambda: ("a", "b")
-    later(10)
+    advance(10)
     store.sightings = lambda: Sightings(live, stopped=set())
-    later(leases_long * LEASE_S - 10, beating=False)
+    advance(leases_long * LEASE_S - 10, beating=False)
     assert set(store.list(keys.LEASES))
-    later(30, beating=False)
+    advance(30, beating=False)
     assert not store.get(manifest.chunk_keys[0]).values
 
 
 @pytest.mark.parametrize("data", [ONE, bytes(files.CHUNK_BYTES + 1)], ids=["small", "large"])
-def test_a_file_whose_upload_was_paused_too_long_is_uploaded_again(store, later, data):
+def test_a_file_whose_upload_was_paused_too_long_is_uploaded_again(store, advance, data):
     moved = []
 
     def pause_once(size_bytes):
         if not moved:
-            later(2 * LEASE_S, beating=False)
+            advance(2 * LEASE_S, beating=False)
             assert not list(store.list(keys.CHUNKS))
         moved.append(size_bytes)
 
     source = io.BytesIO(b"skipped" + data)
     source.seek(len(b"skipped"))
     files.write(store, "/a", source, progress=pause_once)
-    later(2 * LEASE_S)
+    advance(2 * LEASE_S)
     assert contents(store) == {"/a": data}
     assert moved == [len(data), -len(data), len(data)]
 
 
-def test_a_small_open_file_waits_for_its_connections_only_when_it_is_uploaded_again(
-    store, later, monkeypatch
+def test_small_file_awaits_liveness_connections_only_on_a_repeated_upload(
+    store, advance, monkeypatch
 ):
     publish, waits = naming.publish, []
 
     def pause_once(*arguments):
         monkeypatch.setattr(naming, "publish", publish)
-        later(2 * LEASE_S, beating=False)
+        advance(2 * LEASE_S, beating=False)
         return publish(*arguments)
 
     monkeypatch.setattr(naming, "publish", pause_once)
     store.stay_connected = lambda is_needed, wait: waits.append(wait) or ""
     with FileWriter(store, "/a") as file:
         file.write(ONE)
-    later(2 * LEASE_S)
+    advance(2 * LEASE_S)
     assert (contents(store), waits) == ({"/a": ONE}, [False, True])
 
 
-def test_small_files_whose_upload_was_paused_too_long_are_uploaded_again(store, later, monkeypatch):
+def test_small_files_whose_upload_was_paused_too_long_are_uploaded_again(
+    store, advance, monkeypatch
+):
     publish = naming.publish
 
     def pause_once(*arguments):
         monkeypatch.setattr(naming, "publish", publish)
-        later(2 * LEASE_S, beating=False)
+        advance(2 * LEASE_S, beating=False)
         assert not list(store.list(keys.CHUNKS))
         return publish(*arguments)
 
     monkeypatch.setattr(naming, "publish", pause_once)
     smallfiles.write_many(store, {"/a": ONE, "/b": TWO})
-    later(2 * LEASE_S)
+    advance(2 * LEASE_S)
     assert contents(store) == {"/a": ONE, "/b": TWO}
 
 
 @pytest.mark.slow
-def test_a_writer_that_is_dropped_leaves_nothing(store, later):
+def test_chunks_of_an_abandoned_writer_are_collected(store, advance):
     writer = files.Writer(store)
     writer.write(bytes(files.CHUNK_BYTES * files.WINDOW_CHUNKS))
     writer._await_oldest()
     del writer
     gc.collect()
     assert list(store.list(keys.CHUNKS))
-    later(2 * LEASE_S)
+    advance(2 * LEASE_S)
     assert list(store.list("")) == []
 
 
-def test_the_later_of_two_uploads_at_once_is_all_that_stays(store):
+def test_only_the_later_of_two_concurrent_uploads_survives_collection(store):
     before = files.read_target(store, "/a")
     for data in (ONE, TWO):
         manifest = uploaded(store, data)
@@ -173,7 +179,7 @@ def test_the_later_of_two_uploads_at_once_is_all_that_stays(store):
 
 
 @pytest.mark.parametrize("purged", ["/a", "/b"])
-def test_a_copy_outlives_the_purge_of_the_other(store, purged):
+def test_shared_chunks_are_kept_until_original_and_copy_are_both_purged(store, purged):
     manifest = write(store, "/a", ONE)
     moves.copy(store, {"/b": "/a"})
     assert list(store.list(keys.CHUNKS)) == manifest.chunk_keys
@@ -184,13 +190,13 @@ def test_a_copy_outlives_the_purge_of_the_other(store, purged):
     assert list(collected(store).list("")) == []
 
 
-def test_a_manifest_that_a_program_publishes_twice_counts_as_copied(store):
+def test_manifest_published_under_two_paths_is_treated_as_a_copy(store):
     files.publish(store, "/b", write(store, "/a", ONE))
     files.remove(store, "/a", purge=True)
     assert contents(collected(store)) == {"/b": ONE}
 
 
-def test_two_equal_moves_at_once_lose_nothing(store):
+def test_two_identical_concurrent_moves_keep_the_file(store):
     write(store, "/a", ONE)
     links = moves.moves_of(store, {"/b": "/a"})
     moves.move(store, {"/b": "/a"})
@@ -199,7 +205,7 @@ def test_two_equal_moves_at_once_lose_nothing(store):
     assert contents(collected(store)) == {"/b": ONE}
 
 
-def test_a_move_whose_target_another_writer_takes_can_be_undone(store, monkeypatch):
+def test_moved_file_overwritten_by_a_concurrent_writer_can_be_undeleted(store, monkeypatch):
     write(store, "/a", ONE)
     put, other, empty = naming.put, uploaded(store, TWO), store.get("/b")
 
@@ -215,25 +221,25 @@ def test_a_move_whose_target_another_writer_takes_can_be_undone(store, monkeypat
     assert contents(store) == {"/b": ONE}
 
 
-def test_a_deleted_file_is_kept_for_its_time(store, later):
+def test_deleted_file_is_kept_for_the_retention_period(store, advance):
     manifest = write(store, "/a", ONE)
     files.remove(store, "/a")
-    later(KEEP_S - 10)
+    advance(KEEP_S - 10)
     assert list(store.list(keys.CHUNKS)) == manifest.chunk_keys
-    later(10)
+    advance(10)
     assert list(store.list("")) == []
 
 
-def test_a_delete_that_died_halfway_costs_the_file_nothing(store, later):
+def test_interrupted_delete_leaves_the_file_intact(store, advance):
     trash.keep(store, {"/a": [write(store, "/a", ONE)]})
-    later(2 * KEEP_S)
+    advance(2 * KEEP_S)
     assert contents(store) == {"/a": ONE}
 
 
 @pytest.mark.parametrize(
     "error", [ReadOnly("n1 is full"), QuorumFailed("put", "k", 2, [], [], 0, "n1 is full")]
 )
-def test_a_full_store_can_be_emptied(store, later, error):
+def test_a_full_store_can_be_emptied(store, advance, error):
     for path in ("/deleted", "/plain", "/old"):
         write(store, path, ONE)
     moves.move(store, {"/moved": "/old"})
@@ -241,11 +247,11 @@ def test_a_full_store_can_be_emptied(store, later, error):
     store.error = error
     files.remove(store, "/plain")
     files.remove(store, "/moved")
-    later(20, is_short_of_space=True)
+    advance(20, is_short_of_space=True)
     assert list(store.list("")) == []
 
 
-def test_a_file_that_cannot_be_kept_for_another_reason_is_not_deleted(store):
+def test_file_is_not_deleted_if_its_trash_record_misses_the_quorum(store):
     write(store, "/a", ONE)
     store.error = QuorumFailed("put", "k", 2, ["n1"], ["n2"], 1.0)
     with pytest.raises(QuorumFailed):
@@ -262,7 +268,7 @@ def test_the_longest_path_can_be_deleted_and_restored(store):
     assert contents(store) == {paths[0]: ONE}
 
 
-def test_the_keys_of_users_are_left_alone(store):
+def test_collector_does_not_delete_application_keys(store):
     theirs = ["/plain", "file:1", "file:{mine}:1", "job:x.backup:y"]
     theirs += ["file:{ann:12345}:00001", "file-meta:beat:drum", "file-meta:shared:ann"]
     store.multi_put(dict.fromkeys(theirs, b"text"))
@@ -270,7 +276,7 @@ def test_the_keys_of_users_are_left_alone(store):
 
 
 @pytest.mark.parametrize("end", [state for state in JobState if state.ended])
-def test_parts_stay_exactly_while_the_record_of_their_job_says_that_it_runs(store, later, end):
+def test_uncommitted_output_parts_are_kept_only_while_their_job_runs(store, advance, end):
     run = "my-job.2-1a2b"
     new = records.JobRecord(
         name="my-job.2", state=JobState.NEW, inputs=(), output="/", output_format="", created_at=0
@@ -278,15 +284,15 @@ def test_parts_stay_exactly_while_the_record_of_their_job_says_that_it_runs(stor
     record = records.started(new, run)
     records.save_first(store, record)
     StoreOutput(store, "/out", run).write("part-00000", "", [(ONE, 1)])
-    later(10 * LEASE_S, is_short_of_space=True)
+    advance(10 * LEASE_S, is_short_of_space=True)
     assert files.chunks_of(store, run)
     ended = msgspec.structs.replace(record, state=end)
     store.put(store_keys.status(record.name), msgspec.json.encode(ended))
-    later(20)
+    advance(20)
     assert not files.chunks_of(store, run)
 
 
-def test_the_copy_of_a_part_outlives_its_failed_commit(store):
+def test_copy_of_an_output_part_survives_a_retracted_commit(store):
     output = StoreOutput(store, "/out", "job-1")
     part = output.write("part-00000", "", [(ONE, 1)])
     output.commit([part], {})

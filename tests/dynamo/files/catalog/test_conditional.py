@@ -1,4 +1,4 @@
-"""Conditional writes of files: what a winner, a loser and an unknown outcome leave behind."""
+"""Tests for conditional file writes that succeed, fail or have an unknown outcome."""
 
 import io
 import pickle
@@ -18,8 +18,10 @@ OLD, MINE, THEIRS = (letter * 5000 for letter in (b"o", b"m", b"t"))
 
 
 class Contested(MemoryStore):
-    """Before each compare-and-set it runs the next of `rivals`. While it `is_silent`, a
-    compare-and-set stays an open proposal."""
+    """A store that calls the next function in `rivals` before each compare-and-set.
+
+    While `is_silent` is true, a compare-and-set remains an open proposal.
+    """
 
     def __init__(self):
         super().__init__()
@@ -75,23 +77,23 @@ def deleted(store):
     return sorted(b"".join(files.read_range(store, one, 0, one.size_bytes)) for one in kept)
 
 
-def still(manifest):
+def unchanged_from(manifest):
     return Condition(lambda file: file == manifest)
 
 
-each_way = pytest.mark.parametrize("put", [upload, copy, join])
+each_write_method = pytest.mark.parametrize("put", [upload, copy, join])
 
 
-@each_way
-def test_a_winner_keeps_the_file_that_it_replaces(store, put):
-    put(store, still(write(store, OLD)))
+@each_write_method
+def test_conditional_write_moves_the_replaced_file_to_the_trash(store, put):
+    put(store, unchanged_from(write(store, OLD)))
     assert (contents(store), deleted(store)) == ({"/a": MINE}, [OLD])
     assert not unused_chunks(collected(store))
 
 
-@each_way
-def test_a_loser_leaves_nothing_and_changes_nothing_in_the_trash(store, put):
-    condition = still(write(store, OLD))
+@each_write_method
+def test_failed_conditional_write_leaves_no_chunks_leases_or_trash(store, put):
+    condition = unchanged_from(write(store, OLD))
     store.rivals = [lambda: write(store, THEIRS)]
     with pytest.raises(Unmet) as caught:
         put(store, condition)
@@ -101,21 +103,21 @@ def test_a_loser_leaves_nothing_and_changes_nothing_in_the_trash(store, put):
     assert not unused_chunks(store if put is upload else collected(store))
 
 
-def test_a_conflict_is_no_loss_if_the_condition_still_holds(store):
+def test_conditional_write_retries_a_conflict_if_its_condition_still_holds(store):
     write(store, OLD)
     store.rivals = [lambda: write(store, THEIRS)]
     upload(store, Condition(bool))
     assert (contents(store), deleted(store)) == ({"/a": MINE}, [OLD, THEIRS])
 
 
-def test_a_contest_ends_with_the_patience(store):
+def test_contended_conditional_write_times_out_as_overloaded(store):
     store.rivals = [lambda: write(store, THEIRS)]
     with pytest.raises(Overloaded, match="other writers"):
         upload(store, Condition(lambda file: True, patience_s=1e-9))
 
 
-@each_way
-def test_an_open_proposal_keeps_its_chunks_when_all_other_names_have_ended(store, put):
+@each_write_method
+def test_chunks_referenced_only_by_an_open_proposal_are_kept(store, put):
     store.is_silent = True
     with pytest.raises(OutcomeUnknown):
         put(store, ABSENT)
@@ -124,7 +126,7 @@ def test_an_open_proposal_keeps_its_chunks_when_all_other_names_have_ended(store
     assert contents(store) == {"/a": MINE}
 
 
-def test_a_proposal_that_was_not_chosen_loses_its_chunks(store):
+def test_chunks_of_a_rejected_proposal_are_collected(store):
     store.is_silent = True
     with pytest.raises(OutcomeUnknown):
         upload(store, ABSENT)
@@ -133,14 +135,14 @@ def test_a_proposal_that_was_not_chosen_loses_its_chunks(store):
     assert list(collected(store).list("")) == []
 
 
-def test_a_winner_whose_lease_has_ended_is_not_told_that_it_has_lost(store, monkeypatch):
+def test_successful_write_with_an_expired_lease_reports_possible_data_loss(store, monkeypatch):
     monkeypatch.setattr(leases, "_is_young", lambda lease: False)
     store.rivals = [lambda: store.multi_delete(store.list(keys.LEASES))]
     with pytest.raises(Unreachable, match="was written, but may lose"):
         upload(store, ABSENT)
 
 
-def test_mode_x_loses_to_a_writer_in_the_last_moment(store):
+def test_exclusive_create_fails_if_another_writer_commits_first(store):
     store.rivals = [lambda: write(store, THEIRS)]
     with (
         pytest.raises(FileExistsError, match="'/a' was not") as caught,
@@ -148,13 +150,14 @@ def test_mode_x_loses_to_a_writer_in_the_last_moment(store):
     ):
         pass
     assert contents(store) == {"/a": THEIRS}
-    assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)  # as in Dask
+    # The error must be picklable, because Dask sends errors between processes.
+    assert str(pickle.loads(pickle.dumps(caught.value))) == str(caught.value)
 
 
-def test_a_fenced_store_reads_the_current_state_and_refuses_to_set_it(store):
+def test_fenced_store_checks_conditions_but_refuses_conditional_writes(store):
     fenced = FencedStore(store, lambda written_at: None)
     old = write(store, OLD)
-    assert conditional.check(fenced, "/a", still(old))[0] == [old]
+    assert conditional.check(fenced, "/a", unchanged_from(old))[0] == [old]
     with pytest.raises(RequestError, match="can't be fenced"):
-        upload(fenced, still(old))
+        upload(fenced, unchanged_from(old))
     assert contents(store) == {"/a": OLD}

@@ -1,4 +1,4 @@
-"""Folder rules, without a cluster.
+"""Tests for folder rules, without a cluster.
 
 `tests/integration/security/test_folder_rules.py` tests them on a real cluster.
 """
@@ -25,7 +25,7 @@ def store():
     return store
 
 
-def test_concurrent_changes_of_rules_all_count_and_a_cleared_rule_stays_away(store):
+def test_concurrent_rule_changes_merge_without_reviving_a_cleared_rule(store):
     old = msgspec.json.decode(store.get(folders.RULES).value)
     folders.change(store, "/lab", lambda _: Rule())
     concurrent = msgspec.json.encode({**old, "/bo": {"owner": "bo"}})
@@ -33,7 +33,7 @@ def test_concurrent_changes_of_rules_all_count_and_a_cleared_rule_stays_away(sto
     assert folders.read(store).rules == {"/bo": Rule(owner="bo")}
 
 
-def test_a_census_counts_present_files_and_marks_deleted_ones_too(store):
+def test_census_sums_live_files_and_marks_live_and_deleted_uploads_as_shared(store):
     written = {
         path: files.write(store, path, io.BytesIO(bytes(5000)))
         for path in ("/lab/a", "/lab/gone", "/laboratory/a")
@@ -46,13 +46,13 @@ def test_a_census_counts_present_files_and_marks_deleted_ones_too(store):
     assert marked == keys.uploads_in([written["/lab/a"], written["/lab/gone"]])
 
 
-def test_a_deleted_file_under_the_key_of_another_folder_is_not_restored(store):
+def test_trash_record_forged_under_another_folder_is_ignored(store):
     record = msgspec.msgpack.encode(trash.Deleted("/lab/a", 1.0, files.of_small_file(b"forged")))
     store.put(keys.deleted("/lab2/a", record), record)
     assert not trash.versions(store, "/lab")
 
 
-def test_a_guard_that_cannot_read_keeps_the_last_rules_and_lets_no_chunk_pass(store, monkeypatch):
+def test_folder_guard_uses_cached_rules_and_refuses_chunks_during_an_outage(store, monkeypatch):
     monkeypatch.setattr(folders, "FRESH_S", -1.0)
     is_down = True
 

@@ -58,7 +58,7 @@ def peaks(store, count):
 
 
 @pytest.mark.long
-def test_memory_does_not_grow_with_the_contents(tmp_path, monkeypatch):
+def test_bulk_file_operations_do_not_hold_all_contents_in_memory(tmp_path, monkeypatch):
     config = write_config(tmp_path, nodes=1, masters=0, workers=0, settings="fsync = no")
     with running(config), Client(config.node_addresses.values(), timeout_s=DEADLINE_S) as store:
         monkeypatch.setattr(deletion, "open_store", lambda config: nullcontext(store))
@@ -67,14 +67,14 @@ def test_memory_does_not_grow_with_the_contents(tmp_path, monkeypatch):
     assert max(for_each_file.values()) < SMALL_BYTES / 2, for_each_file
 
 
-def test_a_spool_stays_in_memory_if_its_writes_fail(monkeypatch):
+def test_spool_falls_back_to_memory_if_disk_writes_fail(monkeypatch):
     items = [(str(number), number) for number in range(100)]
     with Path("/dev/full").open("r+b", buffering=0) as full:
         monkeypatch.setattr(tempfile, "TemporaryFile", lambda buffering: full)
         assert list(spool.Spool(items).items()) == items
 
 
-def test_a_spool_leaves_the_last_room_to_others(monkeypatch):
+def test_spool_stays_in_memory_when_the_disk_is_nearly_full(monkeypatch):
     monkeypatch.setattr(spool, "MIN_FREE_FRACTION", 0.1)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=1e9, total=1e11))
     monkeypatch.delattr(tempfile, "TemporaryFile")

@@ -1,4 +1,4 @@
-"""Uploads in parts, and what a manifest says beside the contents."""
+"""Tests for multipart uploads and for the metadata in manifests."""
 
 import io
 import time
@@ -29,7 +29,7 @@ def description(store, path):
 
 
 def upload(store):
-    """The folder of an upload, the readings of its two parts, and the file that they make."""
+    """Upload two parts, and return their folder, their readings and the joined manifest."""
     folder = f"/top/{parts.FOLDER}/{parts.new_id()}/"
     sources = {folder + "00001": ONE, folder + "00002": TWO}
     files.write(store, folder + parts.RECORD, io.BytesIO())
@@ -43,7 +43,7 @@ def collect(store):
         collector.collect()
 
 
-def test_a_joined_file_has_the_chunks_of_its_parts_and_outlasts_them():
+def test_joined_file_reuses_the_chunks_of_its_parts_and_survives_their_deletion():
     store = MemoryStore()
     folder, readings, joined = upload(store)
     chunks = list(store.list("file:"))
@@ -54,7 +54,7 @@ def test_a_joined_file_has_the_chunks_of_its_parts_and_outlasts_them():
     assert list(store.list("file:")) == chunks
 
 
-def test_a_join_of_dropped_parts_fails_and_leaves_the_older_file():
+def test_joining_deleted_parts_fails_and_keeps_the_old_file():
     store = MemoryStore()
     files.write(store, "/top/whole", io.BytesIO(b"older"))
     folder, readings, joined = upload(store)
@@ -64,7 +64,7 @@ def test_a_join_of_dropped_parts_fails_and_leaves_the_older_file():
     assert contents(store) == {"/top/whole": b"older"}
 
 
-def test_a_joined_file_outlasts_an_abort_and_any_pause_before_it_is_published():
+def test_joined_file_survives_abort_and_collection_before_it_is_published():
     store = MemoryStore()
     folder, readings, file = upload(store)
     joined = parts.join(store, file, readings)
@@ -74,7 +74,7 @@ def test_a_joined_file_outlasts_an_abort_and_any_pause_before_it_is_published():
     assert contents(store) == {"/top/whole": ONE + TWO}
 
 
-def test_a_copy_of_a_purged_file_leaves_its_target():
+def test_copying_a_purged_file_leaves_the_target_unchanged():
     store = MemoryStore()
     for path, data in {"/a": ONE, "/b": TWO}.items():
         files.write(store, path, io.BytesIO(data))
@@ -99,13 +99,13 @@ def test_the_collector_drops_an_upload_only_if_all_its_files_are_old():
 
 
 @pytest.mark.parametrize("fields", [3, 4])
-def test_manifests_of_older_releases_open(fields):
+def test_manifests_of_older_releases_can_be_decoded(fields):
     old = msgspec.msgpack.encode([0, 1.0, [], b""][:fields])
     assert msgspec.msgpack.decode(old, type=Manifest) == Manifest(0, 1.0, ())
 
 
 @pytest.mark.parametrize("data", [b"", TWO, ONE], ids=len)
-def test_a_description_outlasts_copy_move_undelete_and_backup(data, tmp_path):
+def test_file_metadata_survives_copy_move_undelete_and_backup(data, tmp_path):
     store, restored, folder = MemoryStore(), MemoryStore(), local(tmp_path / "backups")
     files.write(store, "/a", io.BytesIO(data))
     moves.copy(store, {"/plain": "/a", "/tagged": "/a"})
@@ -118,7 +118,8 @@ def test_a_description_outlasts_copy_move_undelete_and_backup(data, tmp_path):
     back_up(store, folder)
     restore(folder, restored)
     assert description(restored, "/c") == DESCRIBED
-    assert description(restored, "/b") == {**DESCRIBED, "writer": ""}  # that of the copy
+    # A copy records its own writer instead of the original's writer.
+    assert description(restored, "/b") == {**DESCRIBED, "writer": ""}
     assert description(restored, "/tagged") == {"writer": "", "etag": "other", "headers": ()}
     change(restored, "/b", headers=())
     assert restore(folder, restored)["files"] == 1

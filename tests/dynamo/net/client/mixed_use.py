@@ -1,9 +1,9 @@
-"""A program that mixes requests, `status`, `close`, forks and threads, by a seed.
+"""A program that randomly mixes requests, `status`, `close`, forks and threads.
 
-    mixed_use.py PATCHES SEED ADDRESS...
+Usage: mixed_use.py PATCHES SEED ADDRESS...
 
 PATCHES says when gevent patches threads: "never", "first", or "after-fork". The program prints the
-key of each write that a client has accepted. All of them must be stored when it has ended.
+key of each write that a client accepts. All those keys must be stored when it exits.
 """
 
 import sys

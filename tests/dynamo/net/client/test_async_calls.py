@@ -11,7 +11,7 @@ from dynamo.store import MemoryStore
 
 
 @pytest.mark.parametrize("kind", ["memory", "cluster"])
-def test_results_and_errors_arrive_in_the_same_way(kind, client):
+def test_async_calls_behave_the_same_in_memory_and_on_a_cluster(kind, client):
     store = MemoryStore() if kind == "memory" else client
 
     async def handler():
@@ -29,5 +29,5 @@ def test_results_and_errors_arrive_in_the_same_way(kind, client):
 
 
 @pytest.mark.parametrize("name", ["get_async", "put_async"])
-def test_the_signatures_are_equal(name):
+def test_async_signatures_of_memory_store_and_client_are_equal(name):
     assert inspect.signature(getattr(MemoryStore, name)) == inspect.signature(getattr(Client, name))

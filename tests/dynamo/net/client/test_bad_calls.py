@@ -125,7 +125,7 @@ def test_tuple_of_prefixes_is_refused(store):
         list(store.list(("a", "b")))
 
 
-def test_request_that_cannot_be_encoded_fails_alone(store):
+def test_unencodable_request_does_not_fail_other_requests(store):
     def begin(prefix):
         request = ListKeys(next(store._ids), prefix, "", 1)
         return store._begin("list", [("", request)], None, lambda outcomes: outcomes[0]).future
@@ -178,7 +178,7 @@ def test_base_exception_in_a_callback_harms_no_other_call(store):
     assert all(link._greenlet for link in store._router._ring_refresh.links.values())
 
 
-def test_error_while_the_thread_starts_is_raised(monkeypatch):
+def test_client_thread_startup_error_reaches_the_caller(monkeypatch):
     monkeypatch.setattr(hub, "get_hub", broken)
     with pytest.raises(Unreachable, match="thread can't start: ZeroDivisionError"):
         Client(f"127.0.0.1:{free_ports(1)[0]}")

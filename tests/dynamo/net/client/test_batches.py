@@ -1,4 +1,4 @@
-"""Single puts and gets of many callers travel in lots, and each caller gets its own answer."""
+"""Tests that concurrent puts and gets are batched, and each caller receives its own reply."""
 
 from itertools import count
 
@@ -38,7 +38,7 @@ def get(id: int, key: str, **options: int) -> Operation:
     return operation(Get(id, (key,), **options), "get")
 
 
-def gathered(*operations: Operation, ring: Ring = ONE_PARTITION, n: int = 1) -> list[Operation]:
+def coalesced(*operations: Operation, ring: Ring = ONE_PARTITION, n: int = 1) -> list[Operation]:
     return list(coalesce(operations, ring, n, count(100).__next__))
 
 
@@ -46,15 +46,15 @@ def members_of(operation: Operation) -> list[Operation]:
     return list(operation.members) if isinstance(operation, CoalescedOperation) else [operation]
 
 
-def the_lot(*operations: Operation) -> CoalescedOperation:
-    [lot] = gathered(*operations)
-    assert isinstance(lot, CoalescedOperation)
-    return lot
+def single_batch(*operations: Operation) -> CoalescedOperation:
+    [batch] = coalesced(*operations)
+    assert isinstance(batch, CoalescedOperation)
+    return batch
 
 
-def test_puts_become_one_in_their_order_as_late_as_the_last() -> None:
-    lot = the_lot(put(1, "a", 5.0), put(2, "b", 7.0), put(3, "a", 6.0))
-    assert lot.request == Put(
+def test_coalesced_puts_keep_their_order_and_use_the_latest_timestamp() -> None:
+    batch = single_batch(put(1, "a", 5.0), put(2, "b", 7.0), put(3, "a", 6.0))
+    assert batch.request == Put(
         100,
         (
             Item("a", b"v1"),
@@ -65,11 +65,11 @@ def test_puts_become_one_in_their_order_as_late_as_the_last() -> None:
     )
 
 
-def test_gets_of_a_partition_become_one() -> None:
-    assert the_lot(get(1, "a", r=1), get(2, "b", r=1)).request == Get(100, ("a", "b"), r=1)
+def test_gets_for_the_same_partition_are_coalesced() -> None:
+    assert single_batch(get(1, "a", r=1), get(2, "b", r=1)).request == Get(100, ("a", "b"), r=1)
 
 
-def test_what_is_not_alike_stays_apart() -> None:
+def test_incompatible_operations_are_not_coalesced() -> None:
     apart = [
         put(1, "a"),
         put(2, "b", durable=False),
@@ -86,30 +86,30 @@ def test_what_is_not_alike_stays_apart() -> None:
         get(13, "b", r=1),
         operation(ListKeys(14, "", "", 10), "list"),
     ]
-    assert sorted(gathered(*apart), key=lambda each: each.request.id) == apart
+    assert sorted(coalesced(*apart), key=lambda each: each.request.id) == apart
 
 
-def test_gets_of_other_partitions_stay_apart() -> None:
+def test_gets_for_different_partitions_are_not_coalesced() -> None:
     ring = Ring(("n1",) * 64)
     operations = [get(number, f"key {number}") for number in range(1, 200)]
-    lots = [members_of(lot) for lot in gathered(*operations, ring=ring)]
-    assert all(len({ring.partition_of(member.key) for member in lot}) == 1 for lot in lots)
-    assert sum(map(len, lots)) == len(operations)
+    batches = [members_of(batch) for batch in coalesced(*operations, ring=ring)]
+    assert all(len({ring.partition_of(member.key) for member in batch}) == 1 for batch in batches)
+    assert sum(map(len, batches)) == len(operations)
 
 
-def test_puts_are_one_if_the_same_nodes_store_them_in_whatever_order() -> None:
+def test_puts_with_the_same_replica_set_are_coalesced() -> None:
     ring = Ring(("n1", "n2", "n3", "n4") * 2)
     operations = [put(number, f"key {number}") for number in range(1, 200)]
-    lots = [members_of(lot) for lot in gathered(*operations, ring=ring, n=3)]
-    owners = [{frozenset(ring.preference_list(each.key, 3)) for each in lot} for lot in lots]
+    batches = [members_of(batch) for batch in coalesced(*operations, ring=ring, n=3)]
+    owners = [{frozenset(ring.preference_list(each.key, 3)) for each in batch} for batch in batches]
     assert [len(sets) for sets in owners] == [1] * 4
-    assert sum(map(len, lots)) == len(operations)
-    assert len(gathered(*operations, ring=Ring(("n1", "n2", "n3") * 2 + ("n1", "n2")), n=3)) == 1
+    assert sum(map(len, batches)) == len(operations)
+    assert len(coalesced(*operations, ring=Ring(("n1", "n2", "n3") * 2 + ("n1", "n2")), n=3)) == 1
 
 
-def test_each_get_is_given_its_own_copy_and_what_had_no_room_is_asked_again() -> None:
-    lot = the_lot(get(1, "a"), get(2, "b"), get(3, "c"))
-    shares = list(lot.shares(GetReply(100, (COPY, EMPTY), ("n1", "n2"))))
+def test_batch_reply_is_split_among_gets_and_omitted_keys_are_retried() -> None:
+    batch = single_batch(get(1, "a"), get(2, "b"), get(3, "c"))
+    shares = list(batch.shares(GetReply(100, (COPY, EMPTY), ("n1", "n2"))))
     assert [share for _, share in shares] == [
         GetReply(1, (COPY,), ("n1", "n2")),
         GetReply(2, (EMPTY,), ("n1", "n2")),
@@ -127,18 +127,18 @@ def test_each_get_is_given_its_own_copy_and_what_had_no_room_is_asked_again() ->
         Unreachable("silent"),
     ],
 )
-def test_all_members_share_what_has_happened(outcome: object) -> None:
-    lot = the_lot(put(1, "a"), put(2, "b"))
-    assert [share for _, share in lot.shares(outcome)] == [outcome, outcome]  # type: ignore[arg-type]
+def test_coalesced_puts_share_the_outcome_of_their_batch(outcome: object) -> None:
+    batch = single_batch(put(1, "a"), put(2, "b"))
+    assert [share for _, share in batch.shares(outcome)] == [outcome, outcome]  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("reason", [ErrorReason.CORRUPT, ErrorReason.KEY])
-def test_what_one_key_may_be_to_blame_for_is_asked_again_for_each(reason: ErrorReason) -> None:
-    lot = the_lot(put(1, "a"), put(2, "b"))
-    assert [share for _, share in lot.shares(ErrorReply(100, reason))] == [None, None]
+def test_batch_is_retried_key_by_key_after_a_key_specific_error(reason: ErrorReason) -> None:
+    batch = single_batch(put(1, "a"), put(2, "b"))
+    assert [share for _, share in batch.shares(ErrorReply(100, reason))] == [None, None]
 
 
-def test_hundreds_of_puts_and_gets_at_once_each_get_their_own_answer(client: Client) -> None:
+def test_concurrent_puts_and_gets_each_receive_their_own_reply(client: Client) -> None:
     keys = [f"gathered/{number}" for number in range(400)]
     puts = [client.put_async(key, key.encode()) for key in keys]
     assert all(len(done.result().nodes) >= 2 for done in puts)
@@ -146,7 +146,7 @@ def test_hundreds_of_puts_and_gets_at_once_each_get_their_own_answer(client: Cli
     assert {key: got.result().value for key, got in gets.items()} == {k: k.encode() for k in keys}
 
 
-def test_each_of_a_refused_lot_is_told_why_it_was_refused(client: Client) -> None:
+def test_each_get_in_a_refused_batch_raises_an_error_with_its_own_key(client: Client) -> None:
     gets = [client.get_async(f"refused/{number}", r=7) for number in range(200)]
     for number, refused in enumerate(gets):
         with pytest.raises(RequestError, match=f"'refused/{number}'.*r=7"):

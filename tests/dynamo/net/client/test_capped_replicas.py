@@ -1,10 +1,10 @@
-"""A client whose calls ask for more replicas than the cluster keeps."""
+"""Tests for calls that request more replicas than the cluster keeps."""
 
 import pytest
 
 
 @pytest.mark.slow
-def test_excessive_n_is_capped_with_one_warning(client, caplog):
+def test_excessive_replica_count_is_capped_with_one_warning(client, caplog):
     client.put("cart", b"pen", n=3, w=3)
     assert "capped" not in caplog.text
     client.put("cart", b"book", n=5, w=5)

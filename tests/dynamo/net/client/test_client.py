@@ -1,4 +1,4 @@
-"""The client against real nodes: many threads, siblings, limits, and nodes that die."""
+"""Tests of the client against real nodes: threads, siblings, limits and node failures."""
 
 import asyncio
 import os
@@ -38,7 +38,7 @@ from tests.dynamo.net.nodes import kill
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-def test_what_is_put_can_be_read_by_another_client(client: Client, cluster: ClusterConfig) -> None:
+def test_written_value_is_visible_to_another_client(client: Client, cluster: ClusterConfig) -> None:
     written = client.put("seen by others", b"yes")
     assert len(written.nodes) >= cluster.write_quorum
     with Client(addresses(cluster)[::-1]) as other:
@@ -69,7 +69,7 @@ def test_writers_that_have_not_seen_each_other_leave_siblings(client: Client) ->
     assert client.get("cart", r=3).values == (b"book and lamp",)
 
 
-def test_a_put_without_a_context_replaces_what_was_there(client: Client) -> None:
+def test_put_without_a_context_replaces_the_existing_value(client: Client) -> None:
     client.put("plain", b"1")
     client.put("plain", b"2")
     assert client.get("plain").values == (b"2",)
@@ -78,7 +78,7 @@ def test_a_put_without_a_context_replaces_what_was_there(client: Client) -> None
 
 
 @pytest.mark.long
-def test_batches_of_thousands_and_pages_of_a_listing(client: Client) -> None:
+def test_thousands_of_keys_can_be_batch_written_read_and_listed(client: Client) -> None:
     items = {f"page/{number:05d}": b"%d" % number for number in range(3500)}
     client.multi_put(items)
     assert {k: r.value for k, r in client.multi_get(items).items()} == items
@@ -89,14 +89,14 @@ def test_batches_of_thousands_and_pages_of_a_listing(client: Client) -> None:
 
 
 @pytest.mark.slow
-def test_large_values_travel_in_several_frames(client: Client) -> None:
+def test_batch_larger_than_a_frame_is_written_and_read_back(client: Client) -> None:
     items = {f"large {number}": os.urandom(2 << 20) for number in range(12)}
     client.multi_put(items)
     assert {k: r.value for k, r in client.multi_get(items).items()} == items
     client.multi_delete(items)
 
 
-def test_locate_gives_the_nodes_that_store(client: Client, cluster: ClusterConfig) -> None:
+def test_locate_returns_the_replicas_of_a_key(client: Client, cluster: ClusterConfig) -> None:
     nodes = client.locate("some key")
     assert sorted(nodes) == [node.name for node in cluster.nodes]
     assert set(client.put("some key", b"", w=3).nodes) == set(nodes)
@@ -125,11 +125,12 @@ def test_bad_input_is_refused_with_its_reason(client, call, error, complaint) ->
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_second_requests")
-def test_siblings_that_would_be_too_large_are_refused_with_what_to_do(
+def test_oversized_siblings_are_refused_with_a_remedy(
     cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One node has all the siblings, however busy it and the others are."""
-    monkeypatch.setattr(link, "SILENCE_S", 3600.0)  # of the client's links
+    """All siblings must go to the same node, even if the nodes are busy."""
+    # The client must not time out and switch to another node.
+    monkeypatch.setattr(link, "SILENCE_S", 3600.0)
     value = bytes(8 << 20)
     with Client(addresses(cluster), prefer="n1", timeout_s=DEADLINE_S) as client:
         for _ in range(2):
@@ -142,7 +143,7 @@ def test_siblings_that_would_be_too_large_are_refused_with_what_to_do(
 
 
 @pytest.mark.slow
-def test_a_batch_that_fails_in_part_says_what_is_done_and_what_is_not(client: Client) -> None:
+def test_partly_failed_batch_reports_done_and_failed_keys(client: Client) -> None:
     client.put("part/0500", b"to last", w=3)
     items = {f"part/{number:04d}": b"%d" % number for number in range(1000)}
     with pytest.raises(
@@ -163,24 +164,24 @@ def test_a_batch_that_fails_in_part_says_what_is_done_and_what_is_not(client: Cl
 
 
 @pytest.mark.slow
-def test_tens_of_thousands_of_keys_in_one_call_that_nobody_can_serve(
+def test_large_batch_without_a_quorum_reports_every_key_as_failed(
     own_cluster: ClusterConfig,
 ) -> None:
     with Client(addresses(own_cluster)) as client:
-        client.locate("many/0")  # from now on the client knows the ring
+        client.locate("many/0")  # Make the client fetch the ring.
         kill(own_cluster, "n2", "n3")
         items = {f"many/{number}": b"" for number in range(20_000)}
         with pytest.raises(BatchFailed, match="20,000 of 20,000 keys failed") as caught:
             client.multi_put(items, timeout_s=2.0)
         assert caught.value.failed.keys() == items.keys()
         assert {type(error) for error in caught.value.failed.values()} <= {
-            Overloaded,  # on a busy machine, not all is sent in time
+            Overloaded,  # A busy machine may not send every request in time.
             QuorumFailed,
             Unreachable,
         }
 
 
-def test_of_clients_that_put_if_absent_at_once_one_wins(
+def test_exactly_one_concurrent_put_if_absent_succeeds(
     client: Client, cluster: ClusterConfig
 ) -> None:
     def attempt(number: int) -> bool:
@@ -197,7 +198,7 @@ def test_of_clients_that_put_if_absent_at_once_one_wins(
     assert client.get("leader").values == (b"%d" % won[0],)
 
 
-def test_futures_are_there_for_programs_without_threads(client: Client) -> None:
+def test_async_put_and_get_return_futures(client: Client) -> None:
     futures: list[Future[Written]] = [
         client.put_async(f"later {number}", b"x", w=3) for number in range(50)
     ]
@@ -226,7 +227,7 @@ def test_awaiting_a_future_does_not_block_the_event_loop() -> None:
         asyncio.run(give_up(client))
 
 
-def test_who_stops_awaiting_a_future_harms_no_later_call(client: Client) -> None:
+def test_cancelled_await_does_not_break_later_calls(client: Client) -> None:
     """`asyncio.wait_for` cancels the future at its deadline."""
 
     async def give_up() -> None:
@@ -237,9 +238,10 @@ def test_who_stops_awaiting_a_future_harms_no_later_call(client: Client) -> None
     wait_until(lambda: client.get("slow").values == (b"1",), "the put")
 
 
-def test_a_callback_that_exits_harms_no_later_call(client: Client) -> None:
+def test_sys_exit_in_a_callback_does_not_break_later_calls(client: Client) -> None:
     def exit_in_other_threads(_: object) -> None:
-        if threading.current_thread() is not caller:  # else the put was done already
+        # The callback runs in the calling thread if the put has already finished.
+        if threading.current_thread() is not caller:
             sys.exit("from a callback")
 
     caller = threading.current_thread()
@@ -257,7 +259,7 @@ def test_an_unexpected_error_reaches_the_caller_and_harms_no_later_call(client: 
     assert client.get("k", timeout_s=DEADLINE_S).values == ()
 
 
-def test_nobody_there_is_an_error_at_the_deadline() -> None:
+def test_get_raises_unreachable_at_its_timeout_if_no_node_listens() -> None:
     (port,) = free_ports(1)
     with (
         Client([f"127.0.0.1:{port}"]) as client,
@@ -286,7 +288,7 @@ def test_a_pause_of_the_client_does_not_count_towards_its_timeouts(own_cluster, 
         assert client.get("door").value == b"open"
 
 
-def test_closing_ends_the_calls_that_wait() -> None:
+def test_closing_a_client_fails_its_pending_gets() -> None:
     (port,) = free_ports(1)
     client = Client([f"127.0.0.1:{port}"])
     waiting = client.get_async("k", timeout_s=3600)
@@ -295,14 +297,15 @@ def test_closing_ends_the_calls_that_wait() -> None:
         waiting.result(timeout=DEADLINE_S)
 
 
-def test_an_error_in_the_thread_of_a_client_ends_all_its_calls(
+def test_error_in_the_client_thread_fails_all_calls(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     (port,) = free_ports(1)
     client = Client([f"127.0.0.1:{port}"], timeout_s=3600)
     waiting = client.put_async("k", b"v")
     with monkeypatch.context() as broken:
-        broken.setattr(router, "IN_FLIGHT_LIMIT_BYTES", None)  # read only if another call is open
+        # The router reads this limit only while another call is pending.
+        broken.setattr(router, "IN_FLIGHT_LIMIT_BYTES", None)
         causing = client.put_async("k", b"v")
         for call in waiting, causing:
             with pytest.raises(Unreachable, match=r"has failed, make a new one: TypeError\("):
@@ -327,7 +330,7 @@ any_call = pytest.mark.parametrize(
 
 
 @any_call
-def test_a_closed_client_says_so(call: Callable[[Client], object]) -> None:
+def test_call_on_a_closed_client_raises_a_clear_error(call: Callable[[Client], object]) -> None:
     client = Client(["127.0.0.1:1"])
     client.close()
     client.close()
@@ -356,13 +359,15 @@ with Client(sys.argv[1:]) as store, FileWriter(store, "/forks") as file:
 
 
 @pytest.mark.long
-def test_a_forked_child_connects_again_and_its_end_harms_nothing(cluster: ClusterConfig) -> None:
+def test_forked_child_reconnects_and_its_exit_does_not_affect_the_parent(
+    cluster: ClusterConfig,
+) -> None:
     command = [sys.executable, "-W", "ignore", "-c", FORKING, *addresses(cluster)]
     ended = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (ended.stdout, ended.stderr) == ("child child  [] [(0, 7)]\n", "")
 
 
-def test_a_write_to_a_key_of_the_store_itself_is_refused(client: Client) -> None:
+def test_write_to_a_reserved_key_is_refused(client: Client) -> None:
     with pytest.raises(RequestError, match="keeps keys like this for itself"):
         client.put(f"{ACCEPTED}colour", b"green")
 
@@ -374,7 +379,7 @@ def test_a_compare_and_set_without_an_answer_has_an_unknown_outcome() -> None:
         client.compare_and_set("lock", None, b"ann")
 
 
-def test_status_tells_of_every_node(client: Client, cluster: ClusterConfig) -> None:
+def test_status_includes_every_node(client: Client, cluster: ClusterConfig) -> None:
     status = client.status()
     assert sorted(status) == sorted(addresses(cluster))
     names = {entry["name"] for entry in status.values() if isinstance(entry, dict)}
@@ -382,7 +387,7 @@ def test_status_tells_of_every_node(client: Client, cluster: ClusterConfig) -> N
 
 
 @pytest.mark.slow
-def test_one_dead_node_is_survived_and_two_are_reported(own_cluster: ClusterConfig) -> None:
+def test_writes_survive_one_dead_node_and_fail_quorum_with_two(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
         client.multi_put({f"k{number}": b"before" for number in range(100)})
         kill(own_cluster, "n1")
@@ -410,7 +415,7 @@ def test_acknowledged_puts_survive_kill_9_of_all_nodes(own_cluster: ClusterConfi
 
 
 @pytest.mark.slow
-def test_other_nodes_answer_for_a_stopped_one(own_cluster: ClusterConfig) -> None:
+def test_client_fails_over_from_a_paused_node(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster), prefer="n1") as client:
         client.put("k", b"1")
         kill(own_cluster, "n1", with_signal=signal.SIGSTOP)
@@ -423,7 +428,7 @@ def test_other_nodes_answer_for_a_stopped_one(own_cluster: ClusterConfig) -> Non
 
 
 @pytest.mark.slow
-def test_puts_go_on_from_many_threads_while_a_node_dies(own_cluster: ClusterConfig) -> None:
+def test_concurrent_puts_continue_while_a_node_is_killed(own_cluster: ClusterConfig) -> None:
     stop = threading.Event()
     acknowledged: dict[str, bytes] = {}
 
@@ -458,7 +463,7 @@ def test_two_nodes_cannot_share_a_disk(own_cluster: ClusterConfig, tmp_path: Pat
 
 
 @pytest.mark.slow
-def test_a_batch_of_large_values_is_read_whole_though_one_answer_has_no_room(
+def test_multi_get_returns_all_values_when_they_exceed_one_reply(
     client: Client,
 ) -> None:
     items = {f"{{large}}{number}": bytes([number]) * (1 << 20) for number in range(12)}

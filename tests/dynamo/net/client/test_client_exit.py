@@ -33,11 +33,11 @@ CLOSED = "this client is closed: make a new one\n"
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", ["", "from gevent import monkey; monkey.patch_all()"])
-def test_busy_clients_are_closed_and_the_exit_code_is_the_programs(first):
+def test_exit_closes_busy_clients_and_keeps_the_exit_code(first):
     assert run(first + BUSY_CLIENTS, *free_ports(6)) == (7, CLOSED, "")
 
 
-def test_a_hub_is_closed_only_after_all_exit_handlers():
+def test_hub_thread_is_closed_after_all_exit_handlers():
     assert run(EARLY_HANDLER) == (0, f"still open\n{CLOSED}", "")
 
 

@@ -1,4 +1,4 @@
-"""The life of a client: `close`, the program's exit, the garbage collector, forks and gevent."""
+"""Tests for a client's lifecycle: `close`, program exit, garbage collection, forks and gevent."""
 
 import gc
 import pickle
@@ -43,13 +43,13 @@ def prefix():
 
 
 @pytest.fixture
-def nobody():
+def unused_address():
     return f"127.0.0.1:{free_ports(1)[0]}"
 
 
 @pytest.mark.parametrize("patches", ["never", "first", "after-fork"])
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
-def test_mixed_use_loses_nothing_and_hangs_nowhere(cluster, client, patches, seed):
+def test_random_mix_of_forks_threads_and_closes_loses_no_write(cluster, client, patches, seed):
     program = Path(__file__).with_name("mixed_use.py").read_text()
     code, accepted, errors = run(program, patches, seed, *addresses(cluster))
     assert (code, errors) == (0, "")
@@ -63,9 +63,12 @@ def test_client_fetches_the_ring_before_its_first_call(cluster):
         assert client._router is client._sessions._first.router
 
 
-def test_unused_client_refuses_pickling_and_closes_its_thread(nobody):
+def test_unused_client_refuses_pickling_and_closes_its_thread(unused_address):
     before = set(hub._running)
-    with Client(nobody) as client, pytest.raises(TypeError, match="create one in each process"):
+    with (
+        Client(unused_address) as client,
+        pytest.raises(TypeError, match="create one in each process"),
+    ):
         pickle.dumps(client._sessions)
     assert hub._running <= before
     with pytest.raises(Unreachable, match=hub.CLOSED):
@@ -131,10 +134,10 @@ def test_client_serves_greenlets(cluster, prefix, name):
     assert run(program, addresses(cluster)[0], prefix) == (0, "", "")
 
 
-# Closing -----------------------------------------------------------------------------------------
+# Closing a client --------------------------------------------------------------------------------
 
 
-def test_close_waits_for_puts_and_warns_of_those_that_fail(cluster, client, prefix, caplog):
+def test_close_waits_for_puts_and_logs_their_failures(cluster, client, prefix, caplog):
     client.put(f"{prefix}taken", b"", w=3)
     may_go_on = threading.Event()
     with Client(addresses(cluster)) as closing:
@@ -150,15 +153,15 @@ def test_close_waits_for_puts_and_warns_of_those_that_fail(cluster, client, pref
     assert f"{prefix}taken" in warning
 
 
-def test_close_waits_for_a_put_until_its_timeout(nobody):
-    with Client(nobody) as client:
+def test_close_waits_for_a_put_until_its_timeout(unused_address):
+    with Client(unused_address) as client:
         put = client.put_async("k", b"", timeout_s=0.1)
     assert "no answer after 0.1 s" in str(put.exception(0))
 
 
-def test_other_calls_fail_while_close_waits_and_ctrl_c_ends_the_wait(nobody):
+def test_other_calls_fail_while_close_waits_and_ctrl_c_ends_the_wait(unused_address):
     with ThreadPoolExecutor(2) as threads:
-        with suppress(KeyboardInterrupt), Client(nobody, timeout_s=3600) as client:
+        with suppress(KeyboardInterrupt), Client(unused_address, timeout_s=3600) as client:
             put = client.put_async("k", b"")
             others = [client.get_async("k"), threads.submit(client.put, "k", b"")]
             wait_until(lambda: len(client._router._open) == 3, "the calls")
@@ -170,7 +173,7 @@ def test_other_calls_fail_while_close_waits_and_ctrl_c_ends_the_wait(nobody):
     assert (errors, has_waited, str(put.exception(0))) == ({hub.CLOSED}, True, hub.INTERRUPTED)
 
 
-def test_close_in_the_clients_own_thread_returns_and_the_puts_finish(cluster, prefix, caplog):
+def test_close_from_the_client_thread_returns_and_lets_puts_finish(cluster, prefix, caplog):
     with Client(addresses(cluster)) as client:
         put, context = client.put_async(prefix, b""), client._context
         client._hub.post(client.close)
@@ -186,9 +189,9 @@ def test_a_call_that_would_block_the_clients_own_thread_is_refused(client, call)
     assert client.get("never put").values == ()
 
 
-def test_close_gives_up_on_a_blocked_client(nobody, monkeypatch, caplog):
+def test_close_gives_up_on_a_blocked_client(unused_address, monkeypatch, caplog):
     may_go_on = threading.Event()
-    with Client(nobody) as client, monkeypatch.context() as impatient:
+    with Client(unused_address) as client, monkeypatch.context() as impatient:
         impatient.setattr(hub, "BLOCKED_S", 0.01)
         client._hub.post(may_go_on.wait)
         client.close()
@@ -199,7 +202,7 @@ def test_close_gives_up_on_a_blocked_client(nobody, monkeypatch, caplog):
 @pytest.mark.parametrize(
     "call", [Client.status, Client.sightings, lambda store: store.log_deletion("/a", 0, 0, False)]
 )
-def test_close_ends_a_question_to_a_silent_node(call):
+def test_close_aborts_a_request_to_an_unresponsive_node(call):
     with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor(1) as thread:
         with Client(f"127.0.0.1:{silent.getsockname()[1]}") as client:
             asking = thread.submit(lambda: [call(client) for _ in range(1000)])
@@ -208,7 +211,7 @@ def test_close_ends_a_question_to_a_silent_node(call):
         assert isinstance(asking.exception(DEADLINE_S), Unreachable)
 
 
-# The exit ----------------------------------------------------------------------------------------
+# Program exit ------------------------------------------------------------------------------------
 
 EXITS = {
     "plain": BEGIN + "put_all()",
@@ -262,8 +265,8 @@ hub._ended.wait = lambda _: (vars(hub._ended).pop("wait"), signal.raise_signal(s
     ],
     ids=["before the exit", "during the exit", "handled"],
 )
-def test_nothing_waits_after_ctrl_c(nobody, end, code):
-    ended, _, errors = run(BEGIN + end, nobody, "")
+def test_exit_does_not_wait_for_puts_after_ctrl_c(unused_address, end, code):
+    ended, _, errors = run(BEGIN + end, unused_address, "")
     assert (ended, errors.count(LOST)) == (code, 1)
 
 
@@ -279,14 +282,14 @@ store.close()
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", ["", PATCH], ids=["threads", "gevent"])
-def test_a_fork_neither_waits_for_its_parents_puts_nor_reports_them(nobody, first):
-    assert run(first + BEGIN + FORK, nobody, "") == (0, "", "")
+def test_a_fork_neither_waits_for_its_parents_puts_nor_reports_them(unused_address, first):
+    assert run(first + BEGIN + FORK, unused_address, "") == (0, "", "")
 
 
-# Clients that nobody closes ----------------------------------------------------------------------
+# Clients that are never closed -------------------------------------------------------------------
 
 
-def test_a_forgotten_client_lives_until_its_requests_have_ended(cluster, prefix):
+def test_unreferenced_client_closes_after_its_requests_finish(cluster, prefix):
     client = Client(addresses(cluster))
     context, get = client._context, client.get_async(prefix)
     del client
@@ -294,7 +297,7 @@ def test_a_forgotten_client_lives_until_its_requests_have_ended(cluster, prefix)
     wait_until(lambda: context.closed, "the end of the client")
 
 
-def test_a_client_that_has_ended_leaves_no_memory(cluster, prefix):
+def test_router_of_a_closed_client_is_garbage_collected(cluster, prefix):
     with Client(addresses(cluster)) as client:
         client.put(prefix, b"")
         router = weakref.ref(client._router)
@@ -312,7 +315,7 @@ def test_listings_and_files_keep_their_client_alive(cluster, client, prefix):
     assert b"".join(files.read(Client(addresses(cluster)), f"/{prefix}")) == bytes(9999)
 
 
-def test_a_file_that_is_collected_with_its_client_is_written(cluster, client, prefix):
+def test_file_garbage_collected_with_its_client_is_still_written(cluster, client, prefix):
     cycle = [FileWriter(Client(addresses(cluster)), f"/{prefix}")]
     cycle.append(cycle)
     cycle[0].write(b"late")
@@ -345,12 +348,12 @@ with contextlib.ExitStack() as opened:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first", ["", PATCH], ids=["threads", "gevent"])
-def test_clients_in_reference_cycles_are_freed_before_files_run_out(cluster, prefix, first):
+def test_clients_in_reference_cycles_do_not_exhaust_file_descriptors(cluster, prefix, first):
     assert run(first + BEGIN + FEW_FILES + IN_CYCLES, addresses(cluster)[0], prefix) == (0, "", "")
 
 
 @pytest.mark.slow
-def test_a_process_without_files_gets_an_error_with_the_remedy(nobody):
-    code, _, errors = run(BEGIN + FEW_FILES + WITHOUT_FILES, nobody, "")
+def test_running_out_of_file_descriptors_suggests_sharing_a_client(unused_address):
+    code, _, errors = run(BEGIN + FEW_FILES + WITHOUT_FILES, unused_address, "")
     assert code == 1
     assert "its limit is 512): share one client" in errors

@@ -1,4 +1,4 @@
-"""How compare-and-set fails on real nodes that are down or full, and after a wrong clock."""
+"""Tests for compare-and-set with stopped nodes, full disks and clock skew."""
 
 import shutil
 import time
@@ -43,7 +43,7 @@ def error_of(call, *arguments, **options):
 
 @pytest.fixture
 def ballots(monkeypatch):
-    """Each that is sent, with its node."""
+    """Record each Paxos ballot that is sent, as a (ballot, node) pair."""
     sent, send = [], Link.send
 
     def recorded(link, requests):
@@ -55,12 +55,13 @@ def ballots(monkeypatch):
     return sent
 
 
-def test_a_lock_outlives_a_wrong_clock_and_one_owner_but_not_two(config, monkeypatch, ballots):
+def test_lock_tolerates_clock_skew_and_one_dead_replica_but_not_two(config, monkeypatch, ballots):
     with running(config, patient=False) as servers, connect(config) as store:
         first, second, _ = store.locate("lock")
         with connect(config, prefer=second) as reader:
             reader.get_current("lock", settle=True)
-        assert ballots[0][1] == first  # where the writes go, which it would otherwise outbid
+        # The read uses the same proposer as writes do, because it would otherwise outbid them.
+        assert ballots[0][1] == first
 
         with monkeypatch.context() as patch:
             ahead = SimpleNamespace(**{**vars(time), "time": lambda: time.time() + 300})
@@ -88,7 +89,7 @@ def test_a_lock_outlives_a_wrong_clock_and_one_owner_but_not_two(config, monkeyp
         wait_until(lambda: fails_as([OutcomeUnknown], *write), "a write")
 
 
-def test_on_full_disks_a_lock_is_read_and_a_plain_delete_releases_it(config):
+def test_lock_can_be_read_and_deleted_when_disks_are_full(config):
     roomy = config.path.read_text()
     with running(config) as servers, connect(config) as store:
         late = store.locate("lock")[0]
@@ -102,7 +103,10 @@ def test_on_full_disks_a_lock_is_read_and_a_plain_delete_releases_it(config):
         wait_until(lambda: isinstance(error_of(store.put, "more", b"x"), ReadOnly), "full disks")
 
         def certain_refusal():
-            """A slow node gets the request twice, and then the outcome is unknown."""
+            """Try to release the lock, and return the error if it is a definite refusal.
+
+            A slow node receives the request twice, which makes the outcome unknown.
+            """
             with connect(config) as writer:
                 error = error_of(writer.compare_and_set, "lock", version, None, timeout_s=5)
                 assert isinstance(error, OutcomeUnknown)

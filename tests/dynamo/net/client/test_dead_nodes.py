@@ -1,6 +1,6 @@
-"""A node that has gone is known at once, one that is stopped only after some patience.
+"""Tests that a killed node is detected immediately, and a paused node only after a timeout.
 
-No test looks at a clock: a patience that would never end shows what was decided without it.
+No test measures time. A very long timeout shows that detection does not depend on the timeout.
 """
 
 import signal
@@ -26,14 +26,14 @@ def log_of(config: ClusterConfig, name: str) -> str:
 
 
 @pytest.mark.usefixtures("no_second_requests")
-def test_what_a_killed_node_had_to_do_for_a_client_is_done_by_others_at_once(
+def test_requests_pending_on_a_killed_node_fail_over_immediately(
     own_cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(link, "SILENCE_S", 3600.0)  # of the client's links
+    monkeypatch.setattr(link, "SILENCE_S", 3600.0)  # Disable the timeout of the client's links.
     with Client(addresses(own_cluster), prefer="n1", timeout_s=DEADLINE_S) as client:
         client.put("warm", b"up")
         kill(own_cluster, "n1", with_signal=signal.SIGSTOP)
-        # The node has them, and answers none.
+        # The paused node n1 receives these requests but cannot answer them.
         puts = [client.put_async(f"key {number}", b"v") for number in range(150)]
         gets = [client.get_async("warm") for _ in range(50)]
         assert not any(future.done() for future in (*puts, *gets))
@@ -42,7 +42,7 @@ def test_what_a_killed_node_had_to_do_for_a_client_is_done_by_others_at_once(
         assert {get.result().value for get in gets} == {b"up"}
 
 
-def test_the_other_nodes_know_at_once_that_one_has_been_killed(
+def test_peers_detect_a_killed_node_by_its_closed_connection(
     own_cluster: ClusterConfig,
 ) -> None:
     with Client(addresses(own_cluster), prefer="n1") as client:
@@ -54,7 +54,9 @@ def test_the_other_nodes_know_at_once_that_one_has_been_killed(
     assert "considers n3 down: connection closed" in log_of(own_cluster, "n1")
 
 
-def test_a_stopped_node_is_suspected_and_not_taken_for_gone(own_cluster: ClusterConfig) -> None:
+def test_paused_node_is_reported_as_unresponsive_not_disconnected(
+    own_cluster: ClusterConfig,
+) -> None:
     with Client(addresses(own_cluster), prefer="n1") as client:
         client.put("before", b"", w=3)
         kill(own_cluster, "n3", with_signal=signal.SIGSTOP)

@@ -1,4 +1,7 @@
-"""Gets that their client coordinates: an answer only from a whole quorum of equal copies."""
+"""Tests for direct reads, which are gets that the client coordinates itself.
+
+A direct read succeeds only if a full quorum returns equal copies.
+"""
 
 from itertools import count
 from types import SimpleNamespace
@@ -66,7 +69,7 @@ class Reader:
         return self.outcomes
 
 
-def test_gets_read_each_copy_in_turn_and_leave_a_stale_one_to_a_coordinator():
+def test_direct_reads_rotate_replicas_and_fall_back_on_a_stale_copy():
     reader = Reader()
     reader.put(b"old")
     assert reader.get(3) == ["not begun", (b"old",), (b"old",)]
@@ -75,7 +78,7 @@ def test_gets_read_each_copy_in_turn_and_leave_a_stale_one_to_a_coordinator():
     assert reader.get(2) == [(b"new",), "handed over"]
 
 
-def test_first_and_every_twentieth_spaced_get_go_to_a_coordinator():
+def test_first_and_every_twentieth_infrequent_get_use_a_coordinator():
     reader = Reader()
     outcomes = []
     for _ in range(40):
@@ -84,7 +87,7 @@ def test_first_and_every_twentieth_spaced_get_go_to_a_coordinator():
     assert outcomes == ["not begun", *[()] * 19] * 2
 
 
-def test_silent_owner_is_avoided_for_longer_each_time():
+def test_direct_reads_back_off_from_an_unresponsive_replica():
     reader = Reader()
     reader.world.machines[reader.owners[0]].pause()
     assert reader.get(4) == ["not begun", "handed over", (), ()]
@@ -94,7 +97,7 @@ def test_silent_owner_is_avoided_for_longer_each_time():
 
 
 @pytest.mark.parametrize("state", [{"idle": False}, {"round_trip_s": 0.3}])
-def test_busy_or_distant_owner_is_not_asked(state):
+def test_direct_read_skips_a_busy_or_distant_replica(state):
     reader = Reader()
     first, second, _ = reader.owners
     reader.world.machines[first].pause()
@@ -104,7 +107,7 @@ def test_busy_or_distant_owner_is_not_asked(state):
     assert reader.get(1) == ["not begun"]
 
 
-def test_owner_at_another_site_is_asked_only_if_the_quorum_needs_it():
+def test_remote_replica_is_read_only_if_the_quorum_needs_it():
     reader = Reader()
     first, second, distant = reader.owners
     reader.nodes.links[distant].round_trip_s = 0.03
@@ -115,7 +118,7 @@ def test_owner_at_another_site_is_asked_only_if_the_quorum_needs_it():
     assert reader.get(1) == ["handed over"]
 
 
-def test_get_overtakes_only_a_few_calls_for_other_keys():
+def test_direct_read_requires_few_pending_calls_and_no_put_of_its_key():
     def put(key):
         return Operation("put", key, Put(0, (Item(key, b""),), 1.0), 1.0)
 
@@ -127,7 +130,7 @@ def test_get_overtakes_only_a_few_calls_for_other_keys():
 
 
 @pytest.mark.parametrize("mistake", ["ring", "quorum", "disk"])
-def test_nodes_that_are_no_read_quorum_give_no_answer(mistake, monkeypatch):
+def test_direct_read_without_a_valid_quorum_falls_back_to_a_coordinator(mistake, monkeypatch):
     reader = Reader(nodes=4)
     reader.put(b"value")
     first, second, _ = reader.owners

@@ -1,4 +1,4 @@
-"""`dynamo://` with fsspec's own tests, and with the libraries that use it."""
+"""Tests of `dynamo://` with fsspec's own test suite and with libraries that use fsspec."""
 
 import io
 import os
@@ -30,7 +30,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def cluster(common_cluster: ClusterConfig) -> ClusterConfig:
-    """One node is enough for files, and several times faster."""
+    """Use a one-node cluster, which is enough for file tests and several times faster."""
     return common_cluster
 
 
@@ -38,14 +38,18 @@ def cluster(common_cluster: ClusterConfig) -> ClusterConfig:
 
 
 class InMemory(DynamoFileSystem):
-    """The same file system over a store without a cluster."""
+    """A `DynamoFileSystem` backed by a `MemoryStore`."""
 
     store = MemoryStore()
 
 
 class Fixtures(abstract.AbstractFixtures):  # type: ignore[misc]
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
-        """Patterns are matched above the store, and other tests have some on a cluster."""
+        """Run each test in memory and on a cluster.
+
+        CI runs the glob edge cases only in memory, because matching does not depend on the store
+        and other tests cover globs on a cluster.
+        """
         in_ci = 1 if metafunc.function.__name__.endswith("_glob_edge_cases") else 2
         stores = lengths.first(["memory", "cluster"], in_ci=in_ci)
         metafunc.parametrize("fs", stores, indirect=True)
@@ -79,7 +83,7 @@ class TestPipe(Fixtures, abstract.AbstractPipeTests): ...  # type: ignore[misc]
 class TestPut(Fixtures, abstract.AbstractPutTests): ...  # type: ignore[misc]
 
 
-# What fsspec's tests leave out --------------------------------------------------------------------
+# Behaviour that fsspec's tests do not cover -------------------------------------------------------
 
 
 @pytest.fixture
@@ -88,9 +92,10 @@ def fs(monkeypatch: pytest.MonkeyPatch) -> InMemory:
     return InMemory()
 
 
-def test_listings(fs: InMemory) -> None:
+def test_listings_report_files_folders_and_plain_values(fs: InMemory) -> None:
     many = {f"/b/{number:05d}": b"" for number in range(SKIPPED_KEYS + 10)}
-    fs.store.multi_put(many | {"/plain": b"value"})  # no files, but they are listed
+    # Plain values are listed although they are not files.
+    fs.store.multi_put(many | {"/plain": b"value"})
     fs.pipe({"/a": b"1", "/b-c": b"22", "/c/d/e": b"333"})
     assert [(info["name"], info["type"], info["size"]) for info in fs.ls("/")] == [
         ("/a", "file", 1),
@@ -109,18 +114,18 @@ def test_listings(fs: InMemory) -> None:
         fs.open("/c")
 
 
-def test_a_kept_listing_has_what_this_program_writes() -> None:
+def test_cached_listing_is_refreshed_by_own_writes() -> None:
     fs = InMemory(listings_expiry_time=100)
     fs.pipe("/kept/a", b"")
     assert fs.ls("/kept", detail=False) == ["/kept/a"]
-    fs.store.delete("/kept/a")  # as another program does
+    fs.store.delete("/kept/a")  # Simulate a delete by another program.
     assert fs.ls("/kept", detail=False) == ["/kept/a"]
     fs.pipe("/kept/b", b"")
     assert fs.ls("/kept", detail=False) == ["/kept/b"]
     fs.rm("/kept/b")
 
 
-def test_files_just_listed_are_not_asked_for_again(
+def test_info_of_recently_listed_files_comes_from_the_cache(
     fs: InMemory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fs.pipe({"/a/1": b"one", "/a/2": b"two"})
@@ -128,18 +133,19 @@ def test_files_just_listed_are_not_asked_for_again(
     with monkeypatch.context() as unreachable:
         unreachable.setattr(fs.store, "get", None)
         assert {path: fs.info(path) for path in infos} == infos
-    files.write(fs.store, "/a/1", io.BytesIO(b"longer"))  # not through this file system
+    # This write bypasses the file system object.
+    files.write(fs.store, "/a/1", io.BytesIO(b"longer"))
     assert fs.size("/a/1") == 6
     fs.ls("/a")
     files.remove(fs.store, "/a/1")
     assert not fs.exists("/a/1")
     fs.ls("/a")
     monkeypatch.setattr("dynamo.file_system.tree.LISTED_S", 0.0)
-    fs.store.delete("/a/2")  # as another program does
+    fs.store.delete("/a/2")  # Simulate a delete by another program.
     assert not fs.exists("/a/2")
 
 
-def test_get_copies_small_files_together_and_large_ones_alone(
+def test_recursive_get_downloads_small_and_large_files(
     fs: InMemory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("dynamo.files.smallfiles.BATCH_FILES", 3)
@@ -155,7 +161,7 @@ def test_get_copies_small_files_together_and_large_ones_alone(
         fs.get(["/a/0/b", "/a/none"], [f"{tmp_path}/x", f"{tmp_path}/y"])
 
 
-def test_appending_keeps_what_was_there(fs: InMemory) -> None:
+def test_append_keeps_the_existing_contents(fs: InMemory) -> None:
     for line in ("one\n", "two\n"):
         with fs.open("/log", "a") as file:
             file.write(line)
@@ -174,7 +180,7 @@ def test_a_transaction_publishes_at_its_end_or_not_at_all(fs: InMemory) -> None:
     assert list(fs.store.list("")) == ["/a"]
 
 
-def test_an_unreachable_cluster_is_not_a_missing_file() -> None:
+def test_unreachable_cluster_is_not_reported_as_a_missing_file() -> None:
     class Lost(MemoryStore):
         def get(self, key: str, **options: Any) -> Any:
             raise Unreachable("no node answers")
@@ -188,7 +194,7 @@ def test_an_unreachable_cluster_is_not_a_missing_file() -> None:
             call("/a")
 
 
-def test_urls() -> None:
+def test_url_is_parsed_into_node_address_and_path() -> None:
     fs, path = fsspec.url_to_fs("dynamo://10.0.0.5:7401/books/a.csv")
     assert (type(fs), path) == (DynamoFileSystem, "/books/a.csv")
     assert fs.unstrip_protocol(path) == "dynamo://10.0.0.5:7401/books/a.csv"
@@ -197,7 +203,7 @@ def test_urls() -> None:
         fsspec.url_to_fs("dynamo://books/a.csv")
 
 
-# With a cluster -----------------------------------------------------------------------------------
+# Tests on a real cluster --------------------------------------------------------------------------
 
 
 @pytest.fixture
@@ -205,8 +211,8 @@ def default(cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DYNAMO_CONFIG", str(cluster.path))
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # from Python 3.12 on
-def test_a_forked_child_reads_too(default: None) -> None:
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # Python 3.12+ warns of forks.
+def test_forked_child_can_use_the_file_system(default: None) -> None:
     fs = fsspec.filesystem("dynamo")
     fs.pipe("/forked", b"parent")
     child = os.fork()
@@ -223,13 +229,14 @@ def test_a_job_reads_and_writes_urls(default: None, cluster: ClusterConfig) -> N
             yield line, self.context.input
 
     fsspec.filesystem("dynamo").pipe({"/in/a": b"to be\n", "/in/b": b"or not\n"})
-    url = f"dynamo://{cluster.nodes[0].address}/in"  # tasks need the address of each file
+    # The URL includes the node's address, which tasks need for each input file.
+    url = f"dynamo://{cluster.nodes[0].address}/in"
     job = Job("lines", mapper=Lines, reducers=0, output_format="tsv")
     result = job.run(f"{url}/*", output="dynamo:///out", runner="inline")
     assert sorted(result) == [("or not", f"{url}/b"), ("to be", f"{url}/a")]
 
 
-def test_pandas(default: None) -> None:
+def test_pandas_reads_and_writes_csv_and_parquet(default: None) -> None:
     pandas = pytest.importorskip("pandas")
     frame = pandas.DataFrame({"word": ["to", "be"], "count": [2, 1]})
     frame.to_csv("dynamo:///pandas/words.csv.gz", index=False)
@@ -238,7 +245,7 @@ def test_pandas(default: None) -> None:
     assert pandas.read_parquet("dynamo:///pandas/words.parquet").equals(frame)
 
 
-def test_dask(default: None) -> None:
+def test_dask_reads_csv_and_round_trips_parquet(default: None) -> None:
     dataframe = pytest.importorskip("dask.dataframe")
     fsspec.filesystem("dynamo").pipe({"/dask/in/a": b"to\t2\nbe\t1\n", "/dask/in/b": b"to\t3\n"})
     frame = dataframe.read_csv("dynamo:///dask/in/*", sep="\t", names=["word", "count"])
@@ -248,7 +255,7 @@ def test_dask(default: None) -> None:
     assert counts.compute().to_dict() == {"to": 5, "be": 1}
 
 
-def test_pyarrow_datasets(default: None) -> None:
+def test_pyarrow_reads_and_writes_a_partitioned_dataset(default: None) -> None:
     import pyarrow
     from pyarrow import dataset
 
@@ -261,7 +268,7 @@ def test_pyarrow_datasets(default: None) -> None:
     assert sorted(found["count"].to_pylist()) == [2, 3]
 
 
-def test_duckdb(default: None) -> None:
+def test_duckdb_reads_and_writes_parquet(default: None) -> None:
     duckdb = pytest.importorskip("duckdb")
     with duckdb.connect() as connection:
         connection.register_filesystem(fsspec.filesystem("dynamo"))
@@ -284,16 +291,17 @@ def test_duckdb_writes_partitions_and_replaces_files(default):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_pandas_appends_text(default, encoding):
+def test_pandas_append_writes_no_second_byte_order_mark(default, encoding):
     frame = pytest.importorskip("pandas").DataFrame({"word": ["é"]})
     for mode in "wa":
         frame.to_csv("dynamo:///appended.csv", mode=mode, header=False, encoding=encoding)
     assert fsspec.filesystem("dynamo").cat("/appended.csv") == "0,é\n0,é\n".encode(encoding)
 
 
-@pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")  # in fsspec's MMapCache
+# fsspec's MMapCache leaves a file open.
+@pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")
 @pytest.mark.parametrize("cache", ["blockcache", "filecache", "simplecache"])
-def test_a_cache_keeps_what_was_read(default, tmp_path, cache):
+def test_fsspec_cache_serves_old_contents_after_the_file_changes(default, tmp_path, cache):
     url, options = f"{cache}::dynamo:///cached", {cache: {"cache_storage": str(tmp_path)}}
     data = bytes(range(256)) * 20
     with fsspec.open(url, "wb", **options) as file:
@@ -306,7 +314,7 @@ def test_a_cache_keeps_what_was_read(default, tmp_path, cache):
 
 
 @pytest.mark.parametrize("options", [{}, {"config": "cluster.ini"}])
-def test_a_pickle_keeps_its_cluster_in_another_folder(cluster, tmp_path, monkeypatch, options):
+def test_pickled_file_system_keeps_its_cluster_after_chdir(cluster, tmp_path, monkeypatch, options):
     monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
     monkeypatch.chdir(cluster.path.parent)
     fs = DynamoFileSystem(**options)
@@ -317,7 +325,7 @@ def test_a_pickle_keeps_its_cluster_in_another_folder(cluster, tmp_path, monkeyp
     assert pickle.loads(sent).cat("/pickled") == b"here"
 
 
-def test_a_pickle_from_another_machine_uses_the_configuration_here(default, tmp_path, monkeypatch):
+def test_file_system_pickled_elsewhere_uses_the_local_config(default, tmp_path, monkeypatch):
     with monkeypatch.context() as elsewhere:
         elsewhere.setenv("DYNAMO_CONFIG", str(tmp_path / "not-here.ini"))
         sent = pickle.dumps(DynamoFileSystem())

@@ -1,4 +1,4 @@
-"""The windows of multi-key calls, against a queue of requests on a simulated clock."""
+"""Tests for the send windows of multi-key calls, with a simulated request queue and clock."""
 
 from types import SimpleNamespace
 
@@ -13,7 +13,10 @@ NO_QUORUM = QuorumFailed("put", "k", 2, ["a"], ["b", "c"], TIMEOUT_S)
 
 
 class Nodes:
-    """Nodes that handle `keys_per_s`. `error_of` returns the error of a batch, or None."""
+    """Simulated nodes that process `keys_per_s` keys per second.
+
+    `error_of` returns the error of a batch, or None.
+    """
 
     def __init__(self, keys_per_s, error_of=lambda batch: None, names="abc", round_trip_s=0.0):
         self.round_trip_s = round_trip_s
@@ -47,7 +50,7 @@ class Nodes:
         future = SimpleNamespace(result=result)
         return SimpleNamespace(future=future, answered_after_s=answered_at - self.now)
 
-    def failed_of(self, count, batch_keys=500):
+    def count_failed_keys(self, count, batch_keys=500):
         """Make a call with `count` keys, and return how many of them failed."""
         sender = WindowSender(
             self.max_keys, lambda key: 0, TIMEOUT_S, self.names, lambda: self.round_trip_s
@@ -61,55 +64,55 @@ class Nodes:
 
 @pytest.mark.parametrize("batch_keys", [20, 500])
 @pytest.mark.parametrize("keys_per_s", [120, 500, 3_000, 50_000])
-def test_nodes_stay_busy_and_no_request_times_out(keys_per_s, batch_keys):
+def test_flow_control_keeps_nodes_busy_without_timeouts(keys_per_s, batch_keys):
     nodes = Nodes(keys_per_s)
-    assert nodes.failed_of(30_000, batch_keys) == 0
+    assert nodes.count_failed_keys(30_000, batch_keys) == 0
     assert nodes.now == pytest.approx(30_000 / keys_per_s)
 
 
-def test_fast_nodes_soon_get_the_largest_windows():
+def test_send_window_grows_quickly_for_fast_nodes():
     nodes = Nodes(50_000)
-    nodes.failed_of(20_000)
+    nodes.count_failed_keys(20_000)
     assert nodes.window_sizes[4:] == [MAX_KEYS] * 3
     nodes.keys_per_s = 200
-    assert nodes.failed_of(20_000) == 0
+    assert nodes.count_failed_keys(20_000) == 0
 
 
 @pytest.mark.parametrize("round_trip_s", [0.5, 3.0])
-def test_windows_grow_despite_a_long_round_trip(round_trip_s):
+def test_send_window_grows_despite_a_long_round_trip(round_trip_s):
     nodes = Nodes(50_000, round_trip_s=round_trip_s)
-    assert nodes.failed_of(20_000) == 0
+    assert nodes.count_failed_keys(20_000) == 0
     assert nodes.max_keys == MAX_KEYS
 
 
-def test_windows_shrink_for_distant_nodes_that_are_overloaded():
+def test_send_window_shrinks_for_distant_overloaded_nodes():
     nodes = Nodes(80, round_trip_s=3.0)
-    assert nodes.failed_of(20_000, batch_keys=20) == 0
+    assert nodes.count_failed_keys(20_000, batch_keys=20) == 0
     assert nodes.max_keys < FIRST_KEYS / 2
 
 
 def test_a_retry_succeeds_if_even_the_first_window_was_too_large():
     nodes = Nodes(20)
-    assert nodes.failed_of(2_000) > 0
+    assert nodes.count_failed_keys(2_000) > 0
     nodes.now = nodes.idle_at
-    assert nodes.failed_of(2_000) == 0
+    assert nodes.count_failed_keys(2_000) == 0
 
 
 @pytest.mark.parametrize("error", [Unreachable("no answer"), NO_QUORUM])
-def test_a_dead_store_fails_after_one_timeout(error):
+def test_multi_key_call_to_a_dead_store_fails_after_one_timeout(error):
     nodes = Nodes(50_000, lambda batch: error)
-    assert nodes.failed_of(30_000) == 30_000
+    assert nodes.count_failed_keys(30_000) == 30_000
     assert nodes.now == TIMEOUT_S
 
 
-def test_a_call_gives_up_when_a_largest_window_has_failed():
+def test_multi_key_call_gives_up_after_a_full_window_of_failures():
     nodes = Nodes(50_000, lambda batch: NO_QUORUM, "abcde")
-    assert nodes.failed_of(30_000) == 30_000
+    assert nodes.count_failed_keys(30_000) == 30_000
     assert nodes.now == 2 * TIMEOUT_S
 
 
 @pytest.mark.parametrize("batch_keys", [100, 500])
 def test_unavailable_partitions_neither_fail_other_keys_nor_shrink_the_windows(batch_keys):
     nodes = Nodes(50_000, lambda batch: None if batch[0] % (4 * batch_keys) else NO_QUORUM, "abcde")
-    assert nodes.failed_of(20_000, batch_keys) == 5_000
+    assert nodes.count_failed_keys(20_000, batch_keys) == 5_000
     assert nodes.max_keys == MAX_KEYS

@@ -1,4 +1,4 @@
-"""Real gunicorn starts and stops, with each kind of worker, and nothing hangs or is lost."""
+"""Tests that each gunicorn worker type starts and stops without hanging or losing writes."""
 
 import os
 import signal
@@ -31,7 +31,7 @@ REQUESTS = 8
 
 @contextmanager
 def gunicorn(cluster, kind, preload, log):
-    """Its port. It gets SIGTERM right after the block."""
+    """Start gunicorn, yield its port, and stop it with SIGTERM."""
     environment = os.environ | {
         "ADDRESSES": " ".join(addresses(cluster)),
         "PATCH": "yes" if kind == "gevent-patched-first" else "",
@@ -70,7 +70,7 @@ def fetch(port, path):
     ],
 )
 @pytest.mark.timeout(3600)
-def test_starts_and_stops_lose_nothing(cluster, client, tmp_path, kind, starts):
+def test_gunicorn_shutdown_loses_no_async_puts(cluster, client, tmp_path, kind, starts):
     log = tmp_path / "log"
     for start in range(starts):
         folder, preload = f"/{kind}/{start}-of-{starts}/", start % 2 == 0

@@ -1,4 +1,4 @@
-"""Single nodes asked past all quorums, and the commands that show it, on real nodes."""
+"""Tests for querying individual nodes without a quorum, `dynamo explain` and `dynamo ring`."""
 
 import json
 import signal
@@ -44,14 +44,16 @@ def states(found: dict[str, Any]) -> list[str]:
 
 
 def store_on(config: ClusterConfig, node: str, key: str, copy: Siblings) -> None:
-    """Give one node a copy of its own."""
+    """Store a copy of the key on one node only."""
     request = store_copies(inspect.REQUEST_ID, ((key, copy),))
     inspect.ask_each({node: config.node_addresses[node]}, request)
 
 
-def between_repairs(test: Callable[[Client, ClusterConfig, str], None]) -> Callable[..., None]:
-    """For a test that makes the replicas of a key differ. Anti-entropy may repair them at any
-    moment, so it gets further tries, each with a new key."""
+def retry_if_repaired(test: Callable[[Client, ClusterConfig, str], None]) -> Callable[..., None]:
+    """Retry a test that makes the replicas of a key differ.
+
+    Anti-entropy may repair the replicas at any moment, so each attempt uses a new key.
+    """
 
     def tried(client: Client, cluster: ClusterConfig) -> None:
         *keys, last = (f"{test.__name__} {number}" for number in range(5))
@@ -63,10 +65,10 @@ def between_repairs(test: Callable[[Client, ClusterConfig, str], None]) -> Calla
     return tried
 
 
-# The nodes asked ---------------------------------------------------------------------------------
+# Querying individual nodes -----------------------------------------------------------------------
 
 
-def test_every_node_tells_the_ring(cluster: ClusterConfig) -> None:
+def test_every_node_reports_the_same_ring(cluster: ClusterConfig) -> None:
     found = inspect.rings(addresses(cluster))
     assert sorted(found) == sorted(addresses(cluster))
     for told in found.values():
@@ -75,8 +77,8 @@ def test_every_node_tells_the_ring(cluster: ClusterConfig) -> None:
         assert told.addresses == cluster.node_addresses
 
 
-@between_repairs
-def test_each_node_tells_its_own_copy(client: Client, cluster: ClusterConfig, key: str) -> None:
+@retry_if_repaired
+def test_each_node_reports_its_own_copy(client: Client, cluster: ClusterConfig, key: str) -> None:
     owner, *others = client.locate(key)
     client.put(key, b"here only", n=1)
     found = inspect.copies(key, cluster.node_addresses)
@@ -86,15 +88,17 @@ def test_each_node_tells_its_own_copy(client: Client, cluster: ClusterConfig, ke
     assert [found[node] for node in others] == [EMPTY, EMPTY]
 
 
-@between_repairs
-def test_asking_repairs_nothing(client: Client, cluster: ClusterConfig, key: str) -> None:
+@retry_if_repaired
+def test_inspecting_copies_triggers_no_repair(
+    client: Client, cluster: ClusterConfig, key: str
+) -> None:
     client.put(key, b"1", n=1)
     first = inspect.copies(key, cluster.node_addresses)
     assert inspect.copies(key, cluster.node_addresses) == first
 
 
 @pytest.mark.slow
-def test_a_large_copy_is_told_whole(client: Client, cluster: ClusterConfig) -> None:
+def test_inspection_returns_a_large_copy_in_full(client: Client, cluster: ClusterConfig) -> None:
     value = bytes(8 << 20)
     client.put("large copy", value, w=3)
     for copy in inspect.copies("large copy", cluster.node_addresses).values():
@@ -103,7 +107,7 @@ def test_a_large_copy_is_told_whole(client: Client, cluster: ClusterConfig) -> N
     client.delete("large copy")
 
 
-def test_an_address_where_nobody_listens_is_said_at_once() -> None:
+def test_inspecting_a_closed_port_fails_immediately() -> None:
     (port,) = free_ports(1)
     found = inspect.copies("any", {"n1": f"127.0.0.1:{port}"}, timeout_s=FOREVER_S)
     assert isinstance(found["n1"], Unreachable)
@@ -111,7 +115,7 @@ def test_an_address_where_nobody_listens_is_said_at_once() -> None:
 
 
 @pytest.mark.slow
-def test_a_stopped_node_holds_nobody_up_past_the_deadline(own_cluster: ClusterConfig) -> None:
+def test_inspection_times_out_only_for_the_paused_node(own_cluster: ClusterConfig) -> None:
     def with_both_others() -> dict:
         found = inspect.copies("any", own_cluster.node_addresses, timeout_s=0.5)
         return found if found["n1"] == found["n3"] == EMPTY else {}
@@ -128,7 +132,7 @@ def test_a_stopped_node_holds_nobody_up_past_the_deadline(own_cluster: ClusterCo
 # dynamo explain ----------------------------------------------------------------------------------
 
 
-def test_replicas_that_agree(client: Client, cluster: ClusterConfig) -> None:
+def test_explain_reports_that_replicas_agree(client: Client, cluster: ClusterConfig) -> None:
     client.put("agreed", b"green", w=3)
     found = explained(cluster, "agreed")
     assert found["agree"]
@@ -139,8 +143,8 @@ def test_replicas_that_agree(client: Client, cluster: ClusterConfig) -> None:
     assert [r["versions"][0]["size_bytes"] for r in found["replicas"]] == [5, 5, 5]
 
 
-@between_repairs
-def test_a_replica_that_missed_a_write_is_behind_until_a_get(
+@retry_if_repaired
+def test_explain_shows_stale_replicas_until_read_repair(
     client: Client, cluster: ClusterConfig, key: str
 ) -> None:
     client.put(key, b"old", w=3)
@@ -156,16 +160,16 @@ def test_a_replica_that_missed_a_write_is_behind_until_a_get(
     wait_until(lambda: explained(cluster, key)["agree"], "read repair")
 
 
-@between_repairs
-def test_a_key_that_only_one_replica_has_seen(
+@retry_if_repaired
+def test_explain_shows_replicas_without_the_key_as_empty(
     client: Client, cluster: ClusterConfig, key: str
 ) -> None:
     client.put(key, b"1", n=1)
     assert states(explained(cluster, key)) == ["current", "empty", "empty"]
 
 
-@between_repairs
-def test_a_delete_that_one_replica_alone_knows(
+@retry_if_repaired
+def test_explain_shows_a_tombstone_on_a_single_replica(
     client: Client, cluster: ClusterConfig, key: str
 ) -> None:
     client.put(key, b"1", w=3)
@@ -177,8 +181,8 @@ def test_a_delete_that_one_replica_alone_knows(
 
 
 @pytest.mark.slow
-@between_repairs
-def test_concurrent_copies(client: Client, cluster: ClusterConfig, key: str) -> None:
+@retry_if_repaired
+def test_explain_shows_concurrent_copies(client: Client, cluster: ClusterConfig, key: str) -> None:
     first, second, _ = client.locate(key)
     store_on(cluster, first, key, update(EMPTY, NOTHING_SEEN, "a", b"milk", written_at=1.0))
     store_on(cluster, second, key, update(EMPTY, NOTHING_SEEN, "b", b"eggs", written_at=2.0))
@@ -190,14 +194,16 @@ def test_concurrent_copies(client: Client, cluster: ClusterConfig, key: str) -> 
     assert "2 siblings of 4 B and 4 B" in text
 
 
-def test_a_key_that_was_never_written(dynamo: Call) -> None:
+def test_explain_reports_a_key_that_was_never_written(dynamo: Call) -> None:
     result = dynamo("explain", "never")
     assert result.exit_code == 0
     assert "all 3 replicas agree: the key was never written" in result.stdout
 
 
 @pytest.mark.slow
-def test_a_damaged_copy_and_a_silent_replica_are_told_apart(own_cluster: ClusterConfig) -> None:
+def test_explain_distinguishes_damaged_from_unreachable_replicas(
+    own_cluster: ClusterConfig,
+) -> None:
     with Client(addresses(own_cluster)) as client:
         client.put("hurt", b"value", w=3)
         _, damaged, silent = client.locate("hurt")
@@ -220,7 +226,7 @@ def test_a_damaged_copy_and_a_silent_replica_are_told_apart(own_cluster: Cluster
 # dynamo ring -------------------------------------------------------------------------------------
 
 
-def test_the_ring_as_text(dynamo: Call, cluster: ClusterConfig) -> None:
+def test_ring_command_prints_members_and_balance(dynamo: Call, cluster: ClusterConfig) -> None:
     result = dynamo("ring")
     assert result.exit_code == 0, result.output
     assert result.stdout.startswith("64 partitions, epoch 1, N=3 R=2 W=2\n")
@@ -234,21 +240,21 @@ def test_the_ring_as_text(dynamo: Call, cluster: ClusterConfig) -> None:
     assert result.stderr == ""
 
 
-def test_the_ring_as_json(dynamo: Call) -> None:
+def test_ring_command_prints_json(dynamo: Call) -> None:
     found = json.loads(dynamo("ring", "--json").stdout)
     assert found["owners"] == list(claim(["n1", "n2", "n3"], partitions=64, n=3))
     assert sum(member["owned"] for member in found["members"]) == 64
     assert {view["epoch"] for view in found["views"]} == {1}
 
 
-def test_the_ring_as_a_picture(dynamo: Call, tmp_path: Path) -> None:
+def test_ring_command_writes_an_svg_file(dynamo: Call, tmp_path: Path) -> None:
     path = tmp_path / "ring.svg"
     result = dynamo("ring", "--svg", str(path))
     assert (result.exit_code, result.stdout) == (0, "")
     assert ElementTree.parse(path).getroot().tag == "{http://www.w3.org/2000/svg}svg"
 
 
-def test_a_picture_that_cannot_be_written_is_one_line(dynamo: Call, tmp_path: Path) -> None:
+def test_unwritable_svg_path_gives_a_one_line_error(dynamo: Call, tmp_path: Path) -> None:
     result = dynamo("ring", "--svg", str(tmp_path / "none" / "ring.svg"))
     assert result.exit_code == 2
     assert result.stderr.count("\n") == 1

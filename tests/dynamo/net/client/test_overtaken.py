@@ -1,4 +1,4 @@
-"""Real clients whose puts are overtaken, by later writes and by faster clocks."""
+"""Tests for puts that are superseded by later writes or by writers with faster clocks."""
 
 import signal
 import time
@@ -24,7 +24,7 @@ from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 @pytest.fixture
 def connect(monkeypatch, no_second_requests):
-    """Makes clients that send a request again only if its node has gone."""
+    """Yield a factory for clients that resend a request only if its node has died."""
     monkeypatch.setattr(link, "SILENCE_S", FOREVER_S)
     with ExitStack() as stack:
         yield lambda config, node: stack.enter_context(
@@ -45,14 +45,12 @@ def values(store, keys, r=2):
 
 
 @pytest.mark.slow
-def test_writes_that_were_read_and_replaced_while_their_client_waited_stay_replaced(
-    own_cluster, connect
-):
+def test_resent_writes_do_not_undo_later_writes(own_cluster, connect):
     waiting, other = connect(own_cluster, "n1"), connect(own_cluster, "n2")
     keys = ["single", "with context", "deleted", "{batch}1", "{batch}2"]
     waiting.multi_put(dict.fromkeys(keys, b"old"), w=3)
     context = other.get("with context").context
-    # The replies of n1 are lost, so the client sends everything again when n1 has gone.
+    # Drop n1's replies, so that the client resends every write when n1 is killed.
     waiting._router._ring_refresh.links["n1"]._receive = lambda answer: None
     with ThreadPoolExecutor(4) as pool:
         writes = [
@@ -72,7 +70,7 @@ def test_writes_that_were_read_and_replaced_while_their_client_waited_stay_repla
 
 
 @pytest.mark.guarantee("a writer's clock is slow")
-def test_a_slow_clock_gives_a_later_time_to_the_overtaken_keys_only(cluster, connect):
+def test_writer_with_a_slow_clock_advances_only_superseded_timestamps(cluster, connect):
     store, keys = connect(cluster, "n1"), ["{slow}overtaken", "{slow}other"]
     with clock_ahead():
         store.put(keys[0], b"fast", w=3)
@@ -83,7 +81,7 @@ def test_a_slow_clock_gives_a_later_time_to_the_overtaken_keys_only(cluster, con
 
 
 @pytest.mark.slow
-def test_a_slow_clock_reports_an_unknown_outcome_if_a_try_was_lost(own_cluster, connect):
+def test_put_with_a_slow_clock_and_a_lost_attempt_has_an_unknown_outcome(own_cluster, connect):
     store, keys = connect(own_cluster, "n1"), ["{slow}overtaken", "{slow}other"]
     with clock_ahead():
         store.put(keys[0], b"fast", w=3)
@@ -118,14 +116,14 @@ def coalesced(*keys):
     return CoalescedOperation(9, [Operation("put", put.key, put, DEADLINE_S) for put in puts])
 
 
-def test_a_put_that_leaves_its_batch_remains_the_same_write():
+def test_put_retried_outside_its_batch_keeps_the_timestamp_it_was_sent_with():
     batch = coalesced("a", "a", "b")
     alone = [member for member, _ in batch.shares(ErrorReply(9, ErrorReason.CORRUPT))]
     assert [member.request.written_at for member in alone] == [0.0, 2.0, 2.0]
     assert all(member.sent_at for member in alone)
 
 
-def test_an_error_in_a_later_round_fails_the_keys_of_that_round_only():
+def test_error_in_a_batch_retry_fails_only_the_retried_keys():
     batch, reply = coalesced("a", "b"), PutReply(9, ("n1",), (Overtaker("b", 5.0, 1.0),), ("b",))
     assert batch.next_round(reply, id=10)
     outcome = batch.outcome_after(ErrorReply(10, ErrorReason.READ_ONLY))
@@ -143,7 +141,7 @@ def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("keys", [["fenced"], ["{fenced}1", "{fenced}2", "fenced3"]])
-def test_a_fenced_write_gets_a_later_time_only_if_it_is_confirmed(own_cluster, connect, keys):
+def test_fenced_write_advances_its_timestamp_only_after_confirmation(own_cluster, connect, keys):
     store, times = connect(own_cluster, "n1"), []
 
     def confirm_and_pause(written_at):

@@ -1,4 +1,4 @@
-"""What a client remembers of compare-and-sets that have failed."""
+"""Tests for the state that a client keeps after a failed compare-and-set."""
 
 from concurrent.futures import Future
 from itertools import count
@@ -35,14 +35,14 @@ def read_is_a_round(rounds):
     return any(ballots)
 
 
-def test_a_refused_write_leaves_nothing():
+def test_read_after_a_refused_write_needs_no_paxos_round():
     rounds = Rounds(count().__next__)
     write(rounds, NotPermitted("a reader"), NotPermitted)
     assert not rounds._doubts._ballots
     assert not read_is_a_round(rounds)
 
 
-def test_a_refused_write_does_not_settle_an_unknown_one():
+def test_refused_write_does_not_resolve_an_earlier_unknown_outcome():
     rounds = Rounds(count().__next__)
     write(rounds, Unreachable("no reply"), OutcomeUnknown)
     write(rounds, NotPermitted("a reader"), NotPermitted)
@@ -50,7 +50,7 @@ def test_a_refused_write_does_not_settle_an_unknown_one():
 
 
 @pytest.mark.parametrize(("outbid_at", "cause"), [(9.9, Overloaded), (0.1, Unreachable)])
-def test_the_error_names_what_has_taken_most_of_the_time(outbid_at, cause, monkeypatch):
+def test_timeout_error_names_the_cause_that_took_the_most_time(outbid_at, cause, monkeypatch):
     clock = SimpleNamespace(monotonic=iter([0.0, outbid_at, 10.0]).__next__)
     monkeypatch.setattr(round_errors, "time", clock)
     setbacks = round_errors.Setbacks(Get(0, ("key",)))

@@ -1,10 +1,10 @@
-"""What a client says if one node after another could not carry out an operation."""
+"""Tests for the error that a client reports after several coordinators have failed."""
 
 from dynamo.net.transport.failures import closest
 from dynamo.protocol.messages import ErrorReason, ErrorReply
 
 
-def test_the_attempt_that_most_replicas_answered_is_told_and_none_are_added_up() -> None:
+def test_quorum_error_reports_only_the_attempt_with_the_most_replies() -> None:
     told = None
     attempts = [(("n1",), ("n2", "n3")), (("n2", "n4"), ("n5",)), (("n3",), ("n1", "n2"))]
     for answered, silent in attempts:

@@ -1,4 +1,4 @@
-"""A client's router with scripted nodes that are slow, overdue or overloaded, and its own clock."""
+"""Tests of a client's router with a fake clock and slow, overdue or overloaded fake nodes."""
 
 from types import SimpleNamespace
 
@@ -33,7 +33,10 @@ MIB = 1 << 20
 
 
 class Nodes:
-    """Three nodes for one router, whose favourite is n1. `sent` has the unanswered requests."""
+    """A router with three fake nodes, of which it prefers n1.
+
+    `sent` contains the unanswered requests.
+    """
 
     def __init__(self, monkeypatch):
         self.now, self.sent, self._ids = 100.0, [], iter(range(1, 10_000))
@@ -93,7 +96,7 @@ class Nodes:
         return [request.receiver for request in self.sent]
 
     def answer(self, node, kind, *fields, **named):
-        """Answer the oldest request to `node`, and return that."""
+        """Answer the oldest request to `node`, and return the request."""
         request = self.sent.pop(self.asked.index(node))
         self.router._on_replies([request.reply(kind(request.message.id, *fields, **named))])
         gevent.idle()
@@ -103,7 +106,7 @@ class Nodes:
         return self.answer(node, ErrorReply, ErrorReason.OVERDUE, **named)
 
     def reject(self, node, age_s=60.0):
-        """The key has a write whose time is a minute later."""
+        """Reject a put because the key has a write whose timestamp is a minute later."""
         overtaker = Overtaker(KEY, self.now + 60, age_s, node)
         return self.answer(node, PutReply, (node,), (overtaker,), (KEY,))
 
@@ -115,7 +118,7 @@ def nodes(monkeypatch):
     nodes.router.close("the test has ended")
 
 
-def test_small_batches_go_to_the_favourite_and_large_ones_to_the_least_busy_owner(nodes):
+def test_small_batches_use_the_preferred_node_and_large_the_least_busy(nodes):
     nodes.links["n1"].unanswered, nodes.links["n2"].unanswered = 2, 1
     put = Operation("put", KEY, Put(1, (Item(KEY, b""),), 1.0), timeout_s=9.0)
     for members, node in ((1, "n1"), (LARGE_BATCH - 1, "n1"), (LARGE_BATCH, "n3")):
@@ -134,10 +137,10 @@ def test_combined_gets_time_out_with_the_quorum_error_of_their_request(nodes):
     assert [type(error) for error in call.future.result(0)] == [QuorumFailed] * 2
 
 
-# Second requests ---------------------------------------------------------------------------------
+# Hedged requests ---------------------------------------------------------------------------------
 
 
-def test_a_slow_get_goes_to_a_second_owner_which_is_then_preferred_for_a_while(nodes):
+def test_slow_get_is_hedged_and_the_slow_node_is_avoided_for_a_while(nodes):
     got = nodes.get()
     nodes.wait(0.01)
     assert nodes.asked == ["n1"]
@@ -151,11 +154,12 @@ def test_a_slow_get_goes_to_a_second_owner_which_is_then_preferred_for_a_while(n
     assert nodes.asked == ["n1", "n1"]
 
 
-def test_where_all_nodes_are_slow_second_requests_add_little(nodes):
+def test_hedged_requests_are_limited_when_all_nodes_are_slow(nodes):
     extra = 0
     for number in range(200):
         nodes.get()
-        nodes.wait(0.1 * 1.02**number)  # ever slower, so that no wait seems usual
+        # Latency keeps rising, so that every request looks unusually slow.
+        nodes.wait(0.1 * 1.02**number)
         extra += len(nodes.sent) - 1
         nodes.answer("n1", GetReply, (EMPTY,), ("n1",))
         nodes.sent.clear()
@@ -165,13 +169,13 @@ def test_where_all_nodes_are_slow_second_requests_add_little(nodes):
 @pytest.mark.parametrize(
     "options", [{"context": {}}, {"condition": Condition.ABSENT}, {"value": bytes(MIB)}]
 )
-def test_a_put_that_is_large_or_may_not_come_late_is_at_one_node_at_a_time(nodes, options):
+def test_put_with_a_context_condition_or_large_value_is_not_hedged(nodes, options):
     nodes.put(**options)
     nodes.wait(5.0)
     assert nodes.asked == ["n1"]
 
 
-def test_a_racing_put_gets_a_later_time_only_when_both_nodes_have_rejected_it(nodes):
+def test_hedged_put_gets_a_new_timestamp_only_after_both_nodes_reject_it(nodes):
     nodes.put()
     nodes.wait(0.1)
     first = nodes.reject("n2")
@@ -182,7 +186,7 @@ def test_a_racing_put_gets_a_later_time_only_when_both_nodes_have_rejected_it(no
 
 
 @pytest.mark.parametrize("end", ["written", "lost"])
-def test_a_racing_put_that_one_node_may_have_written_keeps_its_time(nodes, end):
+def test_hedged_put_that_may_have_been_written_keeps_its_timestamp(nodes, end):
     nodes.put()
     nodes.wait(0.1)
     if end == "written":
@@ -194,7 +198,7 @@ def test_a_racing_put_that_one_node_may_have_written_keeps_its_time(nodes, end):
     assert (again.message.written_at, again.message.first_try) == (first.message.written_at, False)
 
 
-def test_the_error_of_a_second_request_does_not_end_the_first(nodes):
+def test_failed_hedged_request_does_not_fail_the_original_request(nodes):
     put = nodes.put()
     nodes.wait(0.1)
     nodes.answer("n2", ErrorReply, ErrorReason.OVERLOADED)
@@ -202,19 +206,20 @@ def test_the_error_of_a_second_request_does_not_end_the_first(nodes):
     assert put.result(0).nodes == ("n1", "n3")
 
 
-# Requests that nodes give back -------------------------------------------------------------------
+# Requests that a node hands back because its disk is slow ----------------------------------------
 
 
-def test_conditional_puts_ask_the_owners_in_their_order_and_the_last_one_keeps_them(nodes):
+def test_conditional_put_tries_replicas_in_order_and_waits_at_the_last(nodes):
     nodes.refresh.favourites = ["n3", "n2", "n1"]
-    for _ in range(2):  # the second one too, though n1 and n2 are avoided by then
+    # The second put uses the same order, although the router now avoids n1 and n2.
+    for _ in range(2):
         nodes.put(condition=Condition.ABSENT)
         assert all(nodes.give_back(node, is_unwritten=True).may_return for node in ("n1", "n2"))
         last = nodes.answer("n3", PutReply, ("n3",))
         assert (last.may_return, last.message.first_try) == (False, True)
 
 
-def test_a_put_that_was_written_goes_on_with_its_dot_and_ignores_the_first_node(nodes):
+def test_handed_back_put_keeps_its_version_and_ignores_late_replies(nodes):
     put = nodes.put(context={})
     first = nodes.give_back("n1", dots={KEY: Dot("n1-a", 4)})
     nodes.router._on_replies([first.reply(ErrorReply(first.message.id, ErrorReason.CONFLICT))])
@@ -224,7 +229,9 @@ def test_a_put_that_was_written_goes_on_with_its_dot_and_ignores_the_first_node(
 
 
 @pytest.mark.parametrize(("age_s", "gets_later_time"), [(0.1, False), (60.0, True)])
-def test_a_delayed_put_is_not_put_after_a_write_that_has_passed_it(nodes, age_s, gets_later_time):
+def test_delayed_put_does_not_overwrite_a_write_made_during_the_delay(
+    nodes, age_s, gets_later_time
+):
     nodes.put(bytes(MIB))
     nodes.wait(0.5)
     first = nodes.give_back("n1", is_unwritten=True)
@@ -233,10 +240,10 @@ def test_a_delayed_put_is_not_put_after_a_write_that_has_passed_it(nodes, age_s,
     assert (again.message.written_at > first.message.written_at) == gets_later_time
 
 
-# Overload ----------------------------------------------------------------------------------------
+# Overloaded nodes --------------------------------------------------------------------------------
 
 
-def test_puts_beyond_the_window_wait_in_order_for_as_long_as_others_succeed(nodes, monkeypatch):
+def test_queued_puts_keep_their_order_and_wait_while_others_succeed(nodes, monkeypatch):
     monkeypatch.setattr(write_window, "WINDOW_BYTES", MIB)
     monkeypatch.setattr(router, "IN_FLIGHT_LIMIT_BYTES", MIB)
     puts = [nodes.put(bytes([number]) * MIB) for number in range(20)]
@@ -271,7 +278,7 @@ def test_a_put_waits_for_overloaded_nodes_unless_its_own_timeout_ends(nodes, is_
     assert isinstance(put.result(0), Overloaded if is_strict else PutReply)
 
 
-def test_waiting_bulk_work_causes_no_second_request_and_only_its_own_timeout_ends_it(nodes):
+def test_throttled_bulk_put_is_not_hedged_and_obeys_only_explicit_timeouts(nodes):
     nodes.refresh.application_until = nodes.now + 1000
     patient, strict = (nodes.put(traffic=Traffic.BULK, is_strict=one) for one in (False, True))
     assert [request.may_wait_s for request in nodes.sent] == [450.0, 4.5]
@@ -283,7 +290,7 @@ def test_waiting_bulk_work_causes_no_second_request_and_only_its_own_timeout_end
     assert "after 10 s, while bulk work yields" in str(strict.result())
 
 
-def test_no_put_waits_in_its_client_behind_bulk_work(nodes, monkeypatch):
+def test_application_put_is_not_queued_behind_bulk_puts(nodes, monkeypatch):
     monkeypatch.setattr(write_window, "WINDOW_BYTES", MIB)
     for _ in range(2):
         nodes.put(bytes(MIB), traffic=Traffic.BULK)
@@ -291,7 +298,7 @@ def test_no_put_waits_in_its_client_behind_bulk_work(nodes, monkeypatch):
     assert [request.is_application for request in nodes.sent] == [False, True]
 
 
-def test_coalesced_requests_are_still_those_of_an_application():
+def test_coalescing_keeps_application_and_bulk_traffic_separate():
     gets = [Get(id, (KEY,)) for id in range(200)]
     kinds = [Traffic.APPLICATION, Traffic.BULK] * 100
     operations = [Operation("get", KEY, get, 10.0, traffic=kind) for get, kind in zip(gets, kinds)]

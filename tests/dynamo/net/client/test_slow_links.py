@@ -1,4 +1,4 @@
-"""A client that reaches one node only, through a slow tunnel."""
+"""Tests for a client that can reach only one node, through a slow tunnel."""
 
 import os
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +26,7 @@ def tunnel(cluster):
 
 
 @pytest.mark.slow
-def test_a_request_goes_on_while_bytes_are_moving(tunnel, no_second_requests):
+def test_slow_request_does_not_time_out_while_bytes_are_moving(tunnel, no_second_requests):
     with Client(tunnel.address, prefer="n1", silence_s=2.0) as store:
         store.put("through a tunnel", VALUE)
         assert store.get("through a tunnel").value == VALUE
@@ -35,7 +35,9 @@ def test_a_request_goes_on_while_bytes_are_moving(tunnel, no_second_requests):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("of_client", "of_call"), [(1.5, None), (None, 1.5)])
-def test_an_explicit_timeout_ends_it_and_says_why(tunnel, of_client, of_call, no_second_requests):
+def test_explicit_timeout_aborts_a_slow_transfer_with_the_reason(
+    tunnel, of_client, of_call, no_second_requests
+):
     with Client(tunnel.address, prefer="n1", timeout_s=of_client) as store:
         store.get("warm", timeout_s=30.0)
         with pytest.raises(Unreachable, match=r"still on its way after 1\.5 s"):
@@ -43,7 +45,7 @@ def test_an_explicit_timeout_ends_it_and_says_why(tunnel, of_client, of_call, no
 
 
 @pytest.mark.slow
-def test_a_handshake_may_take_longer_than_a_node_may_be_silent(cluster, monkeypatch):
+def test_handshake_may_take_longer_than_the_link_timeout(cluster, monkeypatch):
     monkeypatch.setattr(link, "SILENCE_S", 0.3)
     monkeypatch.setattr(link, "MAX_TIMEOUT_S", 0.3)
     with (
@@ -53,7 +55,7 @@ def test_a_handshake_may_take_longer_than_a_node_may_be_silent(cluster, monkeypa
         assert not store.get("absent").values
 
 
-def test_an_address_that_is_silent_does_not_hold_up_the_next(cluster, tunnel, monkeypatch):
+def test_unresponsive_seed_address_does_not_delay_the_next_address(cluster, tunnel, monkeypatch):
     monkeypatch.setattr(ring_refresh, "ASK_S", 1000.0)
     tunnel.is_open.clear()
     with Client([tunnel.address, cluster.nodes[1].address]) as store:
@@ -61,7 +63,7 @@ def test_an_address_that_is_silent_does_not_hold_up_the_next(cluster, tunnel, mo
 
 
 @pytest.mark.slow
-def test_an_upload_outlasts_an_outage(tmp_path, capsys, monkeypatch):
+def test_upload_resumes_after_a_network_outage(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(outages, "BRIEF_S", 0.0)
     source = tmp_path / "large"
     source.write_bytes(os.urandom(12 << 20))

@@ -1,4 +1,4 @@
-"""The client of a running cluster does what every store must."""
+"""Run the store contract tests against a real cluster's client."""
 
 import pytest
 

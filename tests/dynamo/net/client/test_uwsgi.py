@@ -1,4 +1,4 @@
-"""Real uWSGI forks its workers after the application has created a client."""
+"""Tests for uWSGI, which forks its workers after the application has created a client."""
 
 import os
 import shutil
@@ -79,7 +79,7 @@ def uwsgi(command):
     [("", [], b"1"), ("store.get('k')", ["--py-call-uwsgi-fork-hooks"], b"2")],
     ids=["unused", "used"],
 )
-def test_all_workers_reach_the_store(
+def test_all_uwsgi_workers_reach_the_store(
     program, cluster, client, tmp_path, at_import, options, threads_at_fork, start
 ):
     prefix = f"uwsgi:{uuid4().hex}:"

@@ -1,5 +1,8 @@
-"""An application for gunicorn. Each request answers before its put is stored, and nobody closes the
-client. The environment has the nodes' ADDRESSES, and PATCH if gevent patches before all imports."""
+"""A gunicorn application that responds before its puts finish and never closes its client.
+
+The environment variable ADDRESSES lists the nodes. If PATCH is not empty, gevent patches the
+standard library before the client is imported.
+"""
 
 import os
 

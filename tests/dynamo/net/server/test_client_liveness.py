@@ -1,4 +1,4 @@
-"""What a node concludes from a client's connection.
+"""Tests for how a node tells a paused client from a dead client by its connection.
 
 `tests/integration/faults/test_collector.py` tests this with stopped processes.
 """
@@ -36,7 +36,7 @@ def witness(clock):
 
 @pytest.fixture
 def connect():
-    """Returns the client's and the node's end of a new connection."""
+    """Yield a function that opens a connection and returns its client and node sockets."""
     with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as stack:
 
         def connect():
@@ -51,11 +51,11 @@ def call_twice(witness, client, number, connection):
         witness.heard(client, number, connection.fileno())
 
 
-def test_a_silent_client_is_stopped_until_it_closes_its_end(witness, connect, clock):
+def test_silent_client_is_considered_paused_until_it_disconnects(witness, connect, clock):
     client, node = connect()
     call_twice(witness, "ann", 0, node)
     assert witness.stopped() == []
-    node.close()  # as ZeroMQ does
+    node.close()  # ZeroMQ also closes the node's socket.
     client.sendall(b"nobody reads this")
     clock.now += 100 * CONFIRM_S
     assert witness.stopped() == ["ann"]
@@ -63,14 +63,14 @@ def test_a_silent_client_is_stopped_until_it_closes_its_end(witness, connect, cl
     wait_until(lambda: not witness.stopped(), "the end of the connection")
 
 
-def test_a_client_that_calls_on_a_new_connection_runs(witness, connect, clock):
+def test_client_that_reconnects_is_not_considered_paused(witness, connect, clock):
     call_twice(witness, "ann", 0, connect()[1])
     clock.now += 2 * QUIET_S
     call_twice(witness, "ann", 1, connect()[1])
     assert witness.stopped() == []
 
 
-def test_a_single_call_may_have_named_the_connection_of_somebody_else(witness, connect, clock):
+def test_one_call_is_not_enough_to_attribute_a_connection_to_a_client(witness, connect, clock):
     client, node = connect()
     witness.heard("ann", 0, node.fileno())
     with pytest.raises(ConnectionError):
@@ -84,7 +84,7 @@ def test_a_single_call_may_have_named_the_connection_of_somebody_else(witness, c
 
 
 @pytest.mark.slow
-def test_a_machine_that_answers_no_probes_is_dead_after_the_timeout_and_asleep_until_then(clock):
+def test_unplugged_client_is_considered_paused_until_keepalive_times_out(clock):
     if reason := why_not():
         pytest.skip(reason)
     with Network(["node", "client"]) as network, ExitStack() as stack:
@@ -106,7 +106,7 @@ def test_a_machine_that_answers_no_probes_is_dead_after_the_timeout_and_asleep_u
 
 
 @pytest.mark.slow
-def test_a_client_is_connected_only_while_it_needs_to_be(client):
+def test_client_keeps_liveness_connections_only_while_needed(client):
     keepers, needs = client._router.presence._keepers, []
     for wait in (True, False, True):
         needs.append(True)
@@ -120,7 +120,7 @@ def test_a_client_is_connected_only_while_it_needs_to_be(client):
         assert client.witnesses() == ()
 
 
-def test_nobody_knows_who_is_stopped_while_a_node_does_not_answer(cluster):
+def test_query_for_paused_clients_fails_while_a_node_is_unreachable(cluster):
     nodes = [*addresses(cluster), f"127.0.0.1:{free_ports(1)[0]}"]
     with Client(nodes) as client, pytest.raises(Unreachable, match="may know a stopped client"):
         client.sightings()

@@ -1,4 +1,4 @@
-"""A copy that has rotted on a real node's disk is healed from the other nodes."""
+"""Tests that a corrupt copy on a real node's disk is repaired from the other replicas."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ from tests.support.waiting import wait_until
 
 
 @pytest.mark.slow
-def test_a_damaged_copy_is_refused_healed_and_told_of(own_cluster: ClusterConfig) -> None:
+def test_corrupt_copy_is_detected_repaired_and_reported(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
         client.put("hurt", b"value", w=3)
         victim = client.locate("hurt")[0]
@@ -42,7 +42,7 @@ def test_a_damaged_copy_is_refused_healed_and_told_of(own_cluster: ClusterConfig
 
 
 @pytest.mark.slow
-def test_a_value_of_which_no_copy_is_whole_can_be_given_up(tmp_path: Path) -> None:
+def test_give_up_command_drops_a_value_without_an_intact_copy(tmp_path: Path) -> None:
     config = write_config(tmp_path, nodes=1, masters=0, workers=0)
     ClusterProcesses(config).up(say=lambda line: None)
     try:
@@ -74,8 +74,9 @@ def test_a_value_of_which_no_copy_is_whole_can_be_given_up(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_key_in_a_corrupt_block_is_given_up_with_a_warning(tmp_path: Path) -> None:
-    engine = engine_named("rocksdb")  # LevelDB may compact after reads, and become read-only
+def test_give_up_command_warns_of_a_corrupt_database_block(tmp_path: Path) -> None:
+    # Use RocksDB, because LevelDB may compact after reads and then become read-only.
+    engine = engine_named("rocksdb")
     config = write_config(tmp_path, nodes=1, masters=0, workers=0, settings="engine = rocksdb")
     folder = config.node("n1").data
     ClusterProcesses(config).up(say=lambda line: None)
@@ -83,7 +84,7 @@ def test_key_in_a_corrupt_block_is_given_up_with_a_warning(tmp_path: Path) -> No
         with Client(addresses(config)) as client:
             client.multi_put({f"order:{number}": b"<%d>" % number * 200 for number in range(100)})
             ClusterProcesses(config).down(say=lambda line: None)
-            engine(folder).close()  # turns the log into a sorted file
+            engine(folder).close()  # Opening the database flushes its log to an SST file.
             for table in folder.glob("*.sst"):
                 table.write_bytes(table.read_bytes().replace(b"<50>", b"<51>", 1))
             ClusterProcesses(config).up(say=lambda line: None)

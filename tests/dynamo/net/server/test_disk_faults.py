@@ -1,4 +1,8 @@
-"""Real nodes whose folders go away, are mount points, or lack inodes, files or room."""
+"""Tests for real nodes with data folder faults.
+
+The folder disappears or is a mount point, or the node runs out of inodes, file descriptors or disk
+space.
+"""
 
 import os
 import resource
@@ -30,7 +34,7 @@ ANN = KeyFile(cluster="c", name="ann", role=Role.USER, public="p", secret="s", s
 
 @pytest.fixture
 def volume(tmp_path):
-    """Where the disk of node n1 is."""
+    """Mount a volume at the data folder of node n1."""
     yield from mounted(Volume, tmp_path / "var" / "n1")
 
 
@@ -41,8 +45,10 @@ def second_volume(tmp_path):
 
 @pytest.fixture
 def configure(tmp_path):
-    """Writes cluster.ini with these settings, and in the end stops all its nodes. A test names it
-    after its volumes, so that they are free when they are unmounted."""
+    """Yield a function that writes cluster.ini, and stop all nodes on teardown.
+
+    Request this fixture after any volumes, so that the nodes stop before the volumes are unmounted.
+    """
 
     def configured(nodes=1, **settings):
         lines = "\n".join(f"{name} = {value}" for name, value in settings.items())
@@ -74,7 +80,9 @@ def succeeds(action):
 
 
 @pytest.mark.parametrize("fault", ["deleted", "replaced"])
-def test_a_node_stops_when_its_folder_goes_away_and_touches_no_other(configure, tmp_path, fault):
+def test_node_stops_without_writing_if_its_data_folder_is_removed_or_replaced(
+    configure, tmp_path, fault
+):
     config = configure()
     folder, other = config.nodes[0].data, tmp_path / "other"
     up(config)
@@ -92,7 +100,7 @@ def test_a_node_stops_when_its_folder_goes_away_and_touches_no_other(configure, 
     assert {path.name: path.read_bytes() for path in other.iterdir()} == before
 
 
-def test_a_disk_learns_the_name_of_its_node_and_is_refused_by_others(configure, tmp_path):
+def test_node_refuses_the_data_folder_of_another_node(configure, tmp_path):
     config = configure(nodes=2)
     one, other = (node.data for node in config.nodes)
 
@@ -104,7 +112,8 @@ def test_a_disk_learns_the_name_of_its_node_and_is_refused_by_others(configure, 
     with client(config) as store:
         store.put("key", b"value")
     down(config)
-    with closing(disk_class(engine_of(one))(one)) as disk:  # as an earlier release has left it
+    # Remove the node's name, which earlier releases did not store.
+    with closing(disk_class(engine_of(one))(one)) as disk:
         disk.commit([Write(NODE_NAME, None)], sync=True)
     up(config)
     down(config)
@@ -120,7 +129,7 @@ def test_a_disk_learns_the_name_of_its_node_and_is_refused_by_others(configure, 
         assert store.get("key").value == b"value"
 
 
-def test_a_damaged_only_replica_on_a_mount_point_is_unknown_until_given_up(volume, configure):
+def test_damaged_sole_replica_on_a_mount_point_fails_reads_until_given_up(volume, configure):
     config = configure()
     up(config)
     with client(config) as store:
@@ -142,7 +151,7 @@ def test_a_damaged_only_replica_on_a_mount_point_is_unknown_until_given_up(volum
         failed(call(config, "give-up", "--partitions"), 2, "nothing to give up")
 
 
-def test_a_disk_without_inodes_is_full_and_a_purge_makes_room(volume, configure):
+def test_disk_without_free_inodes_is_full_until_files_are_purged(volume, configure):
     volume.run("mount", "-o", "remount,nr_inodes=60", str(volume.folder))
     config = configure(reserve_mb=8)
     up(config)
@@ -159,7 +168,7 @@ def test_a_disk_without_inodes_is_full_and_a_purge_makes_room(volume, configure)
         wait_until(lambda: succeeds(lambda: store.put("key", LARGE)), "room")
 
 
-def test_too_many_open_files_are_no_corruption(configure):
+def test_too_many_open_files_is_not_treated_as_corruption(configure):
     config = configure()
     up(config)
     with client(config) as store:
@@ -173,21 +182,22 @@ def test_too_many_open_files_are_no_corruption(configure):
             except DynamoError as error:
                 return error
 
-        resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))  # the standard streams
+        # Allow only the three standard streams.
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, limits[1]))
         wait_until(lambda: "open files" in str(get_without_files()), "an error with the cause")
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         assert store.get("key").value == LARGE
         assert (status(store)["damaged"]["found"], status(store)["corrupt_reads"]) == (0, 0)
 
 
-def test_keys_and_rules_change_while_all_disks_are_full(configure):
+def test_access_keys_and_folder_rules_can_change_on_full_disks(configure):
     config = configure(nodes=2, reserve_mb=8)
     up(config)
     with client(config) as store:
         users.add(store, ANN)
         write(store, "/lab/file", LARGE)
     down(config)
-    config = without_room(config)
+    config = with_full_disks(config)
     up(config)
     with client(config) as store:
         with pytest.raises((ReadOnly, QuorumFailed)):
@@ -195,27 +205,29 @@ def test_keys_and_rules_change_while_all_disks_are_full(configure):
         users.revoke(store, "ann")
         assert [bool(person.revoked_at) for person in users.everyone(store)] == [True]
         folders.change(store, "/lab", lambda _: folders.Rule(owner="bo"))
-        with pytest.raises((ReadOnly, QuorumFailed)):  # the marks must wait
+        # The census cannot write its markers while the disks are full.
+        with pytest.raises((ReadOnly, QuorumFailed)):
             census.take(store)
         found = folders.read(store)
         assert (found.rules["/lab"].owner, found.used_bytes) == ("bo", {"/lab": len(LARGE)})
 
 
-def without_room(config):
+def with_full_disks(config):
     text = config.path.read_text().replace("reserve_mb = 8", f"reserve_mb = {1 << 20}")
     config.path.write_text(text)
     return load(config.path)
 
 
 @pytest.mark.long
-def test_a_purge_helps_a_join_that_waits_for_a_full_node(second_volume, configure):
+def test_purge_unblocks_a_join_that_waits_for_a_full_node(second_volume, configure):
     config = configure(nodes=2, reserve_mb=8, reap_after_s=11)
     both = config.path.read_text()
     config.path.write_text(both[: both.index("[node n2]")])
     up(load(config.path))
     with client(load(config.path)) as store:
         write(store, "/incoming", os.urandom(60 * MIB))
-        done(call(config, "mv", "/incoming", "/data"))  # now only a scan frees its chunks
+        # After a move, only a collector scan can free the file's chunks.
+        done(call(config, "mv", "/incoming", "/data"))
         config.path.write_text(both)
         second_volume.fill(but_bytes=50 * MIB)
         up(config)

@@ -1,4 +1,4 @@
-"""Real nodes on a real file system that is full, or has become read-only."""
+"""Tests for real nodes on a file system that is full or has become read-only."""
 
 import os
 import shutil
@@ -24,10 +24,10 @@ MIB = 1 << 20
 
 
 class Ext4Volume(Volume):
-    """A file system that can fail as a disk does: it turns read-only under what is open on it.
+    """An ext4 volume that can turn read-only while files are open, like a failing disk.
 
-    Each mount is one of a copy of the last image: a mount namespace that another test has made just
-    then keeps the failed file system alive, and the same image would be that one again.
+    Each mount uses a copy of the previous image. Another test's mount namespace may keep the failed
+    file system alive, and mounting the same image would then reuse that file system.
     """
 
     def mount(self) -> None:
@@ -47,7 +47,7 @@ class Ext4Volume(Volume):
 
 @pytest.fixture
 def volume(tmp_path: Path) -> Iterator[Volume]:
-    """Where the disk of node n2 is."""
+    """Mount a volume at the data folder of node n2."""
     yield from mounted(Volume, tmp_path / "var" / "n2")
 
 
@@ -78,7 +78,7 @@ def why_read_only(client: Client, config: ClusterConfig, node: str) -> str:
 @pytest.mark.guarantee("a disk is full")
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_second_requests")
-def test_a_full_node_refuses_writes_goes_on_reading_and_recovers(
+def test_full_node_refuses_writes_serves_reads_and_recovers(
     cluster_of_three: ClusterConfig, volume: Volume
 ) -> None:
     config = cluster_of_three
@@ -122,7 +122,7 @@ def test_a_full_node_refuses_writes_goes_on_reading_and_recovers(
 
 
 def fill_with_puts(client: Client) -> dict[str, bytes]:
-    """Put until it is refused; what was acknowledged."""
+    """Put values until the node refuses, and return the acknowledged items."""
     acknowledged: dict[str, bytes] = {}
     for number in range(200):
         value = os.urandom(MIB)
@@ -138,17 +138,16 @@ def only_node(folder: Path, settings: str) -> ClusterConfig:
     path = write_config(folder, nodes=2, masters=0, workers=0, settings=settings).path
     lines = path.read_text().splitlines()
     first = lines.index("[node n1]")
-    path.write_text("\n".join(lines[:first] + lines[first + 2 :]))  # n2 alone is left
+    path.write_text("\n".join(lines[:first] + lines[first + 2 :]))  # Keep only node n2.
     return load(path)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("killed", [False, True])
-def test_a_disk_that_is_full_to_the_last_byte_loses_nothing_acknowledged(
+def test_completely_full_disk_loses_no_acknowledged_write(
     tmp_path: Path, volume: Volume, killed: bool
 ) -> None:
-    """With next to no reserve LevelDB itself meets the end of the disk, and takes no more writes
-    until it is opened again."""
+    """With almost no reserve, LevelDB runs out of space and refuses writes until reopened."""
     config = only_node(tmp_path, "reserve_mb = 1")
     volume.fill(but_bytes=60 * MIB)
     up(config)
@@ -174,7 +173,7 @@ def test_a_disk_that_is_full_to_the_last_byte_loses_nothing_acknowledged(
 
 @pytest.mark.long
 @pytest.mark.parametrize("restarted", [False, True])
-def test_a_full_node_warns_deletes_and_then_accepts_writes_again(
+def test_full_node_warns_and_accepts_writes_again_after_deletes(
     tmp_path: Path, volume: Volume, restarted: bool
 ) -> None:
     config = only_node(tmp_path, "reserve_mb = 16")
@@ -203,7 +202,7 @@ def test_a_full_node_warns_deletes_and_then_accepts_writes_again(
                 "the warning that little is free",
             )
             client.multi_delete(acknowledged)
-            wait_until(  # RocksDB reserves space for its log
+            wait_until(  # The limit allows for the space that RocksDB reserves for its log.
                 lambda: shutil.disk_usage(volume.folder).used < 30 * MIB, "the space to come back"
             )
     finally:
@@ -211,7 +210,7 @@ def test_a_full_node_warns_deletes_and_then_accepts_writes_again(
 
 
 @pytest.mark.slow
-def test_a_node_without_any_space_deletes_as_soon_as_it_has_a_little(
+def test_completely_full_node_accepts_deletes_once_a_little_space_is_free(
     tmp_path: Path, volume: Volume
 ) -> None:
     config = only_node(tmp_path, "reserve_mb = 64")
@@ -285,7 +284,7 @@ def can_put(client: Client) -> bool:
 
 
 @pytest.mark.slow
-def test_a_disk_that_turns_read_only_refuses_writes_and_reads_go_on(
+def test_node_with_a_read_only_disk_refuses_writes_and_serves_reads(
     tmp_path: Path, ext4_volume: Ext4Volume
 ) -> None:
     config = only_node(tmp_path, "reserve_mb = 1")

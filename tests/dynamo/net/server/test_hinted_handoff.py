@@ -1,4 +1,4 @@
-"""Hinted handoff between real processes: a node that was killed gets what it has missed."""
+"""Tests for hinted handoff between real node processes."""
 
 import re
 
@@ -15,7 +15,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 
 def hints(client: Client) -> dict[str, int]:
-    """Hinted copies in the whole cluster, by owner."""
+    """Return the number of hinted copies in the cluster for each intended owner."""
     found: dict[str, int] = {}
     for status in client.status().values():
         for owner, kept in status["hints"].items() if isinstance(status, dict) else ():
@@ -25,7 +25,11 @@ def hints(client: Client) -> dict[str, int]:
 
 
 def put_until_hinted(client: Client, keys: list[str], value: bytes, absent: str) -> None:
-    """A put leaves no hint while the only fallback counts as down, as it may on a busy machine."""
+    """Repeat the puts until there is a hint for each write that the `absent` node has missed.
+
+    A put leaves no hint while the only fallback node is considered down, which can happen on a busy
+    machine.
+    """
     missed = sum(absent in client.locate(key) for key in keys)
 
     def all_are_hinted() -> bool:
@@ -37,7 +41,7 @@ def put_until_hinted(client: Client, keys: list[str], value: bytes, absent: str)
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_second_requests")
-def test_a_node_that_was_dead_is_given_what_it_missed_with_no_read(
+def test_restarted_node_receives_missed_writes_without_read_repair(
     four_nodes: ClusterConfig,
 ) -> None:
     keys = [f"key {number}" for number in range(300)]
@@ -67,7 +71,7 @@ def test_hints_survive_kill_9_of_the_node_that_keeps_them(four_nodes: ClusterCon
 
 
 @pytest.mark.slow
-def test_explain_names_who_keeps_a_copy_for_whom(four_nodes: ClusterConfig) -> None:
+def test_explain_names_the_holder_and_the_target_of_a_hint(four_nodes: ClusterConfig) -> None:
     with Client(addresses(four_nodes)) as client:
         client.put("kept", b"before", w=3, timeout_s=DEADLINE_S)
         *_, absent = owners = client.locate("kept")

@@ -1,4 +1,4 @@
-"""The order in which a node takes what waits for it."""
+"""Tests for the order in which a node processes its inbox."""
 
 from dynamo.net.server.inbox import SLICE_BYTES, Inbox
 from dynamo.net.transport import queue
@@ -20,20 +20,20 @@ def step(inbox, slices=100):
     return [envelope.message.id for envelopes, _ in taken for envelope in envelopes]
 
 
-def test_replies_come_first_then_copies_then_new_puts():
+def test_inbox_yields_replies_then_replica_writes_then_client_puts():
     inbox = Inbox()
     inbox.put([put(1), copy(2), put(3), copy(4)])
     inbox.force([Envelope("n2", "n1", Pong(5))])
     assert (step(inbox), len(inbox), inbox.bytes) == ([5, 2, 4, 1, 3], 0, 0)
 
 
-def test_copies_do_not_starve_clients():
+def test_replica_writes_do_not_starve_client_puts():
     inbox = Inbox()
     inbox.put([put(1), put(2), *map(copy, range(3, 9))])
     assert [step(inbox, slices=2) for _ in range(3)] == [[3, 4, 1], [5, 6, 2], [7, 8]]
 
 
-def test_puts_do_not_take_the_room_of_copies(monkeypatch):
+def test_inbox_full_of_client_puts_still_accepts_replica_writes(monkeypatch):
     monkeypatch.setattr(queue, "LIMIT_BYTES", SLICE_BYTES)
     inbox = Inbox()
     assert inbox.put([put(1)]) == []

@@ -1,4 +1,4 @@
-"""Real nodes with large values: lost files are repaired, and space comes back."""
+"""Tests that real nodes repair the files of large values and reclaim disk space."""
 
 import os
 import shutil
@@ -27,7 +27,7 @@ def config(tmp_path):
     ClusterProcesses(config).down(say=lambda line: None)
 
 
-def test_lost_and_garbled_files_are_repaired_and_deleted_values_free_their_space(config):
+def test_damaged_value_files_are_repaired_and_deletes_remove_the_files(config):
     values = {f"key {number}": os.urandom(LARGE_BYTES) for number in range(6)}
     n1, n2, n3 = (node.data for node in config.nodes)
     with Client(addresses(config)) as client:
@@ -38,7 +38,7 @@ def test_lost_and_garbled_files_are_repaired_and_deleted_values_free_their_space
         assert list(client.list("key", r=3)) == sorted(values)
         assert all(status["damaged"]["found"] == 0 for status in client.status().values())
 
-        # With two of three copies damaged, a repair needs only the third.
+        # Two of the three copies are damaged, and the third is enough to repair them.
         assert {key: found.value for key, found in client.multi_get(values, r=3).items()} == values
         assert sorted(s["damaged"]["healed"] for s in client.status().values()) == [0, 6, 6]
         assert [len(value_files(folder)) for folder in (n1, n2, n3)] == [6, 6, 6]
@@ -47,7 +47,7 @@ def test_lost_and_garbled_files_are_repaired_and_deleted_values_free_their_space
         assert [value_files(folder) for folder in (n1, n2, n3)] == [[], [], []]
 
 
-def test_a_node_that_starts_without_its_files_fetches_them_unasked(config):
+def test_node_restores_missing_value_files_at_startup(config):
     n1 = config.node("n1").data
     with Client(addresses(config)) as client:
         client.multi_put({f"key {n}": os.urandom(LARGE_BYTES) for n in range(6)}, w=3)
@@ -58,14 +58,14 @@ def test_a_node_that_starts_without_its_files_fetches_them_unasked(config):
     wait_until(lambda: in_files(n1) == before, "the repair")
 
 
-def test_ephemeral_values_that_a_power_failure_has_cut_are_absent_and_not_corrupt(config):
+def test_ephemeral_values_truncated_by_power_loss_are_missing_not_corrupt(config):
     values = {f"piece {number}": os.urandom(LARGE_BYTES) for number in range(12)}
     with Client(addresses(config)) as client:
         for key, value in values.items():
             client.put(key, value, w=3, ttl_s=3600, ephemeral=True)
     ClusterProcesses(config).down(say=lambda line: None)
     lost = set.intersection(*(cut_unsynced_files(node.data) for node in config.nodes))
-    assert lost  # the others have shared a commit with a durable write
+    assert lost  # Some values may survive, because they shared a commit with a durable write.
     ClusterProcesses(config).up(say=lambda line: None)
     with Client(addresses(config)) as client:
         found = {key: reading.value for key, reading in client.multi_get(values, r=3).items()}
@@ -77,7 +77,7 @@ def test_ephemeral_values_that_a_power_failure_has_cut_are_absent_and_not_corrup
 
 
 def cut_unsynced_files(folder):
-    """Returns their keys."""
+    """Truncate the value files that were not synced, and return their keys."""
     with closing(disk_class(engine_of(folder))(folder)) as disk:
         marks = unsynced(disk)
     for path in value_files(folder):
@@ -87,7 +87,7 @@ def cut_unsynced_files(folder):
 
 
 @pytest.mark.long
-def test_an_idle_node_frees_the_space_of_small_values(config):
+def test_idle_node_reclaims_the_space_of_deleted_small_values(config):
     values = {f"key {number}": os.urandom(10_000) for number in range(500)}
 
     def used_bytes():

@@ -1,4 +1,4 @@
-"""The loop of step, commit and send, without sockets: what is told, and when."""
+"""Tests for a node's loop of step, commit and send, without sockets."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from threading import Event
@@ -40,11 +40,12 @@ from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
 
 
 class WatchedDisk(MemoryDisk):
-    """A disk that tells of its commits."""
+    """An in-memory disk that records its commits."""
 
     def __init__(self) -> None:
         super().__init__()
-        super().commit([Write(INDEXED, b"0.0")], sync=True)  # a node has been on it before
+        # Make the disk look as if a node has already used it.
+        super().commit([Write(INDEXED, b"0.0")], sync=True)
         self.commits: list[tuple[int, bool]] = []
 
     def commit(self, writes: Sequence[Write], *, sync: bool, use_reserve: bool = False) -> None:
@@ -53,12 +54,12 @@ class WatchedDisk(MemoryDisk):
 
 
 class Bench:
-    """One node that is the whole ring, with its loop in a greenlet."""
+    """A single-node cluster whose loop runs in a greenlet."""
 
     def __init__(self) -> None:
         self.disk = WatchedDisk()
         self.lives: list[str] = []
-        """Why each node that was made takes no writes, "" where it takes them."""
+        """The read-only reason of each `Node` created so far, or "" if it was writable."""
         self.loop = NodeLoop(self.make_node, self.disk)
         self.running = gevent.spawn(self.loop.run)
         yield_until(lambda: self.disk.commits, "its first note of the cluster")
@@ -71,7 +72,7 @@ class Bench:
         return Node("n1", founding, settings, self.disk, len(self.lives), read_only)
 
     def exchange(self, *messages: Message, caller: str = "client") -> list[Message]:
-        """All answers; one frame has no room for all where they are large."""
+        """Send the messages and return all replies, which may span several frames."""
         sent = [Envelope(caller, "n1", message) for message in messages]
         answers: list[Message] = []
         while True:
@@ -85,8 +86,9 @@ class Bench:
 
 @pytest.fixture
 def bench(monkeypatch: pytest.MonkeyPatch) -> Iterator[Bench]:
-    monkeypatch.setattr(loop, "HOLD_S", 5.0)  # a busy machine must not cut an exchange short
-    monkeypatch.setattr(disk_watch, "OVERDUE_S", FOREVER_S)  # nor make a commit overdue
+    monkeypatch.setattr(loop, "HOLD_S", 5.0)  # A busy machine must not cut an exchange short.
+    # A busy machine must not make a commit overdue.
+    monkeypatch.setattr(disk_watch, "OVERDUE_S", FOREVER_S)
     bench = Bench()
     yield bench
     bench.loop.stop()
@@ -99,14 +101,14 @@ def put(id: int, *, durable: bool = True, value: bytes = b"v") -> Put:
     return Put(id, (Item(f"key {id}", value),), 1.0, durable=durable)
 
 
-def test_all_that_comes_together_is_one_commit(bench: Bench) -> None:
+def test_puts_that_arrive_together_share_one_commit(bench: Bench) -> None:
     done = bench.exchange(*(put(id) for id in range(1, 101)))
     assert [reply.id for reply in done] == list(range(1, 101))
     assert all(isinstance(reply, PutReply) for reply in done)
-    assert bench.disk.commits == [(2 * 100, True)]  # with their index entries
+    assert bench.disk.commits == [(2 * 100, True)]  # Each put also writes an index entry.
 
 
-def test_copies_leave_before_the_commit_and_the_reply_after_it(
+def test_copies_are_sent_before_the_commit_and_the_reply_after(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     events: list[str] = []
@@ -132,7 +134,7 @@ def test_copies_leave_before_the_commit_and_the_reply_after_it(
     assert events[:3] == ["StoreCopies", "commit", "PutReply"]
 
 
-def test_callers_hear_that_a_node_is_there_while_it_is_busy_with_a_long_step(
+def test_node_answers_other_callers_during_a_long_step(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     step = bench.loop.node.step
@@ -149,7 +151,7 @@ def test_callers_hear_that_a_node_is_there_while_it_is_busy_with_a_long_step(
     assert answered[0]
 
 
-def test_what_waits_for_its_answer_is_not_taken_in_again(bench: Bench) -> None:
+def test_duplicate_of_a_pending_request_is_ignored(bench: Bench) -> None:
     frame = wire.encode(wire.Frame("client", 1, [Envelope("client", "n1", put(1))]))
     calls = [gevent.spawn(bench.loop.exchange, frame) for _ in range(2)]
     gevent.joinall(calls, timeout=DEADLINE_S)
@@ -157,7 +159,7 @@ def test_what_waits_for_its_answer_is_not_taken_in_again(bench: Bench) -> None:
     assert bench.loop.handled["Put"] == 1
 
 
-def test_nothing_is_done_for_a_request_that_has_waited_half_of_its_time(
+def test_request_queued_for_half_its_timeout_is_refused(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queue.EnvelopeQueue, "waiting_s", 5.0)
@@ -175,7 +177,7 @@ def test_nothing_is_done_for_a_request_that_has_waited_half_of_its_time(
     assert got.siblings[0].values == ()
 
 
-def test_while_a_commit_hangs_requests_are_given_back_unless_they_have_no_other_node(
+def test_hanging_commit_hands_back_requests_that_can_use_another_node(
     bench: Bench, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     def send(message: Message, may_return: bool = True) -> Session:
@@ -235,7 +237,7 @@ def test_direct_read_is_answered_and_measured_during_a_commit(
     assert status["bulk_work"]["application_p99_ms"] > 0
 
 
-def test_a_put_that_needs_no_fsync_costs_none_and_a_get_no_commit(bench: Bench) -> None:
+def test_non_durable_put_skips_fsync_and_get_skips_the_commit(bench: Bench) -> None:
     bench.exchange(put(1, durable=False))
     [got] = bench.exchange(Get(2, ("key 1",)))
     assert isinstance(got, GetReply)
@@ -243,7 +245,7 @@ def test_a_put_that_needs_no_fsync_costs_none_and_a_get_no_commit(bench: Bench) 
     assert bench.disk.commits == [(2, False)]
 
 
-def test_a_disk_that_refuses_acknowledges_nothing_and_reads_go_on(bench: Bench) -> None:
+def test_refused_commit_fails_the_put_but_still_serves_reads(bench: Bench) -> None:
     bench.exchange(put(1, value=b"before"))
     bench.disk.refuses = "no room"
     overwrite = Put(2, (Item("key 1", b"after"),), 2.0)
@@ -255,7 +257,7 @@ def test_a_disk_that_refuses_acknowledges_nothing_and_reads_go_on(bench: Bench) 
     assert bench.loop.status()["read_only"] == "n1 is read-only: no room"
 
 
-def test_a_disk_that_recovers_takes_writes_again_and_says_so_once(
+def test_node_accepts_writes_after_disk_recovery_and_logs_it_once(
     bench: Bench, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(loop, "POLL_S", 0.02)
@@ -273,7 +275,7 @@ def test_a_disk_that_recovers_takes_writes_again_and_says_so_once(
     ]
 
 
-def test_a_disk_that_fails_otherwise_ends_the_node() -> None:
+def test_unrecoverable_disk_failure_stops_the_node() -> None:
     bench = Bench()
 
     def fail() -> None:
@@ -286,7 +288,7 @@ def test_a_disk_that_fails_otherwise_ends_the_node() -> None:
     bench.loop.close()
 
 
-def test_many_large_answers_are_made_in_several_steps(bench: Bench) -> None:
+def test_large_replies_are_spread_over_several_loop_steps(bench: Bench) -> None:
     large = bytes(1 << 20)
     bench.exchange(*(put(id, value=large) for id in range(1, 6)))
     weights: list[int] = []
@@ -305,7 +307,7 @@ def test_many_large_answers_are_made_in_several_steps(bench: Bench) -> None:
     assert max(weights) < 48 << 20
 
 
-def test_callers_that_never_fetch_their_answers_share_one_bound(
+def test_unfetched_replies_of_all_callers_share_one_memory_limit(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench.exchange(put(1, value=bytes(1 << 20)))
@@ -333,12 +335,12 @@ def test_replies_for_a_dead_caller_are_dropped_although_no_new_caller_arrives(be
     assert [type(reply) for reply in replies] == [GetReply, GetReply]
 
 
-def test_past_the_limit_the_answer_is_overloaded_at_once(
+def test_full_inbox_replies_overloaded_immediately(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queue, "LIMIT_BYTES", 1 << 20)
     first = gevent.spawn(bench.exchange, *(put(id, value=bytes(100_000)) for id in range(1, 9)))
-    gevent.sleep(0)  # the first call is in the inbox; the loop has not run yet
+    gevent.sleep(0)  # Let the first call reach the inbox before the loop runs.
     large = [put(id, value=bytes(100_000)) for id in range(11, 19)]
     refused = bench.exchange(*large, caller="another client")
     assert {type(reply) for reply in refused} == {ErrorReply}
@@ -348,7 +350,7 @@ def test_past_the_limit_the_answer_is_overloaded_at_once(
     assert [type(reply) for reply in first.get(timeout=DEADLINE_S)] == [PutReply] * 8
 
 
-def test_answers_that_no_frame_had_room_for_are_still_owed(bench: Bench) -> None:
+def test_replies_that_exceed_a_frame_arrive_in_the_next_exchange(bench: Bench) -> None:
     for id in (1, 2, 3):
         bench.exchange(put(id, value=bytes(3 << 20)))
     gets = [Envelope("client", "n1", Get(id, (f"key {id}",))) for id in (1, 2, 3)]
@@ -358,7 +360,7 @@ def test_answers_that_no_frame_had_room_for_are_still_owed(bench: Bench) -> None
     assert (len(second.envelopes), second.unanswered) == (1, 0)
 
 
-def test_a_plain_call_gets_its_own_answer(bench: Bench) -> None:
+def test_loop_ask_returns_the_reply_and_leaves_no_request_in_flight(bench: Bench) -> None:
     assert isinstance(
         bench.loop.ask("put", "key", lambda id: put(id), timeout_s=DEADLINE_S), PutReply
     )
@@ -367,7 +369,7 @@ def test_a_plain_call_gets_its_own_answer(bench: Bench) -> None:
     assert status["requests_in_flight"] == 0
 
 
-def test_a_request_that_a_link_has_lost_is_news_to_the_node() -> None:
+def test_lost_request_marks_the_peer_as_down() -> None:
     settings = Settings(n=1, r=1, w=1)
     (nobody,) = free_ports(1)
     addresses = {"n1": "127.0.0.1:1", "n2": f"127.0.0.1:{nobody}"}
@@ -384,7 +386,7 @@ def test_a_request_that_a_link_has_lost_is_news_to_the_node() -> None:
 
 
 @pytest.mark.parametrize("fault", ["", "full", "unreadable"])
-def test_a_stop_saves_the_trees_only_after_a_committed_step(bench: Bench, fault: str) -> None:
+def test_shutdown_saves_merkle_trees_only_after_a_committed_step(bench: Bench, fault: str) -> None:
     def fail_halfway() -> None:
         raise Unreadable("too many open files")
 
@@ -393,6 +395,6 @@ def test_a_stop_saves_the_trees_only_after_a_committed_step(bench: Bench, fault:
     elif fault == "unreadable":
         bench.loop.node.trees.end_step = fail_halfway
     yield_until(lambda: bench.loop.wait_until_settled(0), "the end of the first step")
-    bench.loop.stop()  # wakes the loop for a last step
+    bench.loop.stop()  # Stopping wakes the loop for a last step.
     bench.running.get(timeout=DEADLINE_S)
     assert (bench.disk.get(saved_trees.LIST_KEY) is None) == bool(fault)

@@ -1,4 +1,4 @@
-"""What a node counts: rates, percentiles, refusals; over the last minute, and no longer."""
+"""Tests for a node's metrics: recent request rates, latency percentiles and refusals."""
 
 import pytest
 
@@ -37,10 +37,10 @@ def requests(*messages: Message) -> list[Envelope]:
     return [Envelope("client", "n1", message) for message in messages]
 
 
-def test_rates_are_those_of_the_last_seconds() -> None:
+def test_request_rates_cover_only_the_recent_window() -> None:
     recent = SlidingWindow(0.0)
     for second in range(100):
-        for _ in range(second):  # each second one more
+        for _ in range(second):  # The rate grows by one request each second.
             recent.add("put", 0.001, float(second))
     last_ten, last_minute = sum(range(90, 100)) / 10, sum(range(40, 100)) / 60
     assert recent.per_s("put", SHORT_S, 99.5) == pytest.approx(last_ten, rel=0.05)
@@ -48,14 +48,14 @@ def test_rates_are_those_of_the_last_seconds() -> None:
     assert recent.per_s("get", LONG_S, 99.5) == 0.0
 
 
-def test_a_node_that_has_just_started_counts_per_second_of_its_life() -> None:
+def test_rate_of_a_new_node_is_averaged_over_its_uptime() -> None:
     recent = SlidingWindow(50.0)
     for _ in range(300):
         recent.add("put", 0.001, 52.0)
     assert recent.per_s("put", LONG_S, 53.0) == 100.0
 
 
-def test_what_is_over_a_minute_old_is_forgotten() -> None:
+def test_samples_older_than_a_minute_are_dropped() -> None:
     recent = SlidingWindow(0.0)
     recent.add("put", 9.0, 10.0)
     recent.add("put", 0.5, 40.0)
@@ -96,7 +96,7 @@ def test_requests_are_timed_from_their_arrival_by_kind(clock: Clock) -> None:
     assert told["uptime_s"] == 2.0
 
 
-def test_each_key_of_a_lot_is_counted(clock: Clock) -> None:
+def test_metrics_count_each_key_of_a_batch(clock: Clock) -> None:
     counted = Metrics(clock.now)
     puts, gets = (
         Put(
@@ -140,7 +140,7 @@ def test_failures_are_counted_by_reason_and_timed_unless_refused_at_once(clock: 
     assert told["requests"]["put"]["histogram_s"] == [[8.0, 1]]
 
 
-def test_the_slowest_in_a_thousand_is_seen() -> None:
+def test_p99_9_latency_shows_rare_slow_requests() -> None:
     told = durations(Histogram.of([0.001] * 998 + [4.0] * 2))
     assert told["p99_9_ms"] == 4000.0
     assert told["p99_ms"] < 2.0
@@ -152,7 +152,8 @@ def test_the_load_of_the_last_hour_is_kept(clock: Clock) -> None:
     clock.now = 1011.0
     for kind in ("put", "put", "get"):
         counted.answered((kind, clock.now - 0.5, 1))
-    for clock.now in range(1012, 1200):  # the last minute forgets the requests
+    # Advance until the requests have left the one-minute window.
+    for clock.now in range(1012, 1200):
         counted.committed(1, clock.now)
     expected = [[0, 0, 0.0], [2, 1, 500.0], *18 * [[0, 0, 0.0]]]
     assert counted.last_hour(1205.0) == expected

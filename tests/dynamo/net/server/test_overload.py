@@ -1,4 +1,4 @@
-"""Far more than a node can take: callers wait in bounded memory, and service goes on."""
+"""Tests that an overloaded node keeps serving, and that callers wait in bounded memory."""
 
 import signal
 from collections import Counter
@@ -23,7 +23,10 @@ MIB = 1 << 20
 CALLERS = 2000
 CLIENTS = 8
 NODE_LIMIT_BYTES = 1024 * MIB
-"""What docs/internals/inside-the-store.md states. The test's values together are twice as large."""
+"""A node's memory limit according to docs/internals/inside-the-store.md.
+
+The test's values add up to twice this size.
+"""
 
 
 def can_put(client: Client) -> bool:
@@ -40,7 +43,7 @@ def one_node(tmp_path: Path) -> Iterator[ClusterConfig]:
 
 
 def peak_memory_bytes(config: ClusterConfig) -> dict[Server, int]:
-    """The most memory that each node has ever had."""
+    """Return each node's peak resident memory."""
     processes = ClusterProcesses(config)
     peaks = {}
     for server in servers(config):
@@ -104,7 +107,7 @@ def test_2000_readers_of_a_mebibyte_are_served_in_bounded_memory(
 
 
 @pytest.mark.slow
-def test_a_put_whose_time_ends_in_the_queue_says_that_it_was_not_sent(
+def test_put_that_times_out_in_the_queue_is_reported_as_not_sent(
     one_node: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def is_not_sent(client: Client) -> bool:
@@ -122,7 +125,7 @@ def test_a_put_whose_time_ends_in_the_queue_says_that_it_was_not_sent(
         assert client.get("before").value == b""
 
 
-def test_a_client_refuses_more_than_it_may_hold_though_no_node_answers(
+def test_client_refuses_puts_over_its_in_flight_limit_when_no_node_answers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(router, "IN_FLIGHT_LIMIT_BYTES", 4 * MIB)
@@ -131,5 +134,6 @@ def test_a_client_refuses_more_than_it_may_hold_though_no_node_answers(
         with pytest.raises(Overloaded, match=r"this client has .* in progress"):
             futures[-1].result(timeout=DEADLINE_S)
         assert [future.done() for future in futures] == [False] * 3 + [True] * 7
-        raise KeyboardInterrupt  # or `close` would wait for the first three
+        # Without an interrupt, `close` would wait for the three pending puts.
+        raise KeyboardInterrupt
     assert all(isinstance(future.exception(), DynamoError) for future in futures)

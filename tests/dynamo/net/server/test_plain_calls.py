@@ -1,4 +1,4 @@
-"""The plain calls of a node, as any zerorpc client in any language makes them."""
+"""Tests for the node API that a plain zerorpc client in any language can call."""
 
 from collections.abc import Iterator
 
@@ -20,7 +20,9 @@ def plain(cluster: ClusterConfig) -> Iterator[zerorpc.Client]:
     rpc.close()
 
 
-def test_put_get_delete_locate_status(plain: zerorpc.Client, client: Client) -> None:
+def test_zerorpc_client_can_put_get_delete_locate_and_read_status(
+    plain: zerorpc.Client, client: Client
+) -> None:
     assert len(plain.put("from afar", b"\x00bytes")["nodes"]) >= 2
     assert plain.get("from afar")["values"] == [b"\x00bytes"]
     assert client.get("from afar").value == b"\x00bytes"
@@ -33,7 +35,7 @@ def test_put_get_delete_locate_status(plain: zerorpc.Client, client: Client) -> 
     assert all(len(load) == 3 for load in plain.last_hour())
 
 
-def test_a_plain_put_may_have_a_time_to_live(plain: zerorpc.Client) -> None:
+def test_zerorpc_put_accepts_a_ttl(plain: zerorpc.Client) -> None:
     plain.put("passing", b"1", 0.1)
     wait_until(lambda: plain.get("passing")["values"] == [], "its end")
 
@@ -59,7 +61,7 @@ def test_a_wrong_argument_is_answered_with_a_readable_error(
         plain(*call)
 
 
-def test_only_the_calls_meant_for_it_are_published(plain: zerorpc.Client) -> None:
+def test_node_exposes_only_the_intended_rpc_methods(plain: zerorpc.Client) -> None:
     assert sorted(plain._zerorpc_list()) == [
         "corrupt_keys",
         "delete",
@@ -75,7 +77,7 @@ def test_only_the_calls_meant_for_it_are_published(plain: zerorpc.Client) -> Non
     ]
 
 
-def test_a_port_in_use_is_told_in_one_line(cluster: ClusterConfig, tmp_path) -> None:  # type: ignore[no-untyped-def]
+def test_port_in_use_is_reported_with_a_remedy(cluster: ClusterConfig, tmp_path) -> None:  # type: ignore[no-untyped-def]
     config = write_config(tmp_path, nodes=3, masters=0, workers=0)
     text = config.path.read_text().replace(config.nodes[0].address, cluster.nodes[0].address)
     config.path.write_text(text)

@@ -1,4 +1,4 @@
-"""The store over the sockets of a relay is the same store; and nothing else is reached by it."""
+"""Tests that the Unix socket proxy gives access to the store and to nothing else."""
 
 import tempfile
 from collections.abc import Iterator
@@ -27,15 +27,15 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    """The name of a Unix socket has a hundred bytes: too few for a folder of pytest's."""
+    """Yield a short path, because pytest's paths exceed the length limit of Unix sockets."""
     made = Path(tempfile.mkdtemp(prefix="relay-"))
     yield made / "gate"
-    made.rmdir()  # nothing is left in it
+    made.rmdir()  # This fails if the proxy has left files behind.
 
 
 @contextmanager
-def through_gate(members: list[str], folder: Path, **options: Any) -> Iterator[Client]:
-    """A client behind a gate by which all may be written."""
+def proxied_client(members: list[str], folder: Path, **options: Any) -> Iterator[Client]:
+    """Yield a client whose proxy endpoint allows writes to all keys."""
     with Proxy(members) as relay:
         relay.endpoint(folder).allow([""])
         with Client(members, relay=str(folder), **options) as client:
@@ -46,15 +46,15 @@ def through_gate(members: list[str], folder: Path, **options: Any) -> Iterator[C
 class TestClientOverRelay(StoreBattery):
     @pytest.fixture
     def store(self, cluster: ClusterConfig, folder: Path) -> Iterator[Client]:
-        with through_gate(addresses(cluster), folder) as client:
+        with proxied_client(addresses(cluster), folder) as client:
             yield client
 
 
-def test_there_is_a_socket_for_each_member_whoever_was_told(
+def test_proxy_opens_a_socket_for_every_member_given_one_address(
     cluster: ClusterConfig, folder: Path
 ) -> None:
     members = addresses(cluster)
-    with through_gate(members[:1], folder) as client:
+    with proxied_client(members[:1], folder) as client:
         wait_until(
             lambda: sorted(path.name for path in folder.iterdir()) == sorted(members),
             "a socket for each",
@@ -62,7 +62,7 @@ def test_there_is_a_socket_for_each_member_whoever_was_told(
         assert len(client.put("everywhere", b"yes", w=3).nodes) == 3
 
 
-def test_a_folder_with_too_long_a_name_for_sockets_is_refused_and_nothing_left(
+def test_proxy_refuses_an_overlong_socket_path_and_leaves_no_files(
     tmp_path: Path,
 ) -> None:
     with Proxy(["127.0.0.1:1"]) as relay, pytest.raises(OSError, match="File name too long"):
@@ -71,7 +71,7 @@ def test_a_folder_with_too_long_a_name_for_sockets_is_refused_and_nothing_left(
 
 
 @pytest.mark.slow
-def test_behind_a_gate_one_reads_all_and_writes_what_is_one_s_own(
+def test_proxy_allows_all_reads_but_writes_only_to_permitted_prefixes(
     cluster: ClusterConfig, folder: Path
 ) -> None:
     members = addresses(cluster)
@@ -112,18 +112,20 @@ def test_behind_a_gate_one_reads_all_and_writes_what_is_one_s_own(
 
 
 @pytest.mark.systems
-def test_a_large_value_is_passed_on_whole(cluster: ClusterConfig, folder: Path) -> None:
+def test_proxy_forwards_a_large_value_intact(cluster: ClusterConfig, folder: Path) -> None:
     value = bytes(range(256)) * (6 << 12)
-    with through_gate(addresses(cluster), folder) as client:
+    with proxied_client(addresses(cluster), folder) as client:
         client.put("relayed", value)
         assert client.get("relayed").value == value
 
 
 @pytest.mark.systems
-def test_a_node_that_dies_and_comes_back_is_known_of_through_the_relay(
+def test_client_behind_a_proxy_notices_node_failure_and_recovery(
     own_cluster: ClusterConfig, folder: Path
 ) -> None:
-    with through_gate(addresses(own_cluster), folder, prefer="n1", timeout_s=DEADLINE_S) as client:
+    with proxied_client(
+        addresses(own_cluster), folder, prefer="n1", timeout_s=DEADLINE_S
+    ) as client:
         client.put("before", b"", w=3)
         kill(own_cluster, "n1")
         assert all("n1" not in client.put(f"key {n}", b"v").nodes for n in range(20))

@@ -1,4 +1,4 @@
-"""A real cluster drops the tombstones of what was deleted, when its cluster.ini says."""
+"""Tests that a real cluster drops tombstones after the time set in cluster.ini."""
 
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from tests.support.waiting import wait_until
 
 
 @pytest.mark.slow
-def test_tombstones_are_dropped_as_soon_as_the_file_says(tmp_path: Path) -> None:
+def test_tombstones_are_dropped_after_the_configured_time(tmp_path: Path) -> None:
     settings = "timeout_s = 0.9\nreap_after_s = 1"
     config = write_config(tmp_path, nodes=3, masters=0, workers=0, settings=settings)
     processes = ClusterProcesses(config)

@@ -1,4 +1,4 @@
-"""Every status has all figures of the disk, whenever it is asked for."""
+"""Tests that a node's status always includes complete disk statistics."""
 
 from contextlib import closing
 
@@ -15,14 +15,14 @@ def disk_status(measured):
     return measured.status(partitions=4, is_full=False)["disk"]
 
 
-def test_callers_during_the_first_measurement_get_all_figures():
+def test_status_during_the_first_disk_measurement_is_complete():
     measured = Resources(MemoryDisk())
     callers = [gevent.spawn(disk_status, measured) for _ in range(3)]
     gevent.joinall(callers)
     assert [caller.get()["partition_bytes"] for caller in callers] == [[0] * 4] * 3
 
 
-def test_a_first_measurement_that_fails_is_repeated(tmp_path):
+def test_failed_first_disk_measurement_is_retried(tmp_path):
     folder = tmp_path / "data"
     with closing(disk_class(default_engine())(folder)) as disk:
         measured = Resources(disk)
@@ -34,7 +34,7 @@ def test_a_first_measurement_that_fails_is_repeated(tmp_path):
 
 
 @pytest.mark.parametrize(("refresh_s", "used_bytes"), [(3600, 0), (0, len(b"keyvalue"))])
-def test_only_old_figures_are_measured_again(monkeypatch, refresh_s, used_bytes):
+def test_disk_usage_is_measured_again_only_when_stale(monkeypatch, refresh_s, used_bytes):
     monkeypatch.setattr(resources, "REFRESH_S", refresh_s)
     disk = MemoryDisk()
     measured = Resources(disk)

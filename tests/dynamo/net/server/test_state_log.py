@@ -30,7 +30,7 @@ COPY = update(EMPTY, NOTHING_SEEN, "a", b"value", written_at=1.0)
 
 
 class Watched(Bench):
-    """A node on the workbench that is checked after each of its steps, as the loop does."""
+    """A test node whose state log is checked after each step, as in the real loop."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -60,7 +60,7 @@ def watched(caplog: pytest.LogCaptureFixture) -> Watched:
 
 
 def lines(caplog: pytest.LogCaptureFixture) -> list[str]:
-    """What has been logged since this was last asked."""
+    """Return the messages logged since the previous call."""
     found = [record.getMessage() for record in caplog.records]
     caplog.clear()
     return found
@@ -74,7 +74,7 @@ def test_an_idle_node_logs_nothing(watched: Watched, caplog: pytest.LogCaptureFi
     assert watched.log.next_check() is None
 
 
-def test_a_member_goes_down_once_and_comes_back_once(
+def test_member_failure_and_recovery_are_each_logged_once(
     watched: Watched, caplog: pytest.LogCaptureFixture
 ) -> None:
     watched.log.heard("n2", 1.0)
@@ -92,7 +92,7 @@ def test_a_member_goes_down_once_and_comes_back_once(
     assert len(lines(caplog)) == 1
 
 
-def test_a_member_that_never_answered_is_logged_as_such(
+def test_log_says_when_a_down_member_has_never_answered(
     watched: Watched, caplog: pytest.LogCaptureFixture
 ) -> None:
     watched.now = 2.5
@@ -102,7 +102,7 @@ def test_a_member_that_never_answered_is_logged_as_such(
     ]
 
 
-def test_a_closed_connection_is_logged_until_the_member_is_back(
+def test_closed_connection_is_the_logged_reason_only_until_the_member_returns(
     watched: Watched, caplog: pytest.LogCaptureFixture
 ) -> None:
     watched.log.heard("n2", 1.0)
@@ -123,7 +123,7 @@ def test_a_closed_connection_is_logged_until_the_member_is_back(
     assert "no answer, last contact 2.0 s ago" in lines(caplog)[-1]
 
 
-def test_the_first_hint_and_the_delivery_of_all_are_logged(
+def test_first_hint_and_completed_handoff_are_logged(
     watched: Watched, caplog: pytest.LogCaptureFixture
 ) -> None:
     watched.receive(RequestLost(1), sender="n2")
@@ -146,10 +146,10 @@ def test_the_first_hint_and_the_delivery_of_all_are_logged(
     ]
 
 
-def test_hints_that_are_delivered_immediately_are_one_episode(
+def test_series_of_immediately_delivered_hints_is_logged_once(
     watched: Watched, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """This node reaches the owner, the coordinator does not."""
+    """The node that holds the hints can reach their owner, but the coordinator cannot."""
     for number in range(50):
         watched.now = number / 10
         watched.receive(store_copies(number, ((f"key{number}", COPY),), hint_for="n2"), sender="n3")
@@ -191,11 +191,11 @@ def test_corrupt_copies_are_logged_once(watched: Watched, caplog: pytest.LogCapt
     assert watched.log.next_check() is None
 
 
-# The ring ----------------------------------------------------------------------------------------
+# Ring changes ------------------------------------------------------------------------------------
 
 
 def others_have_seen(watched: Watched) -> None:
-    """The other members gossip that they have seen what this node knows, and are ready."""
+    """Deliver gossip that all other members have seen the current ring and are ready."""
     known = watched.node.view.cluster
     seen = {
         name: Seen(known.ring_state.ring_version, ready=True)
@@ -227,7 +227,7 @@ def test_each_phase_of_a_membership_change_is_logged_once(
     ]
 
 
-def test_a_node_that_is_not_a_member_logs_it(
+def test_node_logs_that_it_is_not_a_cluster_member(
     watched: Watched, caplog: pytest.LogCaptureFixture
 ) -> None:
     known = watched.node.view.cluster

@@ -1,4 +1,4 @@
-"""What real nodes say of themselves, to commands and to their logs."""
+"""Tests for the status, statistics and logs of real nodes."""
 
 import json
 import mmap
@@ -23,7 +23,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("no_second_requests")
-def test_the_figures_are_of_what_was_done(own_cluster: ClusterConfig) -> None:
+def test_status_metrics_match_the_requests_made(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
         client.multi_put({f"k{number}": bytes(1000) for number in range(300)}, w=3)
         client.multi_get([f"k{number}" for number in range(200)])
@@ -45,7 +45,7 @@ def test_the_figures_are_of_what_was_done(own_cluster: ClusterConfig) -> None:
         assert status["queues"]["inbox_requests"] == 0
 
 
-def test_files_that_are_mapped_are_told_apart_from_memory(tmp_path: Path) -> None:
+def test_mapped_files_are_reported_separately_from_anonymous_memory(tmp_path: Path) -> None:
     before = memory_now()
     size_bytes = 64 << 20
     (tmp_path / "file").write_bytes(bytes(size_bytes))
@@ -59,7 +59,7 @@ def test_files_that_are_mapped_are_told_apart_from_memory(tmp_path: Path) -> Non
     assert now.anonymous_bytes - before.anonymous_bytes < size_bytes // 2
 
 
-def test_status_and_stats_of_real_nodes(cluster: ClusterConfig, client: Client) -> None:
+def test_status_and_stats_commands_show_all_nodes(cluster: ClusterConfig, client: Client) -> None:
     client.put("looked at", b"value")
     for command in ("status", "stats"):
         shown = CliRunner().invoke(main, [command, "--config", str(cluster.path)])
@@ -70,7 +70,7 @@ def test_status_and_stats_of_real_nodes(cluster: ClusterConfig, client: Client) 
 
 
 @pytest.mark.slow
-def test_stats_are_watched_until_ctrl_c(cluster: ClusterConfig) -> None:
+def test_stats_watch_runs_until_ctrl_c(cluster: ClusterConfig) -> None:
     for arguments in (["--json"], []):
         command = [sys.executable, "-m", "dynamo.cli.dynamo", "stats", "--watch", *arguments]
         with subprocess.Popen(
@@ -90,14 +90,14 @@ def test_stats_are_watched_until_ctrl_c(cluster: ClusterConfig) -> None:
 
 
 def log_of(config: ClusterConfig, name: str) -> list[str]:
-    """The lines that a node has logged of itself, apart from those of the ring."""
+    """Return a node's log lines about its state, except for ring changes."""
     (server,) = [server for server in servers(config) if server.name == name]
     lines = ClusterProcesses(config).log(server).read_text().splitlines()
     return [line for line in lines if f" {name}: " in line and "ring epoch" not in line]
 
 
 @pytest.mark.long
-def test_a_death_and_a_return_are_a_line_each_in_the_logs_of_the_others(
+def test_peer_logs_one_line_each_for_node_failure_and_recovery(
     own_cluster: ClusterConfig,
 ) -> None:
     with Client(addresses(own_cluster), prefer="n1") as client:

@@ -1,4 +1,4 @@
-"""A server with keys, in this process: how it changes its key while it serves."""
+"""Tests for rotating the key of a running in-process server."""
 
 import socket
 import time
@@ -30,20 +30,20 @@ class Service:
 
 @pytest.fixture
 def file(tmp_path: Path) -> Path:
-    """The key file of the servers."""
+    """Write the servers' key file and return its path."""
     path = tmp_path / keyfiles.SERVER_KEY
     keyfiles.write(path, new_key("server", cluster="test"))
     return path
 
 
 def _read() -> tuple[bytes, ...]:
-    """The servers know people from their file, while they do not reach the store."""
+    """Simulate an unreachable store, so that the server reads its users from a local file."""
     raise Unreachable("the store")
 
 
 @contextmanager
 def serving(file: Path, read: Callable[[], tuple[bytes, ...]] = _read) -> Iterator[str]:
-    """The address of a server with this key file."""
+    """Run a server with the given key file, and yield its address."""
     [port] = free_ports(1)
     with SocketContext(keyfiles.read(file)) as context:
         access = AccessControl(context.key, context, read)
@@ -77,14 +77,14 @@ def is_refused(address: str, key: KeyFile | None) -> bool:
 
 
 @pytest.mark.slow
-def test_servers_get_a_new_key_without_a_pause(file: Path) -> None:
+def test_server_keeps_serving_during_key_rotation(file: Path) -> None:
     old, new = keyfiles.read(file), new_key("server", cluster="test")
     both = replace(old, servers=(old.public, new.public))
     refreshes = 0
 
     def read() -> tuple[bytes, ...]:
         nonlocal refreshes
-        refreshes += 1  # the server has just looked at its key file
+        refreshes += 1  # The server has just checked its key file.
         return _read()
 
     with serving(file, read) as address, SocketContext(keyfiles.read(file)) as context:
@@ -94,7 +94,7 @@ def test_servers_get_a_new_key_without_a_pause(file: Path) -> None:
             while refreshes < until:
                 try:
                     assert who(address, context) == "server (server)"
-                except ConnectionLost:  # while the port is opened again, with another key
+                except ConnectionLost:  # The server is reopening its port with the new key.
                     lost += 1
                 gevent.sleep(0.05)
             assert lost <= 3
@@ -102,7 +102,7 @@ def test_servers_get_a_new_key_without_a_pause(file: Path) -> None:
         assert is_refused(address, old)
 
 
-def test_a_cluster_gets_keys_while_clients_without_keys_continue(file: Path) -> None:
+def test_keyless_clients_keep_working_while_authentication_is_rolled_out(file: Path) -> None:
     key = keyfiles.read(file)
     rolling = replace(key, accepts_plain=True, plain_until=time.time() + 3600)
     keyfiles.replace(file, rolling)
@@ -123,7 +123,7 @@ def test_a_cluster_gets_keys_while_clients_without_keys_continue(file: Path) -> 
 
 
 @pytest.mark.slow
-def test_a_person_s_key_file_learns_the_servers_new_key(file: Path, tmp_path: Path) -> None:
+def test_user_key_file_is_updated_with_the_new_server_key(file: Path, tmp_path: Path) -> None:
     old, new = keyfiles.read(file), new_key("server", cluster="test")
     ann = new_key("ann", Role.USER, cluster="test", servers=old.servers)
     keyfiles.write(tmp_path / "ann.key", ann)
@@ -144,7 +144,7 @@ def test_a_person_s_key_file_learns_the_servers_new_key(file: Path, tmp_path: Pa
 
 
 @pytest.mark.slow
-def test_a_damaged_key_file_leaves_the_server_as_it_was(file: Path, caplog) -> None:
+def test_server_keeps_its_previous_key_if_the_key_file_is_damaged(file: Path, caplog) -> None:
     key = keyfiles.read(file)
     with serving(file) as address, SocketContext(key) as context:
         file.write_text("{")
@@ -152,12 +152,12 @@ def test_a_damaged_key_file_leaves_the_server_as_it_was(file: Path, caplog) -> N
         assert who(address, context) == "server (server)"
 
 
-def test_a_server_that_is_silent_in_the_handshake_is_not_taken_for_one_with_another_key(
+def test_handshake_timeout_is_not_reported_as_a_key_mismatch(
     file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def impatient(self: SocketContext, kind: int) -> GreenSocket:
         made = GreenSocket(self, kind)
-        made.handshake_ivl = 1  # milliseconds; ZeroMQ's default is 30 s
+        made.handshake_ivl = 1  # The unit is milliseconds. ZeroMQ's default is 30 s.
         return made
 
     monkeypatch.setattr(SocketContext, "socket", impatient)

@@ -1,4 +1,4 @@
-"""A connection whose server is gone does not disturb the others."""
+"""Tests that a connection to a dead server does not block other connections."""
 
 import socket
 from contextlib import closing
@@ -12,11 +12,11 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.support.waiting import DEADLINE_S
 
 QUEUED_EVENTS = 2000
-"""What a monitor of ZeroMQ holds by default: five minutes of attempts to connect again."""
+"""The default capacity of a ZeroMQ monitor, which five minutes of reconnecting would fill."""
 
 
-class Hasty(SocketContext):
-    """Its sockets connect again after a millisecond."""
+class FastReconnectContext(SocketContext):
+    """A context whose sockets reconnect after one millisecond."""
 
     def socket(self, kind):
         made = super().socket(kind)
@@ -27,7 +27,7 @@ class Hasty(SocketContext):
 @pytest.mark.slow
 def test_an_idle_connection_that_was_lost_long_ago_does_not_block_zeromq():
     [port] = free_ports(1)
-    with socket.create_server(("127.0.0.1", port)) as server, Hasty(None) as context:
+    with socket.create_server(("127.0.0.1", port)) as server, FastReconnectContext(None) as context:
         server.settimeout(DEADLINE_S)
         with closing(Connection(f"127.0.0.1:{port}", DEADLINE_S, context)) as connection:
             for _ in range(QUEUED_EVENTS + 1):

@@ -1,4 +1,4 @@
-"""Sockets that block only the greenlet that uses them."""
+"""Tests for `GreenSocket`, which blocks only the calling greenlet."""
 
 from collections.abc import Iterator
 
@@ -17,7 +17,7 @@ Pair = tuple[GreenSocket, GreenSocket]
 
 @pytest.fixture
 def pair() -> Iterator[Pair]:
-    """Two connected sockets with room for few messages."""
+    """Yield two connected sockets with small message queues."""
     with SocketContext(None) as context, gevent.Timeout(DEADLINE_S):
         ends = context.socket(DEALER), context.socket(DEALER)
         for end in ends:
@@ -40,16 +40,16 @@ def test_each_of_many_waiting_greenlets_gets_a_message(pair: Pair) -> None:
     assert received == list(range(20))
 
 
-def test_a_message_that_no_greenlet_waits_for_leaves_the_hub_idle(pair: Pair) -> None:
-    """As in a server at its limit of calls, which must not use a whole processor meanwhile."""
+def test_unread_message_leaves_the_gevent_hub_idle(pair: Pair) -> None:
+    """A server at its call limit leaves messages unread, and must not busy-wait meanwhile."""
     ours, theirs = pair
-    theirs.get(EVENTS)  # from now on ZeroMQ signals new messages
+    theirs.get(EVENTS)  # Reading EVENTS makes ZeroMQ signal new messages.
     ours.send_multipart([b"later"])
     gevent.idle()
     assert theirs.recv_multipart() == [b"later"]
 
 
-def test_a_slow_reader_stops_the_sender_and_no_other_greenlet(pair: Pair) -> None:
+def test_slow_reader_blocks_only_the_sending_greenlet(pair: Pair) -> None:
     ours, theirs = pair
     sent = []
 
@@ -72,13 +72,14 @@ def test_a_message_is_sent_again_if_its_connection_ends_between_its_parts(
     given: list[bytes] = []
 
     class Interrupted(Backend):
-        """Behaves as ZeroMQ then does: it drops the first part, and refuses the last one."""
+        """A socket that drops the first part and refuses the last, like ZeroMQ on disconnect."""
 
         @staticmethod
         def send(socket: GreenSocket, part: bytes, flags: int, copy: bool) -> None:
             given.append(part)
             if len(given) == 2:
-                gevent.spawn(Backend.send, theirs, b"a signal")  # as a new connection gives one
+                # Wake the sender, as a new connection would.
+                gevent.spawn(Backend.send, theirs, b"a signal")
                 raise Again
             if len(given) > 2:
                 Backend.send(socket, part, flags, copy=copy)
@@ -88,7 +89,7 @@ def test_a_message_is_sent_again_if_its_connection_ends_between_its_parts(
     assert theirs.recv_multipart() == [b"first", b"last"]
 
 
-def test_messages_in_both_directions_are_all_noticed(pair: Pair) -> None:
+def test_bidirectional_traffic_misses_no_message(pair: Pair) -> None:
     """ZeroMQ signals a change only once, to whichever call comes first."""
     ours, theirs = pair
 
@@ -106,7 +107,7 @@ def test_messages_in_both_directions_are_all_noticed(pair: Pair) -> None:
     echoing.get()
 
 
-def test_a_socket_that_always_has_a_message_does_not_occupy_the_hub(pair: Pair) -> None:
+def test_busy_socket_does_not_starve_other_greenlets(pair: Pair) -> None:
     ours, _ = pair
     turns = []
 
@@ -127,7 +128,7 @@ def test_a_socket_that_always_has_a_message_does_not_occupy_the_hub(pair: Pair) 
     assert len(turns) >= 50
 
 
-def test_closing_a_socket_ends_the_greenlets_that_wait(pair: Pair) -> None:
+def test_closing_a_socket_raises_in_waiting_greenlets(pair: Pair) -> None:
     waiting = [gevent.spawn(pair[0].recv_multipart) for _ in range(3)]
     gevent.sleep(0)
     pair[0].close()

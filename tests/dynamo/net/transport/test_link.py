@@ -1,4 +1,4 @@
-"""Links against a real zerorpc server: gathering, silence, and a server that has forgotten."""
+"""Tests of `Link` against a real zerorpc server: batching, timeouts and server restarts."""
 
 import errno
 import gc
@@ -24,7 +24,7 @@ from tests.support.waiting import stall, yield_until
 
 
 class Server:
-    """A node's side of a link, which answers as the test wants."""
+    """A fake node whose replies the test controls."""
 
     def __init__(self) -> None:
         self.address = f"127.0.0.1:{free_ports(1)[0]}"
@@ -49,7 +49,7 @@ class Server:
         return self.answers(envelopes)
 
     def close(self) -> None:
-        """As a process ends: what it works on is not answered, its connections are closed."""
+        """Close all connections without answering pending calls, like a process that exits."""
         self._rpc._task_pool.kill()
         self._running.kill()
         self._rpc.close()
@@ -62,7 +62,7 @@ class Server:
 
 
 class Caller:
-    """A link's side of a link, which keeps what it hears."""
+    """The calling side of a link, which records replies and lost requests."""
 
     def __init__(self, address: str, prepare: Prepare | None = None) -> None:
         self.replies: list[int] = []
@@ -109,7 +109,7 @@ def caller(server: Server) -> Iterator[Caller]:
     caller.close()
 
 
-def test_what_is_sent_during_an_exchange_goes_in_the_next_one(
+def test_requests_sent_during_an_exchange_are_batched_into_the_next(
     server: Server, caller: Caller
 ) -> None:
     server.may_answer.clear()
@@ -124,15 +124,14 @@ def test_what_is_sent_during_an_exchange_goes_in_the_next_one(
 
 
 def test_a_large_batch_is_cut_into_frames(server: Server, caller: Caller, monkeypatch) -> None:
-    monkeypatch.setattr("dynamo.net.transport.link.FRAME_S", 1e9)  # a slow link has smaller frames
+    # Keep frames at full size, because a slow link would shrink them.
+    monkeypatch.setattr("dynamo.net.transport.link.FRAME_S", 1e9)
     caller.send(*range(1, 11), value=bytes(2 << 20))
     yield_until(lambda: len(caller.replies) == 10, "all replies")
     assert [len(frame) for frame in server.frames] == [3, 3, 3, 1]
 
 
-def test_a_request_is_not_sent_again_while_its_answer_may_come(
-    server: Server, caller: Caller
-) -> None:
+def test_pending_request_is_not_sent_twice(server: Server, caller: Caller) -> None:
     server.may_answer.clear()
     caller.send(1)
     yield_until(lambda: server.frames, "the first exchange")
@@ -144,7 +143,9 @@ def test_a_request_is_not_sent_again_while_its_answer_may_come(
     assert server.frames == [[1], [2]]
 
 
-def test_what_a_restarted_node_knows_nothing_of_is_lost(server: Server, caller: Caller) -> None:
+def test_requests_forgotten_by_a_restarted_node_are_reported_lost(
+    server: Server, caller: Caller
+) -> None:
     server.answers = answer_none
     caller.send(1, 2)
     yield_until(lambda: len(caller.lost) == 2, "the news")
@@ -153,7 +154,7 @@ def test_what_a_restarted_node_knows_nothing_of_is_lost(server: Server, caller: 
     assert caller.link.up
 
 
-def test_a_silent_node_loses_what_was_sent_and_what_waited_and_is_left_alone(
+def test_link_to_a_silent_node_fails_all_requests_until_the_node_recovers(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "SILENCE_S", 0.2)
@@ -173,7 +174,7 @@ def test_a_silent_node_loses_what_was_sent_and_what_waited_and_is_left_alone(
     assert first.incarnation == last.incarnation and first.number < last.number
 
 
-def test_a_node_whose_exchanges_take_long_is_waited_for(
+def test_link_waits_longer_for_a_node_that_is_usually_slow(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "SILENCE_S", 0.0)
@@ -187,14 +188,14 @@ def test_a_node_whose_exchanges_take_long_is_waited_for(
     assert caller.lost == []
 
 
-def test_a_node_that_answers_rubbish_is_left_alone(server: Server, caller: Caller) -> None:
+def test_malformed_reply_fails_the_request(server: Server, caller: Caller) -> None:
     server.answers = lambda envelopes: b"rubbish"
     caller.send(1)
     yield_until(lambda: caller.lost, "the news")
     assert "does not answer" in str(caller.lost[0][1])
 
 
-def test_a_full_queue_refuses_at_once(
+def test_full_link_queue_refuses_requests_immediately(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(queue, "LIMIT_BYTES", 1 << 20)
@@ -208,7 +209,7 @@ def test_a_full_queue_refuses_at_once(
     yield_until(lambda: len(caller.replies) == 2, "the others' replies")
 
 
-def test_what_was_asked_of_a_node_that_goes_is_lost_with_no_patience(
+def test_pending_requests_fail_immediately_when_the_peer_stops(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)
@@ -222,7 +223,7 @@ def test_what_was_asked_of_a_node_that_goes_is_lost_with_no_patience(
     assert not caller.link.up
 
 
-def test_where_nothing_listens_is_known_with_no_patience_and_found_again(
+def test_link_detects_a_closed_port_immediately_and_reconnects_later(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)
@@ -236,9 +237,7 @@ def test_where_nothing_listens_is_known_with_no_patience_and_found_again(
     yield_until(lambda: caller.replies == [2], "its answer")
 
 
-def test_a_node_that_has_started_again_between_two_exchanges_loses_nothing(
-    server: Server, caller: Caller
-) -> None:
+def test_node_restart_between_exchanges_loses_no_request(server: Server, caller: Caller) -> None:
     caller.send(1)
     yield_until(lambda: caller.replies == [1], "the answer")
     server.close()
@@ -252,7 +251,7 @@ def test_a_node_that_has_started_again_between_two_exchanges_loses_nothing(
     assert caller.lost == []
 
 
-def test_no_request_waits_for_a_node_that_is_silent_still(
+def test_link_stays_down_and_sends_only_empty_probes_to_a_silent_node(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "SILENCE_S", 0.1)
@@ -265,7 +264,7 @@ def test_no_request_waits_for_a_node_that_is_silent_still(
     assert type(caller.lost[0][1]) is Unreachable
 
 
-def test_a_request_is_prepared_when_its_turn_comes_and_not_sent_if_nobody_waits_any_more(
+def test_request_is_prepared_at_send_time_and_skipped_if_abandoned(
     server: Server,
 ) -> None:
     prepared: list[int] = []
@@ -295,7 +294,7 @@ def test_a_request_is_prepared_when_its_turn_comes_and_not_sent_if_nobody_waits_
 
 @pytest.mark.long
 @pytest.mark.alone
-def test_tries_to_reach_a_dead_node_leave_nothing(
+def test_reconnect_attempts_leak_no_greenlets_or_file_descriptors(
     server: Server, caller: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(link, "RETRY_S", (0.001, 0.001))
@@ -313,7 +312,7 @@ def test_tries_to_reach_a_dead_node_leave_nothing(
 
 
 @pytest.mark.parametrize("free", [0, 1, 2], ids=lambda free: f"room for {free} of 3")
-def test_a_process_that_can_have_no_further_socket_goes_on_when_it_can(
+def test_link_recovers_after_running_out_of_sockets(
     server: Server, caller: Caller, free: int
 ) -> None:
     caller._context.max_sockets = 3

@@ -1,4 +1,4 @@
-"""How long a link waits for a node that says nothing."""
+"""Tests for how long a link waits for an unresponsive node."""
 
 import pytest
 
@@ -14,13 +14,13 @@ def after(*took_s: float) -> Patience:
     return patience
 
 
-def test_it_comes_to_what_exchanges_take() -> None:
+def test_link_timeout_adapts_to_observed_latency() -> None:
     assert after(*[0.01] * 50).expected_s < 0.02
     assert after(*[0.5, 1.5] * 50).expected_s > 1.5
     assert after(*[1.0] * 50, *[0.01] * 50).expected_s < 0.1
 
 
-def test_from_one_that_was_given_up_to_the_next_it_grows_and_ends_somewhere() -> None:
+def test_link_timeout_grows_after_each_timeout_up_to_a_maximum() -> None:
     patience = after(*[0.01] * 50)
     for _ in range(4):
         patience.took(max(1.0, patience.expected_s))
@@ -30,8 +30,8 @@ def test_from_one_that_was_given_up_to_the_next_it_grows_and_ends_somewhere() ->
     assert patience.expected_s == MAX_TIMEOUT_S
 
 
-class LeftAlone:
-    """A link to a node that did not answer."""
+class DownLink:
+    """A fake link that is down until its node is heard from."""
 
     up = False
 
@@ -39,10 +39,10 @@ class LeftAlone:
         self.up = True
 
 
-def test_a_member_that_calls_is_up_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_incoming_call_marks_a_member_as_up_immediately(monkeypatch: pytest.MonkeyPatch) -> None:
     told: list[Envelope] = []
     links = Links("n1", dict, told.extend, lambda requests, error: None, shared())
-    monkeypatch.setitem(links._links, "n2", LeftAlone())
+    monkeypatch.setitem(links._links, "n2", DownLink())
     links.heard("n2")
     links.heard("n2")
     links.heard("n3")

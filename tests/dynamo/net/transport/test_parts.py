@@ -1,4 +1,4 @@
-"""Large calls and answers travel in parts: a slow link is no silence, and a dead one is."""
+"""Tests for sending large RPC messages in parts, which tells a slow link from a dead link."""
 
 import os
 from contextlib import closing
@@ -36,7 +36,7 @@ def connect(address, on_progress=None):
 
 
 @given(st.integers(1, 10 << 20), st.integers(-1, 1 << 20))
-def test_the_parts_of_a_message_are_few_and_make_it_whole(size_bytes, part_bytes):
+def test_message_is_split_into_a_bounded_number_of_parts_and_reassembled(size_bytes, part_bytes):
     message, assembly = (LARGE * 10)[:size_bytes], parts.Assembly()
     *unfinished, whole = (assembly.add(*part) for part in parts.cut(message, part_bytes))
     assert whole == message
@@ -44,13 +44,13 @@ def test_the_parts_of_a_message_are_few_and_make_it_whole(size_bytes, part_bytes
 
 
 @pytest.mark.slow
-def test_a_call_outlasts_its_timeout_in_both_directions(server):
+def test_slow_call_does_not_time_out_while_parts_keep_arriving(server):
     with Tunnel(server.address, len(LARGE) / 1.5) as tunnel, connect(tunnel.address) as call:
         assert call("echo", LARGE, timeout_s=1.0) == LARGE
         assert call.pace.bytes_in(1.0) < len(LARGE)
 
 
-def test_a_link_that_dies_in_the_middle_is_silent(server):
+def test_call_times_out_if_the_link_dies_mid_transfer(server):
     with (
         Tunnel(server.address, 1e6) as tunnel,
         connect(tunnel.address, on_progress=tunnel.is_open.clear) as call,
@@ -59,7 +59,7 @@ def test_a_link_that_dies_in_the_middle_is_silent(server):
         call("echo", LARGE, timeout_s=0.5)
 
 
-def test_a_link_that_is_known_to_be_fast_has_no_parts(server):
+def test_messages_are_not_split_on_a_fast_link(server):
     seen = []
     with connect(server.address, lambda: seen.append("part")) as call:
         call.pace.took(0.01, size_bytes=8 << 20)
@@ -67,14 +67,14 @@ def test_a_link_that_is_known_to_be_fast_has_no_parts(server):
     assert not seen
 
 
-def test_large_calls_at_the_same_time_do_not_mix(server):
+def test_concurrent_large_calls_do_not_mix_their_parts(server):
     values = [bytes([number]) + LARGE for number in range(4)]
     with connect(server.address) as call:
         calls = [gevent.spawn(call, "echo", value) for value in values]
         assert [one.get() for one in calls] == values
 
 
-def test_a_call_in_parts_has_the_same_limit(server):
+def test_size_limit_applies_to_a_call_sent_in_parts(server):
     with connect(server.address) as call, pytest.raises(zerorpc.RemoteError, match="TooLarge"):
         call("echo", LARGE * 3)
 
@@ -88,14 +88,14 @@ def send_part(call, *args):
     "args",
     [(), (0, 2, "text"), (1, 9, b"a"), (0, 1, b"ab"), (0, 5 << 20, b"a"), (0, 2, b"\xc1\xc1")],
 )
-def test_an_invalid_part_is_dropped(server, args):
+def test_invalid_message_part_is_dropped(server, args):
     with connect(server.address) as call:
         send_part(call, *args)
         assert call("echo", 1) == 1
         assert not server._assemblies
 
 
-def test_the_parts_of_a_caller_that_is_gone_are_dropped(server, monkeypatch):
+def test_partial_message_of_a_silent_caller_is_dropped(server, monkeypatch):
     with connect(server.address) as gone, connect(server.address) as call:
         send_part(gone, 0, 9, b"a")
         yield_until(lambda: server._assemblies, "the part")

@@ -1,4 +1,4 @@
-"""Bounded queues and sessions: nothing grows without end, and every refusal is told."""
+"""Tests that queues and sessions are bounded and report every refusal."""
 
 from types import SimpleNamespace
 
@@ -29,7 +29,7 @@ def put(id: int, size_bytes: int = 0) -> Envelope:
     return Envelope("client", "n1", Put(id, (Item("key", bytes(size_bytes)),), 0.0))
 
 
-def test_a_queue_gives_in_order_and_up_to_the_limit_but_at_least_one() -> None:
+def test_queue_returns_messages_in_order_up_to_the_limit_but_at_least_one() -> None:
     filled = EnvelopeQueue()
     assert filled.put([put(1, 5000), put(2, 5000), put(3, 5000)])
     assert [e.message.id for e in filled.take(2 * (5000 + wire.ENVELOPE_BYTES))] == [1, 2]
@@ -38,7 +38,7 @@ def test_a_queue_gives_in_order_and_up_to_the_limit_but_at_least_one() -> None:
     assert filled.bytes == 0
 
 
-def test_a_full_queue_refuses_a_batch_whole(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_queue_refuses_the_entire_batch_if_it_does_not_fit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queue, "LIMIT_BYTES", 10 * wire.ENVELOPE_BYTES)
     filled = EnvelopeQueue()
     assert filled.put([put(id) for id in range(8)])
@@ -47,14 +47,14 @@ def test_a_full_queue_refuses_a_batch_whole(monkeypatch: pytest.MonkeyPatch) -> 
     assert filled.put([put(8), put(9)])
 
 
-def test_a_batch_larger_than_the_limit_is_taken_by_an_empty_queue(
+def test_empty_queue_accepts_a_batch_over_the_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(queue, "LIMIT_BYTES", wire.ENVELOPE_BYTES)
     assert EnvelopeQueue().put([put(1), put(2)])
 
 
-def test_a_session_is_settled_when_all_is_answered() -> None:
+def test_session_is_idle_once_all_replies_are_collected() -> None:
     session = Session(Metrics(0.0), of_client=True)
     session.expect([put(1), put(2)])
     session.answer(put(1).reply(StoreCopiesReply(1)))
@@ -64,7 +64,7 @@ def test_a_session_is_settled_when_all_is_answered() -> None:
     assert session.idle
 
 
-def test_waiting_bulk_work_holds_no_exchange_that_others_need(monkeypatch) -> None:
+def test_waiting_bulk_request_does_not_delay_other_replies(monkeypatch) -> None:
     monkeypatch.setattr("dynamo.net.server.session.APPLICATION_S", FOREVER_S)
     session = Session(Metrics(0.0), of_client=True)
 
@@ -83,7 +83,7 @@ def test_waiting_bulk_work_holds_no_exchange_that_others_need(monkeypatch) -> No
     assert session.in_progress == 2
 
 
-def test_an_exchange_that_was_given_up_takes_no_answers_from_the_one_after_it() -> None:
+def test_abandoned_exchange_takes_no_replies_from_its_successor() -> None:
     session = Session(Metrics(0.0), of_client=True)
     old, new, restarted = ConnectionId(7, 1), ConnectionId(7, 2), ConnectionId(3, 1)
     session.expect([put(1)])
@@ -98,11 +98,14 @@ def test_an_exchange_that_was_given_up_takes_no_answers_from_the_one_after_it() 
     assert [e.message.id for e in current.get(timeout=DEADLINE_S)] == [1, 2]
     session.expect([put(3)])
     session.answer(put(3).reply(StoreCopiesReply(3)))
-    assert session.collect(0.0, old) == []  # it can come to be read after the new one, too
+    # The old connection's exchange may also arrive after the new connection's.
+    assert session.collect(0.0, old) == []
     assert [e.message.id for e in session.collect(0.0, restarted)] == [3]
 
 
-def test_a_session_without_room_answers_overloaded_instead(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_full_session_replaces_a_reply_with_an_overloaded_error(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(queue, "LIMIT_BYTES", 1 << 20)
     session = Session(Metrics(0.0), of_client=True)
     session.expect([put(1), put(2)])
@@ -115,7 +118,7 @@ def test_a_session_without_room_answers_overloaded_instead(monkeypatch: pytest.M
     assert refused.reason is ErrorReason.OVERLOADED
 
 
-def test_what_is_forced_in_comes_first_in_its_order_and_the_wait_is_that_of_the_first(
+def test_forced_messages_go_to_the_queue_front_and_reset_the_wait_time(
     monkeypatch,
 ) -> None:
     now = 10.0

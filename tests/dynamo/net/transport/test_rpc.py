@@ -1,4 +1,4 @@
-"""Calls between our servers and clients, and plain zerorpc clients; what else may reach a port."""
+"""Tests of the RPC server with our client, plain zerorpc clients and malformed input."""
 
 import gc
 import os
@@ -24,7 +24,7 @@ LIMIT_BYTES = 100_000
 
 
 class Service:
-    """Answers at once, when the test allows it, or at length."""
+    """An RPC service with immediate, blocking, failing and large replies."""
 
     def __init__(self) -> None:
         self._held = 0
@@ -83,15 +83,19 @@ def client(address: str) -> Iterator[Client]:
 
 
 def greenlets() -> int:
-    """How many of this thread have not ended. Clients of other tests may have threads of their own,
-    in which greenlets come and go."""
+    """Count the live greenlets of the current thread.
+
+    Other threads are ignored, because clients of other tests may be running greenlets in them.
+    """
     gc.collect()
     found = [each for each in gc.get_objects() if isinstance(each, gevent.Greenlet)]
     return sum(each.parent is gevent.get_hub() and not each.dead for each in found)
 
 
 @pytest.mark.long
-def test_a_call_leaves_no_greenlet_however_it_ends(client: Client, service: Service) -> None:
+def test_killed_timed_out_and_failed_calls_leak_no_greenlets(
+    client: Client, service: Service
+) -> None:
     client("echo", 1)
     before = greenlets()
     for _ in range(2 * rpc.SPARE):
@@ -108,17 +112,15 @@ def test_a_call_leaves_no_greenlet_however_it_ends(client: Client, service: Serv
     yield_until(lambda: greenlets() <= before + rpc.SPARE, "the end of the greenlets")
 
 
-def test_an_error_with_any_text_reaches_the_caller(client: Client) -> None:
+def test_error_message_with_a_surrogate_reaches_the_caller(client: Client) -> None:
     with pytest.raises(zerorpc.RemoteError, match=r"no file \\udcff"):
         client("fail")
 
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_a_closed_client_leaves_nothing_to_the_garbage_collector(
-    address: str, service: Service
-) -> None:
-    """A node tries each second to reach a member that is down, and its collector runs seldom."""
+def test_closed_rpc_client_leaves_no_reference_cycles(address: str, service: Service) -> None:
+    """Cycles would pile up: a node retries a dead peer every second but rarely runs the GC."""
 
     def use_and_close() -> None:
         client = connect(address)
@@ -140,7 +142,7 @@ def test_a_closed_client_leaves_nothing_to_the_garbage_collector(
 
 
 @pytest.mark.long
-def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets(service: Service) -> None:
+def test_stopping_server_finishes_its_calls_and_leaks_no_greenlets(service: Service) -> None:
     before = greenlets()
     address = f"127.0.0.1:{free_ports(1)[0]}"
     server = Server(service, LIMIT_BYTES)
@@ -159,7 +161,7 @@ def test_a_server_that_is_stopped_ends_its_calls_and_all_its_greenlets(service: 
     yield_until(lambda: greenlets() <= before, "the end of the greenlets")
 
 
-def test_calls_above_the_limit_wait_for_the_others() -> None:
+def test_calls_over_the_concurrency_limit_are_queued() -> None:
     address = f"127.0.0.1:{free_ports(1)[0]}"
     at_once: list[int] = []
 
@@ -170,7 +172,7 @@ def test_calls_above_the_limit_wait_for_the_others() -> None:
             self.running += 1
             at_once.append(self.running)
             yield_until(lambda: len(at_once) >= 3, "as many calls as are allowed")
-            gevent.idle()  # further calls would begin now
+            gevent.idle()  # Give calls over the limit a chance to start.
             self.running -= 1
 
     server = Server(Counting(), LIMIT_BYTES, calls_at_once=3)
@@ -184,10 +186,8 @@ def test_calls_above_the_limit_wait_for_the_others() -> None:
     server.close()
 
 
-def test_the_heartbeats_of_a_plain_client_are_answered_during_its_call(
-    address: str, service: Service
-) -> None:
-    """It would give up the call otherwise."""
+def test_zerorpc_heartbeats_are_answered_during_a_call(address: str, service: Service) -> None:
+    """A plain zerorpc client abandons a call if its heartbeats are not answered."""
     plain = zerorpc.Client(f"tcp://{address}", timeout=DEADLINE_S, heartbeat=None)
     try:
         call = plain._multiplexer.channel()
@@ -203,13 +203,13 @@ def test_the_heartbeats_of_a_plain_client_are_answered_during_its_call(
         plain.close()
 
 
-def test_a_call_over_the_limit_is_refused_with_the_reason(client: Client) -> None:
+def test_oversized_call_is_refused_with_the_reason(client: Client) -> None:
     with pytest.raises(zerorpc.RemoteError, match="over the limit of 100,000") as refused:
         client("echo", bytes(LIMIT_BYTES + 1))
     assert refused.value.name == "TooLarge"
 
 
-def test_what_is_no_call_is_ignored_and_makes_no_server_deaf(
+def test_server_ignores_malformed_messages_and_keeps_serving(
     client: Client, service: Service, capfd: pytest.CaptureFixture[str]
 ) -> None:
     header = {"message_id": b"1", "v": 3}
@@ -227,7 +227,8 @@ def test_what_is_no_call_is_ignored_and_makes_no_server_deaf(
     for event in events:
         client.socket.send_multipart([b"", msgpack.packb(event)])
     for data in b"\xc1 is no msgpack", b"\x93\x80\xa1\x80\x90", b"\x93\x80\xa1e" + b"\x91" * 50_000:
-        client.socket.send_multipart([b"", data])  # the second has a name that is not UTF-8
+        # The second message has a method name that is not valid UTF-8.
+        client.socket.send_multipart([b"", data])
     assert client("echo", b"heard") == b"heard"
     service._release(1)
     assert slow.get() == "done"
@@ -236,7 +237,7 @@ def test_what_is_no_call_is_ignored_and_makes_no_server_deaf(
 
 @pytest.fixture
 def raw(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[socket]:
-    """A connection to a server of little patience, after ZeroMQ's handshake."""
+    """Yield a TCP socket that has completed ZeroMQ's handshake with a short-timeout server."""
     monkeypatch.setattr(rpc, "PING_S", request.param)
     monkeypatch.setattr(rpc, "SILENCE_S", 0.1)
     host, _, port = request.getfixturevalue("address").partition(":")
@@ -251,7 +252,7 @@ def raw(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iter
 
 
 @pytest.mark.parametrize("raw", [0.05], indirect=True, ids=["pinged"])
-def test_half_a_message_is_not_kept_for_ever(raw: socket) -> None:
+def test_server_closes_a_connection_that_stalls_mid_message(raw: socket) -> None:
     raw.sendall(b"\x02" + struct.pack(">Q", LIMIT_BYTES) + bytes(LIMIT_BYTES // 2))
     assert raw.recv(1000), "a ping comes first"
     while raw.recv(1000):
@@ -260,7 +261,7 @@ def test_half_a_message_is_not_kept_for_ever(raw: socket) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("raw", [60.0], indirect=True, ids=["not pinged"])
-def test_an_answer_that_nobody_reads_is_not_kept_for_ever(raw: socket) -> None:
+def test_server_closes_a_connection_whose_reply_is_never_read(raw: socket) -> None:
     call = msgpack.packb([{"message_id": b"1", "v": 3}, "large", []])
     raw.sendall(b"\x01\x00\x00" + bytes([len(call)]) + call)
     port = raw.getpeername()[1]
@@ -268,18 +269,18 @@ def test_an_answer_that_nobody_reads_is_not_kept_for_ever(raw: socket) -> None:
 
 
 def connections(port: int) -> int:
-    """How many the server at `port` has."""
+    """Count the established connections of the server at `port`."""
     lines = Path("/proc/net/tcp").read_text().splitlines()[1:]
     ends = [line.split()[1:4] for line in lines]
     return sum([ours.endswith(f":{port:04X}") and state == "01" for ours, _, state in ends])
 
 
 @pytest.mark.long
-def test_no_message_is_kept_until_the_next_one_comes(client: Client) -> None:
+def test_last_message_is_freed_without_waiting_for_another(client: Client) -> None:
     def messages() -> int:
         gc.collect()
         return sum([isinstance(each, Frame) for each in gc.get_objects()])
 
-    before = messages()  # of other tests
+    before = messages()  # Other tests may have left messages in memory.
     assert client("echo", b"x" * 50_000)
     yield_until(lambda: messages() <= before, "the message to be freed")
