@@ -1,4 +1,4 @@
-"""The commands as a user calls them, on a store in memory where no cluster is needed."""
+"""Fixtures that invoke the commands, on an in-memory store or on a real cluster."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -29,7 +29,7 @@ def store() -> MemoryStore:
 def dynamo(
     tmp_path: Path, store: MemoryStore, monkeypatch: pytest.MonkeyPatch
 ) -> Callable[..., Result]:
-    """Calls the command `dynamo` in a folder that holds a cluster.ini."""
+    """Return a function that runs `dynamo` on the in-memory store, beside a cluster.ini."""
     (tmp_path / "cluster.ini").write_text(ONE_NODE)
     monkeypatch.chdir(tmp_path)
 
@@ -45,7 +45,7 @@ def dynamo(
 def config(
     common_cluster: ClusterConfig, tmp_path_factory: pytest.TempPathFactory
 ) -> ClusterConfig:
-    """A cluster that runs, with a file at /texts/hamlet."""
+    """Return the configuration of a running cluster that stores the file /texts/hamlet."""
     put_hamlet(common_cluster, tmp_path_factory.mktemp("texts"))
     return common_cluster
 

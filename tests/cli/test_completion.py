@@ -15,7 +15,7 @@ from dynamo.cli import dynamo, mapreduce
         (dynamo.main, "dynamo ls --config clus", "file,clus\n"),
     ],
 )
-def test_a_tab_completes(main, words, found):
+def test_bash_completes_commands_options_and_file_names(main, words, found):
     name, *given = words.split()
     variables = {
         f"_{name.upper()}_COMPLETE": "bash_complete",

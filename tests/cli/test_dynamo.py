@@ -1,4 +1,4 @@
-"""The command `dynamo`: what each call stores, prints and answers to mistakes."""
+"""The `dynamo` command: what it stores, what it prints, and its error messages."""
 
 import json
 import re
@@ -25,8 +25,8 @@ def done(result: Result) -> Result:
     return result
 
 
-def mistake(result: Result, text: str) -> None:
-    """The caller's mistake: exit code 2, a reason on stderr, no traceback, nothing on stdout."""
+def assert_usage_error(result: Result, text: str) -> None:
+    """Assert exit code 2, `text` on stderr, no traceback, and an empty stdout."""
     assert result.exit_code == 2, result.output
     assert text in result.stderr
     assert "Traceback" not in result.output
@@ -37,7 +37,7 @@ def contents(store: MemoryStore, path: str) -> bytes:
     return b"".join(files.read(store, path))
 
 
-# Values ------------------------------------------------------------------------------------------
+# Storing and reading plain values ----------------------------------------------------------------
 
 
 def test_a_value_comes_back_as_it_was_put(dynamo: Dynamo) -> None:
@@ -59,8 +59,8 @@ def test_a_value_can_come_from_a_file(dynamo: Dynamo, store: MemoryStore, tmp_pa
     assert (tmp_path / "copy").read_bytes() == b"\x89PNG"
 
 
-def test_a_value_that_is_not_there(dynamo: Dynamo) -> None:
-    mistake(dynamo("get", "colour"), "nothing is stored under 'colour'")
+def test_get_of_a_missing_key_is_an_error(dynamo: Dynamo) -> None:
+    assert_usage_error(dynamo("get", "colour"), "nothing is stored under 'colour'")
 
 
 def test_a_deleted_value_is_gone(dynamo: Dynamo) -> None:
@@ -72,7 +72,7 @@ def test_a_deleted_value_is_gone(dynamo: Dynamo) -> None:
 
 @pytest.fixture
 def cart(store: MemoryStore) -> MemoryStore:
-    """A store in which the key cart has two siblings, eggs being the newer."""
+    """Return a store in which the key "cart" has two siblings, of which "eggs" is newer."""
     store.put("cart", b"milk", context={})
     store.put("cart", b"eggs", context={})
     return store
@@ -106,22 +106,30 @@ def test_siblings_are_resolved_by_a_function_of_the_user(
         ("carts.py:counts", "carts.py:counts returned int; a value is bytes"),
     ],
 )
-def test_a_resolver_that_can_t_work(
+def test_invalid_or_failing_resolver_is_reported(
     resolver: str, text: str, dynamo: Dynamo, cart: MemoryStore, tmp_path: Path
 ) -> None:
     (tmp_path / "broken.py").write_text("def union(")
     (tmp_path / "carts.py").write_text(
         "counts = len\ndef fails(values): raise ValueError('no carts today')"
     )
-    mistake(dynamo("get", "cart", "--resolve", resolver), text)
+    assert_usage_error(dynamo("get", "cart", "--resolve", resolver), text)
 
 
-def test_a_resolver_is_for_one_value_of_a_plain_key(dynamo: Dynamo, cart: MemoryStore) -> None:
-    mistake(dynamo("get", "cart", "--all", "--resolve", "last-write"), "--all or --resolve")
-    mistake(dynamo("get", "/cart", "--resolve", "last-write"), "--resolve: for plain keys only")
+def test_resolve_option_is_refused_for_files_and_with_the_all_option(
+    dynamo: Dynamo, cart: MemoryStore
+) -> None:
+    assert_usage_error(
+        dynamo("get", "cart", "--all", "--resolve", "last-write"), "--all or --resolve"
+    )
+    assert_usage_error(
+        dynamo("get", "/cart", "--resolve", "last-write"), "--resolve: for plain keys only"
+    )
 
 
-def test_siblings_are_told_of(dynamo: Dynamo, store: MemoryStore) -> None:
+def test_get_prints_the_newest_sibling_and_warns_of_the_others(
+    dynamo: Dynamo, store: MemoryStore
+) -> None:
     store.put("cart", b"milk", context={})
     store.put("cart", b"eggs", context={})
     result = done(dynamo("get", "cart"))
@@ -132,25 +140,25 @@ def test_siblings_are_told_of(dynamo: Dynamo, store: MemoryStore) -> None:
 
 def test_a_value_over_the_limit_is_refused(dynamo: Dynamo, tmp_path: Path) -> None:
     (tmp_path / "big").write_bytes(bytes(9 << 20))
-    mistake(dynamo("put", "big", "@big"), "over the limit")
+    assert_usage_error(dynamo("put", "big", "@big"), "over the limit")
 
 
-# The options of one request ----------------------------------------------------------------------
+# Per-request options -----------------------------------------------------------------------------
 
 
-def test_a_value_with_a_time_to_live_goes(dynamo: Dynamo, store: MemoryStore) -> None:
+def test_value_expires_after_its_time_to_live(dynamo: Dynamo, store: MemoryStore) -> None:
     done(dynamo("put", "session", "ann", "--ttl", "100ms", "--ephemeral"))
     done(dynamo("put", "stays", "bob", "--ttl", "1h"))
     wait_until(lambda: list(store.list("")) == ["stays"], "the end of the session")
 
 
-def test_if_absent_puts_once(dynamo: Dynamo) -> None:
+def test_put_if_absent_does_not_overwrite_a_value(dynamo: Dynamo) -> None:
     done(dynamo("put", "leader", "n1", "--if-absent"))
-    mistake(dynamo("put", "leader", "n2", "--if-absent"), "'leader' was not put")
+    assert_usage_error(dynamo("put", "leader", "n2", "--if-absent"), "'leader' was not put")
     assert done(dynamo("get", "leader")).stdout == "n1"
 
 
-def test_numbers_of_replicas_and_a_timeout_can_be_asked_for(
+def test_quorum_and_timeout_options_are_passed_to_the_store(
     dynamo: Dynamo, store: MemoryStore, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[dict[str, object]] = []
@@ -177,7 +185,7 @@ def test_numbers_of_replicas_and_a_timeout_can_be_asked_for(
     ]
 
 
-def test_a_list_can_be_taken_page_by_page(dynamo: Dynamo, store: MemoryStore) -> None:
+def test_ls_paginates_with_limit_and_after(dynamo: Dynamo, store: MemoryStore) -> None:
     store.multi_put({f"user:{name}": b"" for name in "abcde"})
     page = done(dynamo("ls", "user:", "--limit", "2"))
     assert page.stdout == "user:a\nuser:b\n"
@@ -190,10 +198,10 @@ def test_a_list_can_be_taken_page_by_page(dynamo: Dynamo, store: MemoryStore) ->
     assert (len(end["entries"]), end["after"]) == (5, None)
 
 
-# Files -------------------------------------------------------------------------------------------
+# Uploading and downloading files -----------------------------------------------------------------
 
 
-def test_a_file_goes_there_and_back(dynamo: Dynamo, tmp_path: Path) -> None:
+def test_file_round_trips_through_put_and_get(dynamo: Dynamo, tmp_path: Path) -> None:
     data = b"line\n" * 500_000
     (tmp_path / "a.txt").write_bytes(data)
     assert "stored 1 file, 2.4 MiB" in done(dynamo("put", "a.txt", "/texts/a.txt")).stderr
@@ -210,7 +218,9 @@ def test_a_target_that_ends_with_a_slash_is_a_folder(
     assert contents(store, "/texts/a.txt") == b"a"
 
 
-def test_several_files_keep_their_names(dynamo: Dynamo, store: MemoryStore, tmp_path: Path) -> None:
+def test_put_of_several_files_keeps_their_names(
+    dynamo: Dynamo, store: MemoryStore, tmp_path: Path
+) -> None:
     for name in ("a", "b"):
         (tmp_path / name).write_text(name)
     done(dynamo("put", "a", "b", "/texts"))
@@ -229,7 +239,9 @@ def test_files_that_can_not_be_stored_are_named(
     assert contents(store, "/texts/c") == b"c"
 
 
-def test_a_folder_goes_there_and_back(dynamo: Dynamo, store: MemoryStore, tmp_path: Path) -> None:
+def test_folder_round_trips_through_recursive_put_and_get(
+    dynamo: Dynamo, store: MemoryStore, tmp_path: Path
+) -> None:
     for number in range(30):
         path = tmp_path / "books" / f"part{number % 3}" / f"{number}.txt"
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -244,7 +256,7 @@ def test_a_folder_goes_there_and_back(dynamo: Dynamo, store: MemoryStore, tmp_pa
     assert list(store.list("")) == []
 
 
-def test_a_file_from_standard_input(dynamo: Dynamo, store: MemoryStore) -> None:
+def test_put_stores_a_file_from_standard_input(dynamo: Dynamo, store: MemoryStore) -> None:
     done(dynamo("put", "-", "/log", stdin=b"one\ntwo\n"))
     assert contents(store, "/log") == b"one\ntwo\n"
 
@@ -253,21 +265,21 @@ def test_nothing_is_stored_if_one_path_is_wrong(
     dynamo: Dynamo, store: MemoryStore, tmp_path: Path
 ) -> None:
     (tmp_path / "a").write_text("a")
-    mistake(dynamo("put", "a", "nowhere", "/texts"), "no such file or folder: nowhere")
+    assert_usage_error(dynamo("put", "a", "nowhere", "/texts"), "no such file or folder: nowhere")
     assert list(store.list("")) == []
 
 
-def test_two_files_of_one_name_are_refused(
+def test_put_refuses_two_files_with_the_same_target_path(
     dynamo: Dynamo, store: MemoryStore, tmp_path: Path
 ) -> None:
     for folder in ("x", "y"):
         (tmp_path / folder).mkdir()
         (tmp_path / folder / "a").write_text(folder)
-    mistake(dynamo("put", "x/a", "y/a", "/texts"), "would both become /texts/a")
+    assert_usage_error(dynamo("put", "x/a", "y/a", "/texts"), "would both become /texts/a")
     assert list(store.list("")) == []
 
 
-def test_a_fetch_that_fails_leaves_no_half_file(
+def test_failed_download_leaves_no_partial_file(
     dynamo: Dynamo, store: MemoryStore, tmp_path: Path
 ) -> None:
     (tmp_path / "a").write_bytes(bytes(3 << 20))
@@ -313,8 +325,10 @@ def test_a_plain_value_under_a_path_is_read_with_raw(dynamo: Dynamo, store: Memo
         (("serve", "n7"), "no [node n7] in the file; it has n1"),
     ],
 )
-def test_a_mistake_is_one_clear_line(dynamo: Dynamo, arguments: list[str], text: str) -> None:
-    mistake(dynamo(*arguments), text)
+def test_invalid_command_prints_its_reason_without_a_traceback(
+    dynamo: Dynamo, arguments: list[str], text: str
+) -> None:
+    assert_usage_error(dynamo(*arguments), text)
 
 
 # ls, locate, config ------------------------------------------------------------------------------
@@ -333,7 +347,7 @@ def test_ls_lists_by_prefix(dynamo: Dynamo, store: MemoryStore, tmp_path: Path) 
     assert "/a/config" in done(dynamo("ls", "-l", "/a")).stdout
 
 
-def test_locate_names_nodes(dynamo: Dynamo) -> None:
+def test_locate_prints_the_nodes_that_store_a_key_or_file(dynamo: Dynamo) -> None:
     assert done(dynamo("locate", "any")).stdout == "memory\n"
     done(dynamo("put", "cluster.ini", "/c"))
     places = json.loads(done(dynamo("locate", "/c", "--json")).stdout)
@@ -345,7 +359,7 @@ def test_the_config_can_come_from_the_environment(
     dynamo: Dynamo, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "cluster.ini").rename(tmp_path / "other.ini")
-    mistake(dynamo("ls"), "cluster.ini: no such file")
+    assert_usage_error(dynamo("ls"), "cluster.ini: no such file")
     monkeypatch.setenv("DYNAMO_CONFIG", str(tmp_path / "other.ini"))
     done(dynamo("ls"))
 
@@ -382,14 +396,14 @@ COMMANDS = [
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_every_command_teaches_by_example(dynamo: Dynamo, command: str) -> None:
+def test_help_of_every_dynamo_command_has_an_example(dynamo: Dynamo, command: str) -> None:
     text = done(dynamo(command, "--help")).stdout
     assert f"dynamo {command}" in text.split("Example")[1]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", ["dynamo", "mapreduce"])
-def test_help_does_not_load_what_it_does_not_need(command: str) -> None:
+def test_help_imports_no_heavy_library(command: str) -> None:
     code = (
         f"import sys, dynamo.cli.{command} as c\n"
         "try: c.main(['--help'])\nexcept SystemExit: pass\n"
@@ -420,7 +434,7 @@ def test_ls_without_files_says_how_to_list_keys(dynamo: Dynamo) -> None:
     assert done(dynamo("ls")).output == "/a\n"
 
 
-# Advice ------------------------------------------------------------------------------------------
+# Commands that error messages suggest ------------------------------------------------------------
 
 
 def follow_advice(dynamo, result):
@@ -455,6 +469,6 @@ def test_a_get_of_a_folder_says_how_to_download(dynamo, tmp_path, monkeypatch, f
     monkeypatch.chdir(tmp_path)
     done(dynamo("put", "-", "/out/count/part", stdin=b"be"))
     result = dynamo("get", folder)
-    mistake(result, "is a folder")
+    assert_usage_error(result, "is a folder")
     follow_advice(dynamo, result)
     assert Path("count/part").read_text() == "be"

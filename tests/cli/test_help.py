@@ -1,4 +1,4 @@
-"""The first help that a newcomer reads."""
+"""The top-level --help output of both commands."""
 
 import re
 
@@ -16,7 +16,7 @@ from dynamo.cli import dynamo, mapreduce
         (mapreduce.main, {"run", "submit", "new_job", "run_job", "status", "kill_job"}),
     ],
 )
-def test_each_command_is_in_one_short_section_and_everyday_ones_come_first(
+def test_help_groups_commands_in_short_sections_with_common_commands_first(
     program: click.Group, everyday: set[str]
 ) -> None:
     text = CliRunner().invoke(program, ["--help"]).stdout

@@ -7,7 +7,7 @@ import pytest
 from tests.support.paths import ROOT
 
 
-def test_the_commands_do_not_load_under_the_name_of_their_folder(monkeypatch):
+def test_commands_cannot_be_imported_as_a_top_level_cli_package(monkeypatch):
     monkeypatch.syspath_prepend(ROOT)
     with pytest.raises(ImportError, match=r"import the commands as dynamo\.cli"):
         importlib.import_module("cli.options")

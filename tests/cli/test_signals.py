@@ -1,4 +1,4 @@
-"""Commands that a signal ends leave nothing half done, and die of it, as shells expect."""
+"""On a signal, a command cleans up and then exits with that signal, as shells expect."""
 
 import os
 import pty
@@ -35,7 +35,7 @@ class MyMapper(Mapper):
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Callable[..., "subprocess.Popen[str]"]]:
-    """Starts a command in a folder with a job, and TMPDIR in a folder of its own."""
+    """Yield a function that starts a command beside a job file, with a private TMPDIR."""
     (tmp_path / "tmp").mkdir()
     (tmp_path / "job.py").write_text(JOB)
     (tmp_path / "in.txt").write_text("a\n")
@@ -68,11 +68,13 @@ def wait_for_task(folder: Path) -> None:
     "number",
     [signal.SIGINT, *(pytest.param(n, marks=pytest.mark.slow) for n in shutdown.SIGNALS[1:])],
 )
-def test_a_job_that_is_ended_can_be_run_again(tmp_path: Path, start, number: int) -> None:
+def test_job_stopped_by_a_signal_cleans_up_and_can_run_again(
+    tmp_path: Path, start, number: int
+) -> None:
     running = start(*job(seconds=60))
     wait_for_task(tmp_path)
     running.send_signal(number)
-    running.send_signal(number)  # as `timeout` does
+    running.send_signal(number)  # the `timeout` command also sends its signal twice
     _, errors = running.communicate(timeout=DEADLINE_S)
     assert running.returncode == (1 if number == signal.SIGINT else -number)
     assert errors.strip() == "Aborted!"
@@ -84,7 +86,7 @@ def test_a_job_that_is_ended_can_be_run_again(tmp_path: Path, start, number: int
 
 
 @pytest.mark.long
-def test_a_terminal_that_closes_ends_a_job_which_leaves_nothing(tmp_path: Path, start) -> None:
+def test_closing_the_terminal_stops_a_job_and_removes_its_files(tmp_path: Path, start) -> None:
     terminal, its_end = pty.openpty()
     script = "import os, sys, fcntl, termios; fcntl.ioctl(0, termios.TIOCSCTTY, 0); "
     script += "os.execv(sys.executable, [sys.executable, '-P', '-m', *sys.argv[1:]])"
@@ -106,7 +108,7 @@ def test_a_terminal_that_closes_ends_a_job_which_leaves_nothing(tmp_path: Path, 
 
 
 @pytest.mark.slow
-def test_nohup_goes_on(tmp_path: Path, start) -> None:
+def test_job_under_nohup_survives_sighup(tmp_path: Path, start) -> None:
     running = start(
         *job(seconds=1), preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_IGN)
     )
@@ -116,7 +118,7 @@ def test_nohup_goes_on(tmp_path: Path, start) -> None:
     assert running.returncode == 0
 
 
-def test_servers_that_were_being_started_are_stopped(tmp_path: Path, start) -> None:
+def test_sigterm_during_up_stops_the_starting_servers(tmp_path: Path, start) -> None:
     one, other = free_ports(2)
     path = tmp_path / "cluster.ini"
     nodes = f"[node n1]\naddress = 127.0.0.2:{one}\n[node n2]\naddress = 127.0.0.3:{other}\n"
@@ -133,7 +135,7 @@ def test_servers_that_were_being_started_are_stopped(tmp_path: Path, start) -> N
 
 
 @pytest.mark.long
-def test_a_server_whose_terminal_closes_ends_as_by_sigterm(tmp_path: Path, start) -> None:
+def test_server_exits_cleanly_on_sighup(tmp_path: Path, start) -> None:
     write_config(tmp_path, nodes=1, masters=0, workers=0)
     server = start("dynamo.cli.dynamo", "serve", "n1")
     assert server.stdout is not None
@@ -163,15 +165,15 @@ def test_an_upload_that_is_interrupted_leaves_nothing(
     (tmp_path / "large").write_bytes(bytes(40 * CHUNK_BYTES))
     store = Interrupting()
     with shutdown.held_back(), pytest.raises(KeyboardInterrupt):
-        signal.signal(signal.SIGINT, once())
+        signal.signal(signal.SIGINT, interrupt_once())
         transfers.upload(
             store, file_transfer.plan_uploads([str(tmp_path / "large")], "/x", recursive=False)
         )
     assert list(store.list("")) == []
 
 
-def once() -> Callable[[int, object], None]:
-    """A handler that interrupts the first time, as that of the commands."""
+def interrupt_once() -> Callable[[int, object], None]:
+    """Return a handler that raises KeyboardInterrupt only once, like the commands' handler."""
     numbers = iter([signal.SIGINT])
 
     def interrupt(_number: int, _frame: object) -> None:
@@ -181,8 +183,8 @@ def once() -> Callable[[int, object], None]:
     return interrupt
 
 
-def test_what_must_not_be_half_done_is_not_interrupted() -> None:
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may ignore it
+def test_held_back_defers_a_signal_until_the_block_ends() -> None:
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # SIGINT may be ignored
     done = False
     with pytest.raises(KeyboardInterrupt), shutdown.held_back() as waiting:
         signal.raise_signal(signal.SIGINT)

@@ -1,4 +1,4 @@
-"""A command loads what it needs: imports are most of the time of a small job."""
+"""Commands import only the modules that they need, because imports dominate a small job's time."""
 
 import os
 import subprocess
@@ -33,7 +33,7 @@ class MyReducer(Reducer):
     def cleanup(self):
         return ((name, 1) for name in list(sys.modules))
 """
-"""Its output has the modules of its tasks' processes."""
+"""A job that outputs the names of the modules loaded in its task processes."""
 
 IN_NO_PROCESS = (
     *("asyncio", "cloudpickle", "fsspec", "gevent", "numpy", "pyarrow", "rich", "zerorpc", "zmq"),
@@ -67,7 +67,7 @@ def among(modules, packages):
     return sorted({module for module in modules if inside(module, packages)})
 
 
-def test_a_local_job_loads_no_cluster_and_no_other_format(tmp_path):
+def test_local_job_imports_no_cluster_code_and_no_unused_format(tmp_path):
     (tmp_path / "modules.py").write_text(JOB)
     (tmp_path / "book.txt").write_text("to be\n")
 
@@ -80,7 +80,7 @@ def test_a_local_job_loads_no_cluster_and_no_other_format(tmp_path):
     assert among(of_tasks, IN_NO_PROCESS + ONLY_IN_THE_COMMAND) == []
 
 
-def test_the_list_of_commands_loads_none_of_them(tmp_path):
+def test_top_level_help_imports_no_subcommand(tmp_path):
     loaded = modules_of(tmp_path, "--help")
     assert among(loaded, ["mapreduce"]) == [
         "mapreduce",
@@ -97,6 +97,6 @@ def test_command_begins_without_importing_job_specifications(command, tmp_path):
     assert among(loaded, ["mapreduce.engine.plan.specs", "http.client"]) == []
 
 
-def test_a_command_that_is_not_loaded_yet_tells_its_options():
+def test_lazily_loaded_command_exposes_its_options():
     worker = main.get_command(click.Context(main), "worker")
     assert "--join" in {flag for parameter in worker.params for flag in parameter.opts}

@@ -41,7 +41,7 @@ def test_a_write_that_a_signal_cuts_short_is_completed(statement: str) -> None:
     assert command.returncode == 0
 
 
-def test_a_file_that_takes_only_a_part_fails_the_command(tmp_path) -> None:
+def test_partial_write_to_stdout_fails_the_command(tmp_path) -> None:
     statement = "resource.setrlimit(resource.RLIMIT_FSIZE, (9, 9)); sys.stdout.write('x' * 10)"
     with (tmp_path / "out").open("wb") as file, start(statement, file) as command:
         assert command.wait(DEADLINE_S) != 0

@@ -1,4 +1,4 @@
-"""The examples in docstrings and in docs/ are true."""
+"""Run the doctests in docstrings and in docs/."""
 
 import doctest
 import importlib
@@ -23,7 +23,7 @@ DOCUMENTS = [
 
 
 @pytest.mark.parametrize("name", [name for name in MODULES if name not in API_MODULES])
-def test_examples_in_docstrings_are_true(name: str) -> None:
+def test_doctests_in_docstrings_pass(name: str) -> None:
     linecache.clearcache()  # before each docstring, doctest's debugger checks all cached files
     runner = doctest.DocTestRunner(verbose=False)
     for docstring in doctest.DocTestFinder().find(importlib.import_module(name)):
@@ -35,7 +35,7 @@ def test_examples_in_docstrings_are_true(name: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.name)
-def test_examples_in_documents_are_true(
+def test_doctests_in_the_manual_pass(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))

@@ -1,4 +1,4 @@
-"""README and the first page of the manual: what they tell a newcomer to type works as it stands."""
+"""The commands and programs in README.md and the getting-started guide work as written."""
 
 import doctest
 import re
@@ -19,15 +19,17 @@ from tests.support.checkout import copy_sources
 from tests.support.waiting import wait_until
 
 ROOT = EXAMPLES.parent
-SETS_UP = ("make ", ". .venv/", "pip install ")
-ONLY_LOOKS = ("dynamo explain ", "dynamo ls ")
-"""A reader repeats these commands until the cluster has caught up."""
+SETUP_COMMANDS = ("make ", ". .venv/", "pip install ")
+READ_ONLY_COMMANDS = ("dynamo explain ", "dynamo ls ")
+"""Read-only commands, which are repeated until the cluster shows the documented output."""
 
 
 def steps(page: str) -> Iterator[tuple[str, str]]:
-    """The page's commands and programs in their order, as lines for a shell, with the output that
-    it shows. A program that begins with the name of a file is saved there; others go on where the
-    last one ended."""
+    """Yield a page's commands and programs as shell commands, with their documented output.
+
+    A program that begins with a file name in a comment is saved to that file. Any other program
+    continues the previous program.
+    """
     session = ""
     for language, text in blocks(page):
         if language == "console":
@@ -40,7 +42,7 @@ def steps(page: str) -> Iterator[tuple[str, str]]:
 
 
 def is_as_shown(printed: str, shown: str) -> bool:
-    """Times differ from run to run, and ... stands for anything."""
+    """Return whether the output matches the page. Durations and "..." match any text."""
     expected = re.sub(r"\d+\.\d+ s\b", "...", shown.strip() or "...")
     return doctest.OutputChecker().check_output(expected, printed.strip(), doctest.ELLIPSIS)
 
@@ -54,7 +56,7 @@ def folder(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.fixture
 def checkout(folder: Path) -> Path:
-    """All files of the repository. Its cluster.ini has free ports."""
+    """Return a copy of the repository whose cluster.ini uses free ports."""
     copy_sources(folder)
     ini = folder / "cluster.ini"
     ini.write_text(re.sub(r"(?m):7\d{3}$", lambda _: f":{free_ports(1)[0]}", ini.read_text()))
@@ -62,41 +64,41 @@ def checkout(folder: Path) -> Path:
 
 
 def without_a_checkout(parent: Path) -> Shell:
-    """A new folder with a text of the reader."""
+    """Return a shell in a new folder that contains only book.txt."""
     folder = Path(tempfile.mkdtemp(dir=parent))
     (folder / "book.txt").write_text("to be or not to be\n")
     return Shell(folder)
 
 
-def type_in(page: str, checkout: Path) -> None:
+def run_page(page: str, checkout: Path) -> None:
     shell, preamble = Shell(checkout), "exec 2>&1\n"
     for command, shown in steps((ROOT / page).read_text()):
         if command.startswith(("export ", "unset ")):
             preamble += f"{command}\n"
         elif command.startswith("pip install ") and page == "README.md":
             shell = without_a_checkout(checkout / "var")
-        elif command.startswith(ONLY_LOOKS):
+        elif command.startswith(READ_ONLY_COMMANDS):
             script = f"{preamble}{command}\ntrue"  # grep may find nothing yet
             wait_until(lambda: is_as_shown(shell.run(script), shown), command)  # noqa: B023
-        elif not command.startswith(SETS_UP):
+        elif not command.startswith(SETUP_COMMANDS):
             printed = shell.run(preamble + command)
             assert is_as_shown(printed, shown), f"$ {command}\n{printed}"
     assert list(shell.folder.glob("*/part-*"))
 
 
 def test_the_readme_works_from_top_to_bottom(checkout: Path) -> None:
-    type_in("README.md", checkout)
+    run_page("README.md", checkout)
 
 
 @pytest.mark.slow
-def test_the_readme_works_from_top_to_bottom_and_once_more(checkout: Path) -> None:
-    type_in("README.md", checkout)
-    type_in("README.md", checkout)
+def test_readme_commands_work_twice_in_the_same_checkout(checkout: Path) -> None:
+    run_page("README.md", checkout)
+    run_page("README.md", checkout)
 
 
 @pytest.mark.slow
 def test_getting_started_works_from_top_to_bottom(checkout: Path) -> None:
-    type_in("docs/guides/getting-started.md", checkout)
+    run_page("docs/guides/getting-started.md", checkout)
 
 
 def test_the_readme_shows_the_classes_that_it_runs() -> None:
@@ -106,7 +108,7 @@ def test_the_readme_shows_the_classes_that_it_runs() -> None:
 
 @pytest.mark.slow
 @pytest.mark.long
-def test_the_examples_of_the_first_help_work_in_a_checkout(folder: Path) -> None:
+def test_examples_in_the_top_level_help_work_in_a_checkout(folder: Path) -> None:
     for name in ("README.md", "LICENSE", "docs"):
         (folder / name).symlink_to(ROOT / name)
     helps = f"{dynamo.main.help}\n{mapreduce.main.help}"

@@ -1,4 +1,4 @@
-"""The commands of docs/guides/hadoop.md do what it says; its Python runs with the doctests."""
+"""Run the shell commands of docs/guides/hadoop.md. The doctests cover its Python code."""
 
 from pathlib import Path
 
@@ -11,7 +11,7 @@ PAGE = (EXAMPLES.parent / "docs/guides/hadoop.md").read_text("utf-8")
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_one_program_runs_in_three_ways_with_one_output(tmp_path: Path) -> None:
+def test_three_ways_to_run_the_hadoop_example_give_the_same_output(tmp_path: Path) -> None:
     on_a_cluster(commands_of(PAGE), tmp_path)
     texts = [(tmp_path / out / "part-00000").read_text() for out in ("out", "out2", "out3")]
     assert texts == ["be\t2\nnot\t1\nor\t1\nto\t2\n"] * 3

@@ -1,4 +1,4 @@
-"""What the manual refers to exists: pages, anchors, and the files and names of the code."""
+"""The pages, anchors, source files and identifiers that the manual refers to exist."""
 
 import builtins
 import functools
@@ -20,11 +20,11 @@ ABOUT_THE_CODE = (
     ROOT / "CONTRIBUTING.md",
     *(ROOT / "docs/internals").glob("*.md"),
 )
-"""In these pages, every class and every folder is one of the code."""
-OF_THE_READER = {"careless.py", "helper.py", "queue.py", "words.py", "bin/map.py"}
-"""Files that the manual imagines on the reader's machine."""
+"""Pages in which every class name and folder name must exist in the source code."""
+EXAMPLE_FILES = {"careless.py", "helper.py", "queue.py", "words.py", "bin/map.py"}
+"""Example files on the reader's machine, which don't exist in the repository."""
 ABOUT_HADOOP = ("hadoop.md", "hadoop-classes.md")
-"""Their dotted names are Hadoop's."""
+"""Pages whose dotted names belong to Hadoop, and so are not checked."""
 
 
 def name_of(path: Path) -> str:
@@ -56,7 +56,7 @@ def test_links_lead_to_a_file_and_a_heading() -> None:
     assert [(name_of(page), to) for page, to in found if not leads_somewhere(page, to)] == []
 
 
-def test_pages_that_code_and_messages_name_exist() -> None:
+def test_manual_pages_mentioned_in_code_and_messages_exist() -> None:
     texts = [path for path in FILES if path.suffix in (".py", ".ini", ".html", ".toml", ".yml")]
     found = [
         (name_of(path), target)
@@ -80,7 +80,7 @@ def test_the_index_leads_to_every_page() -> None:
     assert set((ROOT / "docs").rglob("*.md")) - reached == set()
 
 
-def test_the_overview_of_the_commands_names_exactly_those_of_the_programs() -> None:
+def test_command_overview_lists_exactly_the_existing_commands() -> None:
     named = set()
     for cell in re.findall(r"(?m)^\|.*\| (`.*) \|$", text_of(ROOT / "docs/reference/commands.md")):
         for group in cell.split("; "):
@@ -97,7 +97,7 @@ def test_the_overview_of_the_commands_names_exactly_those_of_the_programs() -> N
         ("reference/reuse-rules.md#the-clusters-cache", True),
         ("#guides", True),
         ("guides/jobs.md#no-such-heading", False),
-        ("guides/getting-started.md#wordspy", False),  # a comment in a block of code
+        ("guides/getting-started.md#wordspy", False),  # a code comment is not a heading
         ("jobs.md", False),
     ],
 )
@@ -105,17 +105,17 @@ def test_a_dead_link_is_noticed(target: str, exists: bool) -> None:
     assert leads_somewhere(ROOT / "docs/README.md", target) == exists
 
 
-# Files and names of the code ---------------------------------------------------------------------
+# Source files and identifiers that the manual mentions -------------------------------------------
 
 
 def names_a_file(page: Path, name: str) -> bool:
     if re.fullmatch(r"[\w/]*\w\.(py|pxi|pyx)", name):
-        return name not in OF_THE_READER
+        return name not in EXAMPLE_FILES
     is_folder = re.fullmatch(r"[a-z_]+/[a-z_/]*", name) is not None
     return is_folder and (page in ABOUT_THE_CODE or name.split("/")[0] in FOLDERS)
 
 
-def test_files_and_folders_that_pages_name_exist() -> None:
+def test_files_and_folders_mentioned_in_the_manual_exist() -> None:
     """A page may leave out the beginning of a path."""
     paths = "\n".join(f"/{name_of(path)}/" for path in FILES)
     found = [(page, name) for page in PAGES for name in quoted(page) if names_a_file(page, name)]
@@ -129,14 +129,14 @@ def test_files_and_folders_that_pages_name_exist() -> None:
 
 @functools.cache
 def defined_in(source: str) -> set[str]:
-    """The classes, functions, variables and attributes that a piece of code defines."""
+    """Return the names of the classes, functions, variables and attributes in `source`."""
     found = re.findall(r"(?m)^ *(?:(?:async def|def|class) (\w+)|(?:self\.)?(\w+)(?: =|:))", source)
     return {function or variable for function, variable in found}
 
 
 @functools.cache
 def classes() -> dict[str, list[tuple[str, str]]]:
-    """The bases and the body of each class of the code, by its name."""
+    """Return the bases and the body of each class in the source code, by class name."""
     found: dict[str, list[tuple[str, str]]] = {}
     for path in SOURCES:
         for name, bases, body in re.findall(
@@ -147,7 +147,7 @@ def classes() -> dict[str, list[tuple[str, str]]]:
 
 
 def bodies(name: str, below: tuple[str, ...] = ()) -> Iterator[str]:
-    """The bodies of the classes of this name, and of their bases."""
+    """Yield the bodies of all classes with this name, and of their base classes."""
     for bases, body in classes().get(name, ()) if name not in below else ():
         yield body
         for base in re.findall(r"\w+", bases):
@@ -155,7 +155,7 @@ def bodies(name: str, below: tuple[str, ...] = ()) -> Iterator[str]:
 
 
 def is_dead(name: str, *, is_about_the_code: bool) -> bool:
-    """True for a name that looks like one of our modules, classes or their members, and is none."""
+    """Return whether `name` looks like one of our identifiers but does not exist."""
     first, *rest = name.split(".")
     if rest[-1:] in (["py"], ["pxi"], ["pyx"]):
         return False
@@ -176,7 +176,7 @@ def is_dead(name: str, *, is_about_the_code: bool) -> bool:
     return bool(rest and modules) and not any(rest[0] in defined_in(module) for module in modules)
 
 
-def test_names_of_the_code_that_pages_use_exist() -> None:
+def test_identifiers_mentioned_in_the_manual_exist() -> None:
     found = [
         (page, name[1])
         for page in PAGES
@@ -197,11 +197,11 @@ def test_names_of_the_code_that_pages_use_exist() -> None:
     [
         ("mapreduce.errors.JobFailed", "mapreduce.errors.JobBroke"),
         ("dynamo.store", "dynamo.shop"),
-        ("Scheduler.forget", "Scheduler.remember"),  # of its base class
+        ("Scheduler.forget", "Scheduler.remember"),  # `forget` is inherited from a base class
         ("Scheduler", "Timetable"),
         ("versions.reconcile", "versions.quarrel"),
     ],
 )
-def test_a_dead_name_is_noticed(alive: str, dead: str) -> None:
+def test_nonexistent_identifier_is_detected(alive: str, dead: str) -> None:
     assert not is_dead(alive, is_about_the_code=True)
     assert is_dead(dead, is_about_the_code=True)

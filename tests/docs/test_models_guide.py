@@ -21,7 +21,7 @@ pytestmark = pytest.mark.long
 GUIDE = ROOT / "docs/guides/models.md"
 COUNT = 300
 CORRUPT = ["reviews/017.txt", "reviews/242.txt"]
-WATCHED = """
+BLOCK_LAST_TASK = """
 unwatched = embed
 
 def embed(path):
@@ -32,15 +32,17 @@ def embed(path):
     return unwatched(path)
 
 """
-"""Holds the first run in its last task, so that the interrupt always comes at the same place."""
+"""Code that blocks the first run in its last task, so the interrupt always arrives there."""
 
 
-def test_the_example_rejects_two_files_and_resumes(tmp_path: Path) -> None:
+def test_models_guide_example_rejects_corrupt_files_and_resumes_after_ctrl_c(
+    tmp_path: Path,
+) -> None:
     for library in ("huggingface_hub", "onnxruntime", "tokenizers"):
         if importlib.util.find_spec(library) is None:
             pytest.skip(f"needs {library}: pip install '.[embeddings]'")
     script, repair = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)[:2]
-    script = script.replace("if __name__", WATCHED + "if __name__")
+    script = script.replace("if __name__", BLOCK_LAST_TASK + "if __name__")
     (tmp_path / "embed.py").write_text(script.replace("reuse=True", "reuse=True, processes=1"))
     (tmp_path / "reviews").mkdir()
     paths = [f"reviews/{number:03}.txt" for number in range(COUNT)]

@@ -1,4 +1,4 @@
-"""docs/internals/papers.md is true: the functions that it names exist, and its sums are right."""
+"""The functions that docs/internals/papers.md names exist, and its line counts are right."""
 
 import ast
 import re
@@ -12,7 +12,7 @@ from tests.support.source_modules import ENGINE
 
 PAGE = (ROOT / "docs/internals/papers.md").read_text("utf-8")
 PAPERS = ("MapReduce", "Dynamo")
-"""The headings of the paths; in lower case, their packages."""
+"""The headings of the page's two reading paths. In lower case, they are the package names."""
 TOLERANCE = 0.1
 
 
@@ -21,7 +21,7 @@ def chapter(heading: str) -> str:
 
 
 def rows(paper: str) -> Iterator[tuple[Path, list[str]]]:
-    """The file of each row of a path, and the names that are to be read there."""
+    """Yield the source file and the identifiers in each table row of a paper's reading path."""
     for line in chapter(paper).splitlines():
         if line.startswith("| ") and not line.startswith("| section |"):
             [(label, file, names)] = re.findall(r"\| \[(\S+)\]\(\.\./\.\./(\S+)\): (.*?) \|", line)
@@ -30,7 +30,7 @@ def rows(paper: str) -> Iterator[tuple[Path, list[str]]]:
 
 
 def definitions(body: list[ast.stmt], prefix: str = "") -> Iterator[tuple[str, range]]:
-    """The classes, methods and functions of a module, with the numbers of their lines."""
+    """Yield the name and the line range of each class, method and function in a module."""
     for node in body:
         if isinstance(node, ast.FunctionDef | ast.ClassDef):
             first = min(one.lineno for one in (node, *node.decorator_list))
@@ -60,12 +60,12 @@ def stated(text: str, before: str) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("paper", PAPERS)
-def test_a_path_exists_and_has_the_stated_length(paper: str) -> None:
+def test_reading_path_names_existing_code_with_the_stated_line_count(paper: str) -> None:
     assert stated(chapter(paper), "path has") == pytest.approx(lines_on_path(paper), rel=TOLERANCE)
 
 
 @pytest.mark.slow
-def test_what_the_path_leaves_out_has_the_stated_length() -> None:
+def test_stated_line_counts_of_the_listed_files_and_the_engine_are_right() -> None:
     files = {file for file, _ in rows("MapReduce")}
     assert stated(PAGE, "path have") == pytest.approx(lines_in(files), rel=TOLERANCE)
     places = [ROOT / layer.replace(".", "/") for layer in ENGINE]

@@ -1,4 +1,4 @@
-"""The runs that docs/guides/streaming.md shows give what it shows."""
+"""Run the commands and the example programs of docs/guides/streaming.md."""
 
 import re
 import shlex
@@ -18,7 +18,7 @@ BOOK = "to be or not to be\nthat is the question\n"
 
 
 @pytest.mark.slow
-def test_the_runs_of_the_page_can_be_repeated(
+def test_commands_of_the_streaming_guide_print_the_documented_output(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "examples").symlink_to(EXAMPLES)
@@ -27,7 +27,7 @@ def test_the_runs_of_the_page_can_be_repeated(
     commands = 0
     for block in BLOCKS:
         for command, _, shown in (part.partition("\n") for part in block.split("$ ")[1:]):
-            assert said(command) == shown, command
+            assert output_of(command) == shown, command
             commands += 1
     assert commands == 10
 
@@ -46,19 +46,19 @@ WORDS = """5 5. +5 05 0 00 -0 0x10 16 1e1 10 nan NaN nan inf +inf infinity 5. 1_
         ("executables/word_count/map.py", "executables/word_count/reduce.py"),
     ],
 )
-def test_words_are_counted_apart_whatever_numbers_they_look_like(
+def test_word_count_scripts_distinguish_words_that_are_numerically_equal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mapper: str, reducer: str
 ) -> None:
     (tmp_path / "examples").symlink_to(EXAMPLES)
     (tmp_path / "book.txt").write_text(WORDS)
     monkeypatch.chdir(tmp_path)
     programs = f"--mapper examples/{mapper} --reducer examples/{reducer}"
-    assert said(f"mapreduce run {programs} book.txt -o out") == ""
+    assert output_of(f"mapreduce run {programs} book.txt -o out") == ""
     lines = (tmp_path / "out/part-00000").read_text().splitlines()
     assert sorted(lines) == sorted(f"{word}\t{n}" for word, n in Counter(WORDS.split()).items())
 
 
-def test_a_sum_keeps_its_digits_and_the_empty_key() -> None:
+def test_awk_sum_keeps_full_precision_and_the_empty_key() -> None:
     lines = "\t1\n\t2\n0\t3000000000\n0\t4000000000\na\t0.25\na\t1234567.5\n"
     done = subprocess.run(
         [EXAMPLES / "streaming/sum.awk"], input=lines, capture_output=True, check=True, text=True
@@ -66,8 +66,11 @@ def test_a_sum_keeps_its_digits_and_the_empty_key() -> None:
     assert done.stdout == "\t3\n0\t7000000000\na\t1234567.75\n"
 
 
-def said(command: str) -> str:
-    """What a command prints; of `mapreduce` its errors, as the rest has times in it."""
+def output_of(command: str) -> str:
+    """Run a command, and return its output.
+
+    For `mapreduce`, return only errors, because its normal output contains varying durations.
+    """
     if command.startswith("mapreduce "):
         result = CliRunner().invoke(main, [*shlex.split(command)[1:], "--processes", "1"])
         return result.stderr if result.exit_code else ""

@@ -1,4 +1,4 @@
-"""Examples as `mapreduce run` runs them: described by the command line's own function."""
+"""Helpers that run the examples in the same way as `mapreduce run`."""
 
 import functools
 import json
@@ -27,7 +27,7 @@ RUNNERS: dict[str, Callable[..., Any]] = {
 
 
 class Ran(NamedTuple):
-    """What an example has written. `parts` are the texts of the main output, by partition."""
+    """The result of an example. `parts` contains the text of each main output file."""
 
     parts: list[str]
     folder: Path
@@ -39,21 +39,21 @@ class Ran(NamedTuple):
 
     @property
     def pairs(self) -> dict[str, str]:
-        """Lines cut at their tab; no key may come twice."""
+        """The output lines as a dict, split at the first tab. Keys must be unique."""
         return only_once(line.partition("\t")[::2] for line in self.lines)
 
     @property
     def values(self) -> list[Any]:
-        """Lines that are JSON."""
+        """The output lines, parsed as JSON."""
         return [json.loads(line) for line in self.lines]
 
     def rows(self, header: str) -> list[list[str]]:
-        """Lines that are CSV without quotes; each file begins with `header`."""
+        """Return the rows of unquoted CSV output. Each file must begin with `header`."""
         assert all(part.startswith(header + "\n") for part in self.parts)
         return [line.split(",") for line in self.lines if line != header]
 
     def named(self, name: str) -> list[str]:
-        """The lines of all files of a named output."""
+        """Return the lines of all files of a named output."""
         files = sorted(self.folder.glob(f"{name}-*"))
         return [line for file in files for line in file.read_text().split("\n")[:-1]]
 
@@ -66,8 +66,11 @@ def run(
     split_bytes: int = 1000,
     **options: Any,
 ) -> Ran:
-    """Run examples/`example`.py with splits of a size that gives it many; `params` are for --set,
-    `options` those of `dynamo.cli.jobs.job_options.JobCommand`."""
+    """Run an example with small splits, so that it has many map tasks.
+
+    `options` are the options of `dynamo.cli.jobs.job_options.JobCommand`. Among them, `params`
+    corresponds to --set.
+    """
     spec, code = describe(
         example, EXAMPLES / f"{example}.py", tuple(map(str, inputs)), str(output), **options
     )
@@ -77,7 +80,7 @@ def run(
 
 
 def commands_of(page: str) -> list[str]:
-    """The command lines of a page of docs/."""
+    """Return the command lines in a page's console blocks."""
     return [
         line
         for block in re.findall(r"^```console\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
@@ -86,8 +89,10 @@ def commands_of(page: str) -> list[str]:
 
 
 def on_a_cluster(commands: Iterable[str], folder: Path) -> list[str]:
-    """Run commands of a page in a shell, in a folder with the examples and a cluster.ini, and
-    return the lines that they print. Whatever runs of the cluster is stopped."""
+    """Run shell commands in a folder with the examples and a cluster.ini.
+
+    Returns the printed lines. Any servers that the commands started are stopped.
+    """
     (folder / "examples").symlink_to(EXAMPLES)
     config = write_config(folder, workers=2, slots=2)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"

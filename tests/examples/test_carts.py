@@ -26,7 +26,10 @@ CARTS = ROOT / "examples" / "carts"
 
 @contextmanager
 def service(config):
-    """Yields a function that makes a request. The socket listens before the service has started."""
+    """Start the cart service, and yield a function that sends it a request.
+
+    The socket listens before the service starts, so requests can be sent at once.
+    """
 
     def call(method, path):
         with closing(HTTPConnection(*address, timeout=DEADLINE_S)) as connection:
@@ -48,7 +51,7 @@ def service(config):
 
 
 @pytest.mark.faults
-def test_the_service_serves_what_a_job_has_found_while_a_node_was_killed(tmp_path):
+def test_cart_service_and_its_job_keep_working_when_a_node_is_killed(tmp_path):
     pytest.importorskip("fastapi")
     config = write_config(tmp_path, workers=1, slots=1, settings="fsync = no\npartitions = 32")
     with running(config) as servers, Cluster(config.path) as cluster, service(config) as call:
@@ -79,7 +82,7 @@ def test_the_service_serves_what_a_job_has_found_while_a_node_was_killed(tmp_pat
         assert call("GET", "/bought-with/tea") == ["milk", "cake", "jam"]
 
 
-def test_the_guide_quotes_the_service():
+def test_code_in_the_applications_guide_matches_the_cart_service():
     guide = (ROOT / "docs/guides/applications.md").read_text()
     client, merging, *_ = re.findall(r"```python\n(.*?)```", guide, re.DOTALL)
     source = (CARTS / "service.py").read_text()

@@ -1,4 +1,4 @@
-"""The example converts a folder, names its broken file, and the next day converts only new ones."""
+"""The convert_folder example reports a broken file, and converts only new files on a rerun."""
 
 import gzip
 import lzma
@@ -43,11 +43,11 @@ def two_days(tmp_path, monkeypatch, capsys):
     return run
 
 
-def test_locally(two_days):
+def test_convert_folder_converts_only_new_files_locally(two_days):
     two_days(open_output("local", "packed", MemoryStore()))
 
 
-def test_on_a_cluster(two_days, common_cluster):
+def test_convert_folder_converts_only_new_files_on_a_cluster(two_days, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         two_days(
             open_output("store", "/packed", cluster.store), "--cluster", str(common_cluster.path)
@@ -55,7 +55,7 @@ def test_on_a_cluster(two_days, common_cluster):
 
 
 @pytest.mark.usefixtures("two_days")
-def test_commands_fetch_and_remove_such_an_output(common_cluster):
+def test_commands_fetch_and_remove_an_output_in_the_files_format(common_cluster):
     def call(line):
         return CliRunner().invoke(main, [*line.split(), "--config", str(common_cluster.path)])
 

@@ -35,7 +35,7 @@ def inputs(tmp_path, monkeypatch):
 
 
 def check(table, **how):
-    """The same files are in the local folder sales."""
+    """Check the totals of `table`, and read its local copy in sales/ with DuckDB and Polars."""
     assert [tuple(row.values()) for row in daily_sales.totals(table).collect(**how)] == TOTALS
     source = "read_parquet('sales/*/*.parquet', hive_partitioning = true)"
     assert (
@@ -45,7 +45,7 @@ def check(table, **how):
     assert sorted(frame.select(polars.col("day").cast(str), "shop", "cents").rows()) == FINAL
 
 
-def test_locally(monkeypatch, capsys):
+def test_daily_sales_adds_and_corrects_days_locally(monkeypatch, capsys):
     for names in LOADS:
         daily_sales.load("sales", names, runner="inline")
     monkeypatch.setattr(sys, "argv", ["daily_sales.py", "sales/", *LOADS[-1]])
@@ -61,7 +61,7 @@ def test_locally(monkeypatch, capsys):
     check("sales", runner="inline")
 
 
-def test_on_a_cluster(common_cluster):
+def test_daily_sales_adds_and_corrects_days_on_a_cluster(common_cluster):
     with Cluster(common_cluster.path) as cluster:
         for names in LOADS:
             daily_sales.load("/sales", names, cluster=cluster)

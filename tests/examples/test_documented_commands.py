@@ -1,4 +1,4 @@
-"""Every command that the examples teach works as it stands, on inputs of the shape they tell of."""
+"""Every command that the examples document works as written, on small sample inputs."""
 
 import gzip
 import re
@@ -21,7 +21,7 @@ COMMANDS = [
 
 @pytest.fixture
 def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A folder with the examples and all that they read; the commands are run in it."""
+    """Change to a folder that contains the examples and their input files."""
     (tmp_path / "examples").symlink_to(EXAMPLES)
     for name, text in FILES.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
@@ -34,10 +34,12 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("source", "command"), COMMANDS)
-def test_a_command_works(here: Path, source: str, command: str) -> None:
+def test_documented_example_command_succeeds_and_writes_output(
+    here: Path, source: str, command: str
+) -> None:
     arguments = shlex.split(command)
     output = here / arguments[arguments.index("-o") + 1]
-    if output.exists():  # made by the example before it
+    if output.exists():  # this output folder is also another example's sample input
         arguments[arguments.index("-o") + 1] = output = here / "new"
     result = CliRunner().invoke(main, ["run", *map(str, arguments), "--runner", "inline"])
     assert result.exit_code == 0, result.output

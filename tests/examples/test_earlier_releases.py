@@ -1,4 +1,4 @@
-"""The examples of earlier releases write with this package what they wrote with their own."""
+"""The examples of earlier releases write the same output with this release as with their own."""
 
 import re
 from pathlib import Path
@@ -28,7 +28,7 @@ for number, command in enumerate(sys.argv[1:]):
 
 
 def outputs(release: releases.Release, folder: Path, examples: Path) -> dict[str, list[str]]:
-    """The sorted lines or rows that each example writes."""
+    """Run all examples with a release, and return each output's sorted lines or rows."""
     for name, text in INPUTS.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)
@@ -59,7 +59,7 @@ def lines_of(part: Path) -> list[str]:
 
 @pytest.mark.guarantee("examples of the last release")
 @pytest.mark.parametrize("commit", first(reversed(releases.VERSIONS), in_ci=1))
-def test_the_examples_write_the_same(commit, tmp_path, tmp_path_factory):
+def test_examples_of_an_earlier_release_write_the_same_output(commit, tmp_path, tmp_path_factory):
     old = releases.earlier(commit, tmp_path_factory)
     expected = outputs(old, tmp_path / "old", old.examples)
     assert outputs(releases.THIS, tmp_path / "new", old.examples) == expected
@@ -72,7 +72,7 @@ def test_the_examples_that_need_photos_or_a_model_can_be_imported(
 ):
     (tmp_path / "examples").symlink_to(releases.earlier(commit, tmp_path_factory).examples)
     files = [*tmp_path.glob("examples/faces/[!_]*.py"), *tmp_path.glob("examples/emb*/[!_]*.py")]
-    files.remove(tmp_path / "examples/faces/experiment.py")  # it uses private modules
+    files.remove(tmp_path / "examples/faces/experiment.py")  # this file imports private modules
     modules = ", ".join(f"examples.{file.parent.name}.{file.stem}" for file in files)
     program = f"import sys; sys.path.insert(0, '.'); import {modules}"
     ended = releases.THIS.run(tmp_path, "python", "-c", program)

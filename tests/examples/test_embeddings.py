@@ -26,7 +26,7 @@ BOOKS = {
     "empty.txt": "",
 }
 EXAMPLE_SENTENCE = [0.0677, 0.0635, 0.0487, 0.0793, 0.0374]
-"""How the vector of the first paragraph begins with the library sentence-transformers."""
+"""The start of the first paragraph's vector, as computed by sentence-transformers."""
 
 
 def run(folder: Path, *more: str) -> pyarrow.Table:
@@ -43,7 +43,7 @@ def run(folder: Path, *more: str) -> pyarrow.Table:
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    # Not at the top: `make test` collects this file without these libraries.
+    # Skip here instead of on import, because `make test` collects this file without the libraries.
     for library in ("huggingface_hub", "onnxruntime", "tokenizers"):
         if importlib.util.find_spec(library) is None:
             pytest.skip(f"needs {library}: pip install '.[embeddings]'")
@@ -68,7 +68,7 @@ def test_each_paragraph_is_a_row_with_a_vector_of_float32(table: pyarrow.Table) 
     assert table["vector"].type.value_type == pyarrow.float32()
 
 
-def test_the_vectors_are_those_of_the_model(table: pyarrow.Table) -> None:
+def test_vectors_match_the_reference_and_similar_texts_are_nearest(table: pyarrow.Table) -> None:
     vectors = numpy.array(table["vector"].to_pylist())
     assert vectors.shape == (5, 384)
     assert vectors[0, :5] == pytest.approx(EXAMPLE_SENTENCE, abs=2e-4)
@@ -78,7 +78,9 @@ def test_the_vectors_are_those_of_the_model(table: pyarrow.Table) -> None:
 
 
 @pytest.mark.long
-def test_the_model_may_be_a_folder(table: pyarrow.Table, folder: Path, tmp_path: Path) -> None:
+def test_embedding_model_can_be_loaded_from_a_local_folder(
+    table: pyarrow.Table, folder: Path, tmp_path: Path
+) -> None:
     [model] = (folder / "hub").glob("*/snapshots/*")
     for name in ("examples", "books"):
         (tmp_path / name).symlink_to(folder / name)

@@ -1,4 +1,4 @@
-"""One person's face is found in photos: in each that shows her, and in no other."""
+"""The face recognition example finds exactly the photos that show a given person."""
 
 import math
 import re
@@ -20,12 +20,12 @@ ROOT = EXAMPLES.parent
 PAGE = (ROOT / "docs/origins/mapreduce-on-dynamo.md").read_text("utf-8")
 COMMANDS = commands_of(PAGE)
 COUNT = 6
-"""One photo of each kind."""
+"""The number of photos to generate, which gives one photo of each kind."""
 
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Some photos, in the folder `photos` beside the examples."""
+    """Generate sample photos in a folder beside the examples, and return that folder."""
     here = tmp_path_factory.mktemp("faces")
     (here / "examples").symlink_to(EXAMPLES)
     photos.write(here / "photos", COUNT)
@@ -33,7 +33,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.slow
-def test_the_command_lists_the_photos_and_keeps_the_faces(
+def test_faces_command_lists_the_matching_photos_and_saves_the_faces(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(folder.parent)
@@ -45,7 +45,7 @@ def test_the_command_lists_the_photos_and_keeps_the_faces(
     answer = (folder / "answer.txt").read_text().split()
     assert [Path(name).name for name in rates] == answer
     assert all(recognize.THRESHOLD < float(rate) <= 1 for rate in rates.values())
-    assert int(re.search(r"faces +(\d+)", ran.output)[1]) > len(answer)  # the others' were compared
+    assert int(re.search(r"faces +(\d+)", ran.output)[1]) > len(answer)  # includes other faces
 
     target = recognize.the_face((folder / "portrait.jpg").read_bytes(), "portrait.jpg")
     with tarfile.open("out/pictures-r-00000") as pictures:
@@ -56,7 +56,7 @@ def test_the_command_lists_the_photos_and_keeps_the_faces(
 
 
 @pytest.mark.long
-def test_the_answer_is_the_same_however_it_is_parted_and_as_one_process_finds_it(
+def test_face_search_in_many_tasks_matches_a_single_process(
     folder: Path,
 ) -> None:
     files = sorted(folder.glob("photo-*.jpg"))
@@ -69,7 +69,7 @@ def test_the_answer_is_the_same_however_it_is_parted_and_as_one_process_finds_it
 
 
 @pytest.mark.slow
-def test_a_file_that_is_no_photo_is_counted_and_left_out(folder: Path, tmp_path: Path) -> None:
+def test_non_photo_input_is_counted_and_skipped(folder: Path, tmp_path: Path) -> None:
     (tmp_path / "letter.txt").write_text("Dear Eileen")
     job = recognize.job(str(folder / "portrait.jpg"))
     result = job.run(tmp_path, runner="inline")
@@ -78,7 +78,7 @@ def test_a_file_that_is_no_photo_is_counted_and_left_out(folder: Path, tmp_path:
 
 
 @pytest.mark.slow
-def test_a_portrait_of_no_face_is_an_error(folder: Path) -> None:
+def test_portrait_without_a_face_is_an_error(folder: Path) -> None:
     rocket = folder / "photo-003.jpg"
     with pytest.raises(ValueError, match=r"photo-003\.jpg shows 0 faces"):
         recognize.job(str(rocket)).run(folder / "photo-000.jpg", runner="inline")
@@ -90,7 +90,7 @@ def test_the_same_seed_gives_the_same_photos() -> None:
     assert (one != next(photos.photos(1, 2)).image).any()
 
 
-def test_the_figure_shows_each_run_by_its_time() -> None:
+def test_bar_heights_in_the_figure_are_proportional_to_run_times() -> None:
     seconds = {experiment.SINGLE: 8.0, "1 mapper": 10.0, "2 mappers": 5.0}
     drawn = experiment.figure(seconds, "6 photos")
     heights = [float(found) for found in re.findall(r'<rect x.* height="([\d.]+)"', drawn)]
@@ -104,8 +104,7 @@ def test_the_figure_shows_each_run_by_its_time() -> None:
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_the_page_can_be_repeated_on_a_cluster(tmp_path: Path) -> None:
-    """Line by line in a shell, in a folder with a cluster.ini."""
+def test_documented_face_search_finds_the_right_photos_on_a_cluster(tmp_path: Path) -> None:
     printed = on_a_cluster([line for line in COMMANDS if "experiment" not in line], tmp_path)
     answer = (tmp_path / "photos" / "answer.txt").read_text().split()
     listed = [name for name in printed if name.startswith("photo-")]
@@ -114,6 +113,8 @@ def test_the_page_can_be_repeated_on_a_cluster(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_the_experiment_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_faces_experiment_times_a_single_process_and_each_mapper_count(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     seconds = experiment.measured(tmp_path, count=12, rounds=1)
     assert list(seconds) == [experiment.SINGLE, "1 mapper", "2 mappers", "4 mappers"]

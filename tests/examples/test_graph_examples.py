@@ -1,4 +1,4 @@
-"""Examples in several steps over graphs and points, beside the same in plain Python."""
+"""Compare the multi-step graph and clustering examples with plain Python implementations."""
 
 import itertools
 import math
@@ -34,7 +34,7 @@ def random_links(pages: int) -> dict[str, list[str]]:
 
 
 def page_ranks(links: dict[str, list[str]], rounds: int, damping: float) -> dict[str, float]:
-    """By repeated multiplication with the full matrix of the random reader."""
+    """Compute reference PageRank values by power iteration with the full transition matrix."""
     pages = sorted({*links, *itertools.chain.from_iterable(links.values())})
     share = 1 / len(pages)
     matrix = [
@@ -53,11 +53,13 @@ def page_ranks(links: dict[str, list[str]], rounds: int, damping: float) -> dict
 
 @pytest.mark.max_cases(slow=2)
 @lengths.each(damping=[0.85, 0.5], links={**GRAPHS, "random": random_links(40)})
-def test_page_rank(tmp_path: Path, links: dict[str, list[str]], damping: float) -> None:
+def test_page_rank_matches_power_iteration(
+    tmp_path: Path, links: dict[str, list[str]], damping: float
+) -> None:
     check_page_rank(tmp_path, links, "inline", rounds=6, damping=damping)
 
 
-def test_page_rank_in_processes(tmp_path: Path) -> None:
+def test_page_rank_matches_power_iteration_with_the_local_runner(tmp_path: Path) -> None:
     check_page_rank(tmp_path, random_links(30), "local", rounds=2, damping=0.85)
 
 
@@ -77,10 +79,10 @@ def check_page_rank(
         before, after = (page_ranks(links, n, damping) for n in (number - 1, number))
         moved = sum(abs(after[page] - before[page]) for page in after) / len(after)
         counted = ran.counters[f"moved in round {number:2}, ppm"]
-        assert counted == pytest.approx(moved * 1e6, abs=3)  # each reducer rounds
+        assert counted == pytest.approx(moved * 1e6, abs=3)  # each reducer rounds its share
 
 
-def test_page_rank_settles(tmp_path: Path) -> None:
+def test_page_rank_converges(tmp_path: Path) -> None:
     links = random_links(20)
     path = tmp_path / "links.tsv"
     path.write_text("".join("\t".join([page, *its]) + "\n" for page, its in links.items()))
@@ -96,7 +98,7 @@ def test_page_rank_settles(tmp_path: Path) -> None:
 
 
 def lloyd(points: list[Any], centres: list[Any], rounds: int) -> tuple[list[Any], list[int]]:
-    """The points of each group after some rounds, and how many changed in each of them."""
+    """Run Lloyd's algorithm. Return each group's points, and how many points moved per round."""
 
     def assigned(centres: dict[int, Any]) -> list[int]:
         return [
@@ -118,8 +120,7 @@ def lloyd(points: list[Any], centres: list[Any], rounds: int) -> tuple[list[Any]
     return [[p for p, its in zip(points, groups) if its == g] for g in sorted(set(groups))], changes
 
 
-def test_k_means_of_points_that_are_equally_near(tmp_path: Path) -> None:
-    """The group with the lower number has them."""
+def test_k_means_assigns_equidistant_points_to_the_lower_numbered_group(tmp_path: Path) -> None:
     (tmp_path / "points.csv").write_text("1\n1\n0\n2\n")
     (tmp_path / "start.csv").write_text("2\n0\n")
     params = {"start": str(tmp_path / "start.csv"), "rounds": "1"}
@@ -131,7 +132,7 @@ def test_k_means_of_points_that_are_equally_near(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("start", "groups"), [(4, 4), (1, 1), ("far", 3)])
-def test_k_means(tmp_path: Path, start: int | str, groups: int) -> None:
+def test_k_means_matches_lloyds_algorithm(tmp_path: Path, start: int | str, groups: int) -> None:
     chance = random.Random(19)
     middles = [(0, 0, 5), (6, 1, 0), (3, 7, 2), (-4, 4, 4)]
     points = [
@@ -163,7 +164,7 @@ def test_k_means(tmp_path: Path, start: int | str, groups: int) -> None:
 
 
 @pytest.mark.parametrize("edges", [0, 40, 150, "star"])
-def test_triangles(tmp_path: Path, edges: int | str) -> None:
+def test_triangles_example_matches_a_brute_force_search(tmp_path: Path, edges: int | str) -> None:
     chance = random.Random(23)
     names = [f"n{n}" for n in range(25)]
     if edges == "star":

@@ -1,4 +1,4 @@
-"""The examples that are pipelines, against DuckDB and against exact similarities."""
+"""Compare the pipeline examples with DuckDB, Dask and exactly computed results."""
 
 import itertools
 import json
@@ -32,9 +32,9 @@ VISITS = """
 """
 
 
-def test_visits_are_those_that_duckdb_finds(tmp_path: Path) -> None:
+def test_visits_example_matches_duckdb(tmp_path: Path) -> None:
     log, users = benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)
-    with log.open("a") as file:  # out of order, at the same time, and at the limit of a visit
+    with log.open("a") as file:  # add unordered and simultaneous clicks, and gaps near 1800 s
         file.writelines(f"user000001\t{time}\t/\n" for time in (3601, 0, 1800, 0))
     ran = run(
         "visits", log, output=tmp_path / "out", split_bytes=20_000, params={"users": str(users)}
@@ -49,7 +49,7 @@ def similarity(one: list[str], other: list[str]) -> float:
     return len(runs & other_runs) / len(runs | other_runs)
 
 
-def test_groups_are_the_texts_that_chains_of_similar_ones_connect() -> None:
+def test_near_duplicate_groups_are_the_connected_components_of_similar_texts() -> None:
     chance = random.Random(1)
     families = []
     for size in (1, 1, 2, 3, 40):
@@ -58,7 +58,7 @@ def test_groups_are_the_texts_that_chains_of_similar_ones_connect() -> None:
             family.append([*family[-1][6:], *(f"w{chance.randrange(10**6)}" for _ in range(6))])
         assert all(similarity(*neighbours) > 0.9 for neighbours in itertools.pairwise(family))
         families.append(family)
-    assert similarity(families[-1][0], families[-1][-1]) == 0  # so one round is not enough
+    assert similarity(families[-1][0], families[-1][-1]) == 0  # grouping needs several rounds
     names = iter(chance.sample(range(100, 999), 47))
     named = [{str(next(names)): " ".join(words) for words in family} for family in families]
 
@@ -82,7 +82,9 @@ def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["visits", "near_duplicates"])
-def test_dask_writes_the_same_and_needs_no_fewer_lines(name: str, tmp_path: Path) -> None:
+def test_dask_version_of_an_example_has_the_same_output_and_is_no_shorter(
+    name: str, tmp_path: Path
+) -> None:
     inputs = [benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)]
     inputs = inputs if name == "visits" else [benchmark.texts(200, tmp_path)]
     for who, program in (("ours", python("our_examples", name)), ("dask", python(f"dask_{name}"))):
@@ -112,7 +114,7 @@ def test_a_corpus_is_cleaned_into_four_files(tmp_path: Path) -> None:
     assert Dataset.read(tmp_path / "out/_rejected-*").count(runner="inline") == 7
 
 
-def test_the_trends_of_shops_are_straight_lines(tmp_path: Path) -> None:
+def test_shop_trends_example_fits_a_line_to_daily_sales(tmp_path: Path) -> None:
     sales = ["2025-03-04,a,90", "2025-03-01,a,100", "2025-03-04,a,40", "2025-03-02,b,7"]
     (tmp_path / "sales.csv").write_text("\n".join(["day,shop,cents", *sales]))
     ran = shop_trends.job.to_job().run(tmp_path / "sales.csv", runner="inline")

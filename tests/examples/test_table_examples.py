@@ -1,4 +1,4 @@
-"""Examples over tables and logs, beside the same in plain Python."""
+"""Compare the table and log examples with plain Python implementations."""
 
 import csv
 import gzip
@@ -36,8 +36,8 @@ def write_json(path: Path, rows: list[Row]) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("far", [0, 1e9])
-def test_average_and_variance(tmp_path: Path, far: float) -> None:
-    """Far from zero too, where a sum of squares would have no digits left."""
+def test_average_and_variance_match_the_statistics_module(tmp_path: Path, far: float) -> None:
+    """Values far from zero are included, because a naive sum of squares loses all precision."""
     chance = random.Random(3)
     rows = [
         {"id": n, "city": f"c{chance.randrange(5)}", "celsius": far + chance.gauss(20, 5)}
@@ -66,7 +66,7 @@ def test_average_and_variance(tmp_path: Path, far: float) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_join(tmp_path: Path, runner: str) -> None:
+def test_join_example_matches_a_nested_loop_join(tmp_path: Path, runner: str) -> None:
     chance = random.Random(5)
     users = [{"id": n, "name": f"name {n}", "city": f"city {n % 7}"} for n in range(60)]
     users.append({"id": 3, "name": "another 3", "city": "city 0"})
@@ -104,7 +104,7 @@ def test_join(tmp_path: Path, runner: str) -> None:
 # Matrices ----------------------------------------------------------------------------------------
 
 
-def test_matrix_product(tmp_path: Path) -> None:
+def test_sparse_matrix_product_matches_the_dense_product(tmp_path: Path) -> None:
     chance = random.Random(11)
 
     def matrix(rows: int, columns: int) -> dict[tuple[int, int], int]:
@@ -134,7 +134,9 @@ def test_matrix_product(tmp_path: Path) -> None:
 # Logs --------------------------------------------------------------------------------------------
 
 
-def test_log_analysis(tmp_path: Path) -> None:
+def test_log_analysis_totals_requests_by_page_and_hour_and_separates_bad_lines(
+    tmp_path: Path,
+) -> None:
     chance = random.Random(13)
     begin = datetime(2000, 10, 10, 22, tzinfo=timezone(timedelta(hours=-7)))
     requests, lines = [], []
@@ -175,7 +177,7 @@ def test_log_analysis(tmp_path: Path) -> None:
     assert {name: ran.counters[name] for name in kinds} == kinds
 
 
-# Parameters --------------------------------------------------------------------------------------
+# Parameters of the examples ----------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -192,7 +194,7 @@ def test_log_analysis(tmp_path: Path) -> None:
         ("sort", {"colour": "red"}, "unexpected keyword argument 'colour'"),
     ],
 )
-def test_parameters_that_are_missing_or_wrong(
+def test_missing_or_invalid_example_parameters_are_refused(
     tmp_path: Path, example: str, params: dict[str, str], text: str
 ) -> None:
     with pytest.raises(SourceError, match=text.replace("(", r"\(").replace(")", r"\)")):

@@ -1,4 +1,4 @@
-"""Examples over lines of text, beside the same in plain Python."""
+"""Compare the text examples with plain Python implementations."""
 
 import itertools
 import random
@@ -16,7 +16,7 @@ BOOKS = 3
 
 @pytest.fixture(scope="module")
 def books(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with texts whose words are as unequal as those of a language."""
+    """Return a folder of random text files whose word frequencies follow Zipf's law."""
     folder = tmp_path_factory.mktemp("books")
     chance = random.Random(7)
     words = ["".join(chance.choices(string.ascii_letters, k=1 + n % 7)) for n in range(120)]
@@ -43,11 +43,11 @@ def words_of(line: str) -> list[str]:
     return re.findall(r"\w+", line.lower())
 
 
-# The examples ------------------------------------------------------------------------------------
+# The text examples -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_word_count(books: Path, tmp_path: Path, runner: str) -> None:
+def test_word_count_example_matches_a_counter(books: Path, tmp_path: Path, runner: str) -> None:
     ran = run("wordcount", books, output=tmp_path / "out", runner=runner, reducers=3)
     counts = Counter(word for line in lines_of(books) for word in line.split())
     assert ran.pairs == {word: str(count) for word, count in counts.items()}
@@ -55,7 +55,7 @@ def test_word_count(books: Path, tmp_path: Path, runner: str) -> None:
     assert all(ran.parts)
 
 
-def test_grep(books: Path, tmp_path: Path) -> None:
+def test_grep_outputs_matching_lines_with_file_and_byte_offset(books: Path, tmp_path: Path) -> None:
     pattern = r"\b[a-m]\w*, "
     ran = run("grep", books, output=tmp_path / "out", params={"pattern": pattern})
     expected = []
@@ -70,7 +70,7 @@ def test_grep(books: Path, tmp_path: Path) -> None:
     assert 20 < len(expected) < len(lines_of(books))
 
 
-def test_grep_in_what_is_no_text(tmp_path: Path) -> None:
+def test_grep_replaces_invalid_utf_8_bytes(tmp_path: Path) -> None:
     (tmp_path / "log").write_bytes(b"fine\nnot \xff fine\nelse\n")
     ran = run("grep", tmp_path / "log", output=tmp_path / "out", params={"pattern": "fine$"})
     path = tmp_path / "log"
@@ -81,16 +81,20 @@ def test_grep_in_what_is_no_text(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("runner", "descending"), [("inline", "no"), ("inline", "yes"), ("local", "no")]
 )
-def test_sort(books: Path, tmp_path: Path, runner: str, descending: str) -> None:
+def test_sort_example_orders_lines_across_all_parts(
+    books: Path, tmp_path: Path, runner: str, descending: str
+) -> None:
     params = {"reducers": "3", "descending": descending}
     ran = run("sort", books, output=tmp_path / "out", runner=runner, params=params)
     assert ran.lines == sorted(lines_of(books), reverse=descending == "yes")
     assert len(ran.parts) == 3
-    assert all(ran.parts)  # each reducer has got a range
+    assert all(ran.parts)  # each reducer received a key range
     assert len(set(ran.lines)) < len(ran.lines)
 
 
-def test_inverted_index(books: Path, tmp_path: Path) -> None:
+def test_inverted_index_lists_the_sorted_positions_of_each_word(
+    books: Path, tmp_path: Path
+) -> None:
     disordered = reversed(paths_of(books))
     ran = run("inverted_index", *disordered, output=tmp_path / "out", params={"reducers": "3"})
     expected: dict[str, dict[str, list[int]]] = defaultdict(lambda: defaultdict(list))
@@ -107,7 +111,9 @@ def test_inverted_index(books: Path, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("n", "least"), [(1, 1), (2, 3), (3, 2)])
-def test_ngrams(books: Path, tmp_path: Path, n: int, least: int) -> None:
+def test_ngrams_example_counts_ngrams_and_omits_rare_ngrams(
+    books: Path, tmp_path: Path, n: int, least: int
+) -> None:
     params = {"n": str(n), "least": str(least)}
     ran = run("ngrams", books, output=tmp_path / "out", reducers=2, params=params)
     counts = Counter(
@@ -122,7 +128,9 @@ def test_ngrams(books: Path, tmp_path: Path, n: int, least: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_next_word(books: Path, tmp_path: Path, runner: str) -> None:
+def test_next_word_lists_the_most_frequent_followers_of_each_word(
+    books: Path, tmp_path: Path, runner: str
+) -> None:
     params = {"top": "2", "reducers": "2"}
     ran = run("next_word", books, output=tmp_path / "out", runner=runner, params=params)
     follows: dict[str, Counter[str]] = defaultdict(Counter)
@@ -144,7 +152,9 @@ def test_next_word(books: Path, tmp_path: Path, runner: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("k", [1, 10, 10_000])
-def test_top_k(books: Path, tmp_path: Path, k: int) -> None:
+def test_top_k_outputs_the_most_frequent_words_in_order(
+    books: Path, tmp_path: Path, k: int
+) -> None:
     counts = Counter(word for line in lines_of(books) for word in line.split())
     ran = run("wordcount", books, output=tmp_path / "counts", reducers=4)
     ran = run(
@@ -158,7 +168,7 @@ def test_top_k(books: Path, tmp_path: Path, k: int) -> None:
     assert ran.lines == [f"{word}\t{count}" for word, count in best]
 
 
-def test_top_k_of_equal_pairs(tmp_path: Path) -> None:
+def test_top_k_keeps_duplicate_pairs_and_breaks_ties_by_key(tmp_path: Path) -> None:
     (tmp_path / "pairs").write_text("b\t7\na\t7\nb\t7\nc\t-1\nb\t7\n")
     ran = run(
         "top_k", tmp_path / "pairs", output=tmp_path / "out", params={"k": "3"}, split_bytes=5

@@ -17,5 +17,5 @@ def dynamo(*arguments: str, key: str = "") -> Result:
 
 
 def add(config: ClusterConfig, *arguments: str) -> None:
-    """Make a key as the operator does, with the servers' key."""
+    """Add a user's key as the operator would, authenticated by the servers' key."""
     done(mapreduce("keys", "add", *arguments, "--config", str(config.path)))

@@ -1,4 +1,4 @@
-"""An ssh server of a test's own: Debian's sshd on a free port of loopback, with its own keys."""
+"""A private SSH server for tests: sshd on a free loopback port, with its own keys."""
 
 import getpass
 import os
@@ -33,7 +33,7 @@ Subsystem sftp internal-sftp
 
 
 class SshServer:
-    """One that runs; `section` describes a host that is reached through it."""
+    """A running sshd, through which tests reach their simulated hosts."""
 
     def __init__(self, folder: Path, port: int, pid: int) -> None:
         self._folder = folder
@@ -41,7 +41,7 @@ class SshServer:
         self.pid = pid
 
     def section(self, host: str, place: Path, **others: str) -> str:
-        """[host HOST] whose folder is `place`, and which runs this very package."""
+        """Return a [host HOST] section that runs this checkout in the folder `place`."""
         keys = {
             "ssh": f"{getpass.getuser()}@127.0.0.1",
             "ssh_options": shlex.join(self._options()),
@@ -65,8 +65,10 @@ class SshServer:
 
 @contextmanager
 def ssh_server(folder: Path, bashrc: str = "") -> Iterator[SshServer]:
-    """Start sshd; skips the test where that is not possible. `bashrc` are commands that run before
-    each that is sent, as those of ~/.bashrc do."""
+    """Start sshd, or skip the test if sshd can't run here.
+
+    The commands in `bashrc` run before each remote command, as a ~/.bashrc would.
+    """
     if SSHD is None or shutil.which("ssh") is None:
         pytest.skip("needs ssh and sshd: apt-get install openssh-client openssh-server")
     folder.mkdir()
@@ -82,7 +84,7 @@ def ssh_server(folder: Path, bashrc: str = "") -> Iterator[SshServer]:
         config += f'ForceCommand {bashrc}; eval "$SSH_ORIGINAL_COMMAND"\n'
     (folder / "sshd_config").write_text(config)
     log = folder / "sshd.log"
-    command = [*with_its_folder(), SSHD, "-D", "-f", folder / "sshd_config", "-E", log]
+    command = [*sshd_command_prefix(), SSHD, "-D", "-f", folder / "sshd_config", "-E", log]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as server:
         try:
             wait_until(lambda: _listens(port) or server.poll() is not None, "sshd")
@@ -97,9 +99,12 @@ def ssh_server(folder: Path, bashrc: str = "") -> Iterator[SshServer]:
             server.terminate()
 
 
-def with_its_folder() -> list[str]:
-    """sshd of root wants an empty folder /run/sshd, which its service makes; where it has never
-    run, there is one in a mount namespace that nothing else sees."""
+def sshd_command_prefix() -> list[str]:
+    """Return a command prefix that provides /run/sshd, which sshd requires when run as root.
+
+    The sshd service normally creates this folder. If the folder is missing, the prefix creates it
+    in a private mount namespace.
+    """
     if os.geteuid() or Path("/run/sshd").is_dir():
         return []
     script = 'mount -t tmpfs tmpfs /run && mkdir -m 755 /run/sshd && exec "$@"'
@@ -107,7 +112,10 @@ def with_its_folder() -> list[str]:
 
 
 def _is_locked_out(port: int, folder: Path, log: Path) -> bool:
-    """True for some accounts of services and containers. Only the log of a login tells."""
+    """Return whether the current account is locked, as some service and container accounts are.
+
+    Only sshd's log of a login attempt reveals this.
+    """
     options = f"-oUserKnownHostsFile={folder}/known_hosts", "-oPreferredAuthentications=none"
     subprocess.run(["ssh", "-nqT", "-Fnone", f"-p{port}", *options, "127.0.0.1"], check=False)
     return "account is locked" in log.read_text()

@@ -1,4 +1,4 @@
-"""`mapreduce cluster` on one machine. tests/integration/slurm has it under Slurm."""
+"""`mapreduce cluster` on one machine. The tests under Slurm are in tests/integration/slurm."""
 
 import os
 import signal
@@ -37,7 +37,7 @@ def refusal(*words, **variables):
 
 @pytest.mark.parametrize("name", ["kept", ".mapreduce-7-0-0"])
 @pytest.mark.parametrize("fault", ["has mode 750", "is a link", "is a file"])
-def test_a_folder_that_is_not_private_is_refused_and_stays(name, fault):
+def test_cluster_folder_that_is_not_private_is_refused_and_left_unchanged(name, fault):
     (made := Path("made")).mkdir(0o700)
     if fault == "is a link":
         Path(name).symlink_to(made)
@@ -51,14 +51,14 @@ def test_a_folder_that_is_not_private_is_refused_and_stays(name, fault):
     assert set(Path().rglob("*")) == before
 
 
-def test_keep_takes_no_folder_that_is_in_use():
+def test_keep_option_refuses_a_folder_that_is_locked_or_has_other_files():
     with Kept(Path("kept")).locked():
         assert "another cluster uses" in refusal("--keep", "kept", "true")
     Path("kept/cluster.lock").rename("kept/thesis.tex")
     assert "has other files" in refusal("--keep", "kept", "true")
 
 
-def test_keep_discards_data_of_a_cluster_that_never_formed():
+def test_keep_folder_discards_the_data_of_a_cluster_that_never_formed():
     kept = Kept(Path("kept"))
     with kept.locked():
         (kept.data / "n0").mkdir(parents=True)
@@ -66,7 +66,7 @@ def test_keep_discards_data_of_a_cluster_that_never_formed():
     assert list(Path("kept").iterdir()) == [kept.lock]
 
 
-def test_mistakes_are_refused_before_any_server_starts():
+def test_invalid_cluster_command_is_refused_before_any_server_starts():
     assert "write `srun" in refusal("true", JOB_NUM_NODES=2, CPUS_ON_NODE=4)
     assert "write `srun" in refusal("true", JOB_NUM_NODES=1)  # salloc's shell on the login host
     assert "'job.py' is not an executable program" in refusal("job.py")
@@ -75,7 +75,7 @@ def test_mistakes_are_refused_before_any_server_starts():
 
 
 @pytest.mark.parametrize(("visible", "own"), [("0,1,2,3", ["1,3"]), ("2,3", [])])
-def test_members_of_a_host_divide_gpus_unless_slurm_has(monkeypatch, visible, own):
+def test_members_of_a_host_divide_its_gpus_unless_slurm_already_did(monkeypatch, visible, own):
     monkeypatch.setattr(slurm.machine, "gpu_devices", lambda: visible.split(","))
     for name, value in {"GTIDS": "4,5", "LOCALID": "1", "GPUS_ON_NODE": "4"}.items():
         monkeypatch.setenv(f"SLURM_{name}", value)
@@ -83,7 +83,7 @@ def test_members_of_a_host_divide_gpus_unless_slurm_has(monkeypatch, visible, ow
 
 
 @pytest.mark.parametrize("rank", [0, 1])
-def test_a_silent_member_ends_the_cluster(tmp_path, monkeypatch, rank):
+def test_cluster_fails_when_a_member_stops_sending_heartbeats(tmp_path, monkeypatch, rank):
     for name in ("POLL_S", "HEARTBEAT_S", "SILENCE_S"):
         monkeypatch.setattr(watch, name, 0.001)
     (meeting := Rendezvous(tmp_path)).post("heartbeats", 1 - rank, 1.0)
@@ -106,7 +106,7 @@ def test_another_slurm_job_does_not_inherit_the_cluster(
 
 
 @pytest.mark.parametrize("number", signals.FORWARDED)
-def test_the_second_signal_spares_a_cleanup_and_the_third_does_not(number):
+def test_second_signal_does_not_interrupt_cleanup_but_third_signal_does(number):
     def leave(*_):
         sys.exit()
 
@@ -121,7 +121,7 @@ def test_the_second_signal_spares_a_cleanup_and_the_third_does_not(number):
 
 @pytest.fixture
 def start(tmp_path, monkeypatch):
-    """Runs a line of the shell under `mapreduce cluster`."""
+    """Yield a function that starts a shell command under `mapreduce cluster`."""
     Path("job.py").write_text(HELD.replace(", overwrite=True", ""))
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     started = []
@@ -150,7 +150,7 @@ def descendant(member, word, unlike=()):
 
 @pytest.mark.long
 @pytest.mark.parametrize("victim", ["serve", "master", "worker", "job.py"])
-def test_the_output_is_whole_whoever_is_killed(start, victim):
+def test_output_is_complete_after_any_server_or_the_script_is_killed(start, victim):
     member = start("python job.py" + " || python job.py" * (victim == "job.py"))
     wait_until(lambda: Path("calls").exists() and "3 " in Path("calls").read_text(), "a held task")
     (killed := descendant(member, victim)).kill()
@@ -197,7 +197,7 @@ for _ in range(2):
 
 
 @pytest.mark.long
-def test_late_files_of_a_failed_job_are_removed(start):
+def test_files_written_after_a_job_has_failed_are_removed(start):
     Path("job.py").write_text(FAILING)
     assert (start("python job.py").wait(DEADLINE_S), Path("out").exists()) == (0, False)
 
@@ -227,7 +227,7 @@ print(job.result()[0][1])
 
 
 @pytest.mark.long
-def test_all_ways_to_run_use_the_cluster_and_hide_no_other(start, monkeypatch, capfd):
+def test_jobs_use_the_allocation_by_default_and_tasks_keep_the_users_key(start, monkeypatch, capfd):
     Path("where.py").write_text(WHERE)
     monkeypatch.setenv("DYNAMO_KEY", "own.key")
     mapper = "'sh -c \"cat; echo ${MAPREDUCE_ALLOCATION:-there}\"'"
@@ -248,41 +248,41 @@ with open("heard", "w", buffering=1) as heard:
 """
 
 
-def await_heard(*names):
+def await_signals(*names):
     heard = Path("heard")
     wait_until(lambda: heard.exists() and heard.read_text().split() == [*names], f"{names}")
 
 
 @pytest.mark.slow
-def test_signals_to_the_member_reach_the_command_and_the_store_outlives_them(start):
+def test_member_forwards_signals_to_the_command_and_servers_survive_sigint(start):
     Path("job.py").write_text(LISTENING)
     member = start("exec python job.py")
-    await_heard()
+    await_signals()
     spared = [descendant(member, word) for word in ("serve", "master")]
     for process in (*spared, member):
         process.send_signal(signal.SIGINT)
-    await_heard("SIGINT")
+    await_signals("SIGINT")
     subprocess.run("mapreduce jobs --config .mapreduce-*/cluster.ini", shell=True, check=True)
     assert [descendant(member, word) for word in ("serve", "master")] == spared
     member.send_signal(signal.SIGUSR1)
-    await_heard("SIGINT", "SIGUSR1")
+    await_signals("SIGINT", "SIGUSR1")
     member.send_signal(signal.SIGUSR2)
     assert member.wait(DEADLINE_S) == 0
 
 
 @pytest.mark.long
-def test_ctrl_c_is_left_to_the_terminal():
+def test_member_on_a_terminal_does_not_forward_sigint_a_second_time():
     Path("job.py").write_text(LISTENING)
     keyboard, terminal = os.openpty()
     command = ["setsid", "--ctty", "mapreduce", "cluster", "python", "job.py"]
     with subprocess.Popen(command, stdin=terminal) as member, os.fdopen(keyboard, "wb", 0) as keys:
         os.close(terminal)
-        await_heard()
+        await_signals()
         member.send_signal(signal.SIGINT)
         member.send_signal(signal.SIGUSR1)
-        await_heard("SIGUSR1")
+        await_signals("SIGUSR1")
         keys.write(b"\x03")
-        await_heard("SIGUSR1", "SIGINT")
+        await_signals("SIGUSR1", "SIGINT")
         member.send_signal(signal.SIGUSR2)
         assert member.wait(DEADLINE_S) == 0
 
@@ -302,7 +302,9 @@ Dataset.range(1).count_by(str).map(lambda _: 1 / 0).write("out", reuse=True, max
     "options",
     [pytest.param([], marks=pytest.mark.slow), pytest.param(["--keep=k"], marks=pytest.mark.long)],
 )
-def test_a_script_is_told_of_its_threads_and_only_of_work_that_stays(start, capfd, options):
+def test_script_is_warned_of_thread_counts_and_told_of_kept_work_only_with_keep(
+    start, capfd, options
+):
     Path("job.py").write_text(WARNED)
     assert start("python job.py", *options).wait(DEADLINE_S) == 1
     first, second = capfd.readouterr().err.split("second job")
@@ -333,7 +335,7 @@ dynamo.system.resources.allowed_memory_bytes = lambda *_: 8 << 30
 
 @pytest.fixture
 def large_host(tmp_path, monkeypatch):
-    """A Slurm job with 24 CPUs, and a cgroup of 8 GiB."""
+    """Simulate a Slurm job with 24 CPUs and a memory limit of 8 GiB."""
     write(tmp_path, {"site/sitecustomize.py": LARGE_HOST})
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
     for name, value in {"JOB_ID": 7, "CPUS_ON_NODE": 24, "MEM_PER_NODE": 8192}.items():
@@ -341,7 +343,7 @@ def large_host(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_the_nodes_of_a_large_host_are_near_and_keep_their_work_on_a_small_one(
+def test_large_host_runs_three_local_nodes_whose_work_a_small_host_reuses(
     large_host, start, monkeypatch, capfd
 ):
     Path("job.py").write_text(SHUFFLE)
@@ -354,13 +356,13 @@ def test_the_nodes_of_a_large_host_are_near_and_keep_their_work_on_a_small_one(
 
 
 @pytest.mark.long
-def test_a_task_fits_beside_several_nodes_as_beside_one(large_host, start):
+def test_extra_nodes_on_a_large_host_leave_enough_memory_for_a_large_task(large_host, start):
     job = "from mapreduce import Dataset; Dataset.range(1).map(str, memory='7GiB').collect()"
     assert start(f'python -c "{job}"').wait(DEADLINE_S) == 0
 
 
 @pytest.mark.long
-def test_a_folder_that_0_4_has_kept_opens_with_its_one_node(large_host, start, tmp_path_factory):
+def test_keep_folder_of_release_0_4_opens_with_its_single_node(large_host, start, tmp_path_factory):
     config = "--config $MAPREDUCE_ALLOCATION/cluster.ini"
     put = "cluster", "--keep=kept", "sh", "-c", f"dynamo put town Oslo {config}"
     done = releases.earlier(releases.V0_4, tmp_path_factory).run(Path(), "mapreduce", *put)

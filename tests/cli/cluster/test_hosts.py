@@ -30,7 +30,7 @@ A, B = "127.0.0.2", "127.0.0.3"
 
 
 def two_hosts(folder: Path, sections: str = "") -> Path:
-    """A cluster.ini with a store node on each of two "hosts", both on loopback."""
+    """Write a cluster.ini with a store node on each of two loopback addresses."""
     folder.mkdir(exist_ok=True)
     one, other = free_ports(2)
     path = folder / "cluster.ini"
@@ -46,10 +46,10 @@ def running(path: Path) -> list[str]:
     return [server.label for server in ClusterProcesses(load(path)).running()]
 
 
-# Each host by itself -----------------------------------------------------------------------------
+# Starting and stopping one host at a time --------------------------------------------------------
 
 
-def test_up_alone_starts_nothing_where_there_are_several_hosts(tmp_path: Path) -> None:
+def test_up_requires_host_or_ssh_if_the_cluster_has_several_hosts(tmp_path: Path) -> None:
     path = two_hosts(tmp_path)
     result = mapreduce(path, "up")
     failed(result, 2, f"has servers on 2 hosts:\n  {A}: node n1\n  {B}: node n2\n")
@@ -59,12 +59,12 @@ def test_up_alone_starts_nothing_where_there_are_several_hosts(tmp_path: Path) -
 
 
 @pytest.mark.parametrize("command", ["up", "down"])
-def test_a_host_that_no_server_is_on_is_refused(tmp_path: Path, command: str) -> None:
+def test_up_and_down_refuse_a_host_without_servers(tmp_path: Path, command: str) -> None:
     result = mapreduce(two_hosts(tmp_path), command, "--host", "c")
     failed(result, 2, f"no server is on a host 'c'; they are on {A}, {B}")
 
 
-def test_a_host_that_is_another_machine_is_refused(tmp_path: Path) -> None:
+def test_up_refuses_to_start_a_server_with_another_machines_address(tmp_path: Path) -> None:
     path = tmp_path / "cluster.ini"
     path.write_text("[cluster]\ntrusted_network = yes\n[node n1]\naddress = 192.0.2.1:7401\n")
     result = mapreduce(path, "up")
@@ -97,7 +97,7 @@ def test_each_host_starts_and_stops_its_own_servers(
 
 
 @pytest.mark.slow
-def test_down_takes_a_name_that_only_one_server_has(tmp_path: Path) -> None:
+def test_down_accepts_a_bare_server_name_only_if_it_is_unambiguous(tmp_path: Path) -> None:
     path = write_config(tmp_path, nodes=2, workers=1).path
     text = path.read_text().replace("[node n1]", "[node n1]\ndata = elsewhere")
     path.write_text(text.replace("[worker w1]", "[worker n1]"))
@@ -112,11 +112,11 @@ def test_down_takes_a_name_that_only_one_server_has(tmp_path: Path) -> None:
         mapreduce(path, "down")
 
 
-# As many workers as wanted -----------------------------------------------------------------------
+# Setting the number of workers with --workers ----------------------------------------------------
 
 
 @pytest.mark.slow
-def test_workers_as_many_as_wanted_until_down(tmp_path: Path) -> None:
+def test_workers_option_sets_the_number_of_workers_until_down(tmp_path: Path) -> None:
     path = write_config(tmp_path, nodes=1, workers=1, slots=1).path
     try:
         more = done(mapreduce(path, "up", "--workers", "2")).stdout
@@ -135,7 +135,7 @@ def test_workers_as_many_as_wanted_until_down(tmp_path: Path) -> None:
         mapreduce(path, "down")
 
 
-def test_a_start_whose_caller_goes_is_taken_back_at_once(tmp_path: Path) -> None:
+def test_up_stops_its_new_servers_when_its_caller_disconnects(tmp_path: Path) -> None:
     path = two_hosts(tmp_path)  # n1 would wait for n2
     reading, writing = os.pipe()
     os.close(writing)
@@ -147,7 +147,7 @@ def test_a_start_whose_caller_goes_is_taken_back_at_once(tmp_path: Path) -> None
     assert running(path) == []
 
 
-def test_workers_need_a_master_and_a_node_of_their_host(tmp_path: Path) -> None:
+def test_workers_option_requires_a_master_and_a_node_on_the_host(tmp_path: Path) -> None:
     path = two_hosts(tmp_path)
     failed(mapreduce(path, "up", "--host", A, "--workers", "2"), 2, "workers need a master")
     (port,) = free_ports(1)
@@ -158,7 +158,7 @@ def test_workers_need_a_master_and_a_node_of_their_host(tmp_path: Path) -> None:
     assert not (tmp_path / "var" / "run" / "workers.json").exists()
 
 
-# All hosts through ssh ---------------------------------------------------------------------------
+# Starting and stopping all hosts through SSH -----------------------------------------------------
 
 
 @pytest.fixture
@@ -169,13 +169,15 @@ def server(tmp_path: Path) -> Iterator[SshServer]:
 
 @pytest.mark.parametrize("arguments", [["up", "--host", A], ["up", "--workers", "2"],
                                        ["down", "node-n1"]])  # fmt: skip
-def test_ssh_is_for_all_hosts(tmp_path: Path, arguments: list[str]) -> None:
+def test_ssh_option_cannot_be_combined_with_host_workers_or_server_names(
+    tmp_path: Path, arguments: list[str]
+) -> None:
     result = mapreduce(two_hosts(tmp_path), *arguments, "--ssh")
     failed(result, 2, "--ssh starts or stops all servers of all hosts; don't combine it")
 
 
 @pytest.mark.long
-def test_up_and_down_of_all_hosts_through_ssh(
+def test_ssh_option_copies_config_and_key_and_starts_and_stops_all_hosts(
     tmp_path: Path, server: SshServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     there = {A: tmp_path / "a", B: tmp_path / "b"}
@@ -218,7 +220,7 @@ def test_up_and_down_of_all_hosts_through_ssh(
 
 
 @pytest.mark.long
-def test_a_start_that_is_ended_leaves_nothing_on_any_host(
+def test_terminated_up_over_ssh_leaves_no_server_on_any_host(
     tmp_path: Path, server: SshServer
 ) -> None:
     there = {A: tmp_path / "a", B: tmp_path / "b"}
@@ -239,12 +241,12 @@ def test_a_start_that_is_ended_leaves_nothing_on_any_host(
         starting.terminate()
         errors = starting.communicate(timeout=DEADLINE_S)[1]
     assert starting.returncode == -signal.SIGTERM, errors
-    # An `up` there notices a moment later that nobody waits for it.
+    # The remote `up` needs a moment to notice that its caller has disconnected.
     wait_until(lambda: not any(c.exists() and running(c) for c in configs), "their end")
 
 
 @pytest.mark.long
-def test_what_a_bashrc_prints_is_no_answer(tmp_path: Path) -> None:
+def test_output_of_a_remote_bashrc_is_ignored(tmp_path: Path) -> None:
     greeting = "trap 'echo Bye' EXIT; echo Hello; printf 'no line end'; printf 'Error: oops' >&2"
     with ssh_server(tmp_path / "sshd", bashrc=greeting) as server:
         there = {A: tmp_path / "a", B: tmp_path / "b"}
@@ -265,7 +267,7 @@ def test_what_a_bashrc_prints_is_no_answer(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not shutil.which("ssh"), reason="needs ssh")
-def test_a_host_that_ssh_cannot_reach_is_one_clear_line(tmp_path: Path) -> None:
+def test_ssh_connection_failure_names_the_host_and_the_reason(tmp_path: Path) -> None:
     (port,) = free_ports(1)
     options = f"ssh_options = -F none -p {port}\n"
     sections = "".join(f"[host {host}]\nssh = 127.0.0.1\n{options}" for host in (A, B))
@@ -275,7 +277,7 @@ def test_a_host_that_ssh_cannot_reach_is_one_clear_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_what_is_wrong_on_a_host_is_said_before_anything_starts(
+def test_up_over_ssh_reports_all_host_problems_before_starting_any_server(
     tmp_path: Path, server: SshServer
 ) -> None:
     old = tmp_path / "old-python"
@@ -307,7 +309,7 @@ def test_what_is_wrong_on_a_host_is_said_before_anything_starts(
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_jobs_on_two_hosts_and_a_start_that_fails_on_one_leaves_the_others_as_they_were(
+def test_up_over_ssh_rolls_back_if_one_host_fails_and_runs_jobs_after_a_retry(
     tmp_path: Path, server: SshServer
 ) -> None:
     there = {A: tmp_path / "a", B: tmp_path / "b"}

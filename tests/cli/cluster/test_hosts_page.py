@@ -1,4 +1,4 @@
-"""docs/operating/hosts.md is true: its files are written and its commands run in a shell."""
+"""Run the commands of docs/operating/hosts.md in a shell, and compare their output."""
 
 import doctest
 import os
@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce.cluster.launch.ports import free_ports
-from tests.cli.cluster.sshd import SSHD, with_its_folder
+from tests.cli.cluster.sshd import SSHD, sshd_command_prefix
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/operating/hosts.md").read_text("utf-8")
@@ -59,13 +59,13 @@ pytestmark = pytest.mark.systems
 
 
 def blocks(page: str) -> Iterator[tuple[str, str]]:
-    """The page's blocks: language and text."""
+    """Yield the language and the text of each console or ini block in a page."""
     for found in re.finditer(r"^```(console|ini)\n(.*?)^```$", page, re.DOTALL | re.MULTILINE):
         yield found[1], found[2]
 
 
 def commands(block: str) -> Iterator[tuple[str, str]]:
-    """The commands of a block, and what each is to print. `> ` goes on with the one before."""
+    """Yield each command with its expected output. A line with `> ` continues the command."""
     for example in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
         lines = example.splitlines()
         more = [line[2:] for line in lines[1:] if line.startswith("> ")]
@@ -73,8 +73,8 @@ def commands(block: str) -> Iterator[tuple[str, str]]:
         yield "\n".join([lines[0], *more]), "\n".join(printed) + "\n"
 
 
-def translated(page: str, folder: Path) -> str:
-    """The page with ports that are free, and with places of this test."""
+def with_test_ports_and_paths(page: str, folder: Path) -> str:
+    """Return the page with free ports and the test's paths in place of the documented ones."""
     for port, free in zip(PORTS, free_ports(len(PORTS))):
         page = re.sub(rf"\b{port}\b", str(free), page)
     page = re.sub("/tmp/(first|second)", rf"{folder}/\1", page)
@@ -82,7 +82,7 @@ def translated(page: str, folder: Path) -> str:
 
 
 class Shell:
-    """A shell in which one command runs after the other."""
+    """A shell process that keeps its state between commands."""
 
     def __init__(self, folder: Path) -> None:
         bin_folder = folder / "bin"
@@ -95,13 +95,13 @@ class Shell:
             )
             script.chmod(0o755)
         self._process = subprocess.Popen(
-            [*with_its_folder(), "sh"], cwd=folder, text=True, start_new_session=True,
+            [*sshd_command_prefix(), "sh"], cwd=folder, text=True, start_new_session=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             env={**os.environ, "PATH": f"{bin_folder}:{os.environ['PATH']}"},
         )  # fmt: skip
 
     def run(self, command: str) -> str:
-        """What a command prints."""
+        """Run a command, and return its output."""
         assert self._process.stdin and self._process.stdout
         self._process.stdin.write(f"{command}\necho '{END}'\n")
         self._process.stdin.flush()
@@ -122,13 +122,13 @@ class Shell:
 
 @pytest.mark.long
 @pytest.mark.skipif(SSHD is None or not shutil.which("ssh"), reason="needs ssh and sshd")
-def test_the_page_is_true(tmp_path: Path) -> None:
+def test_commands_of_the_hosts_page_print_the_documented_output(tmp_path: Path) -> None:
     hosts = "".join(
         HOST_SECTION.format(host=host, folder=folder) for host, folder in HOST_FOLDERS.items()
     )
     page = PAGE.replace("# cluster.ini\n", f"# cluster.ini\n{hosts}")
     assert hosts in page
-    page = translated(page + OVER_SSH, tmp_path)
+    page = with_test_ports_and_paths(page + OVER_SSH, tmp_path)
     checker = doctest.OutputChecker()
     flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
     shell = Shell(tmp_path)

@@ -28,7 +28,7 @@ def mapreduce(*arguments: str) -> Result:
     return CliRunner().invoke(main, arguments)
 
 
-def test_a_new_file_is_short_and_an_existing_one_is_never_changed(folder: Path) -> None:
+def test_init_writes_a_short_config_and_never_overwrites_an_existing_config(folder: Path) -> None:
     assert done(mapreduce("init")).stdout == (
         "cluster.ini written: 3 store nodes, 1 master and 3 workers\n"
         "start them with `mapreduce up`\n"
@@ -42,31 +42,31 @@ def test_a_new_file_is_short_and_an_existing_one_is_never_changed(folder: Path) 
 
 @pytest.fixture(autouse=True)
 def usual_umask() -> Iterator[None]:
-    """With 077 all files would be private."""
+    """Set the umask to 022, because a umask of 077 would make every file private."""
     before = os.umask(0o022)
     yield
     os.umask(before)
 
 
 def private_files(folder: Path) -> dict[str, int]:
-    """The modes of the files and folders that only their owner can use."""
+    """Return the modes of the files and folders that only their owner can access."""
     modes = {str(one.relative_to(folder)): one.stat().st_mode & 0o777 for one in folder.rglob("*")}
     return {path: mode for path, mode in modes.items() if not mode & 0o077}
 
 
-def test_a_folder_is_created_and_the_next_command_goes_there(
+def test_init_creates_the_folder_and_prints_how_to_start_the_cluster_there(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     printed = done(mapreduce("init", "a/b", "--nodes", "2", "--workers", "3")).stdout
     assert printed.endswith("start them with `cd a/b && mapreduce up`\n")
     config = load(folder / "a" / "b" / "cluster.ini")
     assert [worker.node for worker in config.workers] == ["n1", "n2", "n1"]
-    monkeypatch.setenv("DYNAMO_CONFIG", "other.ini")  # which `mapreduce up` would read
+    monkeypatch.setenv("DYNAMO_CONFIG", "other.ini")  # a plain `mapreduce up` would read this file
     printed = done(mapreduce("init", "c d")).stdout
     assert printed.endswith("start them with `cd 'c d' && mapreduce up --config cluster.ini`\n")
 
 
-def test_the_ports_of_a_new_file_are_free() -> None:
+def test_init_chooses_free_ports() -> None:
     done(mapreduce("init"))
     config = load("cluster.ini")
     for address in [*config.node_addresses.values(), *config.master_addresses.values()]:
@@ -75,7 +75,7 @@ def test_the_ports_of_a_new_file_are_free() -> None:
 
 
 @pytest.mark.parametrize(("count", "nodes", "masters"), [(2, 3, 1), (3, 3, 3), (5, 5, 3)])
-def test_hosts_get_nodes_and_workers_in_turn_and_masters_that_survive_a_loss(
+def test_init_spreads_nodes_workers_and_masters_over_the_hosts(
     count: int, nodes: int, masters: int
 ) -> None:
     hosts = [f"127.0.0.{number}" for number in range(2, count + 2)]
@@ -97,7 +97,7 @@ def test_three_workers_on_each_host_use_all_its_cores(monkeypatch: pytest.Monkey
         assert [worker.slots for worker in workers if worker.host == host] == [3, 3, 2]
 
 
-def test_servers_that_other_machines_reach_have_keys_unless_their_network_is_trusted(
+def test_init_requires_keys_for_remote_hosts_unless_the_network_is_trusted(
     folder: Path,
 ) -> None:
     hosts = ("--hosts", "192.0.2.1,192.0.2.2,192.0.2.3")
@@ -113,9 +113,11 @@ def test_servers_that_other_machines_reach_have_keys_unless_their_network_is_tru
         assert not private_files(folder / other)
 
 
-def test_a_host_keeps_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_init_resolves_host_names_and_keeps_them_in_the_config(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     addresses = {"ann": "192.0.2.1", "bob": "192.0.2.2"}
-    monkeypatch.setattr(socket, "gethostbyname", addresses.__getitem__)  # needs no name server
+    monkeypatch.setattr(socket, "gethostbyname", addresses.__getitem__)  # avoids DNS lookups
     done(mapreduce("init", "--hosts", "ann,bob", "--trusted-network"))
     config = load("cluster.ini")
     assert [host.name for host in config.hosts] == ["ann", "bob"]
@@ -132,7 +134,7 @@ def test_a_host_keeps_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
         "127.0.0.2,": "host '': a name is 1 to 63 letters",
     }.items(),
 )
-def test_hosts_that_cannot_work_are_refused(folder: Path, hosts: str, reason: str) -> None:
+def test_init_refuses_an_invalid_host_list(folder: Path, hosts: str, reason: str) -> None:
     command = ["init", "x", "--nodes", "2", "--trusted-network", "--hosts", hosts]
     failed(mapreduce(*command), 2, reason)
     assert list(folder.iterdir()) == []
@@ -144,7 +146,7 @@ def test_more_nodes_than_partitions_are_refused(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("option", ["--settings", "--keys"])
-def test_all_settings_are_listed(folder: Path, option: str) -> None:
+def test_init_settings_option_lists_every_setting(folder: Path, option: str) -> None:
     printed = done(mapreduce("init", option)).stdout
     assert list(folder.iterdir()) == []
     for kind, keys in KEYS.items():
@@ -156,7 +158,7 @@ def test_all_settings_are_listed(folder: Path, option: str) -> None:
 # `mapreduce up` ----------------------------------------------------------------------------------
 
 
-def test_up_without_a_file_names_init(folder: Path) -> None:
+def test_up_without_a_config_file_suggests_init(folder: Path) -> None:
     failed(mapreduce("up"), 2, "cluster.ini: no such file; write one with `mapreduce init`")
     assert list(folder.iterdir()) == []
 
@@ -175,7 +177,7 @@ def test_up_with_init_writes_a_file_and_starts_its_servers() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("answer", "writes"), [(b"n\n", False), (b"\n", True)])
 def test_up_offers_to_write_a_file_at_a_terminal(folder: Path, answer: bytes, writes: bool) -> None:
-    (folder / "var").touch()  # not a folder, so no server starts
+    (folder / "var").touch()  # a file in place of the data folder keeps servers from starting
     terminal, its_end = pty.openpty()
     try:
         os.write(terminal, answer)

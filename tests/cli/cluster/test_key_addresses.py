@@ -1,4 +1,4 @@
-"""A person who has a key file and no cluster.ini."""
+"""Commands of a user who has a key file but no cluster.ini."""
 
 import json
 import shutil
@@ -25,7 +25,7 @@ from tests.support.running import running
 
 @pytest.fixture(scope="module")
 def protected(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """A cluster with keys that runs."""
+    """Yield the configuration of a running cluster that requires keys."""
     config = write_config(tmp_path_factory.mktemp("cluster"), nodes=2, workers=1, settings=SETTING)
     with running(config):
         yield config
@@ -35,7 +35,7 @@ def protected(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfi
 def elsewhere(
     protected: ClusterConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> ClusterConfig:
-    """The cluster as seen from another machine, which has a copy of cluster.ini and no key."""
+    """Simulate another machine: change to a folder with a copy of cluster.ini and no key."""
     shutil.copy(protected.path, tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
@@ -44,7 +44,7 @@ def elsewhere(
 
 
 @pytest.mark.long
-def test_a_key_file_stands_for_cluster_ini(elsewhere: ClusterConfig) -> None:
+def test_clients_need_only_a_key_file_and_no_cluster_ini(elsewhere: ClusterConfig) -> None:
     Path("cluster.ini").unlink()
     add(elsewhere, "kim")
     done(dynamo("put", "shape", "round", key="kim.key"))
@@ -84,7 +84,7 @@ def test_a_key_file_stands_for_cluster_ini(elsewhere: ClusterConfig) -> None:
         (dynamo, "status --config other/cluster.ini"),
     ],
 )
-def test_a_key_file_stands_for_no_settings_and_no_other_file(
+def test_key_file_does_not_replace_cluster_ini_for_operators_or_with_config_option(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, program: Callable[..., Result], command: str
 ) -> None:
     config = write_config(tmp_path, settings=SETTING)

@@ -21,7 +21,7 @@ from tests.support.waiting import DEADLINE_S
 
 @contextmanager
 def writing(config: ClusterConfig, key: str) -> Iterator[None]:
-    """A client that writes all the time, and may not fail."""
+    """Write continuously during the `with` block, and assert that no write fails."""
     stop, errors = threading.Event(), []
 
     def write() -> None:
@@ -58,7 +58,7 @@ def no_key_of_the_caller(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.long
-def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
+def test_rotating_the_server_key_fails_no_client_write(tmp_path: Path) -> None:
     config = write_config(tmp_path, workers=0, settings=SETTING)
     with running(config):
         at = ("--config", str(config.path))
@@ -72,7 +72,7 @@ def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
         with writing(config, ann):
             assert "is announced" in done(mapreduce("keys", "rotate", *at)).output
             assert is_served(config, str(old))
-            assert is_served(config, ann)  # and so the file learns the new key
+            assert is_served(config, ann)  # connecting adds the new server key to ann.key
             assert "refuse the old one" in done(mapreduce("keys", "rotate", *at)).output
         assert not (tmp_path / "keys" / "next.key").exists()
         assert [path.read_text() for path in foreign] == ["mine", "mine"]
@@ -85,7 +85,7 @@ def test_servers_change_their_key_while_people_write(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_cluster_gets_keys_while_people_write(tmp_path: Path) -> None:
+def test_enabling_keys_on_a_running_cluster_fails_no_client_write(tmp_path: Path) -> None:
     config = write_config(tmp_path, workers=0)
     with running(config):
         at, ann = ("--config", str(config.path)), str(tmp_path / "ann.key")

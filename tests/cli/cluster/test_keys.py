@@ -1,4 +1,4 @@
-"""`mapreduce keys`, and the commands of people who have a key, on a cluster with keys."""
+"""`mapreduce keys`, and users' commands on a cluster that requires keys."""
 
 import json
 import shutil
@@ -25,7 +25,7 @@ NODE = "[node n1]\naddress = 127.0.0.1:7401\n"
 
 @pytest.fixture(scope="module")
 def protected(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """A cluster with keys that runs."""
+    """Yield the configuration of a running cluster that requires keys."""
     config = write_config(tmp_path_factory.mktemp("cluster"), nodes=2, workers=1, settings=SETTING)
     with running(config):
         yield config
@@ -35,7 +35,7 @@ def protected(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfi
 def elsewhere(
     protected: ClusterConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> ClusterConfig:
-    """The cluster as seen from another machine, which has a copy of cluster.ini and no key."""
+    """Simulate another machine: change to a folder with a copy of cluster.ini and no key."""
     shutil.copy(protected.path, tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
@@ -58,7 +58,7 @@ def elsewhere(
     }.items(),
 )
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be"])
-def test_init_adds_a_line_to_cluster_ini_and_changes_nothing_else(
+def test_keys_init_changes_only_one_line_of_cluster_ini(
     tmp_path: Path, before: str, after: str, encoding: str
 ) -> None:
     mark = "\ufeff" if encoding == "utf-16-be" else ""
@@ -87,21 +87,21 @@ def test_a_cluster_without_its_key_does_not_start(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["server", "../ann", "", "a b"])
-def test_names_that_nobody_can_have(tmp_path: Path, name: str) -> None:
+def test_keys_add_refuses_reserved_and_invalid_names(tmp_path: Path, name: str) -> None:
     config = write_config(tmp_path, settings=SETTING)
     command = ("keys", "add", name, "-o", str(tmp_path / "a.key"), "--config", str(config.path))
     failed(mapreduce(*command), 2, "Invalid value for 'NAME'")
     assert not list(tmp_path.glob("*.key"))
 
 
-def test_a_cluster_without_keys_has_none_to_add(tmp_path: Path) -> None:
+def test_key_commands_suggest_keys_init_on_a_cluster_without_keys(tmp_path: Path) -> None:
     config = write_config(tmp_path)
     for command in ("list",), ("add", "ann"), ("revoke", "ann"):
         result = mapreduce("keys", *command, "--config", str(config.path))
         failed(result, 2, "has no keys; make them with `mapreduce keys init`")
 
 
-def test_a_key_that_the_store_did_not_get_is_not_left_behind(
+def test_keys_add_leaves_no_key_file_if_the_store_is_unreachable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -110,11 +110,13 @@ def test_a_key_that_the_store_did_not_get_is_not_left_behind(
     assert not Path("ann.key").exists()
 
 
-# People ------------------------------------------------------------------------------------------
+# Users' keys and roles ---------------------------------------------------------------------------
 
 
 @pytest.mark.slow
-def test_a_person_with_a_key_uses_the_cluster_from_anywhere(elsewhere: ClusterConfig) -> None:
+def test_user_with_a_private_key_file_can_connect_from_another_machine(
+    elsewhere: ClusterConfig,
+) -> None:
     failed(dynamo("get", "colour"), 2, "name your key file in the variable DYNAMO_KEY")
     add(elsewhere, "ann")
     assert Path("ann.key").stat().st_mode & 0o777 == 0o600
@@ -136,7 +138,7 @@ def test_a_person_with_a_key_uses_the_cluster_from_anywhere(elsewhere: ClusterCo
 
 
 @pytest.mark.slow
-def test_a_plain_zerorpc_client_needs_three_options(elsewhere: ClusterConfig) -> None:
+def test_plain_zerorpc_client_of_the_security_page_reads_a_value(elsewhere: ClusterConfig) -> None:
     add(elsewhere, "zoe", "-o", "ann.key")
     done(dynamo("put", "colour", "green", key="ann.key"))
     page = (ROOT / "docs/operating/security.md").read_text("utf-8")
@@ -148,7 +150,7 @@ def test_a_plain_zerorpc_client_needs_three_options(elsewhere: ClusterConfig) ->
 
 
 @pytest.mark.slow
-def test_an_existing_file_is_never_overwritten(elsewhere: ClusterConfig) -> None:
+def test_keys_add_overwrites_neither_a_file_nor_a_users_key(elsewhere: ClusterConfig) -> None:
     Path("bob.key").write_text("mine")
     command = ("keys", "add", "bob", "--config", str(elsewhere.path))
     failed(mapreduce(*command), 2, "bob.key exists already")
@@ -159,7 +161,7 @@ def test_an_existing_file_is_never_overwritten(elsewhere: ClusterConfig) -> None
 
 
 @pytest.mark.slow
-def test_each_role_may_do_its_part(elsewhere: ClusterConfig) -> None:
+def test_only_admins_add_keys_and_readers_cannot_write(elsewhere: ClusterConfig) -> None:
     add(elsewhere, "rita", "--role", "reader")
     add(elsewhere, "una")
     add(elsewhere, "adam", "--role", "admin")
@@ -171,7 +173,7 @@ def test_each_role_may_do_its_part(elsewhere: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_jobs_have_owners(elsewhere: ClusterConfig) -> None:
+def test_job_shows_its_owner_and_other_users_cannot_remove_it(elsewhere: ClusterConfig) -> None:
     add(elsewhere, "olga")
     add(elsewhere, "paul")
     wordcount = str(ROOT / "examples" / "wordcount.py")
@@ -203,7 +205,7 @@ def test_a_revoked_key_is_refused_within_seconds(elsewhere: ClusterConfig) -> No
 
 
 @pytest.mark.slow
-def test_the_key_variable_counts_beside_a_cluster_ini_without_keys(
+def test_key_variable_is_used_even_if_cluster_ini_has_no_keys_setting(
     elsewhere: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     add(elsewhere, "ida")

@@ -1,4 +1,4 @@
-"""What `mapreduce scoreboard` says of what the master and the nodes have told."""
+"""How `mapreduce scoreboard` presents the reports of the master and the nodes."""
 
 from pathlib import Path
 
@@ -29,7 +29,9 @@ def config(tmp_path: Path) -> ClusterConfig:
     return write_config(tmp_path, slots=1)
 
 
-def test_each_worker_that_is_or_should_be_there_has_a_row(config: ClusterConfig) -> None:
+def test_scoreboard_has_a_row_for_each_registered_lost_or_configured_worker(
+    config: ClusterConfig,
+) -> None:
     assert workers(BOARD, config).rows == [
         ("w1", "n1", "h1", "mapping", "1 of 2", "0.40 s ago", "0", "1,200", "1"),
         ("w2", config.worker("w2").node, "", "never seen", "1", "", "", "", ""),
@@ -42,7 +44,7 @@ def test_each_worker_that_is_or_should_be_there_has_a_row(config: ClusterConfig)
     assert list(concerns(BOARD)) == ["worker w4 is lost; its last report was 1 min 15 s ago"]
 
 
-def test_of_a_node_it_is_told_when_it_was_heard_and_who_takes_it_to_be_down(
+def test_node_row_shows_the_last_contact_and_which_peers_see_the_node_as_down(
     config: ClusterConfig,
 ) -> None:
     told = {
@@ -59,7 +61,7 @@ def test_of_a_node_it_is_told_when_it_was_heard_and_who_takes_it_to_be_down(
     assert nodes(one, config).rows[1][2:] == ("no answer", "", "1 of 1", "n1")
 
 
-def test_while_no_master_leads_a_live_board_says_so_and_still_shows_nodes(
+def test_scoreboard_without_a_leader_shows_the_error_and_the_nodes(
     config: ClusterConfig, capsys: pytest.CaptureFixture[str]
 ) -> None:
     found = {"workers": None, "error": "none of the masters leads", "nodes": {}}

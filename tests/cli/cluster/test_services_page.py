@@ -1,4 +1,4 @@
-"""docs/operating/services.md is true: its units are valid, and its command lines run a cluster."""
+"""The systemd units and container commands of docs/operating/services.md run a cluster."""
 
 import json
 import os
@@ -31,13 +31,13 @@ Start = Callable[[list[str]], "subprocess.Popen[bytes]"]
 
 
 def block(first_line: str) -> str:
-    """The block of the page that begins with this line."""
+    """Return the rest of the page's code block that begins with `first_line`."""
     (found,) = re.findall(rf"^```\w+\n{re.escape(first_line)}\n(.*?)^```$", PAGE, re.DOTALL | re.M)
     return found
 
 
 def units() -> dict[str, str]:
-    """The unit files, by name."""
+    """Return the contents of the systemd unit files by name."""
     names = (f"dynamo-{kind}@.service" for kind in ("node", "master", "worker", "s3"))
     return {name: (DEPLOY / name).read_text() for name in names}
 
@@ -48,7 +48,7 @@ def setting(unit: str, key: str) -> str:
 
 
 def unit_commands(server_names: list[str]) -> list[list[str]]:
-    """What systemd runs for these servers: a node, a master, a worker and a gateway."""
+    """Return the systemd command lines for a node, a master, a worker and a gateway."""
     lines = [setting(unit, "ExecStart") for unit in units().values()]
     return [
         shlex.split(line.replace("/opt/dynamo/bin", str(BIN)).replace("%i", name))
@@ -57,14 +57,14 @@ def unit_commands(server_names: list[str]) -> list[list[str]]:
 
 
 def container_commands() -> list[list[str]]:
-    """What Docker runs: the words after the name of the image."""
+    """Return the commands that Docker runs, which are the arguments after the image name."""
     lines = [shlex.split(line) for line in re.findall(r"^\$ server (.*)$", PAGE, re.M)]
     return [words[words.index("dynamo") + 1 :] for words in lines]
 
 
 @pytest.fixture
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    """Starts a server of a cluster.ini as on the page."""
+    """Yield a function that starts a server with the page's cluster.ini and environment."""
     data = block("[cluster]").replace("/var/lib", str(tmp_path))
     config = write_config(tmp_path, nodes=1, workers=1, slots=1, settings=data)
     for variable in (setting(units()["dynamo-node@.service"], "Environment"),
@@ -85,8 +85,11 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
         server.wait()
 
 
-def served(start: Start, commands: list[list[str]], *request: str) -> str:
-    """Start the servers, the node last; what `dynamo` prints for a request; stop them."""
+def run_with_servers(start: Start, commands: list[list[str]], *request: str) -> str:
+    """Start the servers, run a `dynamo` command, stop the servers, and return the output.
+
+    The node starts last.
+    """
     servers = [start(command) for command in reversed(commands)]
     wait_until(lambda: CliRunner().invoke(mapreduce, ["status"]).exit_code == 0, "all servers")
     printed = CliRunner().invoke(dynamo, request).stdout
@@ -98,25 +101,25 @@ def served(start: Start, commands: list[list[str]], *request: str) -> str:
 
 @pytest.mark.long
 def test_units_and_containers_run_a_cluster(start: Start, tmp_path: Path) -> None:
-    """Both on the same data folder, so the containers find what the units have stored."""
+    """The containers share the units' data folder, so they read what the units stored."""
     path = tmp_path / "cluster.ini"
     without_gateway = path.read_text()
     path.write_text(f"{without_gateway}[s3 g1]\naddress = 127.0.0.1:{free_ports(1)[0]}\n")
-    served(start, unit_commands(["n1", "m1", "w1", "g1"]), "put", "colour", "green")
+    run_with_servers(start, unit_commands(["n1", "m1", "w1", "g1"]), "put", "colour", "green")
     path.write_text(without_gateway)
-    assert served(start, container_commands(), "get", "colour") == "green"
+    assert run_with_servers(start, container_commands(), "get", "colour") == "green"
     assert {"n1", "m1"} <= {path.name for path in (tmp_path / "dynamo").iterdir()}
     assert json.loads(re.findall(r"^CMD (.*)$", DOCKERFILE, re.M)[0]) == container_commands()[0]
 
 
 @pytest.mark.slow
-def test_an_error_in_the_configuration_is_not_repeated(start: Start) -> None:
+def test_configuration_error_exits_with_the_status_that_prevents_a_restart(start: Start) -> None:
     for unit, command in zip(units().values(), unit_commands(["x"] * 4)):
         assert start(command).wait(DEADLINE_S) == int(setting(unit, "RestartPreventExitStatus"))
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
-def test_the_units_are_valid(tmp_path: Path) -> None:
+def test_systemd_units_pass_systemd_analyze(tmp_path: Path) -> None:
     for name, unit in units().items():
         (tmp_path / name).write_text(unit.replace("/opt/dynamo/bin", str(BIN)))
     command = ["systemd-analyze", "verify", *(str(tmp_path / name) for name in units())]
@@ -124,13 +127,13 @@ def test_the_units_are_valid(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 
 
-def test_a_cluster_ini_with_real_addresses_gets_its_key(tmp_path: Path) -> None:
+def test_keys_init_accepts_a_cluster_ini_with_non_loopback_addresses(tmp_path: Path) -> None:
     (path := tmp_path / "cluster.ini").write_text("[node n1]\naddress = 192.0.2.1:7400\n")
     assert CliRunner().invoke(mapreduce, ["keys", "init", "--config", str(path)]).exit_code == 0
     assert (load(path).keys / "server.key").is_file()
 
 
-def test_each_user_has_a_home_folder_for_the_requirements_of_jobs() -> None:
+def test_service_accounts_have_a_home_folder_for_installing_job_requirements() -> None:
     users = re.findall(r"useradd .*", PAGE + DOCKERFILE)
     assert len(users) == 3
     assert all("--create-home" in user for user in users)

@@ -12,7 +12,7 @@ AWKWARD = 'it\'s 100% \\n \\\\ !! $HOME `x` "é"\n\ttwo lines\\'
 
 
 @pytest.mark.parametrize("shell", ["sh", "bash", "tcsh", "fish"])
-def test_a_script_keeps_its_text_its_input_and_its_status(shell, tmp_path):
+def test_remote_script_keeps_its_quoting_stdin_and_exit_status_in_any_shell(shell, tmp_path):
     if shutil.which(shell) is None:
         pytest.skip(f"needs the shell {shell}")
     command = for_any_shell(f"printf %s {shlex.quote(AWKWARD)}\ncat\nexit 91")

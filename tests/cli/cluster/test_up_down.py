@@ -1,4 +1,4 @@
-"""`mapreduce up` and `down` on real store nodes: all or nothing, and nobody else's processes."""
+"""`mapreduce up` starts all servers or none, and `down` stops only the cluster's processes."""
 
 import contextlib
 import os
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def config(tmp_path: Path) -> ClusterConfig:
-    """Three store nodes, and nothing else."""
+    """Return a configuration with three store nodes and no other servers."""
     return write_config(tmp_path, masters=0, workers=0)
 
 
@@ -44,7 +44,7 @@ def mapreduce(config: ClusterConfig, *arguments: str) -> Result:
     return CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
 
 
-def test_up_starts_nodes_that_answer_and_down_leaves_nothing_but_values(
+def test_up_starts_the_nodes_and_down_stops_them_but_keeps_their_data(
     config: ClusterConfig, cluster: ClusterProcesses
 ) -> None:
     result = mapreduce(config, "up")
@@ -66,7 +66,7 @@ def test_up_starts_nodes_that_answer_and_down_leaves_nothing_but_values(
         assert store.get("colour").value == b"green"
 
 
-def test_a_second_up_starts_what_is_missing_and_down_stops_what_the_file_no_longer_names(
+def test_up_starts_only_missing_servers_and_down_also_stops_unconfigured_servers(
     config: ClusterConfig, cluster: ClusterProcesses
 ) -> None:
     cluster.up(lambda line: None)
@@ -91,7 +91,7 @@ def test_a_second_up_starts_what_is_missing_and_down_stops_what_the_file_no_long
     assert not running.alive
 
 
-def test_a_port_in_use_stops_what_was_started_and_shows_the_log(
+def test_up_rolls_back_and_shows_the_log_if_a_port_is_in_use(
     config: ClusterConfig, cluster: ClusterProcesses
 ) -> None:
     host, _, port = config.node("n2").address.partition(":")
@@ -104,7 +104,7 @@ def test_a_port_in_use_stops_what_was_started_and_shows_the_log(
     assert cluster.running() == {}
 
 
-def test_down_leaves_a_stranger_with_a_recorded_id_alone(
+def test_down_does_not_kill_an_unrelated_process_that_reuses_a_recorded_pid(
     config: ClusterConfig, cluster: ClusterProcesses, tmp_path: Path
 ) -> None:
     stranger = processes.start(["sleep", "60"], tmp_path / "log")
@@ -126,13 +126,17 @@ def test_down_without_up_does_nothing(config: ClusterConfig) -> None:
     assert not config.data.exists()
 
 
-def test_two_at_once_are_refused(config: ClusterConfig, cluster: ClusterProcesses) -> None:
+def test_up_is_refused_while_another_up_or_down_is_running(
+    config: ClusterConfig, cluster: ClusterProcesses
+) -> None:
     with cluster._locked(), pytest.raises(DynamoError, match="another `mapreduce up` or `down`"):
         ClusterProcesses(config).up(lambda line: None)
 
 
-def test_files_of_one_server_are_written_at_the_same_time(tmp_path: Path) -> None:
-    """`mapreduce up` writes the record of a dashboard, which writes its link."""
+def test_concurrent_atomic_writes_of_files_with_the_same_stem_do_not_collide(
+    tmp_path: Path,
+) -> None:
+    """`mapreduce up` writes a dashboard's process record while the dashboard writes its link."""
     paths = [tmp_path / "ui-127.0.0.1:7400.json", tmp_path / "ui-127.0.0.1:7400.link"]
 
     def write_often(path: Path) -> None:

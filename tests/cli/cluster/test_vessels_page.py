@@ -1,4 +1,4 @@
-"""docs/origins/vessels.md is true, on a real cluster."""
+"""Run the examples of docs/origins/vessels.md on a real cluster."""
 
 import re
 from collections.abc import Iterator
@@ -20,12 +20,12 @@ COMMANDS = {"mapreduce": mapreduce_main, "dynamo": dynamo_main}
 
 @pytest.fixture
 def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """The page shows after how many strikes a worker is lost."""
+    """Start a cluster with default timeouts, because the page shows the heartbeat limit."""
     yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3, patient=False)
 
 
 @pytest.mark.long
-def test_the_page_is_true(
+def test_commands_of_the_vessels_page_print_the_documented_output(
     config: ClusterConfig, mapreduce: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "docs").symlink_to(ROOT / "docs")

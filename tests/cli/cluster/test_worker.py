@@ -41,7 +41,7 @@ class MyMapper(Mapper):
 
 
 class Site:
-    """A cluster with keys and without workers, and the processes of those that join it."""
+    """A cluster with keys and no configured workers, and the worker processes that join it."""
 
     def __init__(self, config, folder):
         self.config, self.folder = config, folder
@@ -98,7 +98,7 @@ def site(keyed, tmp_path):
 
 
 @pytest.mark.long
-def test_the_slurm_script_hands_back_its_task_and_the_next_worker_finishes_the_job(site):
+def test_terminated_slurm_worker_returns_its_task_and_the_next_worker_finishes_it(site):
     with Client(site.config.node_addresses.values(), key=site.key) as store:
         for path, text in {"/in": f"{site.folder}\n", "/greeting": "hello"}.items():
             (site.folder / "local").write_text(text)
@@ -128,12 +128,12 @@ def test_the_slurm_script_hands_back_its_task_and_the_next_worker_finishes_the_j
     wait_until(lambda: site.master.job_status("held")["state"] != "running", "the job's end")
     assert site.mapreduce("output", "held").split() == ["hello", "1"]
     history = site.mapreduce("history", "held")
-    assert history.splitlines()[1].split()[-4:] == ["1", "0", "0", "0"]  # none failed or lost
+    assert history.splitlines()[1].split()[-4:] == ["1", "0", "0", "0"]  # no attempt failed
     assert "map-00000.2  succeeded" in history
 
 
 @pytest.mark.slow
-def test_an_idle_worker_ends_and_leaves_nothing(site, tmp_path_factory, monkeypatch):
+def test_idle_worker_exits_and_leaves_no_temporary_files(site, tmp_path_factory, monkeypatch):
     temporary = tmp_path_factory.mktemp("tmp")
     monkeypatch.setenv("TMPDIR", str(temporary))
     assert site.join("--idle-exit", "1", "--slots", "1").wait(DEADLINE_S) == 0
@@ -142,7 +142,7 @@ def test_an_idle_worker_ends_and_leaves_nothing(site, tmp_path_factory, monkeypa
 
 
 @pytest.mark.slow
-def test_a_wrong_setting_or_address_or_a_persons_key_is_refused(site, monkeypatch):
+def test_joining_with_a_wrong_setting_a_wrong_address_or_a_user_key_is_refused(site, monkeypatch):
     site.mapreduce("keys", "add", "ann", "-o", site.folder / "ann.key")
     join = "worker", "w", "--join", site.address
     monkeypatch.setenv("DYNAMO_KEY", str(site.key))
@@ -166,17 +166,17 @@ def test_a_wrong_setting_or_address_or_a_persons_key_is_refused(site, monkeypatc
         ("--join 127.0.0.1:1 --config a.ini", "either --join or --config"),
     ],
 )
-def test_wrong_options_are_refused(arguments, text):
+def test_invalid_worker_options_are_refused(arguments, text):
     failed(CliRunner().invoke(main, ["worker", *arguments.split()]), 2, text)
 
 
-def test_without_a_master_it_ends():
+def test_joining_worker_exits_if_no_master_answers():
     address = f"127.0.0.1:{free_ports(1)[0]}"
     failed(CliRunner().invoke(main, ["worker", "--join", address]), 1, "no master answers at")
 
 
 @pytest.mark.slow
-def test_a_worker_declares_what_it_has(site):
+def test_status_shows_the_resources_that_a_worker_declares(site):
     site.join("large", "--slots", "1", "--cpus", "8", "--memory", "2GiB", "--gpus", "1")
     wait_until(lambda: "large" in site.listed(), "the worker")
     assert "0 of 1 slots in use; 8 CPUs, 2 GiB, 1 GPU" in site.mapreduce("status")

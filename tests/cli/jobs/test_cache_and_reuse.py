@@ -60,7 +60,10 @@ def place(mapreduce: Call) -> Iterator[OnTheCluster]:
 
 class TestRows(Rows):
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
-        """A cluster runs the steps of a pipeline as it runs classes: one such row will do in CI."""
+        """Parametrize the inherited tests by the kind of job source.
+
+        CI runs only one test with a pipeline, because a cluster runs pipelines and classes alike.
+        """
         if "project" in metafunc.fixturenames:
             in_ci = (
                 2
@@ -81,7 +84,9 @@ def words(tmp_path: Path, place: OnTheCluster) -> Project:
     return Project(tmp_path, place, CLASSES)
 
 
-def test_the_page_is_true(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mapreduce: Call) -> None:
+def test_cluster_commands_of_the_reuse_guide_print_the_documented_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mapreduce: Call
+) -> None:
     monkeypatch.chdir(tmp_path)
     Path("examples").symlink_to(ROOT / "examples")
     Path("docs").mkdir()
@@ -96,7 +101,7 @@ def last_tasks(mapreduce: Call) -> list[int]:
     return Ran({"steps": steps}, {}).tasks
 
 
-def test_a_failed_job_says_how_to_continue_and_a_dry_run_what_that_does(
+def test_failed_job_prints_a_resume_command_whose_dry_run_predicts_the_tasks(
     words: Project, mapreduce: Call, config: ClusterConfig
 ) -> None:
     words.edit("sum(counts)", "sum(count)")
@@ -122,7 +127,9 @@ def test_a_failed_job_says_how_to_continue_and_a_dry_run_what_that_does(
     failed(mapreduce("status", "words2"), 2, "no job 'words2'")
 
 
-def test_despite_changes_does_not_hold_for_later_edits(words: Project, mapreduce: Call) -> None:
+def test_reuse_despite_changes_does_not_apply_to_later_updates(
+    words: Project, mapreduce: Call
+) -> None:
     words.run("--reuse-despite-changes")
     words.edit("line.split()", "2 * line.split()")
     done(mapreduce("run_job", "words", "--wait", "--update"))
@@ -162,7 +169,7 @@ def test_the_stored_fingerprints_neither_show_nor_confirm_the_value_of_a_variabl
     stored = b""
     with open_store(config) as store:
         for reading in store.multi_get(list(store.list(ENTRIES))).values():
-            with contextlib.suppress(msgspec.DecodeError):  # it is not a record
+            with contextlib.suppress(msgspec.DecodeError):  # skip entries that are not records
                 content = msgspec.msgpack.decode(reading.value, type=CacheEntry).content
                 manifest = msgspec.msgpack.decode(content, type=files.Manifest)
                 stored += b"".join(files.read_range(store, manifest, 0, manifest.size_bytes))
@@ -172,7 +179,7 @@ def test_the_stored_fingerprints_neither_show_nor_confirm_the_value_of_a_variabl
     assert words.run(*secrets).tasks == NONE
 
 
-def test_both_caches_are_listed_and_cleared(
+def test_cache_command_lists_and_clears_the_local_and_cluster_caches(
     words: Project, mapreduce: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def jobs(*arguments: str) -> dict[str, list[str]]:
@@ -195,7 +202,7 @@ def test_both_caches_are_listed_and_cleared(
     assert words.run().tasks == ALL
 
 
-def test_without_a_cluster_only_the_local_cache_is_meant(
+def test_cache_command_uses_only_the_local_cache_without_a_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

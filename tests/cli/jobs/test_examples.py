@@ -1,4 +1,4 @@
-"""`mapreduce examples`, and the folder with the files that it prints, as packages have it."""
+"""`mapreduce examples`, and the copies of the examples and the manual in the package."""
 
 import os
 import re
@@ -20,12 +20,12 @@ def call(*arguments: str) -> Result:
     return CliRunner().invoke(main, ["examples", *arguments])
 
 
-def test_the_list_has_a_line_for_each_example() -> None:
+def test_examples_command_lists_every_example() -> None:
     listed = call().stdout.partition("\n\n")[0].splitlines()
     jobs = {path.stem for path in EXAMPLES.glob("*.py")} - {"__init__"}
     assert {line.split()[0] for line in listed} == {*jobs, "cluster.ini"}
     assert "wordcount              Counts words." in listed
-    assert all(line.endswith(".") for line in listed)  # a whole sentence
+    assert all(line.endswith(".") for line in listed)  # each description is a whole sentence
 
 
 def test_a_printed_example_runs(tmp_path: Path) -> None:
@@ -47,7 +47,7 @@ def test_the_printed_configuration_is_valid(tmp_path: Path) -> None:
     ("name", "advice"),
     [("wordcuont", "did you mean wordcount"), ("zzz", "`mapreduce examples` lists all")],
 )
-def test_an_unknown_name_is_an_error_with_close_names(name: str, advice: str) -> None:
+def test_unknown_example_name_is_refused_with_a_suggestion(name: str, advice: str) -> None:
     result = call(name)
     failed(result, 2, f"no example is named '{name}'")
     assert advice in result.stderr
@@ -55,7 +55,7 @@ def test_an_unknown_name_is_an_error_with_close_names(name: str, advice: str) ->
 
 def test_links_in_the_manual_lead_to_files_of_the_package() -> None:
     assert call("--docs").stdout == f"{MANUAL}\n"
-    # The benchmarks and the papers' paths also link to source files, by their places in a checkout.
+    # Skip the benchmark pages and papers.md, which link to source files in a checkout.
     pages = [path for path in _pages(MANUAL) if path.parent.name != "benchmarks"]
     pages.remove(MANUAL / "docs/internals/papers.md")
     assert MANUAL / "docs/guides/jobs.md" in pages
@@ -70,7 +70,7 @@ def test_links_in_the_manual_lead_to_files_of_the_package() -> None:
 
 
 def _pages(folder: Path) -> list[Path]:
-    """All pages below a folder; links are followed, which Path.rglob doesn't do."""
+    """Return all Markdown files below a folder. Unlike Path.rglob, follow symbolic links."""
     return [
         Path(parent, name)
         for parent, _, names in os.walk(folder, followlinks=True)

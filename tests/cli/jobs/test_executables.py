@@ -1,4 +1,4 @@
-"""Jobs of programs on the command line: on a cluster and here, and what is said to mistakes."""
+"""Commands that run executables as mappers and reducers, locally and on a cluster."""
 
 import sys
 from collections import Counter
@@ -43,22 +43,26 @@ def run(*arguments: str) -> Result:
 
 
 @pytest.mark.slow
-def test_programs_go_to_a_cluster_with_all_that_they_name(mapreduce: Call, here: Path) -> None:
+def test_executables_are_sent_to_a_cluster_with_the_files_in_their_arguments(
+    mapreduce: Call, here: Path
+) -> None:
     paths = ("--input", "/texts", "--output", "/out/programs", "--reducers", "2")
     done(mapreduce("new_job", "programs", *PROGRAMS, "--combiner", "./sum.awk", *paths))
     for file in ("bin/words", "sum.awk", "stop/words.txt"):
-        Path(file).unlink()  # they have gone to the store
+        Path(file).unlink()  # new_job has copied the file to the store
     summary = done(mapreduce("run_job", "programs", "--wait")).stdout
     assert "runs.of programs" in summary
     counts = Counter(word for word in TEXT.split() if word != "not")
     lines = done(mapreduce("output", "programs")).stdout.splitlines()
     assert sorted(lines) == sorted(f"{word}\t{count}" for word, count in counts.items())
     assert "no luck" in done(mapreduce("logs", "programs", "map-00000.1")).stdout
-    again = mapreduce("replay", "programs", "map-00000")  # which is a first attempt
+    again = mapreduce("replay", "programs", "map-00000")  # fails like every first attempt
     failed(again, 2, "the mapper 'bin/words stop/words.txt' exited with status 4")
 
 
-def test_a_program_that_fails_on_a_cluster_says_how(mapreduce: Call, here: Path) -> None:
+def test_failed_executable_on_a_cluster_reports_its_exit_status_and_stderr(
+    mapreduce: Call, here: Path
+) -> None:
     paths = ("--input", "/texts", "--output", "/out/failing", "--max-attempts", "1")
     done(mapreduce("new_job", "failing", *PROGRAMS, *paths))
     result = mapreduce("run_job", "failing", "--wait")
@@ -68,7 +72,7 @@ def test_a_program_that_fails_on_a_cluster_says_how(mapreduce: Call, here: Path)
 
 
 @pytest.mark.slow
-def test_only_a_mapper_only_a_reducer_or_tasks_that_sort(here: Path) -> None:
+def test_executable_job_runs_with_a_mapper_a_reducer_or_both(here: Path) -> None:
     for arguments, output in (
         (("--mapper", "tr a-z A-Z"), "TO BE OR\nNOT TO BE\n"),
         (("--reducer", "cat -n"), "     1\tnot to be\n     2\tto be or\n"),
@@ -81,7 +85,7 @@ def test_only_a_mapper_only_a_reducer_or_tasks_that_sort(here: Path) -> None:
 
 
 @pytest.mark.slow
-def test_options_say_how_lines_are_made(here: Path) -> None:
+def test_separator_and_field_options_control_how_lines_are_split(here: Path) -> None:
     Path("book.txt").write_text("b.2.x\na.1.y\nb.1.z\na.2.v\n")
     fields = ("--field-separator", ".", "--key-fields", "2", "--partition-fields", "1")
     done(run("--mapper", "cat", "--reducer", "cat", "--reducers", "2", *fields, "book.txt"))
@@ -97,7 +101,7 @@ def test_options_say_how_lines_are_made(here: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_map_task_can_have_one_file(here: Path) -> None:
+def test_task_per_file_gives_each_file_its_own_map_task(here: Path) -> None:
     for lines in range(3):
         Path("stop", f"{lines}.txt").write_text("x\n" * lines)
     done(run("--mapper", "sort -u", "--task-per-file", "stop"))
@@ -105,13 +109,13 @@ def test_a_map_task_can_have_one_file(here: Path) -> None:
     assert parts == ["", "x\n", "x\n", "not\n"]
 
 
-def test_whole_files_are_an_input_format(here: Path) -> None:
+def test_whole_input_format_pipes_each_file_to_the_mapper(here: Path) -> None:
     done(run("--mapper", "wc -l", "--input-format", "whole", "book.txt", "sum.awk"))
     counts = [int(part.read_text()) for part in sorted(Path("out").glob("part-*"))]
     assert counts == [2, len(SUM.splitlines())]
 
 
-def test_what_comes_first_is_source_or_an_input() -> None:
+def test_first_argument_is_the_source_unless_mapper_or_reducer_is_an_executable() -> None:
     assert is_source("wc.py", {"mapper": None, "reducer": None})
     assert is_source("wc", {})
     assert is_source("wc.py", {"mapper": "Words", "combiner": "add"})
@@ -142,7 +146,7 @@ def test_what_comes_first_is_source_or_an_input() -> None:
     ],
     ids=str,
 )
-def test_mistakes_are_told_before_anything_is_done(
+def test_invalid_executable_job_is_refused_before_any_output_is_created(
     here: Path, arguments: tuple[str, ...], message: str
 ) -> None:
     Path("wc.py").write_text("class MyMapper: ...\nclass MyReducer: ...\n")
@@ -150,7 +154,7 @@ def test_mistakes_are_told_before_anything_is_done(
     assert not Path("out").exists()
 
 
-def test_new_job_takes_inputs_by_their_option(mapreduce: Call, here: Path) -> None:
+def test_new_job_with_executables_requires_the_input_option(mapreduce: Call, here: Path) -> None:
     result = mapreduce("new_job", "wrong", "book.txt", "--mapper", "cat", "--output", "/out/wrong")
     failed(result, 2, "name the input of programs with --input")
 
@@ -161,7 +165,9 @@ FUNCTIONS = (
 
 
 @pytest.mark.parametrize("options", ["--mapper words.py", "--mapper cat --reducer ./words.py"])
-def test_a_file_of_functions_is_told_from_a_script(here: Path, options: str) -> None:
+def test_file_of_functions_and_non_executable_script_get_different_advice(
+    here: Path, options: str
+) -> None:
     Path("words.py").write_text(FUNCTIONS)
     failed(run(*options.split(), "book.txt"), 2, "only defines mapper. Give one file")
     Path("words.py").write_text(f"{FUNCTIONS}print(*mapper(0, input()))\n")
@@ -169,7 +175,7 @@ def test_a_file_of_functions_is_told_from_a_script(here: Path, options: str) -> 
 
 
 @pytest.mark.slow
-def test_python_on_a_file_of_functions_gets_the_same_advice(here: Path) -> None:
+def test_running_python_on_a_file_of_functions_suggests_mapreduce_run(here: Path) -> None:
     Path("words.py").write_text(FUNCTIONS)
     result = run("--mapper", f"{sys.executable} words.py", "book.txt")
     assert result.stderr.count("`mapreduce run words.py INPUT") == 1

@@ -1,4 +1,4 @@
-"""The job commands of `mapreduce` on a real cluster, and what they say to mistakes."""
+"""The job commands of `mapreduce` on a real cluster, and their error messages."""
 
 import json
 import os
@@ -47,16 +47,18 @@ def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
 
 
 def new_job(mapreduce: Call, name: str, source: Path = WORDCOUNT, *more: str) -> Result:
-    """`new_job` with an output folder named for the job."""
+    """Run `new_job` with an output folder that is named after the job."""
     paths = ("--input", "/texts", "--output", f"/out/{name}")
     return mapreduce("new_job", name, source, *paths, *more)
 
 
-# A job's life ------------------------------------------------------------------------------------
+# Creating, running and ending jobs ---------------------------------------------------------------
 
 
 @pytest.mark.slow
-def test_a_job_from_new_job_to_output(mapreduce: Call, tmp_path: Path) -> None:
+def test_job_is_created_run_listed_and_its_output_is_printed(
+    mapreduce: Call, tmp_path: Path
+) -> None:
     assert "job wc is ready" in done(new_job(mapreduce, "wc", WORDCOUNT, "--reducers", "2")).stdout
     result = done(mapreduce("run_job", "wc", "--wait"))
     assert result.stdout.startswith("job wc: succeeded in ")
@@ -100,7 +102,7 @@ no request
 def test_examples_run_on_a_cluster_without_a_change(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path
 ) -> None:
-    """A whole job of steps with a side file, and named outputs, which `output` does not print."""
+    """The examples cover several steps, a side file, and named outputs."""
     for name, text in (("log", LOG), ("points", "0\n1\n9\n"), ("start", "0\n9\n")):
         (tmp_path / name).write_text(text)
         done(CliRunner().invoke(dynamo_main, ["put", str(tmp_path / name), f"/examples/{name}"]))
@@ -112,7 +114,7 @@ def test_examples_run_on_a_cluster_without_a_change(
         paths = ("--input", f"/examples/{read}", "--output", f"/out/{example}")
         done(mapreduce("new_job", example, source, *paths, *more))
         if example == "kmeans":
-            (tmp_path / "start").unlink()  # it has gone to the store
+            (tmp_path / "start").unlink()  # new_job has copied the file to the store
         done(mapreduce("run_job", example, "--wait"))
     [row] = map(json.loads, done(mapreduce("output", "log_analysis")).stdout.splitlines())
     assert (row["requests"], row["errors"], row["bytes"]) == (2, 1, 10)
@@ -145,7 +147,7 @@ def test_a_job_that_fails_shows_the_users_traceback(mapreduce: Call, tmp_path: P
     failed(mapreduce("replay", "bad", "map"), 2, "is not a task name")
 
 
-TALKS = """\
+PRINTS_SECRETS = """\
 import os
 def MyMapper(key, value):
     print("printed", os.environ["TOKEN"], os.environ["PIN"])
@@ -156,7 +158,7 @@ def MyMapper(key, value):
 
 
 @pytest.mark.long
-def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
+def test_replay_masks_secrets_except_in_output_pairs_and_the_debugger(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def replay(name: str, *more: str) -> subprocess.CompletedProcess[str]:
@@ -164,7 +166,7 @@ def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
         command += ["--config", str(config.path)]
         return subprocess.run(command, input="p 120 + 3\n", capture_output=True, text=True)
 
-    (tmp_path / "talks.py").write_text(TALKS)
+    (tmp_path / "talks.py").write_text(PRINTS_SECRETS)
     options = "--reducers", "0", "--max-attempts", "1", "--env", "TOKEN=sesame", "--env", "PIN=123"
     done(new_job(mapreduce, "talks", tmp_path / "talks.py", *options))
     program = "--mapper", "sh -c 'echo is $TOKEN >&2; false'"
@@ -182,7 +184,9 @@ def test_a_replay_masks_all_but_its_pairs_and_its_debugger(
 
 
 @pytest.mark.long
-def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) -> None:
+def test_replace_keeps_the_old_job_unless_the_new_job_is_valid(
+    mapreduce: Call, tmp_path: Path
+) -> None:
     source = tmp_path / "failing.py"
     source.write_text(FAILING)
     done(new_job(mapreduce, "redone", source, "--max-attempts", "1"))
@@ -214,7 +218,9 @@ def test_a_job_is_replaced_by_a_valid_one_only(mapreduce: Call, tmp_path: Path) 
 
 
 @pytest.mark.long
-def test_a_job_of_a_program_has_no_files_to_update(mapreduce: Call, config: ClusterConfig) -> None:
+def test_update_is_refused_for_a_job_submitted_from_python(
+    mapreduce: Call, config: ClusterConfig
+) -> None:
     with Cluster(config.path) as cluster:
         cluster.run(Job("inside", mapper=Mapper, reducers=0), "/texts", output="/out/inside")
         names = [record["name"] for record in open_master(config).jobs()]
@@ -240,7 +246,7 @@ def test_a_job_can_be_killed(mapreduce: Call, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("number", "exit_code"), [(signal.SIGINT, 1), (signal.SIGTERM, -signal.SIGTERM)]
 )
-def test_a_signal_ends_the_waiting_and_not_the_job(
+def test_signal_to_a_waiting_command_leaves_the_job_running(
     mapreduce: Call, config: ClusterConfig, tmp_path: Path, number: int, exit_code: int
 ) -> None:
     source = tmp_path / "slow.py"
@@ -265,7 +271,7 @@ def test_a_signal_ends_the_waiting_and_not_the_job(
 
 
 @pytest.mark.slow
-def test_waiting_for_a_new_job_names_run_job_and_goes_on(mapreduce: Call) -> None:
+def test_waiting_for_an_unstarted_job_suggests_run_job_and_keeps_waiting(mapreduce: Call) -> None:
     done(new_job(mapreduce, "forgotten", WORDCOUNT))
     command = [sys.executable, "-m", "dynamo.cli.mapreduce", "status", "forgotten", "--wait"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as waiting:
@@ -292,7 +298,7 @@ def _running_maps(mapreduce: Call, job: str) -> int:
     return json.loads(done(mapreduce("status", job, "--json")).stdout)["map"]["running"]
 
 
-# The cluster -------------------------------------------------------------------------------------
+# The cluster's status ----------------------------------------------------------------------------
 
 
 def test_status_names_every_server(mapreduce: Call, config: ClusterConfig) -> None:
@@ -328,7 +334,7 @@ def test_dynamo_status_names_every_node(config: ClusterConfig) -> None:
     ]
 
 
-def test_a_cluster_that_is_down_is_said_to_be(
+def test_commands_report_that_the_cluster_is_down(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     down = write_config(tmp_path, nodes=1, workers=1)
@@ -360,7 +366,7 @@ def test_without_a_worker_a_job_does_not_start(
         cluster.down(lambda line: None)
 
 
-# Mistakes ----------------------------------------------------------------------------------------
+# Invalid commands --------------------------------------------------------------------------------
 
 
 @pytest.mark.slow
@@ -387,19 +393,19 @@ def test_a_job_that_cannot_run_is_refused_before_anything_changes(
     assert done(mapreduce("jobs", "--json")).stdout == before
 
 
-def test_without_a_master_there_are_no_jobs(tmp_path: Path) -> None:
+def test_jobs_command_fails_if_no_master_is_configured(tmp_path: Path) -> None:
     config = write_config(tmp_path, nodes=1, masters=0, workers=0)
     result = CliRunner().invoke(main, ["jobs", "--config", str(config.path)])
     failed(result, 2, "jobs need a master")
 
 
 @pytest.mark.parametrize("name", list(main.commands))
-def test_every_command_teaches_by_example(name: str) -> None:
+def test_help_of_every_mapreduce_command_has_an_example(name: str) -> None:
     text = done(CliRunner().invoke(main, [name, "--help"])).stdout
     assert f"mapreduce {name}" in text.split("Example")[1]
 
 
-# Without a cluster -------------------------------------------------------------------------------
+# Jobs that run without a cluster -----------------------------------------------------------------
 
 
 def test_a_job_runs_without_a_cluster(tmp_path: Path) -> None:
@@ -435,7 +441,7 @@ def test_a_local_job_that_cannot_run_is_refused(tmp_path: Path) -> None:
         ("def job():\n    return 7\n", "job is int; it has to be a mapreduce.Job"),
     ],
 )
-def test_a_source_that_makes_no_job_is_shown_from_its_own_line(
+def test_error_in_a_job_file_is_reported_without_internal_frames(
     tmp_path: Path, source: str, text: str
 ) -> None:
     (tmp_path / "mine.py").write_text(source)
@@ -448,7 +454,7 @@ def test_a_source_that_makes_no_job_is_shown_from_its_own_line(
     assert "job_description" not in result.stderr
 
 
-BESIDE = {
+JOB_FOLDER_FILES = {
     "job.py": """\
 from mapreduce import Mapper, Reducer
 from numbers import double  # a file of this name comes before Python's own module, as for a program
@@ -483,8 +489,8 @@ def split(line): return [word for word in line.split() if word not in STOP]
 
 @pytest.fixture
 def beside(tmp_path: Path) -> Path:
-    """A folder with job files, and all that these import."""
-    for name, text in BESIDE.items():
+    """Return a folder with job files and the modules that they import."""
+    for name, text in JOB_FOLDER_FILES.items():
         path = tmp_path / "beside" / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
@@ -494,7 +500,9 @@ def beside(tmp_path: Path) -> Path:
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["job.py", "whole.py"])
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_modules_beside_a_job_file_come_along(beside: Path, source: str, runner: str) -> None:
+def test_modules_beside_a_job_file_are_available_to_tasks(
+    beside: Path, source: str, runner: str
+) -> None:
     before = dict(sys.modules)
     command = ["run", str(beside / source), str(beside / "book.txt"), "-o", str(beside / "out")]
     done(CliRunner().invoke(main, [*command, "--runner", runner, "--processes", "1"]))
@@ -504,7 +512,7 @@ def test_modules_beside_a_job_file_come_along(beside: Path, source: str, runner:
 
 
 @pytest.mark.slow
-def test_they_go_to_a_cluster_too(mapreduce: Call, beside: Path) -> None:
+def test_modules_beside_a_job_file_are_sent_to_the_cluster(mapreduce: Call, beside: Path) -> None:
     done(CliRunner().invoke(dynamo_main, ["put", str(beside / "book.txt"), "/beside/book.txt"]))
     paths = ("--input", "/beside", "--output", "/out/beside")
     done(mapreduce("new_job", "beside", beside / "whole.py", *paths))
@@ -524,7 +532,7 @@ def test_they_go_to_a_cluster_too(mapreduce: Call, beside: Path) -> None:
         "    def map(self, key, value):\n        import helper\n        yield key, value\n",
     ],
 )
-def test_a_module_that_is_elsewhere_can_be_given(tmp_path: Path, source: str) -> None:
+def test_module_option_ships_a_module_from_another_folder(tmp_path: Path, source: str) -> None:
     (tmp_path / "mine.py").write_text(source)
     (tmp_path / "book.txt").write_text("to be\n")
     (tmp_path / "library").mkdir()

@@ -1,4 +1,4 @@
-"""Job files as editors save them: by Python's own rules (PEP 263)."""
+"""Job files are decoded by Python's own rules for source files (PEP 263)."""
 
 import codecs
 from pathlib import Path
@@ -34,7 +34,7 @@ def run(folder: Path, source: bytes) -> Result:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("source", AS_SAVED.values(), ids=AS_SAVED.keys())
-def test_a_job_file_runs_as_editors_save_it(
+def test_job_file_may_have_a_bom_a_coding_line_or_any_line_ending(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, source: bytes
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -42,7 +42,7 @@ def test_a_job_file_runs_as_editors_save_it(
     assert (tmp_path / "out" / "part-00000").read_text() == "über\tall\n"
 
 
-def test_one_in_utf_16_is_refused_with_the_way_out(
+def test_utf_16_job_file_is_refused_with_advice_to_use_utf_8(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -19,9 +19,9 @@ from mapreduce.engine.plan.specs import Code, JobSpec
 from mapreduce.errors import JobError
 from mapreduce.features import checks
 
-OF_JOBS = options.declared(JobOptions)
-OF_STEPS = options.declared(StepOptions)
-PLAIN_OF_STEPS = [option for option in OF_STEPS if not option.about.is_code]
+JOB_OPTIONS = options.declared(JobOptions)
+STEP_OPTIONS = options.declared(StepOptions)
+DATA_OPTIONS = [option for option in STEP_OPTIONS if not option.about.is_code]
 SOURCE = "class MyMapper: ...\nclass MyReducer: ...\ndef other(key): ...\n"
 
 
@@ -30,7 +30,7 @@ def each(declared):
 
 
 def other_value(option):
-    """A valid value that is not the default, and the words that give it to a command."""
+    """Return a valid non-default value for an option, and the arguments that set this value."""
     name = option.name.replace("_bytes", "_mib")
     flag = job_options.flag_of(name)
     if option.kind is bool:
@@ -63,12 +63,14 @@ def source(tmp_path):
     return tmp_path / "job.py"
 
 
-# These need another option: see test_pipelines.py.
-ALONE = [one for one in OF_JOBS if one.name not in ("partition_by", "overwrite_partitions")]
+# The partition options only work together with other options, so test_pipelines.py covers them.
+INDEPENDENT_OPTIONS = [
+    one for one in JOB_OPTIONS if one.name not in ("partition_by", "overwrite_partitions")
+]
 
 
-@each(ALONE)
-def test_an_option_of_a_job_is_stored_from_python_and_from_a_command(option, source):
+@each(INDEPENDENT_OPTIONS)
+def test_job_option_is_stored_from_python_and_from_the_command_line(option, source):
     value, words = other_value(option)
     in_python = stored(Job("job", **{option.name: value}).spec(Code(), ["in"], "out"))
     for spec in (
@@ -76,12 +78,12 @@ def test_an_option_of_a_job_is_stored_from_python_and_from_a_command(option, sou
         from_command(words, source),
         from_command([], with_job(source, option)),
     ):
-        changed = {one.name for one in OF_JOBS if getattr(spec, one.name) != one.default}
+        changed = {one.name for one in JOB_OPTIONS if getattr(spec, one.name) != one.default}
         assert (changed, getattr(spec, option.name)) == ({option.name}, value)
 
 
 def with_job(source: Path, option) -> Path:
-    """A job file that sets the option, which a command without it must keep."""
+    """Write a job file that sets the option, so that no command-line flag is needed."""
     path = source.with_name("whole.py")
     path.write_text(
         f"from mapreduce import Job\njob = Job('a', {option.name}={other_value(option)[0]!r})"
@@ -89,14 +91,14 @@ def with_job(source: Path, option) -> Path:
     return path
 
 
-@each(OF_STEPS)
-def test_an_option_of_a_step_is_stored_from_a_command(option, source):
+@each(STEP_OPTIONS)
+def test_step_option_is_stored_from_the_command_line(option, source):
     value, words = other_value(option)
     assert getattr(from_command(words, source).steps[0], option.name) == value
 
 
-@each([option for option in PLAIN_OF_STEPS if option.name != "concurrency"])  # it needs async
-def test_an_option_of_a_step_is_stored_from_python_and_for_programs(option):
+@each([option for option in DATA_OPTIONS if option.name != "concurrency"])  # needs async code
+def test_step_option_is_stored_from_python_and_for_executables(option):
     value, words = other_value(option)
     job = Job("job", reducer=Reducer, **{option.name: value})
     for spec in (job.spec(Code(), ["in"], "out"), from_command([*words, "--reducer", "cat"], None)):
@@ -104,14 +106,14 @@ def test_an_option_of_a_step_is_stored_from_python_and_for_programs(option):
 
 
 @each(options.declared(LineOptions))
-def test_an_option_of_lines_is_stored_from_a_command(option):
+def test_line_format_option_is_stored_from_the_command_line(option):
     value, words = other_value(option)
     assert (
         getattr(from_command([*words, "--reducer", "cat"], None).code.lines, option.name) == value
     )
 
 
-@each(ALONE)
+@each(INDEPENDENT_OPTIONS)
 def test_the_signature_of_job_has_the_declared_type_and_default(option):
     parameter = inspect.signature(Job).parameters[option.name]
     if option.kind is not dict:
@@ -125,13 +127,13 @@ def test_the_signature_of_job_has_the_declared_type_and_default(option):
 def test_step_has_the_declared_options_with_their_defaults():
     parameters = inspect.signature(Step).parameters
     assert parameters.keys() == {*options.names(StepOptions), "inputs", "broadcast"}
-    assert [parameters[one.name].default for one in PLAIN_OF_STEPS] == [
-        one.default for one in PLAIN_OF_STEPS
+    assert [parameters[one.name].default for one in DATA_OPTIONS] == [
+        one.default for one in DATA_OPTIONS
     ]
 
 
-@each([option for option in OF_JOBS if option.about.range])
-def test_what_is_outside_the_declared_range_is_refused(option):
+@each([option for option in JOB_OPTIONS if option.about.range])
+def test_option_value_outside_the_declared_range_is_refused(option):
     least, most = option.about.range
     for wrong in (least - 1, most + 1, float("nan"), "3"):
         with pytest.raises(JobError, match=f"{option.name} must be from {least} to {most:,}, not"):
@@ -149,7 +151,7 @@ def test_the_help_lists_each_option_once_under_its_topic(command):
             found.append((line.split()[0], topic))
     assert len(found) == len(dict(found))
     assert dict(found)["--max-attempts"] == "Limits and failures"
-    for option in (*OF_JOBS, *OF_STEPS):
+    for option in (*JOB_OPTIONS, *STEP_OPTIONS):
         assert dict(found)[other_value(option)[1][0]] == option.about.topic
 
 

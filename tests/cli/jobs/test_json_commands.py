@@ -1,4 +1,4 @@
-"""The commands `mapreduce json`: light to start, clear in their help and their errors."""
+"""The `mapreduce json` commands: their imports, help, messages and errors."""
 
 import socket
 import subprocess
@@ -14,14 +14,14 @@ from tests.mapreduce.runners.jsonwire.site import Scripted, free_master_port
 
 
 @pytest.mark.parametrize("command", ["", "master", "worker", "submit", "shutdown"])
-def test_help_has_an_example(command: str) -> None:
+def test_help_of_every_json_command_has_an_example(command: str) -> None:
     result = CliRunner().invoke(main, ["json", *command.split(), "--help"])
     assert result.exit_code == 0
     assert f"mapreduce json {command or 'master'} 6000" in result.stdout
 
 
 @pytest.mark.slow
-def test_what_they_import_is_light() -> None:
+def test_json_commands_import_no_heavy_library() -> None:
     program = (
         "import sys, dynamo.cli.mapreduce, dynamo.cli.jobs.json_commands; "
         "import mapreduce.runners.jsonwire.processes; "
@@ -33,7 +33,7 @@ def test_what_they_import_is_light() -> None:
     assert not set(heavy) & {module.partition(".")[0] for module in told.split()}
 
 
-def test_submit_and_shutdown_send_the_messages_of_the_text() -> None:
+def test_submit_and_shutdown_send_the_specified_json_messages() -> None:
     master = Scripted(free_master_port())
     try:
         port = str(master.port)
@@ -55,7 +55,7 @@ def test_submit_and_shutdown_send_the_messages_of_the_text() -> None:
         master.close()
 
 
-def test_without_a_master_they_say_how_to_start_one() -> None:
+def test_json_shutdown_without_a_master_says_how_to_start_a_master() -> None:
     port = str(free_master_port())
     result = CliRunner().invoke(main, ["json", "shutdown", port])
     failed(result, 1, f"start one with `mapreduce json master {port}`")
@@ -74,7 +74,7 @@ def test_without_a_master_they_say_how_to_start_one() -> None:
         ["submit", "6000", "", "out", "--mapper", "m", "--reducer", "r"],
     ],
 )
-def test_what_can_t_be_meant_is_refused_before_anything_changes(
+def test_invalid_json_command_arguments_are_refused_before_anything_changes(
     arguments: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

@@ -40,7 +40,7 @@ def test_jobs_are_selected_by_all_given_labels(mapreduce, config):
 
 
 @pytest.mark.slow
-def test_other_labels_do_not_keep_tasks_from_being_reused(tmp_path):
+def test_changing_labels_does_not_prevent_task_reuse(tmp_path):
     (tmp_path / "in").write_text("to be\n")
     for day in numpy.array(["monday", "tuesday"]):
         job = Job("wc", mapper=wordcount.MyMapper, reducers=0, reuse=True, labels={"day": day})
@@ -62,7 +62,7 @@ def test_other_labels_do_not_keep_tasks_from_being_reused(tmp_path):
         ({f"k{number}": "" for number in range(21)}, "at most 20 labels, not 21"),
     ],
 )
-def test_a_program_with_bad_labels_is_told_why(labels, says):
+def test_job_with_invalid_labels_raises_an_error_with_the_reason(labels, says):
     with pytest.raises(JobError, match=says):
         Job("wc", labels=labels)
 
@@ -70,13 +70,13 @@ def test_a_program_with_bad_labels_is_told_why(labels, says):
 @pytest.mark.parametrize(
     ("label", "says"), [("team", "KEY=VALUE"), ("=x", "'=x' is not"), ("a b=c", "not a valid key")]
 )
-def test_a_command_with_a_bad_label_is_told_why(mapreduce, label, says):
+def test_new_job_refuses_an_invalid_label_with_the_reason(mapreduce, label, says):
     job = wordcount.__file__, "--input", "/texts", "--output", "/out/x", "--label", label
     failed(mapreduce("new_job", "x", *job), 2, says)
 
 
 @pytest.mark.parametrize("label", ["=x", "", "team:search", "team!=ads"])
-def test_a_search_for_what_can_be_no_label_is_refused(mapreduce, label):
+def test_jobs_command_refuses_an_invalid_label_filter(mapreduce, label):
     failed(mapreduce("jobs", "--label", label), 2, "label")
 
 
@@ -88,6 +88,6 @@ def test_a_search_for_what_can_be_no_label_is_refused(mapreduce, label):
         ({"labels": {"day": 3}}, "must be a string"),
     ],
 )
-def test_a_program_that_searches_for_what_no_job_can_have_is_told_why(config, wanted, says):
+def test_cluster_jobs_refuses_an_invalid_state_or_label_filter(config, wanted, says):
     with Cluster(config.path) as cluster, pytest.raises(JobError, match=says):
         cluster.jobs(**wanted)

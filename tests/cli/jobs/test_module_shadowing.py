@@ -1,4 +1,4 @@
-"""Files in the user's present folder take the place of no module that the commands need."""
+"""Files in the current folder don't shadow the modules that the commands import."""
 
 import os
 import subprocess
@@ -26,8 +26,10 @@ NAMES = ("json", "queue", "cli", "dynamo", "select", "re", "threading", "signal"
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """A folder with a job file called mapreduce.py, beside modules that nobody may import. What
-    the job imports itself is in another one, on PYTHONPATH."""
+    """Return a folder with the job file mapreduce.py, beside modules that exit when imported.
+
+    The job's own helper module is in a second folder, which is put on PYTHONPATH.
+    """
     here = tmp_path / "here"
     here.mkdir()
     for name in NAMES:
@@ -40,7 +42,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 def mapreduce(folder: Path, *arguments: str, first: str = "") -> str:
-    """What the command prints when it is run in `folder`. PYTHONPATH begins with `first`."""
+    """Run `mapreduce` in `folder`, and return its output. `first` is prepended to PYTHONPATH."""
     own = [str(folder.parent / "own"), *filter(None, [os.environ.get("PYTHONPATH")])]
     ended = subprocess.run(
         [sys.executable, "-P", "-m", "dynamo.cli.mapreduce", *arguments],
@@ -60,9 +62,9 @@ def test_a_job_file_called_mapreduce_runs_beside_files_named_as_modules(folder: 
     assert (folder / "out" / "part-00000").read_text() == "to\t2\nbe\t2\nor\t2\n"
 
 
-def test_a_pythonpath_with_an_empty_entry_does_no_harm(folder: Path) -> None:
+def test_empty_pythonpath_entry_does_not_let_a_job_file_shadow_the_package(folder: Path) -> None:
     for name in NAMES:
-        (folder / f"{name}.py").unlink()  # with these no Python program would start at all
+        (folder / f"{name}.py").unlink()  # these files would keep any Python program from starting
     command = ["run", "mapreduce.py", "in.txt", "-o", "out", "--reducers", "0"]
     mapreduce(folder, *command, first=os.pathsep)
     assert (folder / "out" / "part-00000").read_text() == "to\t2\nbe\t2\nor\t2\n"
@@ -76,10 +78,10 @@ def test_servers_start_where_files_are_named_as_modules(folder: Path) -> None:
         mapreduce(folder, "down")
 
 
-def test_a_program_that_has_its_folder_on_the_module_path_gets_tasks_that_start(
+def test_tasks_start_although_sys_path_begins_with_a_folder_of_shadowing_files(
     folder: Path,
 ) -> None:
-    """Notebooks import what they need without the present folder, and then put it first."""
+    """A notebook first imports its own modules, and then prepends the current folder."""
     program = """
 import json, queue, re, select, signal, sys, threading, msgspec
 from mapreduce.runners.local import runner as local

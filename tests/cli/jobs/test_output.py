@@ -1,4 +1,4 @@
-"""Which jobs can be merged into one file, told before anything is read."""
+"""`mapreduce output --merged`: which outputs can be merged, and in which order."""
 
 from pathlib import Path
 from typing import Any
@@ -25,7 +25,7 @@ REFUSED: dict[str, tuple[dict[str, Any], dict[str, Any], str]] = {
     "parts in one file": ({}, {"merged": True}, "already concatenated the files"),
     "keys left out": ({}, {"output_format": "text:keys=no"}, "text:keys=no, has no keys"),
 }
-TAKEN: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
+MERGEABLE: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "reducers": ({}, {}),
     "descending": ({"descending": True}, {"output_format": "jsonlines:compress=gzip"}),
     "total order": ({"sort_key": "length", "total_order": True}, {"merged": True}),
@@ -34,7 +34,7 @@ TAKEN: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize(("step", "job", "message"), REFUSED.values(), ids=REFUSED.keys())
-def test_what_is_in_no_order_that_is_known_here_is_refused(
+def test_merge_is_refused_if_the_output_order_is_unknown(
     step: dict[str, Any], job: dict[str, Any], message: str
 ) -> None:
     spec = msgspec.structs.replace(job_spec(**job), steps=(StepSpec(**{"reducers": 2, **step}),))
@@ -42,8 +42,10 @@ def test_what_is_in_no_order_that_is_known_here_is_refused(
         check_mergeable(spec)
 
 
-@pytest.mark.parametrize(("step", "job"), TAKEN.values(), ids=TAKEN.keys())
-def test_what_is_in_a_known_order_is_taken(step: dict[str, Any], job: dict[str, Any]) -> None:
+@pytest.mark.parametrize(("step", "job"), MERGEABLE.values(), ids=MERGEABLE.keys())
+def test_merge_is_allowed_if_the_output_order_is_known(
+    step: dict[str, Any], job: dict[str, Any]
+) -> None:
     spec = msgspec.structs.replace(job_spec(**job), steps=(StepSpec(**{"reducers": 2, **step}),))
     check_mergeable(spec)
 
@@ -52,7 +54,7 @@ def test_what_is_in_a_known_order_is_taken(step: dict[str, Any], job: dict[str, 
     ("output_format", "first"),
     [("text:separator=comma:key_fields=2:none=-", b"-"), ("tsv:key_fields=2", b"None")],
 )
-def test_keys_of_several_fields_are_merged_as_such(
+def test_merge_orders_composite_keys_field_by_field(
     output_format: str, first: bytes, tmp_path: Path
 ) -> None:
     keys = [("a", number) for number in (None, *range(8, 12))]

@@ -57,8 +57,8 @@ def test_an_incomplete_output_is_not_printed(mapreduce, cluster, tmp_path, capsy
         delete_folder(cluster.store, folder)
 
 
-def test_empty_parts_may_be_deleted(mapreduce, cluster):
-    count_words(mapreduce, "sparse", "/out/sparse", reducers=9)  # for eight words
+def test_output_is_still_printed_after_its_empty_parts_are_deleted(mapreduce, cluster):
+    count_words(mapreduce, "sparse", "/out/sparse", reducers=9)  # more reducers than words
     commands = [("output", "sparse"), ("output", "sparse", "--merged")]
     complete = [done(mapreduce(*command)).stdout for command in commands]
     manifests = files.stat_many(cluster.store, files.paths_under(cluster.store, "/out/sparse"))
@@ -89,7 +89,7 @@ WRITTEN = {
 
 
 @pytest.mark.parametrize("name", WRITTEN)
-def test_an_untouched_output_lacks_no_name_and_no_byte(cluster, name):
+def test_missing_files_reports_a_deleted_part_but_not_an_intact_output(cluster, name):
     rows = [{"odd": n % 2, "value": value} for n, value in enumerate([None, 1, 2.5])]
     some_tasks_empty = Dataset.from_items(rows).repartition(5)
     result = some_tasks_empty.write(f"/out/{name}", cluster=cluster, **WRITTEN[name])

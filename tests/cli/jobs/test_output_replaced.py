@@ -63,7 +63,7 @@ def test_reading_fails_if_files_are_replaced(write):
 
 
 def test_reading_from_the_store_finishes_the_old_output(write_to_store):
-    old = "old" * 1000  # too large to be inside a manifest
+    old = "old" * 1000  # too large to be stored inline in the file's manifest
     pairs = iter(write_to_store(old))
     first = next(pairs)
     write_to_store("new")
@@ -92,7 +92,9 @@ def test_commit_while_pinning_gives_the_whole_new_output_and_a_warning(write, mo
 
 
 @pytest.mark.parametrize("options", [(), ("--merged",)])
-def test_output_command_prints_one_run(write_to_store, mapreduce, monkeypatch, options):
+def test_output_command_prints_only_the_old_run_during_an_overwrite(
+    write_to_store, mapreduce, monkeypatch, options
+):
     name = write_to_store("old").summary["job"]
     after_first_call(monkeypatch, output, "_read", lambda: write_to_store("new"))
     printed = done(mapreduce("output", name, *options)).stdout

@@ -81,12 +81,12 @@ def rows_in(folder: str, format: str) -> dict[str, int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_a_pipeline_reads_and_writes_what_the_command_names(runner: str) -> None:
+def test_pipeline_uses_the_input_and_output_from_the_command_line(runner: str) -> None:
     run(f"words.py hamlet -o out --runner {runner}")
     assert lines_in("out") == sorted(f"{word}\t{count}" for word, count in COUNTS.items())
 
 
-def test_formats_follow_the_endings_or_the_options() -> None:
+def test_formats_follow_the_file_extensions_unless_options_override_them() -> None:
     Path("in.jsonl").write_text('"to be"\n')
     run("words.py in.jsonl -o out.jsonl --runner inline")
     assert list(map(json.loads, lines_in("out.jsonl"))) == [["be", 1], ["to", 1]]
@@ -96,7 +96,7 @@ def test_formats_follow_the_endings_or_the_options() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "csv:header=word"])
-def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
+def test_job_function_builds_a_pipeline_from_command_line_parameters(format: str) -> None:
     options = f"--set least=3 --output-format {format} --partition-by size"
     run(f"rows.py hamlet -o out --runner inline {options}")
     found = rows_in("out", format.partition(":")[0])
@@ -105,7 +105,7 @@ def test_a_function_returns_a_pipeline_for_its_parameters(format: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_small", [True, False])
-def test_tasks_join_as_was_chosen_when_the_job_was_described(
+def test_join_strategy_is_fixed_when_the_job_is_described(
     is_small: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     small, large = "be\n", "be\n" + "other\n" * 100
@@ -125,7 +125,7 @@ def reduce_tasks(folder: str) -> list[int]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("inputs", "expected"), [("names", [0, 0]), ("names others", [1])])
-def test_inputs_of_the_command_are_a_small_side_by_their_size(
+def test_join_broadcasts_command_line_inputs_only_if_they_are_small(
     inputs: str, expected: list[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sizes, "SMALL_BYTES", 100)
@@ -136,7 +136,9 @@ def test_inputs_of_the_command_are_a_small_side_by_their_size(
 
 
 @pytest.mark.slow
-def test_submit_uploads_what_the_job_file_names_and_measures_its_inputs(mapreduce: Call) -> None:
+def test_submit_uploads_inputs_named_in_the_job_file_and_broadcasts_a_small_input(
+    mapreduce: Call,
+) -> None:
     Path("names").write_text("be\n")
     names = str(Path("names").absolute())
     result = mapreduce("submit", "looked_up.py", names, "-o", "/out/looked", "--fetch", "got")
@@ -151,7 +153,7 @@ def test_submit_uploads_what_the_job_file_names_and_measures_its_inputs(mapreduc
 
 
 @pytest.mark.slow
-def test_new_job_uploads_what_the_job_file_names(mapreduce: Call) -> None:
+def test_new_job_uploads_inputs_named_in_the_job_file(mapreduce: Call) -> None:
     line = "new_job named joined.py --input /texts/hamlet --output /out/named"
     assert "no input 'names'" in mapreduce(*line.split()).output
     Path("names").write_text("be\n")
@@ -161,7 +163,7 @@ def test_new_job_uploads_what_the_job_file_names(mapreduce: Call) -> None:
 
 
 @pytest.mark.slow
-def test_a_small_side_in_the_store_is_broadcast(mapreduce: Call, config: ClusterConfig) -> None:
+def test_small_join_input_in_the_store_is_broadcast(mapreduce: Call, config: ClusterConfig) -> None:
     with open_store(config) as store:
         files.write(store, "/names", io.BytesIO(b"be\n"))
     line = "submit joined.py hamlet -o /out/joined --set names=/names --fetch got"
@@ -195,11 +197,11 @@ def test_a_submitted_pipeline_writes_partition_folders(mapreduce: Call) -> None:
 @pytest.mark.parametrize(
     "code", [["words.py"], ["--mapper", "awk '{for (n = 1; n <= NF; n++) print $n \"\\t\" 1}'"]]
 )
-def test_a_job_writes_keys(
+def test_job_with_a_keys_output_writes_its_pairs_as_store_keys(
     code: list[str], mapreduce: Call, config: ClusterConfig, request: pytest.FixtureRequest
 ) -> None:
     name = f"keys{len(code)}"
-    request.addfinalizer(lambda: mapreduce("rm", name))  # others' `rm --output` would refuse it
+    request.addfinalizer(lambda: mapreduce("rm", name))  # or a later `rm --output` would fail
     output = ["--input", "/texts/hamlet", "--output", f"keys:{name}:"]
     assert mapreduce("new_job", name, *code, *output).exit_code == 0
     result = mapreduce("run_job", name, "--wait")

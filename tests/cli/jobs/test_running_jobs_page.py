@@ -1,4 +1,4 @@
-"""The pages on running jobs are true on a real cluster, and commands handle mistakes and Ctrl-C."""
+"""The manual's examples of running jobs work, and job commands handle mistakes and Ctrl-C."""
 
 import contextlib
 import inspect
@@ -40,7 +40,7 @@ def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
 
 @pytest.fixture
 def folder(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The folder of cluster.ini, with what the examples read, as the present one."""
+    """Change to the folder of cluster.ini, and link the examples' inputs into it."""
     here = config.path.parent
     for name in ("docs", "examples"):
         if not (here / name).exists():
@@ -49,11 +49,13 @@ def folder(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> Path:
     return here
 
 
-# The pages ---------------------------------------------------------------------------------------
+# The examples in the manual ----------------------------------------------------------------------
 
 
 @pytest.mark.long
-def test_the_pages_are_true(folder: Path, config: ClusterConfig, mapreduce: Call) -> None:
+def test_examples_of_the_running_jobs_and_python_api_pages_work(
+    folder: Path, config: ClusterConfig, mapreduce: Call
+) -> None:
     done(mapreduce("rm", "*", "--yes", "--output"))
     for language, text in blocks(PAGE):
         if source := re.match(r"# (\w+\.py)\n", text):
@@ -78,12 +80,12 @@ def listed(mapreduce: Call, *arguments: str) -> list[dict]:
     return json.loads(done(mapreduce("jobs", "--json", *arguments)).stdout)
 
 
-# What they do not show ---------------------------------------------------------------------------
+# Behaviour that the manual's examples don't cover ------------------------------------------------
 
 
 @pytest.fixture
 def patient(folder: Path, mapreduce: Call) -> Iterator[str]:
-    """A job that runs until it is killed."""
+    """Create a job that would run until it is killed, and yield its name."""
     (folder / "patient.py").write_text(PATIENT)
     done(CliRunner().invoke(dynamo_main, ["put", "docs/guides/jobs.md", "/patient/"]))
     done(mapreduce("new_job", "hangs", "patient.py", "--input", "/patient", "--output", "/out/h"))
@@ -94,7 +96,7 @@ def patient(folder: Path, mapreduce: Call) -> Iterator[str]:
 
 
 @pytest.mark.slow
-def test_jobs_are_listed_by_state_name_and_number(patient: str, mapreduce: Call) -> None:
+def test_job_list_is_filtered_by_state_name_and_limit(patient: str, mapreduce: Call) -> None:
     arguments = ("examples/wordcount.py", "--input", "/patient", "--output")
     for name in ("one", "two"):
         done(mapreduce("new_job", name, *arguments, f"/out/{name}"))
@@ -107,7 +109,7 @@ def test_jobs_are_listed_by_state_name_and_number(patient: str, mapreduce: Call)
 
 
 @pytest.mark.slow
-def test_removing_several_jobs_is_asked_about(patient: str, mapreduce: Call) -> None:
+def test_rm_with_a_pattern_asks_for_confirmation(patient: str, mapreduce: Call) -> None:
     done(mapreduce("run_job", patient))
     for answer, exit_code in (("n\n", 1), ("y\n", 2)):
         result = CliRunner().invoke(mapreduce_main, ["rm", "hang*"], input=answer)
@@ -119,7 +121,9 @@ def test_removing_several_jobs_is_asked_about(patient: str, mapreduce: Call) -> 
 
 
 @pytest.mark.slow
-def test_two_jobs_by_name_are_asked_about_too_and_one_is_not(patient: str, mapreduce: Call) -> None:
+def test_rm_asks_for_confirmation_for_two_job_names_but_not_for_one(
+    patient: str, mapreduce: Call
+) -> None:
     arguments = ("examples/wordcount.py", "--input", "/patient", "--output")
     for name in ("one", "two"):
         done(mapreduce("new_job", name, *arguments, f"/out/{name}"))
@@ -130,7 +134,9 @@ def test_two_jobs_by_name_are_asked_about_too_and_one_is_not(patient: str, mapre
         assert done(mapreduce("rm", name)).stdout == f"job {name} was removed\n"
 
 
-def test_history_and_logs_of_a_job_that_never_ran(patient: str, mapreduce: Call) -> None:
+def test_history_and_logs_report_nothing_for_a_job_that_never_ran(
+    patient: str, mapreduce: Call
+) -> None:
     assert "no run of job hangs has ended yet" in done(mapreduce("history", patient)).stderr
     failed(mapreduce("history", patient, "--run", "x"), 2, "job hangs has no past run 'x'")
     failed(mapreduce("history", "nobody"), 2, "no job 'nobody'")
@@ -170,7 +176,7 @@ def test_a_second_ctrl_c_kills_the_job_after_asking(
 
 
 def read_until(terminal: int, text: str) -> str:
-    """What a program has written to its terminal, as soon as `text` is in it."""
+    """Read from a terminal until `text` appears, and return everything that was read."""
     seen = ""
 
     def found() -> bool:

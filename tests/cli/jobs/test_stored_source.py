@@ -1,4 +1,4 @@
-"""A source in the store makes a job, and never runs in the client."""
+"""A job's source file may be in the store. The client never executes such a file."""
 
 import os
 from collections.abc import Iterator
@@ -34,7 +34,7 @@ def put(path: Path, word: str, more: str = "") -> None:
 
 @pytest.fixture
 def path(tmp_path: Path, mapreduce: Call) -> Iterator[Path]:
-    """A source in the store, whose path a local file can have too."""
+    """Store a source file under a path that is also valid locally, and yield the path."""
     path = tmp_path / "stored.py"
     put(path, "first")
     yield path
@@ -43,7 +43,7 @@ def path(tmp_path: Path, mapreduce: Call) -> Iterator[Path]:
     assert os.environ.pop("SOURCE_HAS_RUN", None) is None
 
 
-def test_a_job_keeps_its_copy_until_it_is_updated_from_the_store(path, mapreduce: Call) -> None:
+def test_job_keeps_its_copy_of_a_stored_source_until_it_is_updated(path, mapreduce: Call) -> None:
     assert "from the store" in done(mapreduce("new_job", "stored", path, *PATHS)).stderr
     put(path, "second")
     path.write_text(SOURCE.format(word="local"))
@@ -58,7 +58,9 @@ def test_a_job_keeps_its_copy_until_it_is_updated_from_the_store(path, mapreduce
     assert CliRunner().invoke(dynamo_main, ["get", code_key]).stdout == SOURCE.format(word="second")
 
 
-def test_a_local_file_wins_and_an_update_never_turns_to_the_store(path, mapreduce: Call) -> None:
+def test_local_source_is_preferred_and_update_never_falls_back_to_the_store(
+    path, mapreduce: Call
+) -> None:
     path.write_text(SOURCE.format(word="local"))
     assert "from the store" not in done(mapreduce("submit", path, *PATHS)).stderr
     assert done(mapreduce("output", "stored")).stdout == "local\t100\n"
@@ -66,7 +68,7 @@ def test_a_local_file_wins_and_an_update_never_turns_to_the_store(path, mapreduc
     failed(mapreduce("run_job", "stored", "--update"), 2, "No such file")
 
 
-def test_what_needs_a_local_source_advises_the_download(path, mapreduce: Call) -> None:
+def test_commands_that_need_a_local_source_suggest_downloading_it(path, mapreduce: Call) -> None:
     advice = "download it with `dynamo get "
     failed(mapreduce("submit", path, *PATHS, "--dry-run"), 2, advice)
     failed(mapreduce("submit", path, *PATHS, "--output-format", "pickle"), 2, advice)
@@ -78,7 +80,7 @@ def test_what_needs_a_local_source_advises_the_download(path, mapreduce: Call) -
     failed(mapreduce("new_job", "stored", path, *PATHS, "--replace"), 2, advice)
 
 
-def test_its_imports_send_no_local_module(tmp_path: Path) -> None:
+def test_imports_of_a_stored_source_ship_no_local_module(tmp_path: Path) -> None:
     (tmp_path / "passwords.py").touch()
     path = tmp_path / "stored.py"
     path.write_text(SOURCE.format(word="a") + "import passwords")

@@ -1,4 +1,4 @@
-"""`mapreduce submit` on a real cluster: from local files to a finished job, and again."""
+"""`mapreduce submit` on a real cluster: uploading inputs, running a job, and resubmitting it."""
 
 import json
 import os
@@ -42,7 +42,7 @@ CORRECT = CARELESS.replace("value.split()[0]", "(value.split() or ['none'])[0]")
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mapreduce: Call) -> Iterator[Path]:
-    """The current folder, with inputs and a source that fails on an empty line."""
+    """Change to a folder with input files and a job that fails on an empty line."""
     (tmp_path / "books").mkdir()
     (tmp_path / "books" / "a.txt").write_text("to be\n\n")
     (tmp_path / "books" / "b.txt").write_text("to see\n")
@@ -60,8 +60,10 @@ def counts(folder: Path) -> dict[str, int]:
 
 
 @pytest.mark.slow
-def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: Call) -> None:
-    done(mapreduce("rm", "--uploads"))  # those of other tests
+def test_resubmitted_job_uses_the_fixed_code_and_uploads_only_changed_inputs(
+    folder: Path, mapreduce: Call
+) -> None:
+    done(mapreduce("rm", "--uploads"))  # delete the uploads of other tests
     submit = ("submit", "first.py", "books", "one.txt", "-o", "/out/first", "--fetch", "counted")
     result = mapreduce(*submit, "--max-attempts", "1", "--reducers", "2")
     failed(result, 1, "job first failed; `mapreduce run_job first --wait --update` runs it again")
@@ -83,7 +85,7 @@ def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: 
     assert "uploaded" not in result.stderr
     assert counts(folder / "counted") == {"to": 2, "none": 1, "be": 1}
 
-    Path("one.txt").write_text("no\n")  # of the same size
+    Path("one.txt").write_text("no\n")  # the file's size does not change
     (folder / "books" / "b.txt").unlink()
     result = done(mapreduce(*submit, "--replace"))
     assert "uploaded 1 file of the input, 3 B; 1 file was in the store" in result.stderr
@@ -99,7 +101,7 @@ def test_a_job_with_a_bug_its_correction_and_new_input(folder: Path, mapreduce: 
 
     assert uploaded() == {"books/a.txt", "books/b.txt", "one.txt"}
     result = done(mapreduce("rm", "--uploads"))
-    assert result.stdout == "deleted 2 uploaded files that no job uses\n"  # those of the old job
+    assert result.stdout == "deleted 2 uploaded files that no job uses\n"  # the old inputs
     assert uploaded() == {"books/a.txt", "one.txt"}
     done(mapreduce("run_job", "first", "--wait", "--update"))
     assert (
@@ -158,7 +160,7 @@ def listing() -> str:
 
 
 @pytest.mark.slow
-def test_ctrl_c_ends_the_waiting_and_a_running_job_is_not_replaced(
+def test_ctrl_c_in_submit_leaves_the_job_running_and_replace_is_refused(
     folder: Path, mapreduce: Call, config: ClusterConfig
 ) -> None:
     Path("first.py").write_text(SLOW)
@@ -186,8 +188,10 @@ def test_ctrl_c_ends_the_waiting_and_a_running_job_is_not_replaced(
 
 
 @pytest.mark.slow
-def test_programs_and_inputs_with_their_own_mapper(folder: Path, mapreduce: Call) -> None:
-    """Also an absolute local path, a glob, and a path in the store."""
+def test_submit_accepts_executables_and_inputs_with_their_own_mapper(
+    folder: Path, mapreduce: Call
+) -> None:
+    """The inputs include an absolute local path, a glob, and a path in the store."""
     Path("count.sh").write_text("#!/bin/sh\nwc -l\n")
     Path("count.sh").chmod(0o755)
     programs = ("--mapper", "./count.sh", "--name", "first", "-o", "/out/first")
@@ -203,10 +207,10 @@ def test_programs_and_inputs_with_their_own_mapper(folder: Path, mapreduce: Call
     assert counts(folder / "lines") == {"to": 52, "that": 50, "none": 1, "be": 1}
 
 
-# Without a cluster -------------------------------------------------------------------------------
+# Uploading inputs to an in-memory store ----------------------------------------------------------
 
 
-def test_a_path_that_is_here_and_in_the_store_is_refused(
+def test_input_path_that_exists_both_locally_and_in_the_store_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -218,8 +222,10 @@ def test_a_path_that_is_here_and_in_the_store_is_refused(
     assert input_copies.find(store, ["a.txt"]).copies
 
 
-def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each argument stays one input, and a file that is named twice has one copy."""
+def test_uploads_keep_their_order_and_names(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each argument remains one input, and a file that is named twice is uploaded once."""
     monkeypatch.chdir(tmp_path)
     for folder in ("x", "y"):
         Path(folder).mkdir()
@@ -234,7 +240,7 @@ def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.Mo
     assert len(found.copies) == 5
     assert found.paths[-1].endswith("/y")
     assert input_copies.find(store, ["x/a", "x/b"]).paths == found.paths[:2]
-    Path("x", "b").write_text("new")  # of the same size
+    Path("x", "b").write_text("new")  # the file's size does not change
     assert input_copies.find(store, ["x/a", "x/b"]).paths != found.paths[:2]
 
 
@@ -253,7 +259,7 @@ def test_files_keep_their_order_and_names(tmp_path: Path, monkeypatch: pytest.Mo
         ["x", "x/b", "./x"],
     ],
 )
-def test_copies_have_the_splits_of_the_local_files(tmp_path, monkeypatch, given):
+def test_uploaded_inputs_are_split_like_the_local_files(tmp_path, monkeypatch, given):
     monkeypatch.chdir(tmp_path)
     for folder in ("x", "y"):
         Path(folder).mkdir()
@@ -271,13 +277,13 @@ def test_copies_have_the_splits_of_the_local_files(tmp_path, monkeypatch, given)
 
 
 def words(store: MemoryStore, path: str) -> str:
-    """What a job reads from a path in the store."""
+    """Return the words that a job would read from a path in the store."""
     blocks = (block for file in versions(store, path) for block in files.read(store, file))
     return " ".join(b"".join(blocks).decode().split())
 
 
 def versions(store: MemoryStore, path: str) -> dict[str, str]:
-    """The version of each file that tasks read, by the path that they see."""
+    """Return the version of each input file, keyed by the path that tasks see."""
     splits = inputs.plan("store", [inputs.InputSpec(path)], store, split_bytes=None)
     return {part.path: part.version for split in splits for part in split.slices}
 
@@ -310,7 +316,7 @@ def test_only_changed_files_are_uploaded_and_earlier_inputs_stay(tmp_path: Path)
         words(store, first)
 
 
-def test_a_merged_file_has_another_version_if_any_of_its_parts_has() -> None:
+def test_version_of_a_concatenated_file_changes_when_a_part_changes() -> None:
     store = MemoryStore()
     a, b, c = map(files.of_small_file, (b"a\n", b"b\n", b"c\n"))
     files.publish(store, "/merged", files.concatenate([a, b]))

@@ -1,4 +1,4 @@
-"""A `submit --replace` that fails leaves the last good output, wherever that is."""
+"""A failed `submit --replace` keeps the previous output, at a URL or in a fetched folder."""
 
 import errno
 from pathlib import Path
@@ -37,7 +37,7 @@ def quotient():
     return int(Path("out/part-00000").read_text().split()[1])
 
 
-def test_a_failed_job_leaves_the_output_at_a_url(submit, mapreduce, tmp_path):
+def test_failed_job_keeps_the_previous_output_at_a_url(submit, mapreduce, tmp_path):
     options = "-o", f"local://{tmp_path}/out"
     done(submit(2, *options))
     failed(submit(0, *options), 1, "job divides failed")
@@ -47,7 +47,7 @@ def test_a_failed_job_leaves_the_output_at_a_url(submit, mapreduce, tmp_path):
     assert quotient() == 2
 
 
-def test_a_failed_download_leaves_the_fetched_output(submit, monkeypatch):
+def test_failed_download_keeps_the_previously_fetched_output(submit, monkeypatch):
     def full(*arguments):
         raise OSError(errno.ENOSPC, "No space left on device")
 

@@ -1,4 +1,4 @@
-"""What attempts have used, and the profile, in the commands: on this machine and on a cluster."""
+"""How the commands report resource usage and profiles, locally and on a cluster."""
 
 import json
 from pathlib import Path
@@ -37,7 +37,7 @@ def test_run_prints_the_usage_and_the_hottest_line(mapreduce: Call, source: Path
     assert "of CPU time, peak memory" in ran.output
 
 
-def test_programs_are_not_profiled(mapreduce: Call, source: Path) -> None:
+def test_profile_option_is_refused_for_executables(mapreduce: Call, source: Path) -> None:
     text = source.rename(source.with_name("in"))
     ran = mapreduce("run", "--mapper", "cat", text, "-o", source.with_name("o"), "--profile")
     assert ran.exit_code
@@ -46,7 +46,9 @@ def test_programs_are_not_profiled(mapreduce: Call, source: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_keeps_them_also_for_a_failed_attempt(mapreduce: Call, source: Path) -> None:
+def test_cluster_records_the_profile_and_the_usage_of_failed_attempts_too(
+    mapreduce: Call, source: Path
+) -> None:
     paths = "--input", "/texts/hamlet", "--output", "/out/used"
     assert not mapreduce("new_job", "used", source, *paths, "--profile", "--set", "a=b").exit_code
     assert HOT_LINE in mapreduce("run_job", "used", "--wait").output
@@ -78,7 +80,7 @@ class MyMapper(Mapper):
 
 
 @pytest.mark.slow
-def test_the_history_of_a_killed_job_has_what_its_attempt_had_used(
+def test_history_of_a_killed_job_includes_the_resource_usage_of_its_attempt(
     mapreduce: Call, source: Path
 ) -> None:
     def is_measured() -> bool:

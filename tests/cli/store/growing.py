@@ -1,4 +1,4 @@
-"""A real cluster whose cluster.ini grows and shrinks, and the command `dynamo` on it."""
+"""A real cluster whose nodes tests can add and remove, with helpers that run `dynamo`."""
 
 import json
 import re
@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 
 
 class Growing:
-    """The cluster in `folder`, at first with n1, n2 and n3."""
+    """A cluster of store nodes in `folder`, which by default begins with n1, n2 and n3."""
 
     def __init__(self, folder: Path, settings: str = "", nodes: int = 3) -> None:
         write_config(folder, nodes=nodes, masters=0, workers=0, settings=settings)
@@ -24,7 +24,7 @@ class Growing:
 
     @classmethod
     def of(cls, path: Path) -> "Growing":
-        """The cluster of an existing cluster.ini."""
+        """Return the cluster that an existing cluster.ini describes."""
         growing = cls.__new__(cls)
         growing.path = path
         return growing
@@ -44,7 +44,7 @@ class Growing:
         self.processes.down(say=lambda line: None)
 
     def add(self, name: str, port: int = 0) -> None:
-        """Write one more node into cluster.ini."""
+        """Add a node to cluster.ini."""
         section = f"[node {name}]\naddress = 127.0.0.1:{port or free_ports(1)[0]}\n"
         self.path.write_text(self.path.read_text() + section)
 
@@ -69,16 +69,16 @@ class Growing:
         return CliRunner().invoke(main, [*arguments, "--config", str(self.path)])
 
     def run(self, *arguments: str) -> str:
-        """What a command that has to succeed prints."""
+        """Run a `dynamo` command, assert that it succeeds, and return its output."""
         result = self.call(*arguments)
         assert result.exit_code == 0, result.output
         return result.stdout
 
     def found(self, *arguments: str) -> Any:
-        """What a command prints with --json."""
+        """Run a `dynamo` command with --json, and return the parsed output."""
         return json.loads(self.run(*arguments, "--json"))
 
     def settle(self) -> None:
-        """Wait until nothing of a change is left to do."""
+        """Wait until the current membership change has finished."""
         done = "the end of a change"
         wait_until(lambda: self.found("transfers")["done"], done, poll_s=0.1)

@@ -95,7 +95,7 @@ def new(tmp_path_factory):
 
 
 class Load:
-    """Writers that number their writes. `acknowledged` has the last number of each key."""
+    """Writers of numbered values. `acknowledged` maps each key to its last written number."""
 
     def __init__(self, store):
         self.store, self.acknowledged, self.stop = store, {}, threading.Event()
@@ -151,7 +151,7 @@ def test_a_backup_under_load_restores_into_another_cluster_and_compares_equal(ol
     assert (tmp_path / "backups").stat().st_mode & 0o077 == 0
 
 
-def test_a_restore_overwrites_nothing_unasked(old, new, tmp_path):
+def test_restore_overwrites_existing_keys_only_with_the_overwrite_option(old, new, tmp_path):
     old.store.multi_put({"asked:a": b"old", "asked:b": b"old"})
     new.store.multi_put({"asked:b": b"new", "asked:c": b"new"})
     done(old.dynamo("backup", tmp_path))
@@ -176,7 +176,7 @@ def test_a_restore_overwrites_nothing_unasked(old, new, tmp_path):
 
 
 @pytest.mark.long
-def test_a_job_and_its_output_are_replaced_or_kept_as_a_whole(old, new, tmp_path):
+def test_restore_replaces_or_keeps_a_job_and_its_output_as_a_whole(old, new, tmp_path):
     old.run("twice", tmp_path, "ab\n", "--reducers", 2)
     new.run("twice", tmp_path, "cd\nef\ngh\n", "--reducers", 3)
     assert old.await_end("twice") == new.await_end("twice") == "succeeded"
@@ -195,7 +195,7 @@ def test_a_job_and_its_output_are_replaced_or_kept_as_a_whole(old, new, tmp_path
 
 
 @pytest.mark.long
-def test_a_reader_can_back_up_and_a_user_is_told_first_that_jobs_need_more(
+def test_reader_can_back_up_but_restoring_jobs_requires_the_server_key(
     old, new, tmp_path, monkeypatch
 ):
     old.store.multi_put({"job:roles:code": b"x", "roles": b"x"})
@@ -213,9 +213,9 @@ def test_a_reader_can_back_up_and_a_user_is_told_first_that_jobs_need_more(
 
 
 @pytest.mark.long
-def test_a_killed_backup_is_refused_and_continues(old, new, tmp_path):
+def test_killed_backup_cannot_be_restored_until_it_is_resumed(old, new, tmp_path):
     write(old.store, "/killed", data := os.urandom(MIB) * 40)
-    # It dies after its first extent.
+    # This backup process kills itself after it has written its first extent.
     code = """
 import os, signal
 from dynamo.backup.folder import Folder
@@ -264,7 +264,7 @@ def test_backups_in_a_bucket_are_kept_listed_and_dropped(old, new):
 
 
 @pytest.mark.long
-def test_the_page_is_true(new, tmp_path):
+def test_commands_of_the_backups_page_print_the_documented_output(new, tmp_path):
     for _, block in blocks(PAGE.replace("/mnt/backups", str(tmp_path))):
         for (_, *arguments), printed in commands(block):
             prints(done(new.dynamo(*arguments)), printed)

@@ -1,4 +1,4 @@
-"""`dynamo check`, `backup` and `restore` on real nodes that have lost data, or lack room."""
+"""`dynamo check`, `backup` and `restore` on real nodes that have lost data or lack space."""
 
 import json
 import os
@@ -33,7 +33,7 @@ def dynamo(config, *arguments):
     return call(config, *map(str, arguments))
 
 
-def rot_large_values(node):
+def corrupt_large_values(node):
     for path in filter(os.path.isfile, (node.data / "values").rglob("*")):
         with path.open("r+b") as file:
             file.seek(5000)
@@ -44,16 +44,16 @@ def test_a_file_is_damaged_only_if_no_replica_is_intact(tmp_path):
     config = cluster(tmp_path, nodes=2)
     with running(config), client(config) as store:
         manifests = {"/lost": write(store, "/lost", os.urandom(200_000))}
-        rot_large_values(config.nodes[0])
+        corrupt_large_values(config.nodes[0])
         manifests["/saved"] = write(store, "/saved", os.urandom(200_000))
-        rot_large_values(config.nodes[1])
+        corrupt_large_values(config.nodes[1])
         (key,) = manifests["/lost"].chunk_keys
         assert by_reading(store, manifests) == {"/lost": {key: Problem.CORRUPT}}
 
 
-def test_rotten_files_are_named_and_written_again(tmp_path):
+def test_corrupt_files_are_reported_by_check_and_rewritten_by_restore_or_upload(tmp_path):
     config, backups = cluster(tmp_path), tmp_path / "backups"
-    data = {f"/{number}": os.urandom(200_000) for number in range(7)}  # `status` names five keys
+    data = {f"/{number}": os.urandom(200_000) for number in range(7)}  # `status` lists only five
     (local := tmp_path / "input.bin").write_bytes(os.urandom(200_000))
     with running(config), client(config) as store:
         for path in data:
@@ -61,10 +61,10 @@ def test_rotten_files_are_named_and_written_again(tmp_path):
         done(dynamo(config, "backup", backups))
         inputs = input_copies.find(store, [str(local)], shown=False)
         (copy,) = input_copies.upload(store, inputs, shown=False)
-        rot_large_values(config.nodes[0])
+        corrupt_large_values(config.nodes[0])
         write(store, "/intact", os.urandom(200_000))
 
-        for options in (["--read"], []):  # by then the nodes know
+        for options in (["--read"], []):  # after --read, the nodes know which keys are corrupt
             result = dynamo(config, "check", "--json", *options)
             assert result.exit_code == 1, result.output
             assert json.loads(result.stdout)["damaged"].keys() == {*data, copy.path}
@@ -92,7 +92,7 @@ def test_a_small_corrupt_chunk_that_fails_listings_is_traced_to_its_file(tmp_pat
         assert b"".join(files.read(store, "/small")) == data
 
 
-def test_a_cluster_that_is_built_again_drops_no_backup_of_the_lost_one(tmp_path):
+def test_rebuilt_cluster_drops_no_backup_of_the_lost_cluster(tmp_path):
     config, backups = cluster(tmp_path), tmp_path / "backups"
 
     def back_up(key):
@@ -132,7 +132,7 @@ def test_a_restore_is_refused_if_it_does_not_fit_or_is_damaged(tmp_path):
         done(dynamo(config, "backup", backups))
         done(dynamo(config, "delete", "-r", "/", "--purge", "--yes"))
 
-        # With this reserve, which the nodes don't have, no disk has room.
+        # Only the command sees this huge reserve, so it finds no free space on any disk.
         tight = config.path.with_name("tight.ini")
         tight.write_text(
             config.path.read_text().replace("[cluster]", "[cluster]\nreserve_mb = 999999999")

@@ -9,7 +9,7 @@ from dynamo.errors import OutcomeUnknown
 from tests.cli.conftest import done, failed
 
 
-def test_a_lock_is_taken_renewed_and_given_back(dynamo, store):
+def test_compare_and_set_acquires_renews_and_releases_a_lock(dynamo, store):
     assert done(dynamo("get-current", "lock")).stdout == "absent\n"
     first = done(dynamo("compare-and-set", "lock", "absent", "ann", "--ttl", "1h")).stdout.strip()
     assert store.multi_get_versions(["lock"])["lock"].versions[0].expires_at
@@ -29,7 +29,7 @@ def test_the_output_file_keeps_no_stale_value_of_an_absent_key(dynamo):
     assert Path("settings").read_text() == ""
 
 
-def test_json_has_the_outcome_the_version_and_any_bytes(dynamo):
+def test_json_output_includes_the_outcome_the_version_and_binary_values(dynamo):
     def answer(*arguments, **options):
         return json.loads(dynamo(*arguments, "--json", **options).stdout)
 
@@ -64,6 +64,6 @@ def test_an_unknown_outcome_has_its_own_exit_code(dynamo, store):
         ("/file absent v", "names a file"),
     ],
 )
-def test_a_mistake_writes_nothing(dynamo, store, arguments, text):
+def test_invalid_compare_and_set_writes_nothing(dynamo, store, arguments, text):
     failed(dynamo("compare-and-set", *arguments.split()), 2, text)
     assert list(store.list("")) == []

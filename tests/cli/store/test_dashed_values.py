@@ -23,7 +23,9 @@ def test_a_value_may_begin_with_a_dash(dynamo: Dynamo, store: MemoryStore, value
     assert store.get("depth").value == value.encode()
 
 
-def test_options_stand_anywhere_beside_such_values(dynamo: Dynamo, store: MemoryStore) -> None:
+def test_options_may_follow_a_value_that_begins_with_a_dash(
+    dynamo: Dynamo, store: MemoryStore
+) -> None:
     done(dynamo("put", "balance", "-12", "--if-absent", "--timeout=2s", "--w", "1"))
     failed(dynamo("put", "balance", "-13", "--if-absent"), 2, "its condition does not hold")
     assert done(dynamo("get", "balance", "--r", "1")).stdout == "-12"
@@ -37,13 +39,15 @@ def test_a_key_may_begin_with_a_dash(dynamo: Dynamo, store: MemoryStore) -> None
     assert store.get("-1").value is None
 
 
-def test_behind_two_dashes_all_are_arguments(dynamo: Dynamo, store: MemoryStore) -> None:
+def test_words_after_a_double_dash_are_not_parsed_as_options(
+    dynamo: Dynamo, store: MemoryStore
+) -> None:
     done(dynamo("put", "flags", "--", "--ttl"))
     assert store.get("flags").value == b"--ttl"
 
 
 @pytest.mark.parametrize("typo", [["--ttll", "5s"], ["--ttll=5s"], ["-x"], ["-w3"]])
-def test_a_typo_of_an_option_is_no_value(
+def test_misspelled_option_is_refused_and_not_stored_as_a_value(
     dynamo: Dynamo, store: MemoryStore, typo: list[str]
 ) -> None:
     for arguments in (["a", "b", *typo], ["a", *typo]):
@@ -51,10 +55,10 @@ def test_a_typo_of_an_option_is_no_value(
     assert list(store.list("")) == []
 
 
-def test_what_looks_like_options_and_may_be_a_value_is_told_the_way(dynamo: Dynamo) -> None:
+def test_value_that_looks_like_an_option_gets_a_hint_to_use_a_double_dash(dynamo: Dynamo) -> None:
     failed(dynamo("put", "mood", "-happy"), 2, "If this is a value, write -- before it.")
 
 
-def test_an_option_keeps_its_own_value(dynamo: Dynamo) -> None:
+def test_dashed_word_after_an_option_is_parsed_as_that_options_value(dynamo: Dynamo) -> None:
     failed(dynamo("put", "a", "b", "--ttl", "-5"), 2, "'-5' is not a duration")
     failed(dynamo("put", "a", "b", "--ttl"), 2, "requires an argument")

@@ -1,4 +1,4 @@
-"""Copies of a cluster, other clusters and other releases stay apart, and the errors say why."""
+"""A cluster refuses to mix with its copies, other clusters or incompatible releases."""
 
 import shutil
 import signal
@@ -37,7 +37,7 @@ def take_address(cluster, node, address):
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory):
-    """Two running nodes. Beside their data is a backup, with the records of their processes."""
+    """Yield a running two-node cluster, with a copy of its data and process records in backup/."""
     folder = tmp_path_factory.mktemp("original")
     cluster = Growing(folder, "name = shop", nodes=2)
     with running(cluster.config), client_of(cluster) as store:
@@ -50,7 +50,7 @@ def original(tmp_path_factory):
 
 @pytest.fixture
 def copy(original, tmp_path):
-    """The backup at new addresses, under the same name."""
+    """Yield a copy of the original cluster, with the same name but new addresses."""
     shutil.copytree(original.path.with_name("backup"), tmp_path / "var")
     cluster = Growing(tmp_path, "name = shop", nodes=2)
     yield cluster
@@ -58,7 +58,7 @@ def copy(original, tmp_path):
 
 
 @pytest.mark.guarantee("a copy of a cluster starts")
-def test_a_copy_starts_only_when_it_is_detached_and_then_changes_only_itself(original, copy):
+def test_cluster_copy_starts_only_after_detach_and_leaves_the_original_unchanged(original, copy):
     with pytest.raises(DynamoError, match=r"does not start.*`dynamo detach n[12]`"):
         copy.up()
     copy.run("detach", "n1")
@@ -125,7 +125,7 @@ def test_another_cluster_at_a_members_address_refuses_nodes_and_clients(tmp_path
 
 
 @pytest.mark.parametrize("command", ["put item:1 x", "leave n2", "explain item:1"])
-def test_commands_require_the_name_in_their_file(original, copy, command):
+def test_commands_refuse_a_cluster_whose_name_differs_from_cluster_ini(original, copy, command):
     copy.path.write_text(original.path.read_text().replace("shop", "rehearsal"))
     result = copy.call(*command.split())
     assert result.exit_code == 1
@@ -133,7 +133,7 @@ def test_commands_require_the_name_in_their_file(original, copy, command):
     assert "not to 'rehearsal'" in result.stderr
 
 
-def test_a_file_without_a_name_fits_any_cluster(original, copy):
+def test_cluster_ini_without_a_name_matches_any_cluster(original, copy):
     copy.path.write_text(original.path.read_text().replace("name = shop", ""))
     assert copy.run("get", "item:7").strip() == "7"
 
@@ -147,7 +147,7 @@ def test_a_master_refuses_clients_of_another_cluster(tmp_path):
             Connection(masters, timeout_s=FOREVER_S, cluster="rehearsal").jobs()
 
 
-def test_a_client_of_another_release_learns_both_versions(original, monkeypatch):
+def test_protocol_mismatch_error_names_the_client_and_server_versions(original, monkeypatch):
     number = release.PROTOCOLS["client"]
     versions = f"the client protocol is 99 for the caller and {number} for the server"
     monkeypatch.setitem(release.PROTOCOLS, "client", 99)

@@ -61,7 +61,7 @@ def test_moves_and_copies_write_no_chunk(dynamo, store, command, expected):
         ("du /none", "no file '/none'"),
     ],
 )
-def test_a_mistake_changes_nothing(dynamo, store, command, complaint):
+def test_invalid_file_command_changes_nothing(dynamo, store, command, complaint):
     before = list(store.list(""))
     failed(dynamo(*command.split()), 2, complaint)
     assert list(store.list("")) == before
@@ -103,7 +103,7 @@ def test_each_replaced_version_can_be_restored(dynamo, store):
     assert contents(store)["/d/a"] == b"third"
 
 
-def test_a_name_is_restored_as_what_it_was_last(dynamo, store):
+def test_undelete_restores_the_file_that_replaced_a_folder_of_the_same_name(dynamo, store):
     done(dynamo("delete", "-r", "/d"))
     done(dynamo("mv", "/c", "/d"))
     failed(dynamo("undelete", "/d/a"), 2, "'/d' is a file")
@@ -112,7 +112,7 @@ def test_a_name_is_restored_as_what_it_was_last(dynamo, store):
     assert contents(store) == {"/d": C}
 
 
-def test_a_purge_frees_files_that_were_deleted_before_too(dynamo, store):
+def test_purge_also_frees_previously_deleted_files(dynamo, store):
     done(dynamo("delete", "/d/a"))
     done(dynamo("delete", "-r", "--purge", "/d"))
     assert list(store.list("")) == ["/c"]

@@ -1,4 +1,4 @@
-"""Uploads of many files: in batches, and with an error that names what has failed."""
+"""Batched uploads and downloads of many files, and their errors."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -14,8 +14,8 @@ from dynamo.store import MemoryStore, Written
 from mapreduce.runners.cluster import outages, transfers
 
 
-class Refusing(MemoryStore):
-    """Can't put values that begin with `refused`."""
+class RefusingStore(MemoryStore):
+    """A store that fails to write values that begin with `refused`."""
 
     def multi_put(self, items: Mapping[str, bytes], **options: object) -> dict[str, Written]:
         error = Unreachable("no node answered")
@@ -32,19 +32,19 @@ class Refusing(MemoryStore):
 
 @pytest.fixture(autouse=True)
 def files_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The contents of small files have keys of their own, which a store can refuse."""
+    """Store even small files in separate chunk keys, so that a test store can refuse them."""
     monkeypatch.setattr(smallfiles, "SMALL_BYTES", -1)
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)
 
 
 @pytest.fixture(autouse=True)
 def no_patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A transfer tries only once more."""
+    """Make a failed transfer retry only once."""
     monkeypatch.setattr(outages, "PATIENCE_S", 0.0)
 
 
-class Unsteady(MemoryStore):
-    """Loses the answer to the `failing` one of the calls with chunks."""
+class FlakyStore(MemoryStore):
+    """A store that loses the reply to one chunk request, whose number is `failing`."""
 
     failing = calls = 0
 
@@ -67,10 +67,10 @@ class Unsteady(MemoryStore):
 @pytest.mark.slow
 @pytest.mark.parametrize("failing", [1, 2, 3])
 @pytest.mark.parametrize("sizes", [[9 * CHUNK_BYTES], [10] * 9], ids=["large", "small"])
-def test_transfers_go_on_after_an_outage(tmp_path, monkeypatch, sizes, failing):
+def test_transfers_resume_after_an_outage(tmp_path, monkeypatch, sizes, failing):
     monkeypatch.setattr(smallfiles, "BATCH_FILES", 3)
     given = {str(number): Random(number).randbytes(size) for number, size in enumerate(sizes)}
-    store, target = Unsteady(), tmp_path / "down"
+    store, target = FlakyStore(), tmp_path / "down"
     store.failing = failing
     upload(store, tmp_path, given)
     assert store.calls > 3
@@ -86,7 +86,9 @@ def upload(store: MemoryStore, folder: Path, contents: Mapping[str, bytes]) -> N
     transfers.upload(store, file_transfer.plan_uploads([str(folder)], "/x", recursive=True))
 
 
-def test_small_files_and_large_ones_arrive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upload_stores_both_small_and_large_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(smallfiles, "BATCH_FILES", 3)
     given = {str(number): bytes(number) for number in range(10)}
     given |= {"large": bytes(2 * CHUNK_BYTES), "larger": bytes(3 * CHUNK_BYTES)}
@@ -96,29 +98,29 @@ def test_small_files_and_large_ones_arrive(tmp_path: Path, monkeypatch: pytest.M
     assert {name: b"".join(blocks) for name, blocks in found.items()} == given
 
 
-def test_a_file_that_fails_is_named_and_all_others_are_stored(
+def test_upload_names_a_failed_file_and_stores_the_other_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(smallfiles, "BATCH_FILES", 3)
     given = {f"{number}": b"text....." for number in range(10)} | {"5": b"refused 5"}
-    store = Refusing()
+    store = RefusingStore()
     with pytest.raises(BatchFailed, match=r"1 of 10 files failed \('/x/5'\), 9 are done: no node"):
         upload(store, tmp_path, given)
     assert len(list(store.list("/x/"))) == 9
 
 
-def test_after_a_batch_that_fails_whole_no_more_is_begun(
+def test_upload_stops_after_an_entire_batch_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(smallfiles, "BATCH_FILES", 2)
     monkeypatch.setattr(transfers, "BATCHES_AT_ONCE", 1)
     given = {"0": b"", "1": b"", "2": b"refused", "3": b"refused", "4": bytes(9), "5": bytes(9)}
-    store = Refusing()
+    store = RefusingStore()
     with pytest.raises(BatchFailed, match=r"4 of 6 files failed \('/x/2', '/x/3', '/x/4' and 1"):
         upload(store, tmp_path, given)
     assert list(store.list("/x/")) == ["/x/0", "/x/1"]
 
 
-def test_one_file_raises_its_own_error(tmp_path: Path) -> None:
+def test_failed_upload_of_a_single_file_raises_the_original_error(tmp_path: Path) -> None:
     with pytest.raises(Unreachable, match=r"^no node answered$"):
-        upload(Refusing(), tmp_path, {"0": b"refused"})
+        upload(RefusingStore(), tmp_path, {"0": b"refused"})

@@ -15,13 +15,13 @@ def tree(tmp_path):
     return root
 
 
-def test_a_folder_goes_to_the_root_and_back(dynamo, store, tree, tmp_path):
+def test_folder_round_trips_through_the_root_of_the_store(dynamo, store, tree, tmp_path):
     done(dynamo("put", "-r", "tree/", "/"))
     done(dynamo("get", "-r", "/", "-o", "back"))
     assert contents(store) == local_contents(tree) == local_contents(tmp_path / "back")
 
 
-def test_files_never_become_plain_keys(dynamo, store, tree):
+def test_put_never_stores_an_uploaded_file_as_a_plain_key(dynamo, store, tree):
     failed(dynamo("put", "-r", "tree", "name"), 2, "must begin with /")
     failed(dynamo("put", "-r", "missing", "/"), 2, "no such file or folder")
     failed(dynamo("put", "tree", "/"), 2, "put -r")
@@ -32,14 +32,14 @@ def test_files_never_become_plain_keys(dynamo, store, tree):
 
 
 @pytest.mark.parametrize("taken", ["/d", "/d/sub", "/d/top/below"])
-def test_an_upload_makes_no_name_a_file_and_a_folder(dynamo, store, tree, taken):
+def test_upload_refuses_to_make_a_path_both_a_file_and_a_folder(dynamo, store, tree, taken):
     done(dynamo("put", "-", taken, stdin=b"old"))
     failed(dynamo("put", "-r", "tree", "/d"), 2, "so it can't be a")
     failed(dynamo("put", "-", f"{taken}/x", stdin=b"new"), 2, "is a file")
     assert contents(store) == {taken: b"old"}
 
 
-def test_links_are_followed_or_reported(dynamo, store, tree):
+def test_upload_follows_symlinks_and_reports_loops_and_broken_links(dynamo, store, tree):
     (tree / "linked").symlink_to("sub")
     (tree / "sub/loop").symlink_to("..")
     (tree / "broken").symlink_to("nowhere")
@@ -50,13 +50,13 @@ def test_links_are_followed_or_reported(dynamo, store, tree):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("key", ["/d/../x", "/d/{}/x", "/d/./fine", "/d/..", "/d/", "/d/a\0"])
-def test_a_download_stays_in_its_folder(dynamo, store, tmp_path, key):
+def test_download_never_writes_outside_its_target_folder(dynamo, store, tmp_path, key):
     key = key.format(tmp_path)
     done(dynamo("put", "-", "/d/fine", stdin=b"text"))
     store.put(key, store.get("/d/fine").value)
     failed(dynamo("get", "-r", "/d", "-o", "down"), 2, "can't name a local file")
     failed(dynamo("get", key, "-o", "."), 2, "can't name a local file")
     assert list(local_contents(tmp_path)) == ["/cluster.ini"]
-    done(dynamo("get", key, "-o", "saved"))  # what the message advises
+    done(dynamo("get", key, "-o", "saved"))  # the error message suggests this command
     done(dynamo("delete", key))
     done(dynamo("get", "-r", "/d", "-o", "down"))

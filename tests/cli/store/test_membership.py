@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Growing]:
-    """n1, n2 and n3 are members, n4 runs and is none, n5 does not run."""
+    """Yield a cluster of n1, n2 and n3. Of the non-members, n4 is running and n5 is not."""
     growing = Growing(tmp_path_factory.mktemp("growing"))
     try:
         growing.up()
@@ -42,7 +42,7 @@ def cluster(shared: Growing) -> Iterator[Growing]:
 
 @pytest.fixture
 def own(tmp_path: Path) -> Iterator[Growing]:
-    """n1, n2 and n3, which a test may change."""
+    """Yield a new three-node cluster that the test may change."""
     growing = Growing(tmp_path)
     try:
         growing.up()
@@ -63,16 +63,16 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Growing]:
 
 @pytest.fixture
 def restarting(three: Growing) -> Iterator[Growing]:
-    """n1, n2 and n3, which a test may start again after it has changed what the file says."""
+    """Yield a shared three-node cluster, and restore its cluster.ini after the test."""
     text = three.path.read_text()
     yield three
     three.path.write_text(text)
 
 
-# A node that is no member ------------------------------------------------------------------------
+# Nodes that are not members ----------------------------------------------------------------------
 
 
-def test_a_new_node_learns_that_it_is_no_member_and_says_so(cluster: Growing) -> None:
+def test_new_node_is_reported_as_a_non_member(cluster: Growing) -> None:
     status = cluster.call("status").stdout
     assert re.search(r"n4 +127\.0\.0\.1:\d+ +no member ", status)
     assert "n4 is not a member and forwards requests; `dynamo join n4` adds it" in status
@@ -81,7 +81,7 @@ def test_a_new_node_learns_that_it_is_no_member_and_says_so(cluster: Growing) ->
     assert cluster.found("ring")["no_members"] == ["n4", "n5"]
 
 
-def test_a_node_that_is_no_member_passes_requests_on(cluster: Growing) -> None:
+def test_non_member_node_forwards_requests(cluster: Growing) -> None:
     n4 = {"n4": cluster.config.node_addresses["n4"]}
     put = Put(inspect.REQUEST_ID, (Item("passed on", b"value"),), 1.0)
     done = inspect.ask_each(n4, put)["n4"]
@@ -92,16 +92,16 @@ def test_a_node_that_is_no_member_passes_requests_on(cluster: Growing) -> None:
     assert got.siblings[0].values == (b"value",)
 
 
-def test_a_client_that_knows_no_member_finds_them(cluster: Growing) -> None:
+def test_client_discovers_the_members_through_a_non_member_node(cluster: Growing) -> None:
     with Client([cluster.config.node_addresses["n4"]]) as client:
         client.put("found", b"1")
         assert set(client.locate("found")) == {"n1", "n2", "n3"}
 
 
-# Planning ----------------------------------------------------------------------------------------
+# Planning membership changes ---------------------------------------------------------------------
 
 
-def test_a_plan_says_what_would_move_and_nothing_does(cluster: Growing) -> None:
+def test_plan_shows_the_partitions_to_move_without_moving_them(cluster: Growing) -> None:
     assert "planned: join n4" in cluster.run("join", "n4")
     plan = cluster.found("plan")
     assert plan["changes"] == ["join n4"]
@@ -130,12 +130,12 @@ def test_a_plan_counts_the_bytes_that_a_node_would_get(cluster: Growing) -> None
     def gets_bytes() -> int:
         return cluster.found("plan")["nodes"][3]["gets_bytes"]  # type: ignore[no-any-return]
 
-    # It gets 48 of 64 partitions. Nodes measure theirs now and then only.
+    # n4 receives 48 of 64 partitions. Wait, because nodes measure partition sizes periodically.
     expected = pytest.approx(3_000_000 * 48 / 64, rel=0.1)
     wait_until(lambda: gets_bytes() == expected, "three quarters of the bytes", poll_s=0.3)
 
 
-def test_a_plan_warns_of_replicas_that_there_will_not_be(cluster: Growing) -> None:
+def test_plan_warns_if_too_few_members_remain_for_all_replicas(cluster: Growing) -> None:
     cluster.run("leave", "n2")
     warnings = "\n".join(cluster.found("plan")["warnings"])
     assert "every key has 2 replicas, not 3: only 2 members own partitions" in warnings
@@ -159,7 +159,7 @@ def test_a_plan_warns_of_replicas_that_there_will_not_be(cluster: Growing) -> No
         (["commit", "1.1-n1"], 2, "nothing is planned"),
     ],
 )
-def test_a_mistake_is_told_and_nothing_is_planned(
+def test_invalid_membership_command_is_refused_and_plans_nothing(
     cluster: Growing, arguments: list[str], code: int, complaint: str
 ) -> None:
     result = cluster.call(*arguments)
@@ -168,7 +168,7 @@ def test_a_mistake_is_told_and_nothing_is_planned(
     assert cluster.found("plan")["plan"] is None
 
 
-def test_a_node_is_in_one_planned_change_only(cluster: Growing) -> None:
+def test_node_cannot_be_part_of_two_planned_changes(cluster: Growing) -> None:
     cluster.run("join", "n4")
     result = cluster.call("replace", "n1", "n4")
     assert result.exit_code == 2
@@ -187,7 +187,7 @@ def test_only_the_plan_that_was_shown_is_committed(cluster: Growing) -> None:
         admin.commit(admin.survey(cluster.config.node_addresses), RingVersion(1, 1, "nobody"))
 
 
-def test_a_plan_names_who_is_down_and_would_hold_it_up(own: Growing) -> None:
+def test_plan_warns_that_the_change_will_wait_for_a_node_that_is_down(own: Growing) -> None:
     own.signal("n3", signal.SIGKILL)
     own.run("leave", "n2")
     warnings = own.found("plan")["warnings"]
@@ -221,7 +221,7 @@ def test_clearing_a_plan_prints_json(cluster: Growing) -> None:
     assert cluster.found("plan", "--clear") == {"discarded": []}
 
 
-# Who can't join ----------------------------------------------------------------------------------
+# Nodes that are not allowed to join --------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -254,7 +254,7 @@ def test_a_member_of_another_cluster_can_not_join(
 
 
 @pytest.mark.long
-def test_a_node_that_was_removed_as_dead_joins_without_what_it_held_only(own: Growing) -> None:
+def test_removed_node_can_rejoin_only_with_an_empty_data_folder(own: Growing) -> None:
     own.add("n4")
     own.up()
     own.run("join", "n4")
@@ -284,7 +284,7 @@ def test_a_node_that_was_removed_as_dead_joins_without_what_it_held_only(own: Gr
     assert own.found("ring")["members"][3]["name"] == "n4"
 
 
-# What cluster.ini says ---------------------------------------------------------------------------
+# Changes to cluster.ini --------------------------------------------------------------------------
 
 
 def test_the_number_of_partitions_can_not_be_changed_by_a_new_node(restarting: Growing) -> None:
@@ -295,10 +295,10 @@ def test_the_number_of_partitions_can_not_be_changed_by_a_new_node(restarting: G
     with pytest.raises(DynamoError, match="64 partitions, and n4 is configured for 128"):
         restarting.up()
     for child in set(psutil.Process().children()) - before:
-        assert child.status() != psutil.STATUS_ZOMBIE  # it was awaited
+        assert child.status() != psutil.STATUS_ZOMBIE  # `up` has reaped the failed node
 
 
-def test_the_numbers_of_the_cluster_hold_and_a_difference_is_told(restarting: Growing) -> None:
+def test_clusters_replica_count_overrides_cluster_ini_with_a_warning(restarting: Growing) -> None:
     text = restarting.path.read_text()
     restarting.path.write_text(text.replace("[cluster]", "[cluster]\nreplicas = 2"))
     restarting.signal("n3", signal.SIGTERM)

@@ -37,7 +37,7 @@ def values(client, keys, **options):
     return {key: reading.value for key, reading in found.items()}
 
 
-def test_a_cluster_is_warned_and_moves_data_only_with_a_commit(start):
+def test_new_zones_and_capacities_cause_a_warning_and_move_data_only_on_commit(start):
     cluster = start(nodes=4)
     before = cluster.found("ring")["preference_lists"]
     for node, zone, size in zip(("n1", "n2", "n3", "n4"), "aabc", (3, 1, 4, 4)):

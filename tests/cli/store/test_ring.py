@@ -1,4 +1,4 @@
-"""`dynamo ring` and `dynamo explain`: what they say of rings and replicas that are given."""
+"""The output of `dynamo ring` and `dynamo explain` for hand-made rings and replicas."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -32,22 +32,22 @@ def members(count: int) -> list[str]:
     return [f"n{number}" for number in range(1, count + 1)]
 
 
-# The ring ----------------------------------------------------------------------------------------
+# The table that `dynamo ring` prints -------------------------------------------------------------
 
 
-def test_shares_and_copies_are_counted() -> None:
+def test_ring_table_counts_each_members_owned_and_replicated_partitions() -> None:
     table = describe(ring_of(["n1", "n2", "n1", "n3"], n=2))
     counted = {m["name"]: (m["owned"], m["share_percent"], m["held"]) for m in table["members"]}
     assert counted == {"n1": (2, 50.0, 4), "n2": (1, 25.0, 2), "n3": (1, 25.0, 2)}
     assert balance_line(table) == "balanced: each member owns 1 to 2 partitions, 1.33 would be even"
 
 
-def test_a_ring_out_of_balance_is_called_so() -> None:
+def test_unbalanced_ring_is_reported_as_out_of_balance() -> None:
     table = describe(ring_of(["n1", "n1", "n1", "n2"]))
     assert balance_line(table).startswith("out of balance: each member owns 1 to 3 partitions")
 
 
-def test_a_member_that_owns_nothing_is_listed() -> None:
+def test_ring_table_lists_a_member_without_partitions() -> None:
     done = ring_of(["n1", "n2", "n1", "n2"])
     done.addresses["n3"] = "127.0.0.1:7403"
     table = describe(done)
@@ -55,13 +55,13 @@ def test_a_member_that_owns_nothing_is_listed() -> None:
     assert table["balance"]["least"] == 0
 
 
-def test_members_are_in_the_order_in_which_people_count() -> None:
+def test_members_are_listed_in_natural_sort_order() -> None:
     table = describe(ring_of(claim(members(12), 64, 3)))
     assert [m["name"] for m in table["members"]] == members(12)
 
 
 @pytest.mark.parametrize("count", [3, 12, 100])
-def test_every_owner_is_written_in_its_place(count: int) -> None:
+def test_owner_lines_list_the_owner_of_every_partition_in_order(count: int) -> None:
     owners = claim(members(count), 128, 3)
     written = {}
     for line in owner_lines(owners):
@@ -71,11 +71,11 @@ def test_every_owner_is_written_in_its_place(count: int) -> None:
     assert [written[partition] for partition in range(128)] == list(owners)
 
 
-# The picture -------------------------------------------------------------------------------------
+# The SVG picture of the ring ---------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("count", "partitions"), [(1, 1), (1, 2), (3, 64), (60, 1024)])
-def test_the_picture_has_a_piece_for_each_partition(count: int, partitions: int) -> None:
+def test_ring_picture_has_a_segment_for_each_partition(count: int, partitions: int) -> None:
     owners = claim(members(count), partitions, 3)
     root = ElementTree.fromstring(draw(describe(ring_of(owners, n=min(3, count)))))
     pieces = [path for path in root.iter(f"{SVG}path") if path.find(f"{SVG}title") is not None]
@@ -92,16 +92,16 @@ def test_the_legend_names_every_member() -> None:
     assert {f"{m['address']}{m['name']}{m['owned']}" for m in table["members"]} <= texts
 
 
-def test_names_cannot_break_the_picture() -> None:
+def test_ring_picture_escapes_markup_in_member_names() -> None:
     root = ElementTree.fromstring(draw(describe(ring_of(["<a&b>", '"c"'], n=2))))
     assert any("<a&b>" in "".join(text.itertext()) for text in root.iter(f"{SVG}text"))
 
 
-def test_no_two_of_forty_members_have_one_colour() -> None:
+def test_forty_members_have_distinct_colours() -> None:
     assert len({colour(place) for place in range(40)}) == 40
 
 
-# The explanation ---------------------------------------------------------------------------------
+# The output of `dynamo explain` ------------------------------------------------------------------
 
 FIRST = update(EMPTY, NOTHING_SEEN, "n1-a-1", b"first", written_at=1.0)
 SECOND = update(FIRST, FIRST.context, "n2-b-1", b"second one", written_at=2.0)
@@ -121,7 +121,7 @@ def lines(explained: dict[str, Any]) -> list[str]:
     return [*explanation.reason_lines(explained), *explanation.verdict_lines(explained)]
 
 
-def test_replicas_that_agree_need_one_line() -> None:
+def test_explain_prints_one_line_if_all_replicas_agree() -> None:
     assert lines(explain(SECOND, SECOND, SECOND)) == ["all 3 replicas agree: one value of 10 B"]
     assert lines(explain(EMPTY, EMPTY, EMPTY)) == [
         "all 3 replicas agree: the key was never written"
@@ -129,7 +129,7 @@ def test_replicas_that_agree_need_one_line() -> None:
     assert lines(explain(DELETED, DELETED, DELETED)) == ["all 3 replicas agree: the key is deleted"]
 
 
-def test_replicas_with_the_same_reason_share_a_line() -> None:
+def test_explain_groups_replicas_that_are_behind_for_the_same_reason() -> None:
     assert lines(explain(SECOND, FIRST, FIRST)) == [
         "n2, n3 (behind): lacks n2-b-1:1; still has n1-a-1:1, which was replaced",
         "merged value: one value of 10 B",
@@ -137,17 +137,17 @@ def test_replicas_with_the_same_reason_share_a_line() -> None:
     ]
 
 
-def test_a_missed_delete_is_called_a_delete() -> None:
+def test_explain_reports_that_a_replica_missed_a_delete() -> None:
     assert "n3 (behind): lacks the delete n1-a-1:2; still has n1-a-1:1, which was replaced" in (
         lines(explain(DELETED, DELETED, FIRST))
     )
 
 
-def test_a_get_that_asks_one_replica_repairs_nothing_and_is_not_recommended() -> None:
+def test_explain_does_not_suggest_read_repair_if_the_read_quorum_is_one() -> None:
     assert not any("dynamo get" in line for line in lines(explain(SECOND, FIRST, FIRST, r=1)))
 
 
-def test_copies_that_substitutes_keep_are_named() -> None:
+def test_explain_lists_the_hints_that_fallback_nodes_hold() -> None:
     silent = Unreachable("nothing listens at 127.0.0.1:1")
     explained = explain(
         SECOND, SECOND, silent, hints={"n4": {"n3": SECOND}, "n5": {"n3": DELETED}, "n6": silent}
@@ -175,7 +175,9 @@ def test_a_cluster_without_a_fallback_says_why_it_has_no_hint() -> None:
 @pytest.mark.parametrize(
     ("now", "left", "outcome"), [(70, "30.00 s", "of 5 B"), (101, "expired at", "has expired")]
 )
-def test_a_time_to_live_is_shown(monkeypatch, now: int, left: str, outcome: str) -> None:
+def test_explain_shows_the_remaining_time_to_live(
+    monkeypatch, now: int, left: str, outcome: str
+) -> None:
     monkeypatch.setattr("time.time", lambda: now)
     copy = FIRST._replace(versions=(FIRST.versions[0]._replace(expires_at=100.0),))
     _, expiry, verdict = explanation.lines(explain(copy, copy, copy))
@@ -183,7 +185,7 @@ def test_a_time_to_live_is_shown(monkeypatch, now: int, left: str, outcome: str)
     assert verdict.endswith(outcome)
 
 
-def test_replicas_without_an_answer() -> None:
+def test_explain_reports_unreachable_and_corrupt_replicas() -> None:
     silent, damaged = Unreachable("nothing listens at 127.0.0.1:1"), CorruptData("checksum")
     explained = explain(SECOND, silent, damaged)
     assert not explained["agree"]
@@ -198,7 +200,7 @@ def test_replicas_without_an_answer() -> None:
     assert "no replica returned its copy" in lines(explain(silent, damaged, silent))
 
 
-def test_a_contradiction_is_said() -> None:
+def test_explain_reports_replicas_with_different_values_for_the_same_version() -> None:
     (version,) = SECOND.versions
     other = SECOND._replace(versions=(version._replace(value=b"another"),))
     explained = explain(SECOND, other, SECOND)
@@ -206,14 +208,14 @@ def test_a_contradiction_is_said() -> None:
     assert any("has a different value than another replica" in line for line in lines(explained))
 
 
-def test_contexts_that_are_the_same_are_said_once() -> None:
+def test_explain_prints_equal_contexts_once() -> None:
     assert list(explanation.context_lines(explain(SECOND, FIRST, FIRST))) == [
         "context of n1: n1-a-1:1, n2-b-1:1",
         "context of n2, n3: n1-a-1:1",
     ]
 
 
-def test_the_table_has_a_row_for_each_version(capsys: pytest.CaptureFixture[str]) -> None:
+def test_explain_table_has_a_row_for_each_version(capsys: pytest.CaptureFixture[str]) -> None:
     both = update(FIRST, {}, "n2-b-1", b"beside", written_at=2.0)
     show.echo(explanation.view(explain(both, DELETED, EMPTY)))
     output = capsys.readouterr().out
@@ -223,11 +225,13 @@ def test_the_table_has_a_row_for_each_version(capsys: pytest.CaptureFixture[str]
     assert re.search(r"n3 +empty +nothing ", output)
 
 
-# Mistakes, and no cluster ------------------------------------------------------------------------
+# Invalid arguments and unreachable nodes ---------------------------------------------------------
 
 
 @pytest.mark.parametrize("arguments", [["ring"], ["ring", "--json"], ["explain", "colour"]])
-def test_a_cluster_that_is_down_answers_at_once(tmp_path: Path, arguments: list[str]) -> None:
+def test_ring_and_explain_fail_immediately_if_the_cluster_is_down(
+    tmp_path: Path, arguments: list[str]
+) -> None:
     config = write_config(tmp_path, settings=f"timeout_s = {FOREVER_S}")
     result = CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
     assert (result.exit_code, result.stdout) == (1, "")
@@ -245,7 +249,7 @@ def test_a_cluster_that_is_down_answers_at_once(tmp_path: Path, arguments: list[
         (["ring", "--svg", "."], "is a directory"),
     ],
 )
-def test_a_mistake_is_told_before_any_node_is_asked(
+def test_invalid_arguments_are_refused_before_any_node_is_contacted(
     tmp_path: Path, arguments: list[str], complaint: str
 ) -> None:
     config = write_config(tmp_path)

@@ -1,4 +1,4 @@
-"""`dynamo status` and `dynamo stats`: what they make of what the nodes say."""
+"""How `dynamo status` and `dynamo stats` present the nodes' status reports."""
 
 import json
 from collections.abc import Sequence
@@ -26,7 +26,7 @@ def status(
     puts_s: Sequence[float] = (),
     **sections: Any,
 ) -> dict[str, Any]:
-    """What a node says that has answered puts in these times, all within the last ten seconds."""
+    """Return a node's status report. `puts_s` are its put latencies of the last ten seconds."""
     quiet = {"per_s_10s": 0.0, "per_s_60s": 0.0, **durations(Histogram())}
     puts = {
         "per_s_10s": len(puts_s) / 10,
@@ -60,8 +60,8 @@ def status(
     }
 
 
-class Answers:
-    """A store whose nodes answer what they are told to."""
+class FakeStore:
+    """A fake store that returns prepared status reports."""
 
     person = ""
 
@@ -78,23 +78,23 @@ def config(tmp_path: Any) -> ClusterConfig:
 
 
 def run(config: ClusterConfig, found: dict[str, Any], *arguments: str) -> Result:
-    store = Answers(config, found)
+    store = FakeStore(config, found)
     return CliRunner().invoke(
         main, [*arguments, "--config", str(config.path)], obj=lambda config: store
     )
 
 
-def at_peace() -> dict[str, Any]:
+def healthy_statuses() -> dict[str, Any]:
     return {name: status(name) for name in MEMBERS}
 
 
 # dynamo status -----------------------------------------------------------------------------------
 
 
-def test_a_cluster_at_peace_is_a_table_and_lines_on_memory_and_versions(
+def test_status_of_a_healthy_cluster_shows_only_nodes_memory_and_versions(
     config: ClusterConfig,
 ) -> None:
-    result = run(config, at_peace(), "status")
+    result = run(config, healthy_statuses(), "status")
     assert result.exit_code == 0, result.output
     head, *rows, memory, versions = result.stdout.splitlines()
     assert head.split() == " ".join(node_view.COLUMNS).split()
@@ -103,11 +103,11 @@ def test_a_cluster_at_peace_is_a_table_and_lines_on_memory_and_versions(
     assert versions == "version: n1 0.1.0, n2 0.1.0, n3 0.1.0"
 
 
-def test_the_table_fits_in_a_hundred_columns(config: ClusterConfig) -> None:
+def test_status_and_stats_tables_fit_in_100_columns(config: ClusterConfig) -> None:
     hints = {"n2": {"copies": 123456, "age_s": 10.0, "waits_for": "n2 to answer"}}
     busy = status("n1", down=("n2", "n3"), puts_s=[10.0] * 123456, hints=hints)
     busy["disk"]["used_bytes"] = 1023 << 30
-    found = {**at_peace(), "n1": busy, "n2": "no answer: " + "x" * 200}
+    found = {**healthy_statuses(), "n1": busy, "n2": "no answer: " + "x" * 200}
     for command in ("status", "stats"):
         result = run(config, found, command)
         tables_only = [line for line in result.stdout.splitlines() if " keeps " not in line]
@@ -115,25 +115,31 @@ def test_the_table_fits_in_a_hundred_columns(config: ClusterConfig) -> None:
         assert max(widths) <= 100, result.stdout
 
 
-def test_a_silent_node_is_named_with_the_reason_and_fails_the_command(
+def test_status_fails_with_the_reason_if_a_node_does_not_answer(
     config: ClusterConfig,
 ) -> None:
-    result = run(config, {**at_peace(), "n2": "no answer: nothing listens"}, "status")
+    result = run(config, {**healthy_statuses(), "n2": "no answer: nothing listens"}, "status")
     assert result.exit_code == 1
     assert "warning: n2: no answer: nothing listens" in result.stdout
     assert "no answer from n2; start nodes" in result.stderr
 
 
-def test_a_node_that_runs_and_is_not_reached_is_named_with_its_port(config: ClusterConfig) -> None:
-    result = run(config, {**at_peace(), "n1": status("n1", down=("n2",))}, "status")
+def test_status_names_the_address_of_a_running_node_that_a_peer_cannot_reach(
+    config: ClusterConfig,
+) -> None:
+    result = run(config, {**healthy_statuses(), "n1": status("n1", down=("n2",))}, "status")
     assert result.stdout.endswith(
         f"warning: n1 can't reach n2 at {config.node('n2').address} for 12.00 s, though it runs; "
         "check the network and the firewalls\n"
     )
 
 
-def test_who_sees_whom_as_down_and_who_does_not() -> None:
-    found = {**at_peace(), "n1": status("n1", down=("n2",)), "n2": "no answer: nothing listens"}
+def test_status_warning_names_the_peers_that_see_a_node_as_down() -> None:
+    found = {
+        **healthy_statuses(),
+        "n1": status("n1", down=("n2",)),
+        "n2": "no answer: nothing listens",
+    }
     assert list(node_view.warnings(found))[1:] == ["n1 sees n2 as down for 12.00 s; n3 does not"]
     found["n3"] = status("n3", down=("n2",))
     assert list(node_view.warnings(found)) == [
@@ -142,22 +148,22 @@ def test_who_sees_whom_as_down_and_who_does_not() -> None:
     ]
 
 
-def test_nodes_that_know_different_rings_are_told() -> None:
-    found = {**at_peace(), "n3": status("n3", epoch=2)}
+def test_status_warns_if_nodes_have_different_ring_epochs() -> None:
+    found = {**healthy_statuses(), "n3": status("n3", epoch=2)}
     assert list(node_view.warnings(found)) == [
         "the nodes have different ring epochs: n1, n2 epoch 1; n3 epoch 2"
     ]
 
 
-def test_hints_are_told_with_their_age_and_why_they_wait(config: ClusterConfig) -> None:
+def test_status_shows_the_age_of_hints_and_why_they_wait(config: ClusterConfig) -> None:
     hints = {"n2": {"copies": 1, "age_s": 75.0, "waits_for": "n2 to answer"}}
-    result = run(config, {**at_peace(), "n1": status("n1", hints=hints)}, "status")
+    result = run(config, {**healthy_statuses(), "n1": status("n1", hints=hints)}, "status")
     assert "n1 holds 1 hint for n2, the oldest for 1 min 15 s; waiting for n2 to answer" in (
         result.stdout
     )
 
 
-def test_what_is_compared_filled_and_handed_over_is_told(config: ClusterConfig) -> None:
+def test_status_shows_anti_entropy_bootstrap_and_handoff_progress(config: ClusterConfig) -> None:
     peers = {
         "n2": {"age_s": 75.0, "waits_for": "n2 has not answered for 7.5 s"},
         "n3": {"age_s": None, "waits_for": "n3 to answer"},
@@ -167,7 +173,7 @@ def test_what_is_compared_filled_and_handed_over_is_told(config: ClusterConfig) 
         anti_entropy={"peers": peers, "filling": {"3": ["n2"]}},
         transfer={"stray_partitions": 2, "hints_without_owner": 0},
     )
-    lines = run(config, {**at_peace(), "n1": busy}, "status").stdout.splitlines()
+    lines = run(config, {**healthy_statuses(), "n1": busy}, "status").stdout.splitlines()
     assert lines[-4:] == [
         "last full anti-entropy: n1 never",
         "n1 is bootstrapping 1 partition and serves no reads of them yet",
@@ -176,8 +182,8 @@ def test_what_is_compared_filled_and_handed_over_is_told(config: ClusterConfig) 
     ]
 
 
-def test_the_json_has_all_that_the_nodes_said(config: ClusterConfig) -> None:
-    found = {**at_peace(), "n2": "no answer: nothing listens"}
+def test_status_json_contains_the_complete_node_reports(config: ClusterConfig) -> None:
+    found = {**healthy_statuses(), "n2": "no answer: nothing listens"}
     result = run(config, found, "status", "--json")
     assert result.exit_code == 1
     told = json.loads(result.stdout)
@@ -188,24 +194,24 @@ def test_the_json_has_all_that_the_nodes_said(config: ClusterConfig) -> None:
 # dynamo stats ------------------------------------------------------------------------------------
 
 
-def test_totals_are_of_all_requests_and_no_mean_of_percentiles() -> None:
+def test_total_percentiles_are_computed_over_all_requests_and_not_averaged() -> None:
     told = {"n1": status("n1", puts_s=[0.125] * 99), "n2": status("n2", puts_s=[4.0])}
     total = total_of("put", told)
     assert total["per_s_10s"] == 10.0
     assert (total["p50_ms"], total["p99_ms"], total["p99_9_ms"]) == (125.0, 125.0, 4000.0)
 
 
-def test_kinds_without_a_request_have_no_row() -> None:
+def test_stats_omits_rows_for_unused_request_types() -> None:
     (_, requests), _ = tables({"n1": status("n1", puts_s=[0.5]), "n2": status("n2")})
     assert [row[:2] for row in requests] == [("n1", "put"), ("all", "put")]
 
 
-def test_that_nothing_was_asked_is_said(config: ClusterConfig) -> None:
-    assert "no client request in the last minute" in run(config, at_peace(), "stats").stdout
+def test_stats_reports_that_there_were_no_recent_requests(config: ClusterConfig) -> None:
+    assert "no client request in the last minute" in run(config, healthy_statuses(), "stats").stdout
 
 
-def test_one_node_alone(config: ClusterConfig) -> None:
-    found = {**at_peace(), "n1": status("n1", puts_s=[0.5]), "n3": "no answer"}
+def test_stats_with_a_node_name_reports_only_that_node(config: ClusterConfig) -> None:
+    found = {**healthy_statuses(), "n1": status("n1", puts_s=[0.5]), "n3": "no answer"}
     told = json.loads(run(config, found, "stats", "n1", "--json").stdout)
     assert list(told["nodes"]) == ["n1"]
     assert told["total"]["put"]["p50_ms"] == 500.0

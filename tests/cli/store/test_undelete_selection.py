@@ -1,4 +1,4 @@
-"""`dynamo undelete` of a folder restores one state of it."""
+"""`dynamo undelete` restores one consistent state of a folder."""
 
 import time
 
@@ -28,7 +28,7 @@ def runs(request, store):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", [1, 2])
-def test_a_deleted_output_is_that_of_one_run(dynamo, store, runs, version):
+def test_undelete_restores_the_output_of_exactly_one_run(dynamo, store, runs, version):
     done(dynamo("delete", "-r", "/out"))
     done(dynamo("undelete", "/out", "--version", str(version)))
     assert contents(store) == runs[-version]
@@ -36,7 +36,7 @@ def test_a_deleted_output_is_that_of_one_run(dynamo, store, runs, version):
     assert contents(store) == runs[-version]
 
 
-def test_a_deleted_table_returns_with_the_parts_of_all_its_updates(dynamo, store):
+def test_undelete_restores_a_table_with_the_parts_of_all_its_updates(dynamo, store):
     run_job(store, "first", 2)
     for run in ("second", "third"):
         output = open_output("store", "/out", store, run, update=run)
@@ -63,7 +63,7 @@ def rows(store):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", ["/out", "/out/day=1"])
-def test_a_partition_never_has_two_loads(dynamo, store, path):
+def test_undelete_never_mixes_two_versions_of_a_table_partition(dynamo, store, path):
     for expected in [load(store, "old", 1, 2), load(store, "new", 1)] * 2:
         before = rows(store)
         assert "--replace" in done(dynamo("undelete", path)).stderr
@@ -72,7 +72,7 @@ def test_a_partition_never_has_two_loads(dynamo, store, path):
         assert rows(store) == expected
 
 
-def test_a_table_that_was_replaced_as_a_whole_returns_alone(dynamo, store):
+def test_undelete_of_an_overwritten_table_removes_the_newer_table(dynamo, store):
     load(store, "old", 1, 2)
     table = contents(store)
     output = StoreOutput(store, "/out", "new")
@@ -81,7 +81,7 @@ def test_a_table_that_was_replaced_as_a_whole_returns_alone(dynamo, store):
     assert contents(store) == table
 
 
-def test_the_manual_s_way_back_to_a_copy(dynamo, store):
+def test_table_is_rolled_back_from_a_copy_as_the_manual_describes(dynamo, store):
     kept = load(store, "old", 1, 2)
     done(dynamo("cp", "-r", "/out", "/versions/may"))
     load(store, "new", 1)
@@ -90,7 +90,7 @@ def test_the_manual_s_way_back_to_a_copy(dynamo, store):
     assert rows(store) == kept
 
 
-def test_a_recursive_delete_ends_a_state_of_its_own_folder(dynamo, store):
+def test_undelete_skips_a_file_deleted_before_its_folder_was_deleted(dynamo, store):
     write_many(store, dict.fromkeys(["/d/a/lock", "/d/a/all", "/d/b/all"], b"1"))
     for words in ["/d/a/lock"], ["-r", "/d/b"], ["-r", "/d/a"]:
         done(dynamo("delete", *words))
@@ -98,27 +98,27 @@ def test_a_recursive_delete_ends_a_state_of_its_own_folder(dynamo, store):
     assert sorted(contents(store)) == ["/d/a/all", "/d/b/all"]
 
 
-def test_files_that_were_deleted_clearly_earlier_are_named(dynamo, store):
+def test_undelete_points_out_files_that_were_deleted_much_earlier(dynamo, store):
     write_many(store, dict.fromkeys(["/d/early", "/d/late"], b"1"))
     done(dynamo("delete", "/d/early"))
     naming.remove(store, store.multi_get(["/d/late"]), deleted_at=time.time() + 60)
     assert done(dynamo("undelete", "/d")).stderr.endswith("on purpose: /d/early\n")
 
 
-def test_replace_exchanges_whole_outputs(dynamo, store, runs):
+def test_undelete_with_replace_swaps_whole_outputs(dynamo, store, runs):
     for expected in runs * 2:
         said = done(dynamo("undelete", "/out", "--replace")).stderr
         assert "replaced 3 files of the present state" in said
         assert contents(store) == expected
 
 
-def test_a_deleted_part_returns_alone(dynamo, store, runs):
+def test_undelete_of_one_part_restores_no_parts_of_older_runs(dynamo, store, runs):
     done(dynamo("delete", "/out/part-00001"))
     done(dynamo("undelete", "/"))
     assert contents(store) == runs[-1]
 
 
-def test_only_files_that_were_there_together_return(dynamo, store):
+def test_undelete_restores_only_files_that_existed_at_the_same_time(dynamo, store):
     write_many(store, {"/d/earlier": b"0"})
     done(dynamo("delete", "-r", "/d"))
     write_many(store, last := {"/d/a": b"1", "/d/b": b"2"})
@@ -128,7 +128,7 @@ def test_only_files_that_were_there_together_return(dynamo, store):
     assert contents(store) == last
 
 
-def test_named_files_of_two_runs_are_not_mixed(dynamo, store):
+def test_undelete_does_not_mix_the_named_files_of_two_runs(dynamo, store):
     write_many(store, {"/out/.mine": b"mine"})
     states = []
     for run in "old", "new":

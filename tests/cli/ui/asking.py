@@ -1,4 +1,4 @@
-"""Sends one request to a web application, without a server."""
+"""Send one request to a web application, without a server."""
 
 import asyncio
 from typing import NamedTuple
@@ -17,7 +17,7 @@ class Reply(NamedTuple):
 
 
 def ask(app: ASGIApp, path: str, *, method: str = "GET", body: str = "", **headers: str) -> Reply:
-    """`headers` as Python names, such as `host`."""
+    """Send a request to `app`, and return the reply. Extra keyword arguments are headers."""
     path, _, query = path.partition("?")
     scope: Scope = {
         "type": "http",

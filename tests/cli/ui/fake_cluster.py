@@ -39,7 +39,7 @@ def record(state: JobState = JobState.RUNNING, **others: Any) -> JobRecord:
 
 
 class Cluster:
-    """Answers as `dynamo.cli.ui.cached_queries.Questions` does."""
+    """A fake of `dynamo.cli.ui.cached_queries.Questions` that returns fixed answers."""
 
     def __init__(self, config: ClusterConfig, job: JobRecord | None) -> None:
         self.config = config
@@ -103,7 +103,7 @@ def shown(cluster: Cluster, path: str, **request: str) -> Reply:
 
 
 def with_token(app: ASGIApp) -> ASGIApp:
-    """What the guard does for a browser that is logged in."""
+    """Wrap `app` to set the form token, as the guard does for a logged-in browser."""
 
     async def logged_in(scope: Scope, receive: Receive, send: Send) -> None:
         scope["state"]["form_token"] = TOKEN

@@ -22,7 +22,7 @@ def store() -> MemoryStore:
     return store
 
 
-def test_a_folder_is_one_entry(store: MemoryStore) -> None:
+def test_subfolder_is_listed_as_a_single_entry(store: MemoryStore) -> None:
     names = [(entry.key, entry.name) for entry in browsing.page(store, "/").entries]
     assert names == [("/a.txt", "a.txt"), ("/books/", "books/"), ("/c.txt", "c.txt")]
     inside = browsing.page(store, "/books/")
@@ -31,7 +31,7 @@ def test_a_folder_is_one_entry(store: MemoryStore) -> None:
     assert [entry.key for entry in browsing.page(store, "/bo").entries] == ["/books/"]
 
 
-def test_keys_that_are_no_files_have_their_own_list(store: MemoryStore) -> None:
+def test_plain_keys_are_listed_separately_from_files(store: MemoryStore) -> None:
     store.put("colour", b"green")
     store.put("zebra", b"striped")
     first = browsing.page(store, "")
@@ -48,7 +48,7 @@ def test_files_and_values_are_downloaded_whole(store: MemoryStore) -> None:
         assert (size_bytes, b"".join(blocks)) == (len(content), content)
 
 
-def test_pages_follow_each_other(store: MemoryStore) -> None:
+def test_pagination_lists_every_key_once_in_order(store: MemoryStore) -> None:
     found, after = [], ""
     for _ in range(3):
         page = browsing.page(store, "user:", after)
@@ -62,7 +62,7 @@ def shown(name: str, content: bytes) -> Preview:
     return preview(name, content[: wanted_bytes(name, len(content))], len(content))
 
 
-def test_texts_and_tables_are_previewed() -> None:
+def test_text_csv_and_json_files_are_previewed() -> None:
     assert shown("a.txt", "grüße\n".encode()).text == "grüße\n"
     assert shown("part-00000", b'"be\t2\nor"\t1\n').rows == [['"be', "2"], ['or"', "1"]]
     assert shown("a.csv", b'name,age\n"b, c",7\n').rows == [["name", "age"], ["b, c", "7"]]
@@ -73,7 +73,7 @@ def test_texts_and_tables_are_previewed() -> None:
     assert shown("a", b"\xff" * 99).text == ""
 
 
-def test_a_parquet_file_is_a_table() -> None:
+def test_parquet_file_is_previewed_as_a_table() -> None:
     pairs = [("be", 2), ("<b>", 1)]
     content = b"".join(block for block, _ in formats.encode("parquet", pairs))
     assert shown("a.parquet", content)[:2] == (["key", "value"], [["be", "2"], ["<b>", "1"]])
@@ -81,7 +81,7 @@ def test_a_parquet_file_is_a_table() -> None:
     assert "too large" in preview("a.parquet", b"", PARQUET_BYTES + 1).note
 
 
-def test_a_long_text_is_cut_at_a_line() -> None:
+def test_long_text_preview_is_truncated_at_a_line_boundary() -> None:
     found = shown("a.txt", "é line\n".encode() * TEXT_BYTES)
     assert found.text.endswith("é line\n")
     assert len(found.text) < TEXT_BYTES

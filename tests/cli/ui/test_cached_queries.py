@@ -1,4 +1,4 @@
-"""The servers are asked once for all browsers, and seldom if they are slow."""
+"""The dashboard shares each query among all browsers, and repeats slow queries less often."""
 
 import threading
 
@@ -9,7 +9,7 @@ from mapreduce.errors import JobError
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-def test_many_readers_ask_once() -> None:
+def test_concurrent_readers_share_one_query() -> None:
     calls = []
     may_answer = threading.Event()
 
@@ -30,7 +30,7 @@ def test_many_readers_ask_once() -> None:
     assert len(calls) == 1
 
 
-def test_nobody_asks_if_nobody_looks() -> None:
+def test_query_does_not_run_until_its_answer_is_requested() -> None:
     calls = []
     asked = Question(lambda: calls.append(1), every_s=0.0)
     assert calls == []
@@ -38,7 +38,7 @@ def test_nobody_asks_if_nobody_looks() -> None:
     assert len(calls) == 1
 
 
-def test_an_old_answer_is_shown_with_the_error() -> None:
+def test_failed_query_returns_the_previous_answer_with_the_error() -> None:
     answers = iter([7])
 
     def ask() -> int:
@@ -53,7 +53,7 @@ def test_an_old_answer_is_shown_with_the_error() -> None:
     assert asked.answer()[:2] == (7, "no master answers")
 
 
-def test_what_was_asked_before_a_change_is_asked_again() -> None:
+def test_query_that_is_invalidated_while_running_is_repeated() -> None:
     may_answer = threading.Event()
     states = iter(["running", "paused"])
 
@@ -64,12 +64,12 @@ def test_what_was_asked_before_a_change_is_asked_again() -> None:
 
     asked = Question(ask, every_s=3600.0)
     assert asked.answer().value is None
-    asked.ask_again()  # while the first answer is on its way
+    asked.ask_again()  # the first query is still running
     may_answer.set()
     wait_until(lambda: asked.answer().value == "paused", "the new state")
 
 
-def test_a_slow_answer_is_asked_for_less_often(monkeypatch) -> None:
+def test_slow_query_is_repeated_less_often(monkeypatch) -> None:
     now = 1000.0
     monkeypatch.setattr(cached_queries.time, "monotonic", lambda: now)
     monkeypatch.setattr(cached_queries, "FIRST_WAIT_S", DEADLINE_S)

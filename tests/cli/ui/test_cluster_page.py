@@ -1,4 +1,4 @@
-"""The charts add the load of all nodes, and name those whose figures are missing."""
+"""The dashboard's cluster page: load charts, ring picture, summary and availability."""
 
 import pytest
 
@@ -11,7 +11,7 @@ BUSY = [10, 20, 1.5]
 IDLE = [0, 0, 0.0]
 
 
-def test_charts_add_what_the_nodes_did_at_the_same_time() -> None:
+def test_charts_sum_the_load_of_all_nodes_per_interval() -> None:
     loads = {"n1": [BUSY, IDLE, BUSY], "n2": [[30, 0, 4.0]], "n3": "no answer"}
     writes, reads, latency = cluster_page.charts(loads)
     assert (writes.latest, writes.most, reads.latest) == ("4.0", "4.0", "2.0")

@@ -26,13 +26,13 @@ def ui(config: ClusterConfig, *arguments: str) -> Result:
 
 
 @pytest.mark.parametrize("address", ["10.0.0.5:7480", "0.0.0.0:7480", "127.0.0.1", "127.0.0.1:0"])
-def test_an_open_dashboard_is_refused(tmp_path: Path, address: str) -> None:
+def test_dashboard_refuses_an_unprotected_or_invalid_address(tmp_path: Path, address: str) -> None:
     refused = ui(write_config(tmp_path, settings="trusted_network = yes"), address)
     assert refused.exit_code == 2, refused.output
     assert address.partition(":")[0] in refused.stderr
 
 
-def test_cluster_ini_can_name_an_open_dashboard_only_with_keys(tmp_path: Path) -> None:
+def test_non_loopback_dashboard_in_cluster_ini_requires_keys(tmp_path: Path) -> None:
     write_config(tmp_path, settings="keys = keys\nui = 10.0.0.5:7480")
     path = tmp_path / "cluster.ini"
     path.write_text(path.read_text().replace("keys = keys", "trusted_network = yes"))
@@ -40,7 +40,9 @@ def test_cluster_ini_can_name_an_open_dashboard_only_with_keys(tmp_path: Path) -
         load(path)
 
 
-def test_missing_packages_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ui_command_names_the_packages_to_install(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(ui_command, "PACKAGES", ("no_such_package",))
     refused = ui(write_config(tmp_path))
     assert refused.exit_code == 2
@@ -119,7 +121,7 @@ def test_no_template_has_a_link_that_leaves_the_public_url() -> None:
 
 
 def get(link: str) -> int:
-    """The status of the reply to a link."""
+    """Request a link, and return the HTTP status code."""
     address, _, path = link.removeprefix("http://").partition("/")
     connection = HTTPConnection(address, timeout=DEADLINE_S)
     try:

@@ -1,4 +1,4 @@
-"""Who may see the dashboard, and which requests change something."""
+"""The dashboard's access control: sessions, and checks of the Host and Origin headers."""
 
 import pytest
 from starlette.requests import Request
@@ -30,7 +30,7 @@ def opened(guard: Guard, link: str) -> Reply:
     return ask(guard, link.partition(ADDRESS)[2], host=ADDRESS)
 
 
-def test_a_link_opens_a_session_and_works_once(guard: Guard, sessions: Sessions) -> None:
+def test_login_link_opens_a_session_and_works_only_once(guard: Guard, sessions: Sessions) -> None:
     link = sessions.link(ADDRESS)
     first = opened(guard, link)
     assert (first.status, first.headers["location"]) == (303, "/")
@@ -50,20 +50,22 @@ def test_nothing_is_shown_without_a_session(guard: Guard, cookie: str) -> None:
     assert "mapreduce ui" in reply.text
 
 
-def test_a_session_of_an_earlier_start_is_over(guard: Guard, sessions: Sessions) -> None:
+def test_session_is_invalid_after_the_dashboard_restarts(guard: Guard, sessions: Sessions) -> None:
     cookie = opened(guard, sessions.link(ADDRESS)).cookie
     restarted = Guard(shows_form_token, Sessions(has_login=True), ADDRESS)
     assert ask(restarted, "/jobs", host=ADDRESS, cookie=cookie).status == 403
 
 
-def test_the_token_does_not_lead_to_another_site(guard: Guard, sessions: Sessions) -> None:
+def test_login_link_does_not_redirect_to_another_site(guard: Guard, sessions: Sessions) -> None:
     token = sessions.link(ADDRESS).partition("?")[2]
     reply = ask(guard, f"//elsewhere.example/?{token}", host=ADDRESS)
     assert reply.headers["location"] == "/elsewhere.example/"
 
 
 @pytest.mark.parametrize("host", ["elsewhere.example", "elsewhere.example:7480", "", "127.0.0.2"])
-def test_a_name_that_leads_here_is_refused(guard: Guard, sessions: Sessions, host: str) -> None:
+def test_request_with_a_foreign_host_header_is_refused(
+    guard: Guard, sessions: Sessions, host: str
+) -> None:
     cookie = opened(guard, sessions.link(ADDRESS)).cookie
     assert ask(guard, "/jobs", host=host, cookie=cookie).status == 421
 
@@ -75,7 +77,9 @@ def test_a_forwarded_port_is_served(guard: Guard, sessions: Sessions, host: str)
 
 
 @pytest.mark.parametrize("origin", ["http://elsewhere.example", "null", f"https://{ADDRESS}"])
-def test_other_sites_change_nothing(guard: Guard, sessions: Sessions, origin: str) -> None:
+def test_post_with_a_foreign_or_missing_origin_is_refused(
+    guard: Guard, sessions: Sessions, origin: str
+) -> None:
     cookie = opened(guard, sessions.link(ADDRESS)).cookie
     assert ask(guard, "/jobs/wc/kill", **FORM, cookie=cookie, origin=origin).status == 403
     assert ask(guard, "/jobs/wc/kill", **FORM, cookie=cookie).status == 403
@@ -96,14 +100,16 @@ def test_without_a_login_every_browser_gets_a_session() -> None:
     assert ask(guard, "/jobs", host=ADDRESS, cookie=first.cookie).status == 200
 
 
-def test_pages_run_no_foreign_code(guard: Guard) -> None:
+def test_content_security_policy_forbids_foreign_and_inline_scripts(guard: Guard) -> None:
     policy = ask(guard, "/", host=ADDRESS).headers["content-security-policy"]
     assert policy.startswith("default-src 'none'; script-src 'self'; style-src 'self'")
     assert "unsafe" not in policy
 
 
 @pytest.mark.parametrize("host", ["example.org", ADDRESS])
-def test_behind_a_proxy_all_stays_below_the_public_url(sessions: Sessions, host: str) -> None:
+def test_link_cookie_and_origin_check_use_the_public_url_behind_a_proxy(
+    sessions: Sessions, host: str
+) -> None:
     url = "https://example.org/mr"
     guard = Guard(shows_form_token, sessions, ADDRESS, url=url)
     link = sessions.link(ADDRESS, url)

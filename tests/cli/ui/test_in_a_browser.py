@@ -47,7 +47,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """A cluster with keys and the new job wc, which ends as soon as there is a file may-end."""
+    """Start a cluster with keys, and create the job wc, which waits for the file `may-end`."""
     folder = tmp_path_factory.mktemp("cluster")
     config = write_config(folder, workers=1, slots=1, settings="keys = keys")
     assert config.keys
@@ -89,13 +89,15 @@ def chromium() -> Iterator[Browser]:
 
 
 def press(page: Page, action: str) -> None:
-    """Press a button that asks, and confirm."""
+    """Click an action's button, and confirm the dialog that opens."""
     page.get_by_role("button", name=f"{action}…").click()
     page.get_by_role("dialog", name=action).get_by_role("button", name=action, exact=True).click()
 
 
 @pytest.mark.long
-def test_a_job_is_watched_from_start_to_end(config: ClusterConfig) -> None:
+def test_dashboard_starts_pauses_kills_and_reruns_a_job_with_live_updates(
+    config: ClusterConfig,
+) -> None:
     with dashboard(config) as link, chromium() as browser:
         page = browser.new_page()
         faults: list[str] = []
@@ -120,7 +122,7 @@ def test_a_job_is_watched_from_start_to_end(config: ClusterConfig) -> None:
 
         (Path(config.path).parent / "may-end").touch()
         press(page, "Run again")
-        expect(state).to_have_text("succeeded")  # without loading the page again
+        expect(state).to_have_text("succeeded")  # the page updates without a reload
         expect(page.locator(".headline")).to_have_text(re.compile("Done in .*: 1 record"))
         expect(page.locator(".preview td")).to_have_text(["to be", "1"])
         expect(page.locator(".graph .box")).to_contain_text(["/line", "MyMapper"])

@@ -36,19 +36,23 @@ def store() -> MemoryStore:
         ("nothing", []),
     ],
 )
-def test_a_task_is_chosen(store: MemoryStore, task: str, found: list[str]) -> None:
+def test_task_filter_selects_the_matching_logs(
+    store: MemoryStore, task: str, found: list[str]
+) -> None:
     keys = [key.removeprefix("job:wc-1.") for key in log_keys(store, RECORD, task)]
     assert [key.replace(":log", "") for key in keys] == found
 
 
-def test_running_tasks_come_first(store: MemoryStore, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_logs_of_running_tasks_come_first(
+    store: MemoryStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(cached_queries, "LOGS_LIMIT", 3)
     running = record(step=2, tasks=(TaskRecord(attempt="map-00001.1", worker="w1", seconds=1.0),))
     attempts = [key.rpartition(":")[2] for key in log_keys(store, running, "")]
     assert attempts == ["map-00001.1", "map-00000.1", "map-00000.2"]
 
 
-def test_steps_beside_the_current_one_have_their_logs_shown(store: MemoryStore) -> None:
+def test_logs_of_parallel_steps_are_shown(store: MemoryStore) -> None:
     beside = StepRecord(2, False, StageRecord(), StageRecord())
     running = TaskRecord(attempt="map-00001.1", worker="w1", seconds=1.0, step="2")
     keys = log_keys(store, record(step=1, parallel=(beside,), tasks=(running,)), "")
@@ -56,12 +60,12 @@ def test_steps_beside_the_current_one_have_their_logs_shown(store: MemoryStore) 
     assert sorted(keys) == [key for key in store.list("") if "sample" not in key]
 
 
-def test_a_command_reads_all_steps_unless_the_task_names_one(store: MemoryStore) -> None:
+def test_logs_of_all_steps_are_read_unless_the_filter_names_a_step(store: MemoryStore) -> None:
     counts = {None: 12, "map": 9, "map-00000": 6, "map-00000.2": 3, "map-0000": 0, "2/map": 3}
     assert {task: len(list(logs.read(store, "wc-1", task))) for task in counts} == counts
 
 
-def test_a_long_log_is_cut_at_a_line() -> None:
+def test_long_log_is_truncated_at_a_line_boundary() -> None:
     assert log_end("a\nb\n") == "a\nb\n"
     assert log_end("first\n" + 4000 * "line\n" + "last\n").startswith("...\nline\n")
 

@@ -1,4 +1,4 @@
-"""The code that the page of a job offers makes a DataFrame of the job's output."""
+"""The pandas snippet on a job's page loads the job's output into a DataFrame."""
 
 import pytest
 
@@ -20,7 +20,9 @@ pandas = pytest.importorskip("pandas")
         ("parquet", {"word": "be", "n": 2}, {"word": "be", "n": 2}),
     ],
 )
-def test_the_frame_has_the_fields_and_no_positions(mapreduce, config, output_format, item, row):
+def test_pandas_snippet_loads_the_output_fields_without_record_positions(
+    mapreduce, config, output_format, item, row
+):
     with package.Cluster(config.path) as cluster:
         package.Dataset.from_items([item]).write(
             "/out/frame", format=output_format, cluster=cluster, name="frame"

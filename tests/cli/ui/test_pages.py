@@ -1,4 +1,4 @@
-"""What the pages show of a cluster that answers, does not answer, or has written markup."""
+"""The dashboard's pages, rendered for a fake cluster."""
 
 import html
 import re
@@ -43,7 +43,7 @@ def config(tmp_path: Path) -> ClusterConfig:
         (JobState.KILLED, "Killed after 12.00 s. None of its output is visible."),
     ],
 )
-def test_a_sentence_says_what_happened(
+def test_job_pages_summarize_each_state_in_a_sentence(
     config: ClusterConfig, path: str, state: JobState, sentence: str
 ) -> None:
     error = "ValueError: too large\nin MyMapper.map" if state is JobState.FAILED else ""
@@ -54,7 +54,9 @@ def test_a_sentence_says_what_happened(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("state", [JobState.FAILED, JobState.KILLED])
-def test_bars_show_how_far_a_job_came(config: ClusterConfig, state: JobState) -> None:
+def test_progress_bars_show_where_a_failed_or_killed_job_stopped(
+    config: ClusterConfig, state: JobState
+) -> None:
     began = StageRecord(total=4, done=1, started_at=1000.0)
     cluster = Cluster(config, record(state, map=began, reduce=StageRecord(total=2)))
     bars = re.findall(r'class="bar (\w*)".*aria-label="([^"]*)"', shown(cluster, "/jobs/wc").text)
@@ -63,7 +65,7 @@ def test_bars_show_how_far_a_job_came(config: ClusterConfig, state: JobState) ->
 
 
 @pytest.mark.slow
-def test_what_users_wrote_is_text(config: ClusterConfig) -> None:
+def test_markup_in_user_data_is_escaped(config: ClusterConfig) -> None:
     running = TaskRecord(attempt="map-1", worker=MARKUP, seconds=1.0, status=MARKUP)
     hostile = record(
         output=MARKUP,
@@ -87,7 +89,7 @@ def test_what_users_wrote_is_text(config: ClusterConfig) -> None:
         assert not re.search(r"""="[^"]*onerror=alert\(1\)>["']""", text)
 
 
-def test_a_silent_master_is_named(config: ClusterConfig) -> None:
+def test_job_pages_report_that_no_master_answers(config: ClusterConfig) -> None:
     assert "no master answers" in shown(Cluster(config, None), "/jobs").text
     reply = shown(Cluster(config, None), "/jobs/wc")
     assert reply.status == 404
@@ -100,7 +102,7 @@ def test_the_cluster_is_shown_before_its_servers_answer(config: ClusterConfig) -
     assert "Asking the cluster" in reply.text
 
 
-def test_the_cluster_page_says_what_may_be_lost(config: ClusterConfig) -> None:
+def test_cluster_page_shows_the_fault_tolerance(config: ClusterConfig) -> None:
     owners = ("n1", "n2", "n3", "n1")
     reply = GetRingReply(0, owners, 1, config.node_addresses, 1, 1, 1, 10.0)
     unchanged = {"change": "", "planned": [], "no_members": []}
@@ -113,7 +115,7 @@ def test_the_cluster_page_says_what_may_be_lost(config: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_pages_warn_of_quotas_and_name_writers(config: ClusterConfig) -> None:
+def test_pages_show_quota_warnings_and_who_wrote_each_file(config: ClusterConfig) -> None:
     cluster = Cluster(config, None)
     cluster.quota_warnings = lambda: Answer(["/lab has 90% of its quota"])
     entry = browsing.FolderItem("/notes", "notes", 5, 1000.0, "annabel")
@@ -124,7 +126,9 @@ def test_pages_warn_of_quotas_and_name_writers(config: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_readers_have_no_buttons(config: ClusterConfig, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reader_role_sees_no_kill_button(
+    config: ClusterConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
     key = KeyFile(cluster="c", name="ann", role=Role.READER, public="p", secret="s", servers=("s",))
     assert "Kill…" in shown(Cluster(config, record()), "/jobs/wc").text
     monkeypatch.setattr(keyfiles, "chosen", lambda: key)
@@ -133,13 +137,13 @@ def test_readers_have_no_buttons(config: ClusterConfig, monkeypatch: pytest.Monk
     assert "Kill…" not in text
 
 
-def test_an_unknown_address_is_named(config: ClusterConfig) -> None:
+def test_unknown_path_returns_a_404_page(config: ClusterConfig) -> None:
     reply = shown(Cluster(config, record()), "/nothing")
     assert reply.status == 404
     assert "There is no such page" in reply.text
 
 
-def test_a_page_waits_for_its_job(config: ClusterConfig) -> None:
+def test_page_of_a_missing_job_says_that_the_job_does_not_exist_yet(config: ClusterConfig) -> None:
     cluster = Cluster(config, None)
     cluster.found = Answer(None, "no job 'wc'", is_missing=True)
     reply = shown(cluster, "/jobs/wc")
@@ -147,7 +151,7 @@ def test_a_page_waits_for_its_job(config: ClusterConfig) -> None:
     assert "There is no job wc yet." in reply.text
 
 
-def test_the_last_state_of_a_silent_master_is_dated(config: ClusterConfig) -> None:
+def test_job_page_shows_the_age_of_its_data_if_no_master_answers(config: ClusterConfig) -> None:
     cluster = Cluster(config, record())
     cluster.found = Answer(record(), "no master answers", 75.0)
     text = shown(cluster, "/jobs/wc").text
@@ -171,7 +175,7 @@ def test_a_form_needs_the_token_of_its_session(config: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_an_action_that_has_succeeded_is_behind_a_link(config: ClusterConfig) -> None:
+def test_job_list_hides_succeeded_dataset_actions_behind_a_link(config: ClusterConfig) -> None:
     name = "pipeline-1a2b3c4d"
     action = {"name": name, "output": f"/tmp/mapreduce/{name}"}
     succeeded = Cluster(config, record(JobState.SUCCEEDED, **action))

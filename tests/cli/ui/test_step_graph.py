@@ -27,7 +27,7 @@ DIAMOND = job_spec(
 HALF = StageRecord(total=4, done=2, running=1)
 
 
-def told(maps: int, **others: object) -> StepSummary:
+def step_summary(maps: int, **others: object) -> StepSummary:
     return StepSummary(StageSummary(maps, 1.0, 0, 0, {}, **others))
 
 
@@ -37,7 +37,7 @@ def steps_of(state: JobState, **fields: object) -> list[step_graph.Box]:
         "step": 2,
         "map": HALF,
         "parallel": (StepRecord(3, False, HALF, StageRecord()),),
-        "told": (told(3), told(4), told(4)),
+        "told": (step_summary(3), step_summary(4), step_summary(4)),
     }
     graph = step_graph.of_job(record(state, **{**in_the_middle, **fields}), DIAMOND)
     assert graph
@@ -58,13 +58,15 @@ def steps_of(state: JobState, **fields: object) -> list[step_graph.Box]:
         (JobState.FAILED, {"error": "step 3: map-00001 failed"}, "skfw"),
         (
             JobState.FAILED,
-            {"error": "map-00001 failed", "parallel": (), "told": (told(3),)},
+            {"error": "map-00001 failed", "parallel": (), "told": (step_summary(3),)},
             "sfww",
         ),
         (JobState.SUCCEEDED, {}, "ssss"),
     ],
 )
-def test_each_step_has_its_own_state(state: JobState, fields: dict, states: str) -> None:
+def test_step_graph_shows_the_state_of_each_step(
+    state: JobState, fields: dict, states: str
+) -> None:
     assert "".join(box.state[0] for box in steps_of(state, **fields)) == states
 
 
@@ -77,7 +79,10 @@ def test_a_step_shows_its_operations_and_its_progress() -> None:
 def test_reuse_is_shown_with_the_saved_time_and_the_reason_to_run() -> None:
     first, second, *_ = steps_of(
         JobState.RUNNING,
-        told=(told(3, reused=3, saved_seconds=75.0), told(4, reused=1, saved_seconds=2.0)),
+        told=(
+            step_summary(3, reused=3, saved_seconds=75.0),
+            step_summary(4, reused=1, saved_seconds=2.0),
+        ),
         notes=(Note(topic="reuse", text="tokenize in text.py changed", step=2),),
     )
     assert (first.state, first.details[1]) == ("reused", "3 reused, 1 min 15 s saved")
@@ -86,7 +91,7 @@ def test_reuse_is_shown_with_the_saved_time_and_the_reason_to_run() -> None:
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_edges_lead_right_without_a_gap_and_nothing_covers_a_node(seed: int) -> None:
+def test_layout_has_continuous_left_to_right_edges_and_no_overlaps(seed: int) -> None:
     chance = random.Random(seed)
     nodes = range(chance.randrange(2, 15))
     reads: dict[int, list[int]] = {node: [] for node in nodes}

@@ -1,4 +1,4 @@
-"""Each attempt is a bar at its time, beside those of its worker at the same time."""
+"""The dashboard's timeline, which draws each task attempt as a bar in its worker's row."""
 
 from dynamo.cli.ui import cached_queries, timeline
 from mapreduce.cluster.history import PastAttempt, PastTask
@@ -11,7 +11,7 @@ def task(number: int, began: float, ended: float | None, state: str = "succeeded
     return PastTask(step="1", task=f"map-{number:05d}", state="done", attempts=(attempt,))
 
 
-def test_attempts_at_the_same_time_have_lanes() -> None:
+def test_overlapping_attempts_are_drawn_in_separate_lanes() -> None:
     tasks = [task(0, 100.0, 104.0), task(1, 102.0, None, "running"), task(2, 104.0, 105.0)]
     (row,) = timeline.draw(tasks, 1, 100.0, 110.0).rows
     assert [(bar.x, bar.width, bar.y) for bar in row.bars] == [

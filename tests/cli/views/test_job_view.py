@@ -1,4 +1,4 @@
-"""What people read of a job, from records as the master gives them."""
+"""How the commands present a job record from the master."""
 
 from typing import Any
 
@@ -22,7 +22,7 @@ def summary(**changes: Any) -> list[str]:
     return job_view.details(of_reply(msgspec.to_builtins(RUNNING) | msgspec.to_builtins(changes)))
 
 
-def test_a_running_job_tells_what_waits_and_why_how_fast_it_goes_and_what_went_wrong() -> None:
+def test_running_job_shows_waiting_tasks_rate_and_failures() -> None:
     head, *lines = summary()
     assert head.startswith("job wc: running for ")
     assert lines == [
@@ -39,7 +39,7 @@ def test_a_running_job_tells_what_waits_and_why_how_fast_it_goes_and_what_went_w
     ]
 
 
-def test_an_error_is_told_once_and_nothing_waits_in_a_job_that_has_ended() -> None:
+def test_failed_job_shows_its_error_once_and_no_waiting_tasks() -> None:
     error = "map-00001 failed in all 4 attempts; the last error:\n"
     said = "Traceback (most recent call last):\nValueError: my own"
     lines = summary(state=JobState.FAILED, error=error + said, ended_at=20.0, tasks=())
@@ -48,13 +48,13 @@ def test_an_error_is_told_once_and_nothing_waits_in_a_job_that_has_ended() -> No
     assert lines[0] == "job wc: failed in 10.00 s"
 
 
-def test_a_paused_job_is_said_to_be() -> None:
+def test_paused_job_is_shown_as_paused() -> None:
     assert summary(paused=True)[0].startswith("job wc: running, paused, for ")
     record = msgspec.structs.replace(RUNNING, paused=True)
     assert show.row(job_view.CELLS, record)[:2] == ("wc", "paused")
 
 
-def test_the_first_of_the_records_that_were_left_out_are_shown() -> None:
+def test_only_the_first_ten_skipped_records_are_shown() -> None:
     skipped = [
         {"step": 1, "input": "/in", "position": str(n), "error": "ValueError: no"}
         for n in range(12)
@@ -68,7 +68,7 @@ def test_the_first_of_the_records_that_were_left_out_are_shown() -> None:
     assert "    and 40 more: `mapreduce status wc --json` lists the first 12" in lines
 
 
-def test_a_step_beside_the_current_one_is_listed_and_counts_as_progress() -> None:
+def test_parallel_step_is_listed_and_included_in_the_progress() -> None:
     half, none = StageRecord(total=2, done=1), StageRecord()
     beside = StepRecord(3, False, StageRecord(total=2, done=2), none)
     forked = msgspec.structs.replace(
@@ -86,7 +86,7 @@ def test_the_list_of_jobs_says_to_which_step_the_tasks_belong() -> None:
     assert "step" not in job_view.table([RUNNING]).columns
 
 
-def test_a_key_that_makes_a_total_order_uneven_is_told_of_jobs_here_and_on_a_cluster() -> None:
+def test_heavy_keys_of_a_total_order_are_reported_for_local_and_cluster_jobs() -> None:
     counts = {"tasks": 3, "seconds": 1.0, "failed_attempts": 0, "lost_attempts": 0}
     stage = {**counts, "localities": {}}
     heavy = [{"key": "'GET /'", "share": 0.62}, {"key": "None", "share": 0.31}]
@@ -103,7 +103,7 @@ def test_a_key_that_makes_a_total_order_uneven_is_told_of_jobs_here_and_on_a_clu
         assert "use a finer key" in lines[start + 2]
 
 
-def test_the_end_of_a_job_that_succeeded_has_what_its_user_has_to_know_and_no_more() -> None:
+def test_final_summary_of_a_successful_job_omits_details_by_default() -> None:
     stage = StageSummary(10, 8.0, failed_attempts=1, lost_attempts=0, localities={})
     done = msgspec.structs.replace(
         RUNNING,

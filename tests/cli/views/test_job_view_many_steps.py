@@ -1,4 +1,4 @@
-"""What people read of real runs of several steps."""
+"""How the commands present real runs of jobs with several steps."""
 
 import operator
 import re
@@ -29,7 +29,7 @@ def test_an_error_names_its_step(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_the_short_ending_joins_what_steps_say_of_reuse(tmp_path: Path) -> None:
+def test_final_summary_merges_the_reuse_notes_of_all_steps(tmp_path: Path) -> None:
     def run(output: str) -> JobRecord:
         result = pairs.write(tmp_path / output, name="steps", reuse=True, processes=1)
         return of_summary(result.summary, output)

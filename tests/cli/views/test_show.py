@@ -1,4 +1,4 @@
-"""Tables that people copy from, on a terminal of 80 columns."""
+"""Tables fit a terminal of 80 columns without splitting cells, so users can copy values."""
 
 import subprocess
 import sys
@@ -55,7 +55,7 @@ def test_no_cell_is_broken_at_80_columns(name: str) -> None:
         assert any(cell in line for line in lines)
 
 
-def test_the_nodes_have_one_line_each() -> None:
+def test_node_row_fits_on_one_line_of_80_columns() -> None:
     assert len(show.lines(node_view.COLUMNS, [NODE], width=80)) == 2
 
 
@@ -68,7 +68,7 @@ def test_in_a_pipe_each_row_is_one_line(capsys: pytest.CaptureFixture[str]) -> N
     ]
 
 
-def test_a_table_needs_no_library() -> None:
+def test_printing_a_table_imports_no_heavy_library() -> None:
     code = (
         "import sys; from dynamo.cli.views import show; show.echo([show.Table(['a'], [['b']])]); "
         "print({'rich', 'gevent', 'msgspec'} & set(sys.modules))"
@@ -79,7 +79,7 @@ def test_a_table_needs_no_library() -> None:
     assert output.stdout == "a\nb\nset()\n"
 
 
-def test_ctrl_c_fails_only_a_watch_that_waits_for_an_end() -> None:
+def test_watch_propagates_ctrl_c_only_if_it_has_an_end_condition() -> None:
     def interrupted() -> list[str]:
         raise KeyboardInterrupt
 

@@ -1,4 +1,4 @@
-"""What `dynamo transfers` and `dynamo plan` say of states that are given."""
+"""The output of `dynamo transfers` and `dynamo plan` for hand-made cluster states."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -35,13 +35,13 @@ def seen_by(cluster: ClusterState, *names: str, ready: bool = True) -> ClusterSt
     return cluster._replace(seen={**cluster.seen, **said})
 
 
-def at_rest() -> ClusterState:
+def stable_cluster() -> ClusterState:
     cluster = initial_state({name: f"10.0.0.{name[1:]}:7400" for name in NAMES}, 8, 3)
     return seen_by(advance(seen_by(cluster, *NAMES)), *NAMES)
 
 
 def changing(kind: ChangeKind, node: str, address: str = "") -> ClusterState:
-    return commit(stage(at_rest(), Change(kind, node, address=address), "n1"), "n1")
+    return commit(stage(stable_cluster(), Change(kind, node, address=address), "n1"), "n1")
 
 
 def status(**sections: Any) -> dict[str, Any]:
@@ -58,14 +58,14 @@ def row(told: dict[str, Any], name: str) -> tuple[str, ...]:
     return next(row for row in transfers_view.rows(told) if row[0] == name)
 
 
-def test_nothing_is_under_way() -> None:
-    told = described(at_rest(), n1=status(), n2=status(), n3=status())
+def test_transfers_reports_done_if_no_change_is_in_progress() -> None:
+    told = described(stable_cluster(), n1=status(), n2=status(), n3=status())
     assert told["done"]
     assert told["summary"] == "done: no change is in progress"
     assert transfers_view.heading(told) == "epoch 1, no partition changes owners"
 
 
-def test_a_node_that_fills_shows_how_much_is_left_and_what_it_waits_for() -> None:
+def test_bootstrapping_node_shows_its_remaining_partitions_and_what_it_waits_for() -> None:
     cluster = seen_by(changing(ChangeKind.JOIN, "n4", "10.0.0.4:7400"), *NAMES)
     entropy = {
         "filling": {"1": [], "2": ["n1"]},
@@ -83,7 +83,7 @@ def test_a_node_that_fills_shows_how_much_is_left_and_what_it_waits_for() -> Non
     assert row(transfers_view.with_rates(told, before, 2.0), "n4")[5] == "30"
 
 
-def test_a_member_that_is_down_is_named_with_the_way_out() -> None:
+def test_transfers_names_a_blocking_member_and_suggests_starting_or_removing_it() -> None:
     told = described(changing(ChangeKind.LEAVE, "n2"), n1=status(), n2=status(), n3="no answer")
     assert told["summary"] == (
         "leave n2 is waiting for n3, which does not answer: start it, or if it is lost "
@@ -93,16 +93,16 @@ def test_a_member_that_is_down_is_named_with_the_way_out() -> None:
     assert row(told, "n3")[-1] == "an answer: no answer"
 
 
-def test_those_who_can_not_reach_a_member_are_named() -> None:
+def test_transfers_names_the_nodes_that_cannot_reach_a_member() -> None:
     sees_down = {"members": {**dict.fromkeys(NAMES, True), "n3": False}, "down_s": {"n3": 7.0}}
-    told = described(at_rest(), n1=sees_down, n2=status(), n3=status())
+    told = described(stable_cluster(), n1=sees_down, n2=status(), n3=status())
     assert row(told, "n3")[-1] == "n1 to reach it"
     (n3,) = [node for node in told["nodes"] if node["name"] == "n3"]
     assert (n3["down_s"], n3["seen_as_down_by"]) == (7.0, ["n1"])
 
 
-def test_a_member_that_leaves_may_be_stopped_when_it_is_none_any_more() -> None:
-    cluster = at_rest()
+def test_leaving_node_may_be_stopped_only_after_its_handoff() -> None:
+    cluster = stable_cluster()
     for _ in range(2):
         cluster = advance(seen_by(cluster, *NAMES))
     cluster = commit(stage(cluster, Change(ChangeKind.LEAVE, "n2"), "n1"), "n1")
@@ -150,8 +150,8 @@ def test_a_plan_warns_of_quorums_that_can_not_be_met(config: ClusterConfig) -> N
 
 
 @pytest.mark.slow
-def test_bytes_are_those_of_the_partitions_that_a_node_gets(config: ClusterConfig) -> None:
-    cluster = stage(at_rest(), Change(ChangeKind.JOIN, "n4", address="10.0.0.4:7400"), "n1")
+def test_planned_bytes_are_the_sum_of_the_moved_partitions(config: ClusterConfig) -> None:
+    cluster = stage(stable_cluster(), Change(ChangeKind.JOIN, "n4", address="10.0.0.4:7400"), "n1")
     sizes = [1000 * (partition + 1) for partition in range(8)]
     known = {"disk": {"partition_bytes": sizes, "used_bytes": sum(sizes)}}
     statuses: dict[str, Any] = {name: {**known, "members": {}} for name in NAMES}

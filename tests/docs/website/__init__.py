@@ -1,1 +1,1 @@
-"""The code that builds the site. `make docs` itself checks the finished site."""
+"""Tests of the code that builds the website. `make docs` itself checks the built site."""

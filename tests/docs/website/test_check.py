@@ -1,4 +1,4 @@
-"""The check of the finished site notices what it is there for."""
+"""The website check detects dead links, external resources and gaps in the reference."""
 
 import json
 
@@ -22,7 +22,7 @@ from docs._website import api, check, commands
         ('<link href="//example.org/font.css">', "another host"),
     ],
 )
-def test_dead_links_and_loads_from_other_hosts(html, problem, tmp_path):
+def test_site_check_reports_dead_links_and_resources_from_other_hosts(html, problem, tmp_path):
     files = {"index.html": '<h1 id="top">', "docs/page.html": html, "style.css": ""}
     (tmp_path / "docs").mkdir()
     for name, text in files.items():
@@ -33,7 +33,7 @@ def test_dead_links_and_loads_from_other_hosts(html, problem, tmp_path):
 
 
 @pytest.mark.slow
-def test_missing_and_private_names(tmp_path):
+def test_site_check_reports_missing_and_private_names_in_the_reference(tmp_path):
     names = {*api.public_names(), "mapreduce.Job.pickled"} - {"mapreduce.Dataset.collect"}
     titles = {
         commands.name_of(one) for name in commands.PROGRAMS for one in commands.contexts(name)

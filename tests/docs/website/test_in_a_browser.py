@@ -1,4 +1,4 @@
-"""The finished site works from its files alone. CI builds and checks it with `make docs`."""
+"""The built website works in a browser without a server. CI builds it with `make docs`."""
 
 import importlib.util
 import re
@@ -67,13 +67,13 @@ def test_the_search_finds_pages_names_and_commands_without_a_server(site, page):
 @pytest.mark.parametrize(
     "name", ["index", "ARCHITECTURE", "docs/guides/getting-started", "docs/internals/papers"]
 )
-def test_nothing_is_cut_off_on_a_laptop(name, site, page):
+def test_pages_need_no_horizontal_scrolling_on_a_laptop_screen(name, site, page):
     page.goto((site / f"{name}.html").as_uri())
     too_wide = "all => all.filter(x => x.scrollWidth > x.clientWidth).map(x => x.innerText)"
     assert page.locator("html, pre, .table-wrapper").evaluate_all(too_wide) == []
 
 
-def test_a_method_links_to_its_line(site, page):
+def test_source_link_of_a_method_leads_to_its_definition(site, page):
     page.goto((site / "docs/reference/api/mapreduce.Dataset.html").as_uri())
     page.locator('[id="mapreduce.Dataset.collect"]').get_by_text("[source]").click()
     expect(page.locator(":target")).to_contain_text("def collect(", timeout=DEADLINE_S * 1000)

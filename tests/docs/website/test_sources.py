@@ -1,4 +1,4 @@
-"""What Sphinx is given: pages, the sidebar, docstrings and the help of commands."""
+"""The input that is generated for Sphinx: pages, the sidebar, docstrings and command help."""
 
 import inspect
 import re
@@ -36,7 +36,7 @@ def files_for_sphinx(root: Path, checkout: dict[str, str]) -> dict[str, str]:
         ("```\n[a](../README.md)\n```", None),
     ],
 )
-def test_links_lead_where_they_do_on_a_forge(written, on_site, tmp_path):
+def test_repository_links_are_rewritten_to_the_matching_site_pages(written, on_site, tmp_path):
     others = ["README.md", "benchmarks/figure.svg", "examples/README.md", "examples/sort.py"]
     checkout = dict.fromkeys([*others, "examples/awk/sum.awk"], "") | {
         "benchmarks/page.md": written
@@ -119,7 +119,7 @@ def test_no_word_of_a_public_docstring_is_lost():
     assert lost == {}
 
 
-def test_help_is_shown_as_it_is_written():
+def test_command_help_is_not_interpreted_as_markdown():
     text = "Reads <NAME>, *.txt, a*b*c, __init__ and [x](y) | more &amp; less"
 
     @click.command(help=f"{text}\n\n\b\nExample:\n  dynamo copy 'a*'")
@@ -157,7 +157,7 @@ def test_a_large_class_has_a_page_of_its_own():
 @pytest.mark.parametrize(
     "name", ["Dataset", "Dataset.read", "Dataset.collect", "RunResult.rejected", "per_process"]
 )
-def test_the_source_of_a_name_is_its_definition(name):
+def test_source_of_returns_the_line_that_defines_a_name(name):
     file, number = api.source_of(f"mapreduce.{name}")
     lines = (ROOT / file).read_text("utf-8").splitlines()[number - 1 :]
     definition = next(line for line in lines if not line.lstrip().startswith("@"))

@@ -1,4 +1,4 @@
-"""Copies of this package that stand for two releases, and a Python that runs one of them."""
+"""Build copies of this package that act as two releases, and a `python` script that runs them."""
 
 import shutil
 import sys
@@ -11,10 +11,10 @@ NEXT_VERSION = f"{__version__}+next"
 
 
 def build(folder: Path) -> Path:
-    """Copy this release, adapted to a busy machine.
+    """Copy this release into `folder`, with timings that suit a busy machine.
 
-    Its servers are patient (`tests.support.serve_patiently`), and its nodes compare their data
-    sooner, which a restart waits for.
+    The servers have long timeouts (`tests.support.serve_patiently`). The nodes run anti-entropy
+    more often, because a restart waits for it.
     """
     for package in ("dynamo", "mapreduce"):
         shutil.copytree(ROOT / package, folder / package, ignore=shutil.ignore_patterns("manual"))
@@ -34,7 +34,7 @@ def build(folder: Path) -> Path:
 
 
 def next_build(folder: Path) -> Path:
-    """A later release. Its messages of clients, nodes and workers have an added optional field."""
+    """Build a later release that adds an optional field to client, node and worker messages."""
     build(folder)
     edit(folder / "dynamo/release.py", f'"{__version__}"', f'"{NEXT_VERSION}"')
     for message in ("Put", "PutReply", "GetReply", "StoreCopies", "StoreCopiesReply", "Gossip"):
@@ -51,7 +51,10 @@ def edit(path: Path, old: str, new: str) -> None:
 
 
 def _add_field(path: Path, message: str) -> None:
-    """Add a last field. Its default is new each time, so no encoder can leave it out."""
+    """Append a field to a message class.
+
+    The default value differs each time, so no encoder can omit the field.
+    """
     text = path.read_text("utf-8")
     end = text.index("\n\n\n", text.index(f"\nclass {message}("))
     field = (
@@ -61,8 +64,10 @@ def _add_field(path: Path, message: str) -> None:
 
 
 def install(python: Path, folder: Path) -> Path:
-    """Make `python` a program that runs the build in `folder`. Processes that it has started keep
-    their build."""
+    """Write a script at `python` that runs the build in `folder`.
+
+    Processes that are already running keep their old build.
+    """
     python.write_text(f'#!/bin/sh\nPYTHONPATH="{folder}:{ROOT}" exec "{sys.executable}" "$@"\n')
     python.chmod(0o755)
     return python

@@ -22,7 +22,10 @@ from mapreduce import Cluster, Dataset, Job, Mapper
 
 HOLD, REACHED = Path("hold").absolute(), Path("reached").absolute()
 OPTIONS = {"task_per_file": True, "slow_start": 1.0, "max_running": 1}
-"""Without `max_running` the worker gets short tasks in advance, and runs them despite a pause."""
+"""Options for all jobs.
+
+Without `max_running`, the worker receives short tasks in advance and runs them despite a pause.
+"""
 
 
 def wait_for(condition):
@@ -84,7 +87,10 @@ def jobs():
 
 
 def write_sales(store):
-    """So many keys that pieces are stored, and don't travel with the results of their tasks."""
+    """Write the sales table as Parquet and CSV files.
+
+    The table has enough keys that shuffle pieces are stored instead of sent with task results.
+    """
     Path("sales").mkdir()
     for part in range(4):
         ids = range(6000 * part, 6000 * (part + 1))

@@ -1,7 +1,8 @@
-"""Keeps the store in the current folder busy, and checks every answer. An earlier release runs it.
+"""Send requests to the cluster in the current folder, and check every reply.
 
-It writes the file `busy` after a round of each kind, and ends when the file `enough` exists. Then
-it reads all that was acknowledged, and prints its version and the numbers of rounds as JSON.
+An earlier release runs this program. The program creates the file `busy` after one round of each
+kind of request, and stops when the file `enough` exists. Finally it reads back every acknowledged
+write, and prints its version and the numbers of rounds as JSON.
 """
 
 import itertools
@@ -19,12 +20,12 @@ import dynamo
 from dynamo.config import load
 from dynamo.net.client import Client
 
-MOST_ROUNDS = 5000
+MAX_ROUNDS = 5000
 PAUSE_S = 0.1
 
 
 def value_of(round):
-    """Every tenth is large enough for a file of its own."""
+    """Return a round's value. Every tenth value is large enough to be stored in its own file."""
     return random.Random(round).randbytes(100 if round % 10 else 300_000)
 
 
@@ -50,7 +51,7 @@ class CompareAndSets(Puts):
 
 
 class Objects:
-    """Only these requests are repeated: by boto3, while the gateway restarts."""
+    """S3 requests. Unlike the other requests, these are retried while the gateway restarts."""
 
     def __init__(self, url, access_key, secret):
         config = Config(retries={"mode": "standard", "max_attempts": 20}, proxies={})
@@ -67,7 +68,7 @@ class Objects:
 
 def repeat(requests):
     for round in itertools.count(1):
-        is_last = Path("enough").exists() or round == MOST_ROUNDS
+        is_last = Path("enough").exists() or round == MAX_ROUNDS
         requests.write(round)
         requests.check(round // 2)
         if is_last:

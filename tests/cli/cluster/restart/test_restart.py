@@ -31,8 +31,11 @@ KINDS = {"n": "node", "m": "master", "w": "worker"}
 # The order of the steps --------------------------------------------------------------------------
 
 
-def planned(layout: dict[str, str], lists: list[str], needed: int = 2, joined: str = ""):
-    """The steps for hosts with these servers, as text, if m1 leads. Those with a pause have a !."""
+def planned_steps(layout: dict[str, str], lists: list[str], needed: int = 2, joined: str = ""):
+    """Return the restart steps for a layout as strings, assuming that m1 leads.
+
+    A step that pauses the service ends with "!".
+    """
     servers = [
         Server(KINDS[name[0]], name, host) for host in layout for name in layout[host].split()
     ]
@@ -49,19 +52,19 @@ def planned(layout: dict[str, str], lists: list[str], needed: int = 2, joined: s
 THREE_HOSTS = {"a": "n1 m1 w1", "b": "n2 m2 w2", "c": "n3 m3 w3"}
 
 
-def test_hosts_go_whole_and_the_leaders_host_last() -> None:
-    assert planned(THREE_HOSTS, ["n1 n2 n3"]) == ["n2 m2 w2", "n3 m3 w3", "n1 m1 w1"]
+def test_plan_restarts_host_by_host_with_the_leaders_host_last() -> None:
+    assert planned_steps(THREE_HOSTS, ["n1 n2 n3"]) == ["n2 m2 w2", "n3 m3 w3", "n1 m1 w1"]
 
 
-def test_one_machine_goes_server_by_server_and_the_leader_last() -> None:
-    steps = planned({"a": "n1 n2 n3 m1 m2 m3 w1 w2"}, ["n1 n2 n3"])
+def test_plan_restarts_a_single_host_server_by_server_with_the_leader_last() -> None:
+    steps = planned_steps({"a": "n1 n2 n3 m1 m2 m3 w1 w2"}, ["n1 n2 n3"])
     assert steps == ["n1", "n2", "n3", "m2", "m3", "w1", "w2", "m1"]
 
 
-def test_two_nodes_of_a_host_go_together_only_if_they_share_no_key() -> None:
+def test_two_nodes_of_a_host_restart_together_only_if_they_share_no_key() -> None:
     layout = {"a": "n1 n2", "b": "n3", "c": "n4"}
-    assert planned(layout, ["n1 n3 n4", "n2 n3 n4"]) == ["n1 n2", "n3", "n4"]
-    assert planned(layout, ["n1 n3 n4", "n2 n1 n4"]) == ["n1", "n2", "n3", "n4"]
+    assert planned_steps(layout, ["n1 n3 n4", "n2 n3 n4"]) == ["n1 n2", "n3", "n4"]
+    assert planned_steps(layout, ["n1 n3 n4", "n2 n1 n4"]) == ["n1", "n2", "n3", "n4"]
 
 
 @pytest.mark.parametrize(
@@ -79,16 +82,18 @@ def test_two_nodes_of_a_host_go_together_only_if_they_share_no_key() -> None:
     ],
     ids=["one of each", "two replicas", "W is N", "two masters"],
 )
-def test_a_server_that_a_quorum_needs_means_a_pause(layout, lists, needed, steps) -> None:
-    assert planned(layout, lists, needed) == steps
+def test_restarting_a_server_that_a_quorum_needs_is_planned_as_a_pause(
+    layout, lists, needed, steps
+) -> None:
+    assert planned_steps(layout, lists, needed) == steps
 
 
-def test_a_worker_that_has_joined_can_stand_in_for_the_only_other() -> None:
-    assert planned({"a": "w1"}, []) == ["w1!"]
-    assert planned({"a": "w1"}, [], joined="laptop") == ["w1"]
+def test_only_configured_worker_restarts_without_a_pause_if_a_worker_has_joined() -> None:
+    assert planned_steps({"a": "w1"}, []) == ["w1!"]
+    assert planned_steps({"a": "w1"}, [], joined="laptop") == ["w1"]
 
 
-def test_the_joint_step_leaves_the_store_alone_and_takes_the_hosts_of_masters_last() -> None:
+def test_joint_restart_step_excludes_the_store_and_puts_master_hosts_last() -> None:
     layout = {"a": "node master worker", "b": "worker", "c": "master", "d": "node s3", "e": "ui"}
     servers = [Server(kind, host, host) for host in layout for kind in layout[host].split()]
     step = plan.joint_step(servers)
@@ -112,7 +117,7 @@ def is_draining(config: ClusterConfig) -> bool:
 
 
 @pytest.mark.slow
-def test_a_pause_is_refused_unless_it_is_allowed(config: ClusterConfig) -> None:
+def test_restart_that_would_pause_the_service_requires_allow_pause(config: ClusterConfig) -> None:
     message = refused(config, "can't be restarted without a pause")
     assert "without master m1 on 127.0.0.1, 0 of 1 masters are up" in message
     assert "--allow-pause" in message
@@ -139,7 +144,9 @@ def test_no_node_stops_if_its_storage_engine_is_not_installed(config, monkeypatc
     refused(config, f"pip install {library}", "--allow-pause")
 
 
-def test_only_servers_with_extras_need_their_packages(tmp_path, monkeypatch) -> None:
+def test_optional_packages_are_required_only_by_servers_that_use_them(
+    tmp_path, monkeypatch
+) -> None:
     for package in "anycrc", "jinja2", "prometheus_client":
         monkeypatch.setitem(sys.modules, package, None)
     plain = write_config(tmp_path, nodes=1, workers=1, slots=1)
@@ -151,7 +158,7 @@ def test_only_servers_with_extras_need_their_packages(tmp_path, monkeypatch) -> 
 
 
 @pytest.mark.slow
-def test_workers_that_cluster_ini_does_not_have_are_named(config: ClusterConfig) -> None:
+def test_restart_lists_and_skips_workers_that_are_not_in_cluster_ini(config: ClusterConfig) -> None:
     other = config.path.with_name("other.ini")
     other.write_text(f"{config.path.read_text()}[worker guest]\nnode = n1\nslots = 1\n")
     command = [sys.executable, "-m", "mapreduce", "worker", "guest", "--config", str(other)]
@@ -166,7 +173,9 @@ def test_workers_that_cluster_ini_does_not_have_are_named(config: ClusterConfig)
 
 
 @pytest.mark.slow
-def test_other_numbers_of_the_store_and_lower_ones_of_jobs_need_a_stop(config, monkeypatch) -> None:
+def test_restart_refuses_a_changed_store_protocol_or_an_older_job_protocol(
+    config, monkeypatch
+) -> None:
     for protocol, number in dict(release.PROTOCOLS).items():
         other = number + 1 if protocol in release.NODE_TO_NODE else number - 1
         with monkeypatch.context() as installed:
@@ -176,7 +185,7 @@ def test_other_numbers_of_the_store_and_lower_ones_of_jobs_need_a_stop(config, m
 
 
 @pytest.mark.slow
-def test_a_server_that_is_down_is_refused(config: ClusterConfig) -> None:
+def test_restart_is_refused_while_a_server_is_down(config: ClusterConfig) -> None:
     done(mapreduce(config, "down", "worker-w1"))
     refused(config, "worker w1 on 127.0.0.1 is not running; start it", "--allow-pause")
     message = refused(config, "the cluster is not healthy after 0 s", "--check", "--timeout", "0")
@@ -184,7 +193,9 @@ def test_a_server_that_is_down_is_refused(config: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_servers_of_systemd_are_only_checked(config: ClusterConfig) -> None:
+def test_restart_checks_but_does_not_restart_externally_started_servers(
+    config: ClusterConfig,
+) -> None:
     record = config.data / "run" / "node-n1.json"
     hidden = record.rename(record.with_suffix(".hidden"))
     try:
@@ -195,7 +206,7 @@ def test_servers_of_systemd_are_only_checked(config: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_it_stops_at_a_server_that_does_not_start(config: ClusterConfig) -> None:
+def test_restart_stops_at_a_server_that_fails_to_start(config: ClusterConfig) -> None:
     before = pids(config)
     log = config.data / "log" / "worker-w1.log"
     log.unlink()
@@ -215,7 +226,7 @@ def test_it_stops_at_a_server_that_does_not_start(config: ClusterConfig) -> None
 
 
 @pytest.mark.slow
-def test_ctrl_c_undoes_only_its_own_drain(config, monkeypatch) -> None:
+def test_interrupted_restart_undrains_only_the_workers_that_it_drained(config, monkeypatch) -> None:
     restart = hosts.Host.restart
 
     def interrupted_at_the_worker(host, servers):
@@ -237,7 +248,7 @@ def test_ctrl_c_undoes_only_its_own_drain(config, monkeypatch) -> None:
 
 @pytest.mark.long
 @pytest.mark.spawns
-def test_a_host_finishes_its_step_if_the_command_is_killed(config: ClusterConfig) -> None:
+def test_host_finishes_its_restart_step_if_the_command_is_killed(config: ClusterConfig) -> None:
     old = pids(config)["n1"]
     command = [sys.executable, "-m", "mapreduce", "restart", "--allow-pause"]
     with subprocess.Popen([*command, "--config", str(config.path)]) as process:
@@ -255,12 +266,12 @@ def test_a_host_finishes_its_step_if_the_command_is_killed(config: ClusterConfig
     done(mapreduce(config, "restart", "--check"))
 
 
-def test_ssh_and_host_exclude_each_other(tmp_path) -> None:
+def test_restart_rejects_ssh_combined_with_host(tmp_path) -> None:
     result = mapreduce(write_config(tmp_path), "restart", "--ssh", "--host", "127.0.0.1")
     failed(result, 2, "don't combine it with --host")
 
 
-# What counts as caught up ------------------------------------------------------------------------
+# Checks of the servers' health and releases ------------------------------------------------------
 
 REPAIR = {"filling": {}, "unknown": {}, "peers": {"n2": {"age_s": 3.0}}}
 HEALTHY = {
@@ -300,7 +311,7 @@ HEALTHY = {
         ("w1", {"trouble": "its disk is full"}, "takes no tasks: its disk is full"),
     ],
 )
-def test_a_server_that_answers_may_not_have_caught_up(name, change, problem) -> None:
+def test_health_check_reports_why_a_responding_server_is_not_ready(name, change, problem) -> None:
     servers = [Server(kind, name, "a") for kind, name in HEALTHY]
     key = KINDS[name[0]], name
     assert Health(HEALTHY).problems(servers) == []
@@ -308,7 +319,7 @@ def test_a_server_that_answers_may_not_have_caught_up(name, change, problem) -> 
     assert found.problems(servers) == [f"{key[0]} {name} {problem}"]
 
 
-def test_a_server_without_protocol_numbers_is_of_the_first_release() -> None:
+def test_server_without_protocol_numbers_is_treated_as_release_0_1() -> None:
     installed = {"a": hosts.Inventory(release.VERSION, release.PROTOCOLS, [], [])}
     with pytest.raises(CommandError, match=r"needs a stop: .* node n1, which runs 0\.1\.0"):
         check_protocols(installed, Health(HEALTHY))

@@ -1,4 +1,4 @@
-"""`mapreduce restart` takes a cluster of a real earlier release to this one."""
+"""`mapreduce restart` upgrades a cluster from a real earlier release to this release."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -49,7 +49,7 @@ def steps_in(report):
 
 
 def start_held_job(release, folder):
-    """It runs while the file `hold` exists."""
+    """Start a job that keeps running while the file `hold` exists."""
     (folder / "job.py").write_text(sample_cluster.JOB)
     (folder / "hold").touch()
     options = f"--input /in --output /out/unfinished --task-per-file --env HOLD={folder / 'hold'}"
@@ -65,12 +65,15 @@ def fill(release, folder):
 
 @contextmanager
 def load_from(old, folder):
-    """Requests of the old release before, during and after the block. None may fail or be lost."""
+    """Send requests with the old release before, during and after the `with` block.
+
+    Asserts that no request fails and no write is lost.
+    """
     keys = json.loads(run(old, folder, "mapreduce keys s3 ann --json"))
     secrets = "{AWS_ACCESS_KEY_ID} {AWS_SECRET_ACCESS_KEY}".format(**keys)
     line = f"python {old_requests.__file__} {secrets}"
     with ThreadPoolExecutor() as threads:
-        program = threads.submit(run, old, folder, line, 3 * DEADLINE_S)  # it spans many waits
+        program = threads.submit(run, old, folder, line, 3 * DEADLINE_S)  # spans the upgrade
         try:
             wait_until(lambda: (folder / "busy").exists() or program.done(), "the first requests")
             assert not program.done(), program.result()
@@ -88,7 +91,10 @@ def load_from(old, folder):
 
 @pytest.fixture
 def three_hosts(old, tmp_path):
-    """Each runs a node, a master and a worker of the old release, and has this one installed."""
+    """Start three hosts with the old release, and then install this release on them.
+
+    Each host runs a node, a master and a worker.
+    """
     ports = iter(free_ports(10))
     python = builds.install(tmp_path / "old-python", old.sources)
     with ssh_server(tmp_path / "sshd") as sshd:
@@ -113,7 +119,9 @@ def three_hosts(old, tmp_path):
 
 
 @pytest.mark.guarantee("a rolling upgrade")
-def test_no_request_of_old_clients_fails_and_there_is_a_way_back(three_hosts, old, tmp_path):
+def test_rolling_upgrade_fails_no_old_client_request_and_can_be_rolled_back(
+    three_hosts, old, tmp_path
+):
     with load_from(old, tmp_path):
         result = done(mapreduce(three_hosts, "restart", "--ssh", "--json"))
     assert "masters and workers must be restarted together" in result.stderr.partition("step 1")[0]
@@ -141,7 +149,7 @@ def test_no_request_of_old_clients_fails_and_there_is_a_way_back(three_hosts, ol
 
 
 @pytest.mark.long
-def test_an_upgrade_that_has_stopped_can_be_repeated(three_hosts, old, tmp_path, monkeypatch):
+def test_interrupted_upgrade_finishes_when_it_is_repeated(three_hosts, old, tmp_path, monkeypatch):
     alone = run(THIS, tmp_path / HOSTS[0], f"mapreduce restart --host {HOSTS[0]} --json")
     assert steps_in(alone) == ["node-n1 s3-g1"]
     assert json.loads(alone)["left_out"] == ["master-m1", "worker-w1"]
@@ -176,7 +184,7 @@ def test_an_upgrade_that_has_stopped_can_be_repeated(three_hosts, old, tmp_path,
 @pytest.mark.parametrize(
     "jobs", ["mean aggregate", pytest.param("", id="all", marks=pytest.mark.long)]
 )
-def test_jobs_that_may_pause_continue_with_the_same_results(old, tmp_path, jobs):
+def test_paused_jobs_resume_after_an_upgrade_with_the_same_results(old, tmp_path, jobs):
     config = write_config(tmp_path, nodes=1, workers=1, slots=1, settings="timeout_s = 120")
     run(old, tmp_path, "mapreduce up")
     run(old, tmp_path, f"python {OLD_JOBS} start {jobs}")

@@ -1,4 +1,4 @@
-"""`mapreduce restart` takes a real 0.4.0 with a million keys to this release under load."""
+"""`mapreduce restart` upgrades a real 0.4.0 cluster with a million keys under load."""
 
 from contextlib import closing
 
@@ -23,7 +23,9 @@ KEYS = 1_000_000
 @pytest.mark.long
 @pytest.mark.spawns
 @pytest.mark.timeout(3600)
-def test_no_request_fails_and_going_back_keeps_all_data(tmp_path, tmp_path_factory):
+def test_upgrade_of_a_million_keys_fails_no_request_and_rollback_keeps_all_data(
+    tmp_path, tmp_path_factory
+):
     old = releases.earlier(releases.V0_4, tmp_path_factory)
     config = write_config(tmp_path, workers=1, slots=1, settings="timeout_s = 120")
     for node in config.nodes:

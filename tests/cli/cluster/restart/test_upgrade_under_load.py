@@ -50,7 +50,7 @@ class MyReducer(Reducer):
     def reduce(self, key, values):
         yield key, sum(values)
 """
-"""Its fourth map task waits for a file."""
+"""A word count job whose fourth map task waits until the `gate` file exists."""
 
 
 def mapreduce(python: Path, *arguments: str) -> str:
@@ -62,7 +62,10 @@ def mapreduce(python: Path, *arguments: str) -> str:
 
 @pytest.fixture
 def python(tmp_path: Path, hosts: tuple[str, ...]) -> Iterator[Path]:
-    """The Python of all hosts, whose servers run. cluster.ini is beside it."""
+    """Start the servers of all hosts, and yield the `python` script that runs them.
+
+    cluster.ini is in the same folder as the script.
+    """
     python = builds.install(tmp_path / "python", builds.build(tmp_path / "this"))
     ports = iter(free_ports(3 * len(hosts)))
     with ssh_server(tmp_path / "sshd") as sshd:
@@ -85,7 +88,7 @@ def python(tmp_path: Path, hosts: tuple[str, ...]) -> Iterator[Path]:
 
 
 class Load:
-    """Each method makes one round of requests, and checks the answers. Nothing is repeated."""
+    """A client workload. Each method sends one round of requests, without retries."""
 
     def __init__(self, store: Client, masters: Connection, gate: Path) -> None:
         self._store, self._masters = store, masters
@@ -113,7 +116,7 @@ class Load:
         assert len(list(self._store.list("/uploads/"))) == round + 1
 
     def jobs(self, round: int) -> None:
-        """With the calls that a client can't repeat if their answer is lost."""
+        """Run a short job, using the calls that a client can't retry if the reply is lost."""
         name = f"short-{round}"
         self._masters.new_job(job_spec(name, inputs=("/line",), reducers=1), self._code)
         self._masters.run_job(name)
@@ -179,7 +182,9 @@ def versions(python: Path) -> list[str]:
         pytest.param(HOSTS[:1] * 3, 1, id="server by server", marks=pytest.mark.long),
     ],
 )
-def test_no_request_fails_and_no_attempt_is_lost(python, tmp_path, servers_in_a_step) -> None:
+def test_upgrade_under_load_fails_no_request_and_loses_no_task_attempt(
+    python, tmp_path, servers_in_a_step
+) -> None:
     config = load(tmp_path / "cluster.ini")
     with (
         Cluster(config.path) as cluster,
