@@ -1,4 +1,4 @@
-"""Stores to back up, and what a reader sees in them."""
+"""Helpers that fill, back up, restore and read stores."""
 
 import io
 import random
@@ -28,7 +28,7 @@ def write(store, path, data):
 
 
 def fill(store):
-    """All kinds of keys and files."""
+    """Fill `store` with every kind of key and file."""
     chance = random.Random(7)
     store.multi_put({f"key:{number:04d}": b"%d" % number for number in range(1500)})
     odd = ("!first", "/", "//", "/plain", "/\U0010ffffz", "file:{mine}:1", "job", "job;", "ü\n")
@@ -45,11 +45,11 @@ def fill(store):
 
 
 def contents(store, prefix=""):
-    """Key -> the bytes of its file, or its values; by the calls of an ordinary reader."""
+    """Map each user key to its file contents or its values, using the ordinary read API."""
     found = {}
     keys = [key for key in store.list(prefix) if not key.startswith(OWN) or "mine" in key]
     for key, reading in store.multi_get(keys).items():
-        if not reading.values:  # the cleanup of a job has deleted it since the listing
+        if not reading.values:  # a job's cleanup has deleted the key since the listing
             continue
         try:
             files.manifests_in(key, reading)
@@ -73,18 +73,21 @@ def restore(folder, store, number=None, prefixes=("",), progress=int):
 
 
 def check(folder, store):
-    """The plan for the latest backup, and what the store has at each key that can be restored."""
+    """Return the latest backup's restore plan, and how each key compares with `store`."""
     found = {}
     return Restore(store, folder, folder.backup(folder.chosen())).check(found.__setitem__), found
 
 
 def with_own_crc(body):
-    """All such contents of one size have the same CRC-32."""
+    """Append the CRC-32 of `body`, so that all results of the same size have equal CRCs."""
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
 class Rotting(MemoryStore):
-    """Like a node, it lists the `rotten` keys, and knows those that somebody has tried to read."""
+    """A store in which the keys in `rotten` are listed but cannot be read.
+
+    Like a node, the store reports a key as corrupt only after an attempt to read it.
+    """
 
     def __init__(self):
         super().__init__()

@@ -1,4 +1,4 @@
-"""Backups and restores judge files by their contents, and a damaged backup gives what it can."""
+"""Backups and restores compare files by content, and a damaged backup is partly restorable."""
 
 import errno
 import random
@@ -26,7 +26,7 @@ from tests.dynamo.backup.stores import (
 )
 
 SIZES = [100, 5000, 300_000]
-"""Of a file in its manifest, in its segment, and in an extent."""
+"""File sizes for the three places where data is saved: the manifest, a segment, and an extent."""
 
 
 def noise(size, seed=0):
@@ -34,7 +34,7 @@ def noise(size, seed=0):
 
 
 def put(store, path, data, *, sealed=True):
-    """Files of older releases are not sealed."""
+    """Write a file. With `sealed=False`, omit its digests, as older releases did."""
     manifest = write(store, path, data)
     if not sealed:
         store.put(path, msgspec.msgpack.encode(msgspec.structs.replace(manifest, digests=b"")))
@@ -52,7 +52,9 @@ def extent_of(folder, manifest):
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("saved_sealed", [True, False])
 @pytest.mark.parametrize("present_sealed", [True, False])
-def test_files_with_one_crc_are_told_apart(folder, size, saved_sealed, present_sealed):
+def test_restore_distinguishes_different_files_with_equal_crcs(
+    folder, size, saved_sealed, present_sealed
+):
     store, good = MemoryStore(), with_own_crc(noise(size))
     put(store, "/state", good, sealed=saved_sealed)
     back_up(store, folder)
@@ -66,7 +68,7 @@ def test_files_with_one_crc_are_told_apart(folder, size, saved_sealed, present_s
 
 @pytest.mark.parametrize("size", SIZES[1:])
 @pytest.mark.parametrize("fault", ["rotten", "overwritten"])
-def test_an_unreadable_file_is_not_saved_and_is_mended_by_a_restore(folder, size, fault):
+def test_unreadable_file_fails_a_backup_and_is_fixed_by_a_restore(folder, size, fault):
     store, good = Rotting(), with_own_crc(noise(size))
     (key,) = put(store, "/state", good).chunk_keys
     back_up(store, folder)
@@ -87,7 +89,7 @@ def test_an_unreadable_file_is_not_saved_and_is_mended_by_a_restore(folder, size
         back_up(store, folder)
 
 
-def test_a_read_that_fails_is_no_verdict_on_the_file(folder):
+def test_restore_check_raises_a_quorum_failure_instead_of_assuming_damage(folder):
     store = Rotting()
     (key,) = put(store, "/a", noise(5000)).chunk_keys
     back_up(store, folder)
@@ -100,14 +102,14 @@ def test_a_read_that_fails_is_no_verdict_on_the_file(folder):
 # Damaged backups ---------------------------------------------------------------------------------
 
 
-def test_a_damaged_extent_names_its_files_and_the_rest_is_restored(folder):
+def test_restore_reports_files_in_a_damaged_extent_and_restores_the_rest(folder):
     store = MemoryStore()
-    hurt = put(store, "/out/run/part-0", noise(300_000))
+    damaged = put(store, "/out/run/part-0", noise(300_000))
     moves.copy(store, {"/copy": "/out/run/part-0"})
     for path in ("/out/run/part-1", "/out/run/_SUCCESS", "/out/other/_SUCCESS"):
         put(store, path, noise(300_000, path))
     back_up(store, folder)
-    extent_of(folder, hurt).write_bytes(b"")
+    extent_of(folder, damaged).write_bytes(b"")
     plan, _ = check(folder, target := MemoryStore())
     assert plan.damage == maintenance.verify(folder, [1])[1]
     assert (plan.damage.files, plan.held_back) == (
@@ -119,8 +121,8 @@ def test_a_damaged_extent_names_its_files_and_the_rest_is_restored(folder):
 
 
 @pytest.mark.slow
-def test_the_loss_of_any_segment_leaves_no_unit_that_claims_to_be_complete(folder, monkeypatch):
-    """Nor does a part of the backup get into a complete unit of the store."""
+def test_partly_restored_output_or_job_is_never_marked_complete(folder, monkeypatch):
+    """An incomplete output or job is also never mixed into a complete version in the store."""
     monkeypatch.setattr(format, "SEGMENT_KEYS", 16)
     units = {"/a/": "_SUCCESS", "/b/": "_SUCCESS", "job:a:": "status", "job:b:": "status"}
 
@@ -154,7 +156,7 @@ def test_the_loss_of_any_segment_leaves_no_unit_that_claims_to_be_complete(folde
 
 @pytest.mark.parametrize("size", SIZES[1:])
 def test_saved_chunks_are_checked_against_the_digests_of_their_file(folder, size):
-    """An earlier release saved whatever had the right CRC-32."""
+    """An earlier release saved any chunk with a matching CRC-32, even if its data was wrong."""
     store, junk = MemoryStore(), with_own_crc(noise(size, 1))
     manifest = put(store, "/state", with_own_crc(noise(size)))
     (segment,) = back_up(store, folder).backup.segments
@@ -172,22 +174,22 @@ def test_saved_chunks_are_checked_against_the_digests_of_their_file(folder, size
 def test_a_repair_writes_only_the_damaged_objects_again(folder):
     store = MemoryStore()
     store.put("colour", b"green")
-    hurt, _ = (put(store, path, noise(300_000, path)) for path in ("/a", "/b"))
+    damaged, _ = (put(store, path, noise(300_000, path)) for path in ("/a", "/b"))
     segment = back_up(store, folder).backup.segments[-1]
-    for path in (extent_of(folder, hurt), Path(folder.url, segment.name)):
+    for path in (extent_of(folder, damaged), Path(folder.url, segment.name)):
         path.write_bytes(path.read_bytes()[:-1])
     assert 300_000 < back_up(store, folder, repair=True).written_bytes < 310_000
     assert not any(maintenance.verify(folder, [1, 2]).values())
 
 
-def test_a_bad_sector_hurts_one_file(folder, monkeypatch):
+def test_bad_sector_in_a_backup_loses_only_the_affected_file(folder, monkeypatch):
     store = MemoryStore()
-    hurt, _ = (put(store, path, noise(300_000, path)) for path in ("/a", "/b"))
+    damaged, _ = (put(store, path, noise(300_000, path)) for path in ("/a", "/b"))
     back_up(store, folder)
     cat_file = folder._fs.cat_file
 
     def failing(path):
-        if Path(path) == extent_of(folder, hurt):
+        if Path(path) == extent_of(folder, damaged):
             raise OSError(errno.EIO, "Input/output error")
         return cat_file(path)
 
@@ -196,7 +198,7 @@ def test_a_bad_sector_hurts_one_file(folder, monkeypatch):
     assert contents(target) == contents(store, "/b")
 
 
-# Space -------------------------------------------------------------------------------------------
+# Space needed for a restore ----------------------------------------------------------------------
 
 
 def chunk_bytes(store):
@@ -205,7 +207,7 @@ def chunk_bytes(store):
 
 @pytest.fixture
 def days(folder):
-    """A file with copies, and one that compresses."""
+    """Back up and return a store with a file, three copies of it, and a compressible file."""
     store = MemoryStore()
     put(store, "/days/0", noise(2 * MIB))
     moves.copy(store, {f"/days/{day}": "/days/0" for day in (1, 2, 3)})
@@ -214,7 +216,7 @@ def days(folder):
     return store
 
 
-def test_copies_share_their_chunks_again_and_outlast_each_other(folder, days):
+def test_restored_file_copies_share_chunks_and_survive_deleting_the_original(folder, days):
     plan, _ = check(folder, store := MemoryStore())
     assert restore(folder, store)["files"] == 5
     assert chunk_bytes(store) == chunk_bytes(days)
@@ -231,14 +233,14 @@ def test_copies_share_their_chunks_again_and_outlast_each_other(folder, days):
 @pytest.mark.slow
 @pytest.mark.parametrize("path", ["/days/0", "/days/2"])
 @pytest.mark.parametrize("is_file", [True, False])
-def test_copies_are_restored_whatever_has_taken_their_place(folder, days, path, is_file):
+def test_restore_of_file_copies_overwrites_existing_files_and_values(folder, days, path, is_file):
     store = MemoryStore()
     put(store, path, noise(2 * MIB, 1)) if is_file else store.put(path, b"plain")
     restore(folder, store)
     assert contents(store) == contents(days)
 
 
-def test_nodes_on_one_file_system_share_its_room():
+def test_nodes_on_one_file_system_share_its_free_space():
     def status(name, volume, free_bytes):
         return {"name": name, "disk": {"volume": volume, "free_bytes": free_bytes}}
 

@@ -1,4 +1,4 @@
-"""Backups of a store in memory: what they have, what they cost, and how they meet faults."""
+"""Backups of an in-memory store: their contents, their cost, and their handling of faults."""
 
 import errno
 import itertools
@@ -32,8 +32,8 @@ pytestmark = pytest.mark.slow
 DOCS = ROOT / "docs/reference"
 
 
-class Watched(MemoryStore):
-    """Counts the chunks that are read, and lets another client act before or after a call."""
+class HookedStore(MemoryStore):
+    """A store that counts chunk reads, with hooks that simulate a concurrent client."""
 
     def __init__(self):
         super().__init__()
@@ -94,11 +94,11 @@ def damaged_objects(folder):
 
 @pytest.fixture
 def full():
-    fill(store := Watched())
+    fill(store := HookedStore())
     return store
 
 
-def test_a_restore_has_all_values_siblings_times_and_files(full, folder):
+def test_restore_preserves_values_siblings_times_and_files(full, folder):
     back_up(full, folder)
     restore(folder, store := MemoryStore())
     assert contents(store) == contents(full)
@@ -112,7 +112,7 @@ def test_a_restore_has_all_values_siblings_times_and_files(full, folder):
     assert (new.modified_at, len(new.extents)) == (old.modified_at, 2)
 
 
-def test_the_clusters_own_keys_are_not_saved(folder):
+def test_backup_excludes_internal_keys(folder):
     store = MemoryStore()
     run = "wc-0a1b2c3d"
     cache = entries.entry_key("ann", "f" * 64), entries.new_use_key(run), entries.RUNS + run
@@ -132,7 +132,7 @@ def test_the_clusters_own_keys_are_not_saved(folder):
     ]
 
 
-def test_keys_that_only_begin_like_the_clusters_own_are_saved(folder):
+def test_backup_includes_user_keys_that_resemble_internal_keys(folder):
     keys = ["piece:rook", "piece:{game:1}:rook", "piece:cache:7", "file-meta:a.jpg", "job:cook"]
     keys += ["job:db.backup:owner", "job:db-20240101.backup:status", "file:{ann:12345}:00001"]
     keys += ["file-meta:shared:a.jpg", "file-meta:deleted:7", "piece:dropping:rook"]
@@ -141,7 +141,7 @@ def test_keys_that_only_begin_like_the_clusters_own_are_saved(folder):
     assert sum(one.keys for one in back_up(store, folder).backup.segments) == len(keys)
 
 
-def test_what_has_expired_since_is_not_restored(folder):
+def test_value_that_expired_after_the_backup_is_not_restored(folder):
     store = MemoryStore(lambda: time.time() - 1000)
     store.put("short", b"1", ttl_s=500)
     store.put("long", b"2", ttl_s=5000)
@@ -156,7 +156,7 @@ def test_a_prefix_restores_exactly_its_keys(full, folder, prefixes):
     assert restored(folder, prefixes=prefixes) == wanted != {}
 
 
-def test_any_file_system_of_fsspec_will_do(full, tmp_path):
+def test_backup_and_restore_work_on_a_non_local_fsspec_file_system(full, tmp_path):
     memory = fsspec.filesystem("memory")
     folder = Folder("memory://", memory, str(tmp_path), "other")
     try:
@@ -166,7 +166,7 @@ def test_any_file_system_of_fsspec_will_do(full, tmp_path):
         memory.rm(str(tmp_path), recursive=True)
 
 
-def test_the_reader_on_the_page_of_the_format_reads_every_file(full, folder):
+def test_example_reader_in_the_backup_format_docs_reads_every_file(full, folder):
     back_up(full, folder)
     code = re.search(r"```python\n(.*?)```", (DOCS / "backup-format.md").read_text(), re.DOTALL)[1]
     exec(code, page := {})
@@ -174,7 +174,7 @@ def test_the_reader_on_the_page_of_the_format_reads_every_file(full, folder):
         assert b"".join(page["read_file"](folder.url, 1, path)) == data
 
 
-# Later backups -----------------------------------------------------------------------------------
+# Incremental backups and retention ---------------------------------------------------------------
 
 
 def test_a_second_backup_reads_no_chunk_and_writes_only_what_changed(full, folder):
@@ -188,7 +188,7 @@ def test_a_second_backup_reads_no_chunk_and_writes_only_what_changed(full, folde
     assert (restored(folder, 1), restored(folder)) == (before, contents(full))
 
 
-def test_a_new_key_changes_at_most_two_segments():
+def test_new_key_changes_at_most_two_backup_segments():
     entries = [SavedKey(f"user:{number:06d}", (Value(b"x"),)) for number in range(50_000)]
     before = set(map(format.segment_name, format.in_segments(entries)))
     assert 70 < len(before) < 130
@@ -197,7 +197,7 @@ def test_a_new_key_changes_at_most_two_segments():
         assert len(before - set(map(format.segment_name, format.in_segments(without)))) <= 2
 
 
-def test_dropping_frees_what_only_old_backups_of_this_cluster_need(folder):
+def test_dropping_old_backups_deletes_only_unreferenced_objects(folder):
     store = MemoryStore()
     for number, cluster in enumerate(["lost", "one", "one", "one"]):
         write(store, "/a", bytes([number]) * MIB)
@@ -211,7 +211,7 @@ def test_dropping_frees_what_only_old_backups_of_this_cluster_need(folder):
     assert Path(folder.url, "extents", "README").exists()
 
 
-def test_backups_of_an_empty_cluster_push_out_no_other(full, folder):
+def test_empty_backups_do_not_evict_a_backup_with_data(full, folder):
     back_up(full, folder)
     for _ in range(2):
         back_up(MemoryStore(), folder)
@@ -221,12 +221,12 @@ def test_backups_of_an_empty_cluster_push_out_no_other(full, folder):
 @pytest.mark.parametrize(
     ("disks", "dropped"),
     [
-        (["ab", "ab", "cd", "cd"], [3]),  # built again at the same addresses
-        (["ab", "bc", "cd", "d"], [3, 2, 1]),  # its disks are replaced one by one
-        (["ab", "cd", "cd", "ab"], [1]),  # it ran on empty folders for a while
+        (["ab", "ab", "cd", "cd"], [3]),  # the cluster was rebuilt at the same addresses
+        (["ab", "bc", "cd", "d"], [3, 2, 1]),  # the cluster's disks were replaced one by one
+        (["ab", "cd", "cd", "ab"], [1]),  # the cluster ran on empty folders for a while
     ],
 )
-def test_only_backups_that_share_disks_push_each_other_out(folder, disks, dropped):
+def test_backup_evicts_only_backups_of_a_cluster_with_shared_disks(folder, disks, dropped):
     (store := MemoryStore()).put("probe", b"1")
     for ids in disks:
         back_up(store, folder, disks=tuple(ids))
@@ -234,9 +234,7 @@ def test_only_backups_that_share_disks_push_each_other_out(folder, disks, droppe
 
 
 @pytest.mark.parametrize(("disks", "dropped"), [(("", "new"), [1]), (("new",), [])])
-def test_a_record_without_disks_is_of_a_cluster_that_is_older_than_their_ids(
-    folder, disks, dropped
-):
+def test_backup_without_disk_ids_is_evicted_only_by_a_cluster_predating_ids(folder, disks, dropped):
     (store := MemoryStore()).put("probe", b"1")
     record = msgspec.to_builtins(back_up(store, folder).backup)
     del record["disks"]
@@ -247,7 +245,7 @@ def test_a_record_without_disks_is_of_a_cluster_that_is_older_than_their_ids(
     assert surplus(folder, keep=1) == dropped
 
 
-def test_nothing_is_dropped_when_the_records_are_not_listed(full, folder):
+def test_drop_deletes_nothing_if_the_backup_records_are_missing(full, folder):
     back_up(full, folder)
     back_up(full, folder)
     records = Path(folder.url, "backups")
@@ -262,7 +260,7 @@ def test_nothing_is_dropped_when_the_records_are_not_listed(full, folder):
 
 
 @pytest.mark.parametrize("error", [OSError, KeyboardInterrupt])
-def test_an_interrupted_backup_is_refused_and_continues(full, folder, error):
+def test_interrupted_backup_cannot_be_restored_but_can_be_resumed(full, folder, error):
     with pytest.raises(error):
         back_up(full, folder, progress=fail_at(2, error))
     with pytest.raises(RequestError, match="unfinished"):
@@ -274,7 +272,7 @@ def test_an_interrupted_backup_is_refused_and_continues(full, folder, error):
     assert not folder.names("locks")
 
 
-def test_a_full_disk_is_named_and_leaves_the_last_backup_whole(full, folder, monkeypatch):
+def test_full_disk_is_reported_and_leaves_the_last_backup_intact(full, folder, monkeypatch):
     back_up(full, folder)
     before = contents(full)
     write(full, "/new", bytes(MIB))
@@ -282,7 +280,7 @@ def test_a_full_disk_is_named_and_leaves_the_last_backup_whole(full, folder, mon
         calls = itertools.count()
 
         def fsync(descriptor):
-            if next(calls):  # the first is that of the lock
+            if next(calls):  # let the first fsync succeed, which is for the lock file
                 raise OSError(errno.ENOSPC, "No space left on device")
 
         patched.setattr(os, "fsync", fsync)
@@ -294,7 +292,7 @@ def test_a_full_disk_is_named_and_leaves_the_last_backup_whole(full, folder, mon
     assert restored(folder) == contents(full)
 
 
-def test_an_interrupted_restore_shows_no_complete_output_and_continues(full, folder):
+def test_interrupted_restore_writes_no_success_marker_and_can_be_resumed(full, folder):
     for name in ("_SUCCESS", "part-00000"):
         write(full, f"/a/{name}", name.encode())
     back_up(full, folder)
@@ -306,7 +304,7 @@ def test_an_interrupted_restore_shows_no_complete_output_and_continues(full, fol
     assert contents(store) == contents(full)
 
 
-def test_any_damage_is_found(folder):
+def test_verify_and_restore_detect_damage_in_any_backup_file(folder):
     store, chance = MemoryStore(), random.Random(3)
     store.put("colour", b"green")
     for size in (5000, 300_000):
@@ -331,7 +329,7 @@ def test_any_damage_is_found(folder):
         path.write_bytes(whole)
 
 
-def test_a_later_format_is_refused(folder):
+def test_newer_backup_format_is_refused(folder):
     back_up(MemoryStore(), folder)
     record = Path(folder.url, "backups", "000001.json")
     record.write_text(record.read_text().replace('"format":2', '"format":3'))
@@ -357,7 +355,7 @@ def test_nothing_is_dropped_while_a_kept_backup_is_unreadable(full, folder):
 
 
 @pytest.mark.parametrize("path", ["/random/5000", "/books/long.txt"])
-def test_a_file_that_lost_a_chunk_stops_a_backup_and_is_mended_by_a_restore(full, tmp_path, path):
+def test_file_with_a_lost_chunk_fails_a_backup_and_is_fixed_by_a_restore(full, tmp_path, path):
     before = contents(full)
     back_up(full, earlier := local(tmp_path / "earlier"))
     full.delete(files.stat(full, path).chunk_keys[-1])
@@ -367,12 +365,12 @@ def test_a_file_that_lost_a_chunk_stops_a_backup_and_is_mended_by_a_restore(full
     assert contents(full) == before
 
 
-# Others work meanwhile ---------------------------------------------------------------------------
+# Concurrent clients ------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("size", [5000, MIB])
-def test_a_file_whose_chunks_vanish_is_saved_as_its_successor(folder, size):
-    store = Watched()
+def test_file_replaced_during_a_backup_is_saved_with_its_new_contents(folder, size):
+    store = HookedStore()
     old = write(store, "/a", bytes(size))
 
     def replace():
@@ -384,8 +382,8 @@ def test_a_file_whose_chunks_vanish_is_saved_as_its_successor(folder, size):
     assert restored(folder) == {"/a": b"n" * size}
 
 
-def test_a_file_that_is_moved_behind_the_listing_is_saved(folder):
-    store = Watched()
+def test_file_moved_after_the_backup_listed_it_is_saved(folder):
+    store = HookedStore()
     write(store, "/z", bytes(5000))
     once(store, "after_list", lambda: moves.move(store, {"/a": "/z"}), lambda at: at == "/")
     back_up(store, folder)
@@ -457,8 +455,8 @@ def test_backup_and_drop_keep_foreign_files(folder):
 
 
 @pytest.mark.parametrize("runs", [1, 100])
-def test_an_output_that_is_replaced_meanwhile_is_of_one_run_or_lacks_its_success(folder, runs):
-    store, numbers = Watched(), itertools.count()
+def test_output_replaced_during_a_backup_is_consistent_or_marked_incomplete(folder, runs):
+    store, numbers = HookedStore(), itertools.count()
 
     def run():
         if (number := next(numbers)) <= runs:
@@ -475,9 +473,9 @@ def test_an_output_that_is_replaced_meanwhile_is_of_one_run_or_lacks_its_success
         assert "/out/_SUCCESS is left out" in backup.warnings[0]
 
 
-def test_the_collector_leaves_the_chunks_of_a_restore_alone(full, folder):
+def test_garbage_collector_keeps_the_chunks_of_a_running_restore(full, folder):
     back_up(full, folder)
-    store = Watched()
+    store = HookedStore()
     collector = Collector(store, lease_s=3600, keep_deleted_s=0)
     collecting = threading.Lock()
 
@@ -493,8 +491,8 @@ def test_the_collector_leaves_the_chunks_of_a_restore_alone(full, folder):
     assert not list(store.list("file-meta:lease:"))
 
 
-def test_one_process_at_a_time_writes_and_one_that_was_silent_finishes_nothing(folder, monkeypatch):
-    store = Watched()
+def test_backup_fails_if_its_lock_is_held_or_taken_over(folder, monkeypatch):
+    store = HookedStore()
     store.put("colour", b"green")
     folder.create()
     with lock.locked(folder), pytest.raises(DynamoError, match="is writing to"):
@@ -527,13 +525,13 @@ def statuses(down=(), hints=(), read_only=()):
     }
 
 
-def test_a_backup_waits_for_the_hints_of_live_owners_and_reads_all_of_them():
+def test_backup_waits_for_hint_delivery_and_reads_all_replicas():
     answers = iter([statuses(hints=["n2"]), statuses()])
     assert quorum.settle(answers.__next__) == (3, (), ("disk of n1", "disk of n2", "disk of n3"))
     assert next(answers, None) is None
 
 
 @pytest.mark.parametrize(("trouble", "r"), [("down", 2), ("read_only", 3)])
-def test_it_warns_of_a_node_that_takes_no_hints(trouble, r):
+def test_backup_warns_about_a_node_that_cannot_receive_its_hints(trouble, r):
     settled = quorum.settle(iter([statuses(hints=["n2"], **{trouble: ["n2"]})]).__next__)
     assert settled.r == r and settled.warnings[0].startswith("n2 could not be read")

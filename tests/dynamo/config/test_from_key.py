@@ -1,4 +1,4 @@
-"""The addresses of a key file, in a folder without cluster.ini."""
+"""A client without a cluster.ini takes the cluster's addresses from its key file."""
 
 from pathlib import Path
 
@@ -33,7 +33,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     keyfiles.write(Path("ann.key"), replace(key, addresses=addresses_of(load("shop.ini"))))
 
 
-def test_a_client_gets_the_name_the_timeout_and_the_places() -> None:
+def test_key_file_provides_the_cluster_name_timeout_and_addresses() -> None:
     config = load_for_client("cluster.ini", "ann.key")
     assert (config.required_name, config.timeout_s) == ("shop", 25)
     assert config.master_addresses == {"m1": "[::1]:7400"}
@@ -42,12 +42,12 @@ def test_a_client_gets_the_name_the_timeout_and_the_places() -> None:
     ]
 
 
-def test_cluster_ini_comes_first() -> None:
+def test_cluster_ini_takes_precedence_over_the_key_file() -> None:
     Path("cluster.ini").write_text(INI.replace("7401", "7409"))
     assert load_for_client("cluster.ini", "ann.key").node_addresses == {"n1": "127.0.0.1:7409"}
 
 
-def test_a_wrong_address_is_named_with_its_file() -> None:
+def test_error_for_an_invalid_address_names_the_key_file() -> None:
     Path("ann.key").write_text(Path("ann.key").read_text().replace(":7401", ""))
     with pytest.raises(ConfigError, match=r"ann\.key: the address of n1: "):
         load_for_client("cluster.ini", "ann.key")

@@ -1,4 +1,4 @@
-"""cluster.ini: what it gives, its defaults, and one clear line for each mistake."""
+"""Loading cluster.ini: its settings, its defaults, and a one-line error for each mistake."""
 
 import re
 from pathlib import Path
@@ -32,7 +32,7 @@ def load_text(tmp_path: Path, text: str) -> ClusterConfig:
     return load(path)
 
 
-def test_a_file_gives_its_nodes_master_and_workers(tmp_path: Path) -> None:
+def test_config_loads_nodes_master_and_workers(tmp_path: Path) -> None:
     config = load_text(tmp_path, THREE_NODES)
     assert config.name == "test"
     assert config.node("b") == NodeConfig(
@@ -44,7 +44,7 @@ def test_a_file_gives_its_nodes_master_and_workers(tmp_path: Path) -> None:
     assert (config.worker("w").node, config.worker("w").slots) == ("b", 5)
 
 
-def test_defaults(tmp_path: Path) -> None:
+def test_omitted_cluster_settings_use_their_defaults(tmp_path: Path) -> None:
     config = load_text(tmp_path, THREE_NODES)
     assert (config.replicas, config.read_quorum, config.write_quorum) == (3, 2, 2)
     assert (config.partitions, config.timeout_s, config.fsync) == (64, 10.0, True)
@@ -52,7 +52,7 @@ def test_defaults(tmp_path: Path) -> None:
     assert config.data == tmp_path / "var"
 
 
-def test_a_node_s_engine_is_its_own_or_the_cluster_s(tmp_path: Path) -> None:
+def test_node_engine_defaults_to_the_cluster_engine(tmp_path: Path) -> None:
     assert {node.engine for node in load_text(tmp_path, THREE_NODES).nodes} == {""}
     text = THREE_NODES.replace("name = test", "engine = rocksdb")
     text = text.replace("[node b]", "[node b]\nengine = leveldb")
@@ -66,7 +66,7 @@ def test_tombstones_may_be_kept_for_ever(tmp_path: Path) -> None:
     assert config.reap_after_s == 0.0
 
 
-def test_one_node_alone_needs_no_quorums_in_the_file(tmp_path: Path) -> None:
+def test_single_node_defaults_to_one_replica_and_quorums_of_one(tmp_path: Path) -> None:
     config = load_text(tmp_path, "[node a]\naddress = 127.0.0.1:7001\n")
     assert (config.replicas, config.read_quorum, config.write_quorum) == (1, 1, 1)
     assert config.masters == config.workers == ()
@@ -76,7 +76,7 @@ def test_one_node_alone_needs_no_quorums_in_the_file(tmp_path: Path) -> None:
     ("cpus", "limits", "slots"),
     [(7, "", [4, 3]), (1, "", [1, 1]), (7, "sandbox = limits\nmemory_mb = 384", [3, 3])],
 )
-def test_slots_share_the_machine(
+def test_default_slots_divide_the_cpus_among_workers(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cpus: int, limits: str, slots: list[int]
 ) -> None:
     monkeypatch.setattr("dynamo.config.layout.usable_cpus", lambda: cpus)
@@ -84,14 +84,14 @@ def test_slots_share_the_machine(
     assert [worker.slots for worker in load_text(tmp_path, text).workers] == slots
 
 
-def test_a_donor_says_what_a_worker_s_tasks_may_take(tmp_path: Path) -> None:
+def test_worker_resource_limits_are_parsed(tmp_path: Path) -> None:
     limits = "cpu_share = 12.5 %\nmemory_mb = 640\ndisk_mb = 5\nopen_files = 64\nprocesses = 9\n"
     worker = load_text(tmp_path, THREE_NODES + "sandbox = bwrap\n" + limits).worker("w")
     assert worker.limits == LimitsConfig("bwrap", 0.125, 640, 5, 64, 9)
     assert load_text(tmp_path, THREE_NODES).worker("w").limits == LimitsConfig()
 
 
-def test_paths_are_relative_to_the_file(tmp_path: Path) -> None:
+def test_data_paths_are_relative_to_the_config_file(tmp_path: Path) -> None:
     text = "[cluster]\ndata = ../here\n[node a]\naddress = 127.0.0.1:1\ndata = own\n"
     (tmp_path / "folder").mkdir()
     config = load_text(tmp_path / "folder", text)
@@ -99,14 +99,14 @@ def test_paths_are_relative_to_the_file(tmp_path: Path) -> None:
     assert config.node("a").data == tmp_path / "folder" / "own"
 
 
-def test_comments_and_case_do_not_matter(tmp_path: Path) -> None:
+def test_config_ignores_inline_comments_and_letter_case(tmp_path: Path) -> None:
     text = "[cluster]\nFSYNC = No  # faster\n[node a]\naddress = 127.0.0.1:7001 ; here\n"
     config = load_text(tmp_path, text)
     assert config.fsync is False
     assert config.node("a").address == "127.0.0.1:7001"
 
 
-def test_the_example_is_valid_and_explains_every_key() -> None:
+def test_example_cluster_ini_is_valid_and_mentions_every_key() -> None:
     path = ROOT / "cluster.ini"
     config = load(path)
     assert (len(config.nodes), len(config.masters), len(config.workers)) == (3, 3, 3)
@@ -117,7 +117,7 @@ def test_the_example_is_valid_and_explains_every_key() -> None:
     assert missing == []
 
 
-def test_every_default_of_the_tables_can_be_read() -> None:
+def test_every_config_key_has_a_description_and_a_parsable_default() -> None:
     for rows in KEYS.values():
         for row in rows:
             assert row.meaning
@@ -154,7 +154,7 @@ python = .venv/bin/python
 """
 
 
-def test_a_server_is_on_the_host_of_its_address_or_the_one_it_names(tmp_path: Path) -> None:
+def test_server_host_defaults_to_the_host_of_its_address(tmp_path: Path) -> None:
     config = load_text(tmp_path, HOSTS)
     assert [node.host for node in config.nodes] == ["10.0.0.5", "second", "second"]
     assert config.master("m").host == "127.0.0.1"
@@ -162,7 +162,7 @@ def test_a_server_is_on_the_host_of_its_address_or_the_one_it_names(tmp_path: Pa
     assert [h.name for h in config.hosts] == ["10.0.0.5", "second", "127.0.0.1", "donated"]
 
 
-def test_how_ssh_gets_to_a_host(tmp_path: Path) -> None:
+def test_host_section_overrides_the_default_ssh_settings(tmp_path: Path) -> None:
     config = load_text(tmp_path, HOSTS)
     assert config.host("10.0.0.5") == HostConfig("10.0.0.5", "10.0.0.5", (), str(tmp_path), "")
     options = ("-p", "2222", "-i", "a key")
@@ -182,7 +182,7 @@ def test_how_ssh_gets_to_a_host(tmp_path: Path) -> None:
         ({"donated": 7, "127.0.0.1": 7}, ["w1 a", "w2 b", "w5 a"]),
     ],
 )
-def test_a_host_may_have_more_workers_or_fewer_spread_over_its_nodes(
+def test_worker_count_override_spreads_workers_over_the_nodes_of_a_host(
     tmp_path: Path, counts: dict[str, int], expected: list[str]
 ) -> None:
     load_text(tmp_path, HOSTS)
@@ -302,7 +302,7 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize(("text", "expected"), MISTAKES.values(), ids=MISTAKES.keys())
-def test_a_mistake_is_one_line_with_file_line_and_key(
+def test_config_error_is_one_line_that_locates_the_mistake(
     tmp_path: Path, text: str, expected: str
 ) -> None:
     with pytest.raises(ConfigError) as caught:
@@ -313,24 +313,24 @@ def test_a_mistake_is_one_line_with_file_line_and_key(
     assert "\n" not in message
 
 
-def test_a_file_that_is_not_there(tmp_path: Path) -> None:
+def test_missing_config_file_error_suggests_the_config_option(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"no such file; name a cluster.ini with --config"):
         load(tmp_path / "none.ini")
 
 
-def test_a_file_that_is_not_text(tmp_path: Path) -> None:
+def test_config_file_with_invalid_utf8_is_refused(tmp_path: Path) -> None:
     (tmp_path / "cluster.ini").write_bytes(b"[node \xff]")
     with pytest.raises(ConfigError, match=r"not valid UTF-8 \(byte 6\)"):
         load(tmp_path / "cluster.ini")
 
 
-def test_a_folder_in_its_place(tmp_path: Path) -> None:
+def test_directory_as_config_file_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="can't be read: Is a directory"):
         load(tmp_path)
 
 
 @pytest.mark.parametrize("kind", ["node", "master", "worker"])
-def test_a_name_that_is_not_in_the_file(tmp_path: Path, kind: str) -> None:
+def test_error_for_an_unknown_server_lists_the_configured_names(tmp_path: Path, kind: str) -> None:
     config = load_text(tmp_path, THREE_NODES)
     with pytest.raises(ConfigError, match=rf"no \[{kind} zz\] in the file; it has [abmw]"):
         getattr(config, kind)("zz")

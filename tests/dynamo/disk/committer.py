@@ -1,6 +1,7 @@
-"""A process that upgrades a disk and commits to it, for `test_crashes`: ENGINE FOLDER.
+"""A program for `test_crashes` that upgrades a disk and commits to it.
 
-It prints a line when it begins, after each commit, and when it ends.
+Its arguments are ENGINE and FOLDER. It prints a line at the start, after each commit, and at the
+end.
 """
 
 import os
@@ -16,7 +17,7 @@ from tests.dynamo.disk.records import large
 FILES_PER_FOLDER = 2
 A, B, C = (copy_key(1, name) for name in "abc")
 OLD = {A: large("o")}
-"""What an earlier release has left in the database."""
+"""The records that an earlier release has left in the database."""
 COMMITS = [
     [Write(B, large("b")), Write(C, large("c"))],
     [Write(A, None), Write(B, large("d")), Write(C, b"small")],

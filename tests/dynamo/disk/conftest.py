@@ -1,4 +1,4 @@
-"""Each storage engine in turn."""
+"""A fixture that runs a test once for each storage engine."""
 
 import pytest
 

@@ -1,16 +1,16 @@
-"""The storage engines by name, for tests that hold for each of them."""
+"""Storage engine lookup for tests that run on every engine."""
 
 import pytest
 
 from dynamo.disk.local import LocalDisk
 
 SORTED = "*.[ls][ds][bt]"
-"""The sorted files: .ldb of LevelDB, .sst of RocksDB."""
+"""A glob pattern for sorted table files: LevelDB's .ldb and RocksDB's .sst."""
 ENGINES = ("leveldb", "rocksdb")
 
 
 def engine_named(name: str) -> type[LocalDisk]:
-    """The disk of this engine; skips the test where its library is not installed."""
+    """Return an engine's disk class, or skip the test if its library is not installed."""
     if name == "leveldb":
         pytest.importorskip("plyvel")
         from dynamo.disk.leveldb import LevelDisk

@@ -1,4 +1,4 @@
-"""Records for tests of disks, and what a disk's folder has of them."""
+"""Helpers that build records and inspect a disk's folder."""
 
 from dynamo.disk import ledger, record
 from dynamo.disk.contract import LARGE_BYTES
@@ -18,12 +18,12 @@ def value_files(folder):
 
 
 def in_files(folder):
-    """The contents of all files of large values, sorted."""
+    """Return the sorted contents of all value files in `folder`."""
     return sorted(path.read_bytes() for path in value_files(folder))
 
 
 def unsynced(disk):
-    """Number of each file that is marked as unsynced -> key of its record."""
+    """Map the number of each file that is marked as unsynced to its record's key."""
     marks = disk._scan(ledger.UNSYNCED, ledger.UNSYNCED + b"\xff")
     return {int.from_bytes(mark[-8:]): key for mark, key in marks}
 
@@ -37,7 +37,7 @@ def everything(disk):
 
 
 def tidy(disk):
-    """As a node does for a few seconds."""
+    """Run the disk's background maintenance to completion, as a running node would."""
     for _ in range(3):
         while disk.tidy():
             pass

@@ -1,4 +1,4 @@
-"""One battery over all disks, and what each promises beyond it."""
+"""The contract that all `Disk` implementations share, and each one's additional guarantees."""
 
 import signal
 import subprocess
@@ -27,7 +27,7 @@ from tests.dynamo.disk.records import record_of
 from tests.support.waiting import DEADLINE_S
 
 Reopen = Callable[[], Disk]
-"""Closes the disk, if it is open, and opens it again as it was left."""
+"""A function that closes the disk if it is open, and reopens it."""
 
 
 @pytest.fixture(params=["memory", *ENGINES])
@@ -78,14 +78,14 @@ def test_a_commit_puts_and_deletes(disk: Disk) -> None:
     assert disk.get(b"c") == b""
 
 
-def test_the_last_write_of_a_key_in_a_batch_counts(disk: Disk) -> None:
+def test_last_write_of_a_key_in_a_batch_wins(disk: Disk) -> None:
     disk.commit([Write(b"a", b"1"), Write(b"a", None), Write(b"b", None)], sync=True)
     disk.commit([Write(b"b", b"1"), Write(b"b", b"2")], sync=True)
     assert everything(disk) == [(b"b", b"2")]
 
 
 @pytest.mark.slow
-def test_sizes_and_contents_are_those_of_a_dict_after_any_commits(reopen: Reopen) -> None:
+def test_disk_contents_and_sizes_match_a_dict_after_random_commits(reopen: Reopen) -> None:
     disk, chance, expected = reopen(), Random(1), {}
     keys = [copy_key(partition, name) for partition in (0, 3, 300) for name in "ab"]
     for number in range(60):
@@ -117,7 +117,7 @@ def test_outlines_have_the_versions_of_large_records_without_their_values(disk: 
     assert (disk.get(copy_key(1, "a")), disk.outline(copy_key(1, "c"))) == (large, None)
 
 
-def test_usage_grows_with_what_is_kept(disk: Disk) -> None:
+def test_disk_usage_grows_with_stored_data(disk: Disk) -> None:
     before = disk.usage()
     disk.commit([Write(b"a", Random(1).randbytes(100_000))], sync=True)
     assert disk.usage().used_bytes - before.used_bytes >= 100_000
@@ -130,7 +130,7 @@ def test_an_empty_commit_is_allowed(disk: Disk) -> None:
     assert everything(disk) == []
 
 
-def test_a_scan_goes_in_order_of_bytes_from_start_up_to_stop(disk: Disk) -> None:
+def test_scan_returns_a_half_open_range_in_byte_order(disk: Disk) -> None:
     keys = [b"b", b"a", b"a\x00", b"a\xff", b"\x80", b"aa"]
     disk.commit([Write(key, key) for key in keys], sync=True)
     assert [key for key, _ in everything(disk)] == sorted(keys)
@@ -147,7 +147,7 @@ def test_a_scan_shows_the_disk_as_it_was_when_it_began(disk: Disk) -> None:
     assert list(scan) == [(b"b", b"2")]
 
 
-def test_what_was_committed_is_there_after_close_and_reopen(reopen: Reopen) -> None:
+def test_committed_data_survives_close_and_reopen(reopen: Reopen) -> None:
     disk = reopen()
     disk.commit([Write(b"a", b"1"), Write(b"b", b"2")], sync=True)
     disk.commit([Write(b"b", None), Write(b"c", bytes(1 << 20))], sync=False)
@@ -155,10 +155,10 @@ def test_what_was_committed_is_there_after_close_and_reopen(reopen: Reopen) -> N
     assert everything(disk) == [(b"a", b"1"), (b"c", bytes(1 << 20))]
 
 
-# MemoryDisk: a loss of power ---------------------------------------------------------------------
+# Simulated power failures of MemoryDisk ----------------------------------------------------------
 
 
-def test_a_crash_loses_all_that_was_not_synced_and_nothing_else() -> None:
+def test_crash_loses_exactly_the_unsynced_commits() -> None:
     disk = MemoryDisk()
     disk.commit([Write(b"a", b"1"), Write(b"b", b"1")], sync=True)
     disk.commit([Write(b"a", b"2")], sync=False)
@@ -167,7 +167,7 @@ def test_a_crash_loses_all_that_was_not_synced_and_nothing_else() -> None:
     assert everything(disk) == [(b"a", b"1"), (b"b", b"1")]
 
 
-def test_a_sync_keeps_the_commits_before_it_too() -> None:
+def test_synced_commit_makes_earlier_commits_durable() -> None:
     disk = MemoryDisk()
     disk.commit([Write(b"a", b"1")], sync=False)
     disk.commit([Write(b"b", b"1")], sync=True)
@@ -175,7 +175,7 @@ def test_a_sync_keeps_the_commits_before_it_too() -> None:
     assert everything(disk) == [(b"a", b"1"), (b"b", b"1")]
 
 
-def test_an_empty_sync_keeps_the_commits_before_it() -> None:
+def test_empty_synced_commit_makes_earlier_commits_durable() -> None:
     disk = MemoryDisk()
     disk.commit([Write(b"a", b"1")], sync=False)
     disk.commit([], sync=True)
@@ -183,7 +183,7 @@ def test_an_empty_sync_keeps_the_commits_before_it() -> None:
     assert everything(disk) == [(b"a", b"1")]
 
 
-# Disks in a folder: processes that die ------------------------------------------------------------
+# Crashes and errors of real storage engines -------------------------------------------------------
 
 WRITER = """\
 import sys
@@ -202,7 +202,7 @@ while True:
 
 
 @pytest.mark.slow
-def test_kill_9_of_the_writer_loses_nothing_committed_and_halves_nothing(
+def test_commits_remain_complete_and_atomic_after_sigkill(
     engine: type[LocalDisk], tmp_path: Path
 ) -> None:
     folder = tmp_path / "disk"
@@ -229,14 +229,16 @@ def test_kill_9_of_the_writer_loses_nothing_committed_and_halves_nothing(
     assert len(left) in (committed + 1, committed + 2)
 
 
-def test_a_folder_in_use_is_one_clear_error(engine: type[LocalDisk], tmp_path: Path) -> None:
+def test_opening_a_folder_in_use_raises_a_clear_error(
+    engine: type[LocalDisk], tmp_path: Path
+) -> None:
     disk = engine(tmp_path / "disk")
     with pytest.raises(NodeFailed, match=r"can't be opened: .*stop it first"):
         engine(tmp_path / "disk")
     disk.close()
 
 
-def test_a_folder_that_can_t_be_made_is_one_clear_error(
+def test_folder_that_cannot_be_created_raises_a_clear_error(
     engine: type[LocalDisk], tmp_path: Path
 ) -> None:
     (tmp_path / "file").write_text("")
@@ -244,7 +246,7 @@ def test_a_folder_that_can_t_be_made_is_one_clear_error(
         engine(tmp_path / "file" / "disk")
 
 
-def test_a_batch_that_breaks_off_changes_nothing(engine: type[LocalDisk], tmp_path: Path) -> None:
+def test_commit_that_fails_midway_changes_nothing(engine: type[LocalDisk], tmp_path: Path) -> None:
     disk = engine(tmp_path / "disk")
     disk.commit([Write(b"a", b"1")], sync=True)
     with pytest.raises(TypeError):
@@ -271,7 +273,9 @@ except ReadOnly as error:
 
 
 @pytest.mark.slow
-def test_a_disk_that_is_full_is_one_clear_error(engine: type[LocalDisk], tmp_path: Path) -> None:
+def test_commit_to_a_full_disk_raises_a_clear_error(
+    engine: type[LocalDisk], tmp_path: Path
+) -> None:
     folder = tmp_path / "disk"
     done = subprocess.run(
         [sys.executable, "-c", FILLER, str(folder), engine.engine],
@@ -285,7 +289,9 @@ def test_a_disk_that_is_full_is_one_clear_error(engine: type[LocalDisk], tmp_pat
     disk.close()
 
 
-def test_without_fsync_everything_else_is_the_same(engine: type[LocalDisk], tmp_path: Path) -> None:
+def test_data_survives_reopening_with_fsync_disabled(
+    engine: type[LocalDisk], tmp_path: Path
+) -> None:
     disk = engine(tmp_path / "disk", fsync=False)
     disk.commit([Write(b"a", b"1")], sync=True)
     disk.close()
@@ -294,12 +300,12 @@ def test_without_fsync_everything_else_is_the_same(engine: type[LocalDisk], tmp_
     disk.close()
 
 
-# Names of keys on disk ---------------------------------------------------------------------------
+# Encoding of disk keys ---------------------------------------------------------------------------
 
 KEYS = ["a", "a{b}", "ab", "b", "ключ", "😀", "\uffff"]
 
 
-def test_keys_come_back_and_lie_in_order_of_code_points(disk: Disk) -> None:
+def test_disk_keys_round_trip_and_sort_by_code_point(disk: Disk) -> None:
     disk.commit([Write(copy_key(3, key), b"") for key in reversed(KEYS)], sync=True)
     disk.commit([Write(copy_key(partition, "a"), b"") for partition in (2, 4, 515)], sync=True)
     found = [key_of_copy(key) for key, _ in disk.scan(*copy_range(3, "", ""))]
@@ -319,7 +325,7 @@ def test_keys_come_back_and_lie_in_order_of_code_points(disk: Disk) -> None:
         ("x", "", []),
     ],
 )
-def test_a_range_holds_a_prefix_behind_a_key(
+def test_copy_range_selects_keys_with_a_prefix_after_a_given_key(
     disk: Disk, prefix: str, after: str, expected: list[str]
 ) -> None:
     disk.commit([Write(copy_key(3, key), b"") for key in KEYS], sync=True)

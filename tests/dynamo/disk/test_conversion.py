@@ -1,4 +1,4 @@
-"""A folder changes its storage engine whole or not at all, whenever it is interrupted."""
+"""Converting a folder to another storage engine is atomic, wherever it is interrupted."""
 
 import os
 import sys
@@ -19,13 +19,13 @@ from tests.dynamo.disk.engines import ENGINES, engine_named
 from tests.dynamo.disk.records import large
 
 ITEMS = [(b"v%04d" % number, b"%d" % number * 3000) for number in range(1000)]
-"""More than one batch of a conversion."""
+"""Enough records to fill more than one conversion batch."""
 
 
 @pytest.fixture
 def target() -> str:
     for name in ENGINES:
-        engine_named(name)  # both are needed
+        engine_named(name)  # skips the test unless both engines are installed
     return "rocksdb"
 
 
@@ -42,25 +42,25 @@ def write(folder: Path, engine: str, items: list[tuple[bytes, bytes]]) -> None:
 
 
 def held(folder: Path, engine: str) -> list[tuple[bytes, bytes]]:
-    """What a node finds that starts with this engine."""
+    """Open `folder` as a node with `engine` would, and return all records."""
     disk = open_disk(folder, engine, node="n1", fsync=True, reserve_bytes=0)
     items = list(disk.scan(b"", b"\xff"))
     disk.close()
     return items
 
 
-def nothing(size_bytes: int) -> None:
+def ignore_progress(size_bytes: int) -> None:
     pass
 
 
 @pytest.mark.slow
-def test_all_is_copied_there_and_back_and_nothing_is_left_beside_it(folder: Path) -> None:
+def test_round_trip_conversion_keeps_all_data_and_leaves_no_extra_folder(folder: Path) -> None:
     sizes: list[int] = []
     assert conversion.convert(folder, "rocksdb", sizes.append)
     assert sum(sizes) == sum(len(key) + len(value) for key, value in ITEMS)
     assert (engine_of(folder), held(folder, "rocksdb")) == ("rocksdb", ITEMS)
-    assert not conversion.convert(folder, "rocksdb", nothing)
-    assert conversion.convert(folder, "leveldb", nothing)
+    assert not conversion.convert(folder, "rocksdb", ignore_progress)
+    assert conversion.convert(folder, "leveldb", ignore_progress)
     assert (engine_of(folder), held(folder, "leveldb")) == ("leveldb", ITEMS)
     assert list(folder.parent.iterdir()) == [folder]
 
@@ -79,14 +79,14 @@ def test_an_interrupted_conversion_changes_nothing_and_can_be_repeated(folder: P
     with pytest.raises(KeyboardInterrupt):
         conversion.convert(folder, "rocksdb", interrupt)
     write(folder, "leveldb", [(b"v0000", b"newer")])
-    assert conversion.convert(folder, "rocksdb", nothing)
+    assert conversion.convert(folder, "rocksdb", ignore_progress)
     assert held(folder, "rocksdb") == [(b"v0000", b"newer"), *ITEMS[1:]]
     assert list(folder.parent.iterdir()) == [folder]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("then", [held, conversion.convert])
-def test_a_crash_before_each_rename_loses_nothing(
+def test_conversion_loses_no_data_in_a_crash_between_renames(
     target: str, tmp_path: Path, then: Callable[..., object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     items, rename = (
@@ -96,7 +96,7 @@ def test_a_crash_before_each_rename_loses_nothing(
         ],
         Path.rename,
     )
-    for crash_at in count(1):  # before the first rename the old database counts
+    for crash_at in count(1):  # until the first rename, the old database is still in use
         folder, renames = tmp_path / f"n{crash_at}", count()
         write(folder, "leveldb", items)
 
@@ -107,11 +107,11 @@ def test_a_crash_before_each_rename_loses_nothing(
 
         with monkeypatch.context() as patch, suppress(KeyboardInterrupt):
             patch.setattr(Path, "rename", crashing)
-            conversion.convert(folder, "rocksdb", nothing)
+            conversion.convert(folder, "rocksdb", ignore_progress)
             break
         if then is held:
             assert held(folder, "rocksdb") == items
-        assert not conversion.convert(folder, "rocksdb", nothing)
+        assert not conversion.convert(folder, "rocksdb", ignore_progress)
         assert held(folder, "rocksdb") == items
         assert [path.name for path in folder.iterdir() if path.is_dir()] == ["values"]
     assert crash_at > 4
@@ -124,11 +124,11 @@ def test_a_conversion_of_an_earlier_release_that_crashed_is_finished(folder: Pat
     assert list(folder.parent.iterdir()) == [folder]
 
 
-def test_the_folder_itself_and_other_files_in_it_stay_as_on_a_mount_point(folder: Path) -> None:
+def test_conversion_keeps_the_folder_inode_and_unrelated_files(folder: Path) -> None:
     (folder / "lost+found").mkdir()
     (folder / "notes.log").write_text("mine")
     before = folder.stat()
-    assert conversion.convert(folder, "rocksdb", nothing)
+    assert conversion.convert(folder, "rocksdb", ignore_progress)
     assert os.path.samestat(before, folder.stat())
     assert (folder / "lost+found").is_dir()
     assert (folder / "notes.log").read_text() == "mine"
@@ -145,7 +145,7 @@ def add_notes(folder: Path) -> Path:
 def test_foreign_subfolder_is_not_taken_for_a_conversion(folder: Path, name: str) -> None:
     notes = add_notes(folder / name)
     with pytest.raises(NodeFailed, match=f"{name}, which contains other data"):
-        conversion.convert(folder, "rocksdb", nothing)
+        conversion.convert(folder, "rocksdb", ignore_progress)
     assert held(folder, "leveldb") == ITEMS
     assert notes.exists()
 
@@ -153,7 +153,7 @@ def test_foreign_subfolder_is_not_taken_for_a_conversion(folder: Path, name: str
 def test_conversion_keeps_foreign_file_among_value_files(folder: Path) -> None:
     write(folder, "leveldb", [(b"v9999", large("a"))])
     notes = add_notes(folder / "values/0")
-    assert conversion.convert(folder, "rocksdb", nothing)
+    assert conversion.convert(folder, "rocksdb", ignore_progress)
     assert held(folder, "rocksdb") == [*ITEMS, (b"v9999", large("a"))]
     assert notes.exists()
 
@@ -165,39 +165,41 @@ def test_finishing_an_earlier_releases_conversion_keeps_foreign_file(folder: Pat
     assert list(notes.parent.iterdir()) == [notes]
 
 
-def test_damaged_data_is_not_copied_in_part(folder: Path) -> None:
-    disk_class("leveldb")(folder).close()  # writes the log out
+def test_conversion_of_corrupt_data_fails_and_keeps_the_old_engine(folder: Path) -> None:
+    disk_class("leveldb")(folder).close()  # reopening flushes the log to a sorted file
     path = next(folder.glob("*.ldb"))
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 1
     path.write_bytes(data)
     with pytest.raises(NodeFailed, match=r"can't read its data.*start the node with engine"):
-        conversion.convert(folder, "rocksdb", nothing)
+        conversion.convert(folder, "rocksdb", ignore_progress)
     assert engine_of(folder) == "leveldb"
 
 
 def test_a_folder_in_use_is_not_converted(folder: Path) -> None:
     disk = disk_class("leveldb")(folder)
     with pytest.raises(NodeFailed, match="stop it first"):
-        conversion.convert(folder, "rocksdb", nothing)
+        conversion.convert(folder, "rocksdb", ignore_progress)
     disk.close()
 
 
 def test_a_node_without_data_has_nothing_to_convert(tmp_path: Path) -> None:
     with pytest.raises(NodeFailed, match="has no data"):
-        conversion.convert(tmp_path / "n1", "rocksdb", nothing)
+        conversion.convert(tmp_path / "n1", "rocksdb", ignore_progress)
 
 
-# Which engine ------------------------------------------------------------------------------------
+# Choosing the storage engine ---------------------------------------------------------------------
 
 
-def test_a_folder_tells_its_engine(engine: type[LocalDisk], tmp_path: Path) -> None:
+def test_engine_is_detected_from_the_folder_contents(
+    engine: type[LocalDisk], tmp_path: Path
+) -> None:
     assert engine_of(tmp_path / "n1") is None
     engine(tmp_path / "n1").close()
     assert engine_of(tmp_path / "n1") == engine.engine
 
 
-def test_the_default_is_the_first_that_is_installed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_default_engine_is_the_first_installed_engine(monkeypatch: pytest.MonkeyPatch) -> None:
     for installed, expected in [
         (("plyvel", "rocksdict"), "leveldb"),
         (("rocksdict",), "rocksdb"),
@@ -209,7 +211,7 @@ def test_the_default_is_the_first_that_is_installed(monkeypatch: pytest.MonkeyPa
         assert default_engine() == expected
 
 
-def test_an_engine_that_is_not_installed_is_one_clear_error(
+def test_missing_engine_raises_an_error_with_the_install_command(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(sys.modules, "dynamo.disk.rocksdb", None)

@@ -1,6 +1,6 @@
-"""Each system call of a commit in turn is the last one of its process, or fails.
+"""Inject a crash or an error at each system call of a commit.
 
-strace injects these faults, so the calls of the engines are among them.
+strace injects the faults, so the storage engines' own system calls are covered too.
 """
 
 import re
@@ -21,20 +21,22 @@ from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed")
 
-CHANGING = "/^(openat|p?write(v|64)?|f(data)?sync|(mkdir|unlink|rename)(at2?)?|rmdir|ftruncate)$"
-"""The calls that can change a disk. A crash after another one is the same as one before it."""
+MODIFYING_CALLS = (
+    "/^(openat|p?write(v|64)?|f(data)?sync|(mkdir|unlink|rename)(at2?)?|rmdir|ftruncate)$"
+)
+"""The system calls that can modify a disk. Crashes at other calls produce no further states."""
 
 
 class Call(NamedTuple):
     name: str
     number: int
-    """Among the calls of the process with this name, from 1."""
+    """The 1-based position among the process's system calls of the same name."""
     path: str
     is_refused: bool
 
 
 class Runs:
-    """Runs of the committer, each on a new copy of one disk."""
+    """Runs the `committer` program under strace, each time on a fresh copy of one disk."""
 
     def __init__(self, engine, tmp_path):
         self.engine, self.folder = engine, tmp_path / "n1"
@@ -43,17 +45,17 @@ class Runs:
             disk._write([Write(*item) for item in committer.OLD.items()], sync=True)
 
     def run(self, *options):
-        """The number of commits that were acknowledged, and whether the process ended."""
+        """Run the committer, and return its number of commits and whether it finished."""
         shutil.rmtree(self.folder, ignore_errors=True)
         shutil.copytree(self._first, self.folder)
-        strace = ["strace", "-y", "-o", self._trace, "-e", f"trace={CHANGING}", *options]
+        strace = ["strace", "-y", "-o", self._trace, "-e", f"trace={MODIFYING_CALLS}", *options]
         python = [sys.executable, "-B", "-m", committer.__name__, self.engine.engine, self.folder]
         done = subprocess.run(strace + python, capture_output=True, text=True, timeout=DEADLINE_S)
         assert done.stdout.startswith("begins"), done.stderr
         return done.stdout.count("committed"), "ends" in done.stdout
 
     def calls(self):
-        """The calls on the disk's folder between the beginning and the end of a whole run."""
+        """Return the system calls that modify the disk's folder in a run without faults."""
         assert self.run() == (len(committer.COMMITS), True)
         calls, counts, has_begun = [], Counter(), False
         for line in self._trace.read_text().splitlines():
@@ -66,7 +68,7 @@ class Runs:
         return calls
 
     def check(self, committed):
-        """The disk has these commits or one more, and exactly the files that they name."""
+        """Check that the disk contains `committed` commits or one more, and no leaked files."""
         states = [committer.OLD]
         for writes in committer.COMMITS:
             states.append({k: v for k, v in {**states[-1], **dict(writes)}.items() if v})
@@ -92,7 +94,7 @@ def runs(engine, tmp_path, monkeypatch):
 @pytest.mark.guarantee("a node crashes in a commit")
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
-def test_a_crash_at_any_call_loses_and_leaks_nothing(runs):
+def test_crash_at_any_system_call_loses_no_data_and_leaks_no_files(runs):
     calls = runs.calls()
     assert len(calls) > 25
     for call in calls:
@@ -104,7 +106,7 @@ def test_a_crash_at_any_call_loses_and_leaks_nothing(runs):
 
 @pytest.mark.long
 @pytest.mark.faults
-def test_an_error_of_any_call_loses_and_leaks_nothing(runs):
+def test_error_in_any_system_call_loses_no_data_and_leaks_no_files(runs):
     for place, call in enumerate(runs.calls()):
         error = ("ENOSPC", "EIO")[place % 2]
         committed, ended = runs.run("-e", f"inject={call.name}:error={error}:when={call.number}")
@@ -112,8 +114,11 @@ def test_an_error_of_any_call_loses_and_leaks_nothing(runs):
         runs.check(committed)
 
 
-def test_the_order_of_syncs_survives_a_power_failure(runs):
-    """A file and its name are synced before the log names it, and the log before it is deleted."""
+def test_commit_syncs_files_in_an_order_that_is_safe_on_power_failure(runs):
+    """A value file and its folder are synced before the log refers to the file.
+
+    The log is synced before a value file is deleted.
+    """
     calls, unsynced = runs.calls(), set()
     for name, _, path, is_refused in calls:
         if "sync" in name:

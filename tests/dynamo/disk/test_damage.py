@@ -1,4 +1,4 @@
-"""A disk whose files are damaged: what still opens, what is moved aside, what is never done."""
+"""How a disk with damaged files is opened, read, or moved aside."""
 
 import logging
 import shutil
@@ -17,10 +17,10 @@ KEYS = [b"%05d" % number for number in range(3000)]
 
 @pytest.fixture
 def folder(engine: type[LocalDisk], tmp_path: Path) -> Path:
-    """A disk with two sorted files, and a log with the last thousand keys, as a crash leaves it."""
+    """Return a crashed disk's folder with two sorted files, and the last 1,000 keys in its log."""
     folder = tmp_path / "disks" / "n1"
     before = tmp_path / "before"
-    for first in range(0, 3000, 1000):  # to open it again writes its log out into a sorted file
+    for first in range(0, 3000, 1000):  # each reopening flushes the log to a sorted file
         disk = engine(before)
         disk.commit([Write(key, key * 100) for key in KEYS[first : first + 500]], sync=True)
         disk.commit([Write(key, key * 100) for key in KEYS[first + 500 : first + 1000]], sync=True)
@@ -30,23 +30,23 @@ def folder(engine: type[LocalDisk], tmp_path: Path) -> Path:
     return folder
 
 
-def one(folder: Path, pattern: str) -> Path:
+def last_file(folder: Path, pattern: str) -> Path:
     return sorted(folder.glob(pattern))[-1]
 
 
 def cut(pattern: str) -> Callable[[Path], None]:
     def damage(folder: Path) -> None:
-        path = one(folder, pattern)
+        path = last_file(folder, pattern)
         path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
 
     return damage
 
 
 def garble(pattern: str, at: float) -> Callable[[Path], None]:
-    """Change bytes at this share of a file's length."""
+    """Return a function that corrupts a file at the fraction `at` of its length."""
 
     def damage(folder: Path) -> None:
-        path = one(folder, pattern)
+        path = last_file(folder, pattern)
         data = bytearray(path.read_bytes())
         place = int(len(data) * at)
         data[place : place + 60] = bytes(byte ^ 0x5A for byte in data[place : place + 60])
@@ -56,7 +56,7 @@ def garble(pattern: str, at: float) -> Callable[[Path], None]:
 
 
 def remove(pattern: str) -> Callable[[Path], None]:
-    return lambda folder: one(folder, pattern).unlink()
+    return lambda folder: last_file(folder, pattern).unlink()
 
 
 def replace_current(folder: Path) -> None:
@@ -76,7 +76,7 @@ def replace_current(folder: Path) -> None:
         pytest.param(remove(SORTED), id="a sorted file is missing"),
     ],
 )
-def test_what_does_not_open_is_moved_aside_and_kept(
+def test_database_that_cannot_be_opened_is_moved_aside_and_kept(
     engine: type[LocalDisk],
     folder: Path,
     damage: Callable[[Path], None],
@@ -108,7 +108,7 @@ def test_what_does_not_open_is_moved_aside_and_kept(
     disk.close()
 
 
-def test_a_damaged_log_is_opened_with_what_can_be_read_and_said_so(
+def test_database_with_a_corrupt_log_opens_and_reports_lost_records(
     engine: type[LocalDisk], folder: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     garble("*.log", 0.75)(folder)
@@ -120,9 +120,9 @@ def test_a_damaged_log_is_opened_with_what_can_be_read_and_said_so(
     disk.close()
 
 
-def test_a_log_that_is_torn_off_is_no_damage(engine: type[LocalDisk], folder: Path) -> None:
-    """As after a loss of power; what was not written whole was not acknowledged."""
-    path = one(folder, "*.log")
+def test_truncated_log_is_not_reported_as_data_loss(engine: type[LocalDisk], folder: Path) -> None:
+    """A power failure can truncate the log, but an incomplete commit was never acknowledged."""
+    path = last_file(folder, "*.log")
     path.write_bytes(path.read_bytes()[:-100])
     disk = engine(folder)
     assert not disk.records_lost
@@ -140,7 +140,7 @@ def test_a_log_that_is_torn_off_is_no_damage(engine: type[LocalDisk], folder: Pa
         pytest.param(cut(SORTED), id="half of a sorted file"),
     ],
 )
-def test_what_can_t_be_read_is_an_error_and_never_missing_or_wrong(
+def test_corrupt_table_raises_instead_of_returning_missing_or_wrong_values(
     engine: type[LocalDisk], folder: Path, damage: Callable[[Path], None]
 ) -> None:
     damage(folder)
@@ -159,16 +159,14 @@ def test_what_can_t_be_read_is_an_error_and_never_missing_or_wrong(
     disk.close()
 
 
-def test_a_scan_that_ends_at_the_last_block_says_that_it_could_not_read_it(
-    engine: type[LocalDisk], tmp_path: Path
-) -> None:
+def test_scan_raises_if_its_last_block_is_corrupt(engine: type[LocalDisk], tmp_path: Path) -> None:
     folder = tmp_path / "n1"
     for first in range(0, 600, 300):
         disk = engine(folder)
         disk.commit([Write(key, key * 50) for key in KEYS[first : first + 300]], sync=True)
         disk.close()
-    engine(folder).close()  # writes the log out
-    path = one(folder, SORTED)
+    engine(folder).close()  # reopening flushes the log to a sorted file
+    path = last_file(folder, SORTED)
     place = path.read_bytes().rindex(KEYS[599] * 50)
     garble(SORTED, place / path.stat().st_size)(folder)
     disk = engine(folder)
@@ -179,14 +177,14 @@ def test_a_scan_that_ends_at_the_last_block_says_that_it_could_not_read_it(
     disk.close()
 
 
-def test_a_disk_of_which_nothing_can_be_read_is_not_empty(
+def test_scan_of_a_fully_corrupt_disk_raises_instead_of_appearing_empty(
     engine: type[LocalDisk], tmp_path: Path
 ) -> None:
     folder = tmp_path / "n1"
     disk = engine(folder)
     disk.commit([Write(key, key) for key in KEYS[:9]], sync=True)
     disk.close()
-    engine(folder).close()  # writes the log out
+    engine(folder).close()  # reopening flushes the log to a sorted file
     garble(SORTED, 0.0)(folder)
     disk = engine(folder)
     with pytest.raises(CorruptData, match="can't read its data"):

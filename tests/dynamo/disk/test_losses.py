@@ -20,7 +20,7 @@ NEW = copy_key(1, "new")
 
 @pytest.fixture
 def folder(engine, tmp_path):
-    """A database with `OLD` in a sorted file, and `NEW` in the log."""
+    """Return a database folder with `OLD` in a sorted file, and `NEW` in the log."""
     for key, letter in (OLD, "o"), (NEW, "n"):
         with closing(engine(tmp_path)) as disk:
             disk.commit([Write(key, large(letter))], sync=True)
@@ -49,7 +49,7 @@ def delete_engine_files(folder):
 
 
 @pytest.mark.parametrize("damage", [delete_log, corrupt_log, delete_current, delete_engine_files])
-def test_loss_is_remembered_until_the_rebuild_is_confirmed(engine, folder, damage):
+def test_data_loss_is_remembered_until_the_rebuild_is_confirmed(engine, folder, damage):
     damage(folder)
     with closing(engine(folder)) as disk:
         disk.commit([Write(b"name", b"n1")], sync=True)
@@ -62,7 +62,7 @@ def test_loss_is_remembered_until_the_rebuild_is_confirmed(engine, folder, damag
 
 
 @pytest.mark.parametrize("damage", [delete_log, corrupt_log])
-def test_loss_survives_a_crash_right_after_the_engine_has_opened(engine, folder, damage):
+def test_data_loss_is_remembered_after_a_crash_during_opening(engine, folder, damage):
     class Crashing(engine):
         def _open_database(self, **options):
             super()._open_database(**options)
@@ -76,7 +76,7 @@ def test_loss_survives_a_crash_right_after_the_engine_has_opened(engine, folder,
         assert disk.needs_rebuild
 
 
-def test_loss_survives_a_conversion(engine, folder):
+def test_data_loss_is_remembered_after_an_engine_conversion(engine, folder):
     [other] = [engine_named(name) for name in ENGINES if name != engine.engine]
     delete_log(folder)
     conversion.convert(folder, other.engine, int)
@@ -97,7 +97,7 @@ def test_only_orphaned_value_files_are_moved_aside(engine, folder, caplog):
     assert all(path.exists() for path in foreign)
 
 
-def test_creation_that_ended_before_the_first_log_is_no_loss(tmp_path):
+def test_interrupted_leveldb_creation_is_not_treated_as_data_loss(tmp_path):
     engine = engine_named("leveldb")  # RocksDB would choose another name for its log
     engine(tmp_path / "model").close()
     [log] = (tmp_path / "model").glob("*.log")
@@ -131,7 +131,7 @@ for limit in range(3, 20):
 """
 
 
-def test_interrupted_creation_of_rocksdb_is_no_loss(tmp_path):
+def test_interrupted_rocksdb_creation_is_not_treated_as_data_loss(tmp_path):
     engine = engine_named("rocksdb")
     # Each limit on open files stops the creation at a different step.
     subprocess.run([sys.executable, "-c", CREATE_WITH_FEW_FILES, tmp_path], check=True)

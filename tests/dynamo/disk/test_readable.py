@@ -1,4 +1,4 @@
-"""`readable` returns everything before and behind a corrupt block."""
+"""`readable` returns all records before and after a corrupt block."""
 
 from contextlib import closing
 
@@ -16,7 +16,7 @@ KEYS = st.binary(min_size=1, max_size=4)
 
 
 @given(st.sets(KEYS, min_size=1), KEYS, KEYS, st.integers(0, 9), st.integers(1, 4))
-def test_only_the_keys_of_the_block_are_skipped(keys, start, stop, first, length):
+def test_readable_skips_only_the_keys_of_the_corrupt_block(keys, start, stop, first, length):
     disk = BadBlocks(MemoryDisk())
     disk.commit([Write(key, b"value") for key in keys], sync=True)
     block = sorted(keys)[first % len(keys) :][:length]
@@ -41,7 +41,7 @@ def test_scan_of_an_engine_returns_all_keys_that_can_be_read(name, corrupt, tmp_
     values = [(b"value %04d" % number).ljust(200) for number in range(3000)]
     with closing(engine(tmp_path)) as disk:
         disk.commit([*map(Write, keys, values), Write(b"w", bytes(100_000))], sync=True)
-    engine(tmp_path).close()  # moves the log into a table file
+    engine(tmp_path).close()  # reopening flushes the log to a sorted file
     [table] = [*tmp_path.glob("*.ldb"), *tmp_path.glob("*.sst")]
     content = bytearray(table.read_bytes())
     for number in corrupt:

@@ -1,4 +1,4 @@
-"""The byte format of a copy: it comes back as it was, or not at all."""
+"""An encoded copy either decodes unchanged or raises `CorruptData`."""
 
 import zlib
 
@@ -39,17 +39,17 @@ SIBLINGS = st.builds(
 
 @pytest.mark.slow
 @given(st.builds(Copy, st.text(), SIBLINGS))
-def test_a_copy_comes_back_as_it_was(copy: Copy) -> None:
+def test_copy_round_trips_through_its_record_encoding(copy: Copy) -> None:
     assert record.decode(record.encode(copy)) == copy
 
 
-def test_the_format_is_fixed() -> None:
-    """Disks hold it: a change needs a migration."""
+def test_record_encoding_is_stable() -> None:
+    """Existing disks use this encoding, so changing it requires a migration."""
     assert record.encode(Copy("", EMPTY)).hex() == "1594fdf992a0928090"
 
 
 @given(st.integers(0, len(record.encode(COPY)) * 8 - 1))
-def test_a_flipped_bit_is_noticed(bit: int) -> None:
+def test_flipped_bit_fails_the_record_checksum(bit: int) -> None:
     damaged = bytearray(record.encode(COPY))
     damaged[bit // 8] ^= 1 << bit % 8
     with pytest.raises(CorruptData, match="checksum"):
@@ -62,7 +62,7 @@ def test_a_record_cut_short_is_noticed(size: int) -> None:
         record.decode(record.encode(COPY)[:size])
 
 
-def test_a_right_checksum_over_nonsense_is_noticed() -> None:
+def test_malformed_record_with_a_valid_checksum_is_rejected() -> None:
     body = b"\x93\x01\x02\x03"
     with pytest.raises(CorruptData, match="wrong format"):
         record.decode(zlib.crc32(body).to_bytes(4, "big") + body)

@@ -1,4 +1,4 @@
-"""What only RocksDB does, or its package."""
+"""Behaviour that is specific to RocksDB or the rocksdict package."""
 
 import time
 from pathlib import Path
@@ -12,10 +12,10 @@ rocksdb = pytest.importorskip("dynamo.disk.rocksdb", reason="rocksdict is not in
 
 
 @pytest.mark.slow
-def test_a_commit_waits_while_rocksdb_has_to_write_its_files_first(
+def test_commit_waits_during_a_rocksdb_write_stall(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It refuses writes then, and is not to be taken for broken."""
+    """RocksDB refuses writes while it flushes, which must not be mistaken for a broken disk."""
     monkeypatch.setattr(rocksdb, "WRITE_BUFFER_BYTES", 1 << 16)
     waits: list[float] = []
     sleep = time.sleep
@@ -29,13 +29,13 @@ def test_a_commit_waits_while_rocksdb_has_to_write_its_files_first(
     disk.close()
 
 
-def test_damage_that_compaction_can_t_pass_ends_in_advice_not_in_waiting(
+def test_corruption_that_blocks_compaction_raises_instead_of_hanging(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(rocksdb, "WRITE_BUFFER_BYTES", 1 << 16)
     monkeypatch.setattr(rocksdb, "STALL_TIMEOUT_S", 0.5)
     folder = tmp_path / "n1"
-    for _ in range(2):  # to open it again writes its log out
+    for _ in range(2):  # reopening flushes the log to a sorted file
         disk = rocksdb.RocksDisk(folder)
         disk.commit([Write(b"%03d" % number, bytes(1000)) for number in range(50)], sync=True)
         disk.close()
@@ -51,7 +51,7 @@ def test_damage_that_compaction_can_t_pass_ends_in_advice_not_in_waiting(
     disk.close()
 
 
-def test_a_scan_that_has_not_ended_keeps_no_disk_open(tmp_path: Path) -> None:
+def test_unfinished_scan_does_not_keep_a_closed_database_open(tmp_path: Path) -> None:
     disk = rocksdb.RocksDisk(tmp_path / "n1")
     disk.commit([Write(b"a", b"1"), Write(b"b", b"2")], sync=True)
     scan = disk.scan(b"a", b"z")

@@ -1,4 +1,4 @@
-"""Large records in files beside the database: their space, their faults, and older data."""
+"""Value files store large records outside the database: space use, faults and upgrades."""
 
 import shutil
 from contextlib import closing
@@ -28,7 +28,7 @@ def disk(engine, folder):
         yield disk
 
 
-def test_a_large_record_is_on_the_disk_once_and_only_while_it_is_named(disk, folder):
+def test_large_record_is_stored_once_and_deleted_when_unreferenced(disk, folder):
     hint = hint_key("n2", "a")
     disk.commit([Write(A, large("a")), Write(B, large("b")), Write(hint, large("h"))], sync=True)
     assert in_files(folder) == sorted(map(large, "abh"))
@@ -40,7 +40,7 @@ def test_a_large_record_is_on_the_disk_once_and_only_while_it_is_named(disk, fol
     assert list((folder / "values").iterdir()) == []
 
 
-def test_a_record_that_arrives_again_is_written_again_only_if_its_file_is_damaged(disk, folder):
+def test_identical_record_is_rewritten_only_if_its_file_is_damaged(disk, folder):
     disk.commit([Write(A, large("a"))], sync=True)
     [path] = records.value_files(folder)
     disk.commit([Write(A, large("a"))], sync=True)
@@ -50,7 +50,7 @@ def test_a_record_that_arrives_again_is_written_again_only_if_its_file_is_damage
     assert in_files(folder) == [large("a")]
 
 
-def test_a_commit_deletes_few_files_and_the_others_follow_also_after_a_restart(engine, folder):
+def test_value_files_are_deleted_in_batches_even_across_a_restart(engine, folder):
     keys = [copy_key(1, str(number)) for number in range(4 * ledger.SLICE_FILES)]
     with closing(engine(folder, fsync=False)) as disk:
         disk.commit([Write(key, large("a")) for key in keys], sync=True)
@@ -64,7 +64,7 @@ def test_a_commit_deletes_few_files_and_the_others_follow_also_after_a_restart(e
         assert list(disk._scan(ledger.RELEASED, ledger.SIZE)) == []
 
 
-def test_a_small_value_that_looks_like_a_reference_is_not_taken_for_one(disk):
+def test_small_value_is_not_mistaken_for_a_file_reference(disk):
     lookalike = value_files.Reference(0, len(large("a")), large("a")[:4], b"").encode()
     disk.commit([Write(A, large("a")), Write(B, lookalike), Write(b"c", lookalike)], sync=True)
     assert everything(disk) == {b"c": lookalike, A: large("a"), B: lookalike}
@@ -81,7 +81,7 @@ def test_a_small_value_that_looks_like_a_reference_is_not_taken_for_one(disk):
         pytest.param(lambda path: path.write_bytes(large("b")), id="another record"),
     ],
 )
-def test_a_damaged_file_is_a_corrupt_record_and_hides_no_other(disk, folder, damage):
+def test_damaged_value_file_corrupts_only_its_own_record(disk, folder, damage):
     disk.commit([Write(A, large("a")), Write(B, large("b"))], sync=True)
     damage(records.value_files(folder)[0])
     assert record.siblings_in(disk.get(A)) is None
@@ -92,7 +92,7 @@ def test_a_damaged_file_is_a_corrupt_record_and_hides_no_other(disk, folder, dam
 
 
 @pytest.mark.parametrize("lost", [False, True])
-def test_lost_files_are_noticed_after_a_start_and_deleted_ones_are_not(engine, folder, lost):
+def test_startup_check_distinguishes_lost_from_deleted_value_files(engine, folder, lost):
     with closing(engine(folder)) as disk:
         disk.commit([Write(A, large("a")), Write(B, large("b"))], sync=True)
     if lost:
@@ -121,7 +121,9 @@ def test_files_of_records_that_a_damaged_log_has_lost_are_moved_aside(engine, fo
         assert disk.partition_bytes() == {1: 2 * len(A + large("a"))}
 
 
-def test_a_start_reads_no_record_and_only_the_newest_folder(engine, folder, monkeypatch):
+def test_startup_reads_no_records_and_lists_only_the_newest_value_folder(
+    engine, folder, monkeypatch
+):
     monkeypatch.setattr(value_files, "FILES_PER_FOLDER", 2)
     with closing(engine(folder)) as disk:
         disk.commit([Write(copy_key(1, name), large(name)) for name in "abcde"], sync=True)
@@ -145,7 +147,7 @@ def test_a_full_disk_accepts_only_commits_that_may_use_the_reserve(engine, folde
 
 @pytest.mark.slow
 @pytest.mark.parametrize("slice_bytes", [MIB, 64 * MIB])
-def test_the_space_of_small_records_comes_back_without_further_writes(
+def test_space_of_deleted_small_records_is_reclaimed_without_further_writes(
     engine, folder, monkeypatch, slice_bytes
 ):
     monkeypatch.setattr(compaction, "SLICE_BYTES", slice_bytes)
@@ -155,11 +157,11 @@ def test_the_space_of_small_records_comes_back_without_further_writes(
         disk.commit([Write(key, chance.randbytes(10_000)) for key in keys], sync=True)
         disk.commit([Write(key, None) for key in keys[10:]], sync=True)
         assert folder_bytes(folder) > 5 * MIB
-    with closing(engine(folder)) as disk:  # a restart does not forget it
+    with closing(engine(folder)) as disk:  # the pending compaction survives a restart
         tidy(disk)
         assert folder_bytes(folder) < MIB / 2
         assert everything(disk).keys() == set(keys[:10])
-        monkeypatch.delattr(engine, "_compact")  # once is enough
+        monkeypatch.delattr(engine, "_compact")  # a second compaction would fail the test
         tidy(disk)
 
 
@@ -175,7 +177,7 @@ OLD = {
 
 @pytest.fixture
 def old_folder(engine, folder, monkeypatch):
-    """All records are in the database, and it has no accounts."""
+    """Return a folder in the old format, which has no value files and no ledger."""
     monkeypatch.setattr(ledger, "SLICE_RECORDS", 3)
     with closing(engine(folder)) as disk:
         disk._write([Write(*item) for item in OLD.items()], sync=True)
@@ -192,7 +194,7 @@ def sizes_of(contents):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
-def test_old_data_moves_over_between_commits_and_restarts(engine, old_folder, seed):
+def test_old_data_is_upgraded_correctly_amid_commits_and_restarts(engine, old_folder, seed):
     chance, expected = Random(seed), dict(OLD)
     disk = engine(old_folder)
     assert disk.usage().upgrading
@@ -212,17 +214,17 @@ def test_old_data_moves_over_between_commits_and_restarts(engine, old_folder, se
     disk.close()
 
 
-def test_without_room_old_data_is_counted_and_stays_where_it_is(engine, old_folder):
+def test_upgrade_on_a_full_disk_counts_old_records_without_moving_them(engine, old_folder):
     with closing(engine(old_folder, reserve_bytes=1 << 60)) as disk:
         tidy(disk)
         assert (everything(disk), in_files(old_folder)) == (OLD, [])
         assert disk.partition_bytes() == sizes_of(OLD)
 
 
-def test_earlier_releases_stumble_on_a_text_that_names_the_remedy(disk):
+def test_earlier_releases_fail_on_new_data_with_advice_to_upgrade(disk):
     disk.commit([Write(A, large("a"))], sync=True)
     with pytest.raises(ValueError, match="needs a newer release of dynamo-mapreduce"):
-        [float(value) for _, value in disk._scan(*SCRUBBED)]  # as they do when a node starts
+        [float(value) for _, value in disk._scan(*SCRUBBED)]  # earlier releases do this at startup
     assert list(disk.scan(*SCRUBBED)) == []
 
 
@@ -237,14 +239,14 @@ def test_an_earlier_format_opens_and_its_first_commit_locks_out_earlier_releases
         assert b"has format 5" in disk._get(ledger.FORMAT_KEY)
 
 
-def test_a_later_format_is_refused(engine, folder):
+def test_newer_disk_format_is_refused(engine, folder):
     with closing(engine(folder)) as disk:
         disk._write([Write(ledger.FORMAT_KEY, ledger.FORMAT.replace(b"5", b"6"))], sync=True)
     with pytest.raises(NodeFailed, match="has format 6, which needs a newer release"):
         engine(folder)
 
 
-def test_a_conversion_takes_large_records_along_from_both_formats(engine, old_folder):
+def test_conversion_keeps_large_records_of_the_old_and_new_formats(engine, old_folder):
     for target in other_engine(engine), engine:
         assert conversion.convert(old_folder, target.engine, lambda size_bytes: None)
         with closing(target(old_folder)) as disk:

@@ -1,4 +1,4 @@
-"""Large ephemeral copies are written without fsync. A power failure takes only them."""
+"""Large ephemeral copies are written without fsync. A power failure loses no other records."""
 
 import os
 from contextlib import closing
@@ -17,7 +17,7 @@ from tests.dynamo.disk.records import everything, in_files, large, tidy, unsynce
 A, B, C = (copy_key(1, name) for name in "abc")
 
 
-def piece(letter, size_bytes=LARGE_BYTES):
+def ephemeral(letter, size_bytes=LARGE_BYTES):
     value = letter.encode() * size_bytes
     return record.of_siblings(update(EMPTY, None, f"n1{EPHEMERAL}", value, 1.0, 3600.0))
 
@@ -27,13 +27,13 @@ def cut(path):
 
 
 def blank_end(path):
-    """The file's size has reached the disk, but not all its data."""
+    """Zero the end of a file, as if its size had reached the disk but not all its data."""
     path.write_bytes(path.read_bytes()[:4096].ljust(path.stat().st_size, b"\0"))
 
 
 @pytest.fixture
 def synced(monkeypatch):
-    """The paths that `os.fsync` has been called for."""
+    """Return a list that records the path of each `os.fsync` call."""
     paths, fsync = [], os.fsync
 
     def noting(descriptor):
@@ -44,47 +44,49 @@ def synced(monkeypatch):
     return paths
 
 
-def test_pieces_wait_for_no_sync_and_survive_a_restart(engine, tmp_path, synced, monkeypatch):
+def test_ephemeral_files_are_not_synced_but_survive_a_restart(
+    engine, tmp_path, synced, monkeypatch
+):
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, piece("a"))], sync=False)
-        assert synced == [tmp_path, tmp_path / "values"]  # for the new folders
+        disk.commit([Write(A, ephemeral("a"))], sync=False)
+        assert synced == [tmp_path, tmp_path / "values"]  # only the new folders need a sync
         syncs, write = [], disk._write
         monkeypatch.setattr(
             disk, "_write", lambda w, sync: (syncs.append(sync), write(w, sync=sync))
         )
-        disk.commit([Write(B, piece("b"))], sync=False)
+        disk.commit([Write(B, ephemeral("b"))], sync=False)
         assert (syncs, synced[2:]) == ([False], [])
     with closing(engine(tmp_path)) as disk:
         tidy(disk)
-        assert everything(disk) == {A: piece("a"), B: piece("b")}
+        assert everything(disk) == {A: ephemeral("a"), B: ephemeral("b")}
         disk.commit([Write(A, None), Write(B, b"tombstone")], sync=False)
         assert (in_files(tmp_path), unsynced(disk)) == ([], {})
 
 
 @pytest.mark.parametrize("damage", [Path.unlink, cut, blank_end])
-def test_a_damaged_piece_is_absent_starts_no_scrub_and_can_be_put_again(engine, tmp_path, damage):
+def test_damaged_ephemeral_file_reads_as_absent_and_can_be_rewritten(engine, tmp_path, damage):
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, piece("a")), Write(B, piece("b"))], sync=False)
+        disk.commit([Write(A, ephemeral("a")), Write(B, ephemeral("b"))], sync=False)
         disk.commit([Write(C, large("c"))], sync=True)
     damage(value_files(tmp_path)[0])
     for _ in range(2):
         with closing(engine(tmp_path)) as disk:
-            assert (disk.get(A), everything(disk)) == (None, {B: piece("b"), C: large("c")})
+            assert (disk.get(A), everything(disk)) == (None, {B: ephemeral("b"), C: large("c")})
             tidy(disk)
             assert not disk.lacks_files
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, piece("a"))], sync=False)
-        assert (disk.get(A), len(in_files(tmp_path))) == (piece("a"), 3)
+        disk.commit([Write(A, ephemeral("a"))], sync=False)
+        assert (disk.get(A), len(in_files(tmp_path))) == (ephemeral("a"), 3)
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
-def test_cut_pieces_are_dropped_and_hide_no_lost_durable_file(
+def test_truncated_ephemeral_files_are_dropped_without_hiding_real_loss(
     engine, tmp_path, monkeypatch, is_lost
 ):
     monkeypatch.setattr(ledger, "SLICE_UNSYNCED", 2)
     with closing(engine(tmp_path)) as disk:
         disk.commit([Write(A, large("a"))], sync=True)
-        disk.commit([Write(copy_key(2, name), piece(name)) for name in "bcdef"], sync=False)
+        disk.commit([Write(copy_key(2, name), ephemeral(name)) for name in "bcdef"], sync=False)
     for path in value_files(tmp_path)[0 if is_lost else 1 :]:
         os.truncate(path, LARGE_BYTES)
     with closing(engine(tmp_path)) as disk:
@@ -94,7 +96,7 @@ def test_cut_pieces_are_dropped_and_hide_no_lost_durable_file(
         assert (len(in_files(tmp_path)), unsynced(disk), disk.partition_bytes()[2]) == (1, {}, 0)
 
 
-def test_markers_behind_a_corrupt_block_are_checked(tmp_path):
+def test_unsynced_file_markers_after_a_corrupt_block_are_checked(tmp_path):
     database = BadBlocks(MemoryDisk())
     markers = [ledger.UNSYNCED + number.to_bytes(8, "big") for number in range(3)]
     database.commit([*map(Write, markers, (A, B, C))], sync=True)
@@ -106,19 +108,21 @@ def test_markers_behind_a_corrupt_block_are_checked(tmp_path):
     assert change.writes == [Write(marker, None) for marker in markers[1:]]
 
 
-MUST_LAST = {
-    "durable": [(A, piece("a"), True)],
-    "sent again as durable": [(A, piece("a"), False), (A, piece("a"), True)],
-    "sent again as not durable": [(A, piece("a"), True), (A, piece("a"), False)],
-    "replaces a durable file": [(A, piece("a"), True), (A, piece("b"), False)],
-    "replaces a small durable copy": [(A, piece("a", 1), True), (A, piece("b"), False)],
+MUST_SURVIVE = {
+    "durable": [(A, ephemeral("a"), True)],
+    "sent again as durable": [(A, ephemeral("a"), False), (A, ephemeral("a"), True)],
+    "sent again as not durable": [(A, ephemeral("a"), True), (A, ephemeral("a"), False)],
+    "replaces a durable file": [(A, ephemeral("a"), True), (A, ephemeral("b"), False)],
+    "replaces a small durable copy": [(A, ephemeral("a", 1), True), (A, ephemeral("b"), False)],
     "not ephemeral": [(A, large("a"), False)],
-    "a hint": [(hint_key("n2", "a"), piece("a"), False)],
+    "a hint": [(hint_key("n2", "a"), ephemeral("a"), False)],
 }
 
 
-@pytest.mark.parametrize("commits", MUST_LAST.values(), ids=MUST_LAST)
-def test_any_other_file_is_synced_and_its_loss_is_corruption(engine, tmp_path, synced, commits):
+@pytest.mark.parametrize("commits", MUST_SURVIVE.values(), ids=MUST_SURVIVE)
+def test_file_that_must_survive_is_synced_and_its_loss_is_corruption(
+    engine, tmp_path, synced, commits
+):
     with closing(engine(tmp_path)) as disk:
         for key, value, sync in commits:
             disk.commit([Write(key, value)], sync=sync)
@@ -130,32 +134,32 @@ def test_any_other_file_is_synced_and_its_loss_is_corruption(engine, tmp_path, s
         assert (disk.get(key), disk.lacks_files) == (b"", True)
 
 
-@pytest.mark.parametrize("commits", MUST_LAST.values(), ids=MUST_LAST)
-def test_the_disk_of_the_simulation_loses_the_same(commits):
+@pytest.mark.parametrize("commits", MUST_SURVIVE.values(), ids=MUST_SURVIVE)
+def test_memory_disk_crash_loses_only_unsynced_ephemeral_records(commits):
     disk = MemoryDisk()
-    for key, value, sync in [(B, piece("b"), False), *commits]:
+    for key, value, sync in [(B, ephemeral("b"), False), *commits]:
         disk.commit([Write(key, value)], sync=sync)
     disk.commit([], sync=True)
     disk.crash()
     assert everything(disk) == {key: value}
 
 
-def test_a_lasting_file_is_synced_beside_a_piece(engine, tmp_path, synced):
+def test_non_ephemeral_file_is_synced_in_a_commit_with_an_ephemeral_file(engine, tmp_path, synced):
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, large("a")), Write(B, piece("b"))], sync=False)
+        disk.commit([Write(A, large("a")), Write(B, ephemeral("b"))], sync=False)
     assert value_files(tmp_path)[0] in synced
 
 
-def test_damage_under_a_running_node_is_corruption(engine, tmp_path):
+def test_ephemeral_file_damaged_while_the_disk_is_open_reads_as_corrupt(engine, tmp_path):
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, piece("a"))], sync=False)
+        disk.commit([Write(A, ephemeral("a"))], sync=False)
         cut(*value_files(tmp_path))
         assert disk.get(A) == b""
 
 
-def test_a_mark_that_an_earlier_release_has_left_harms_no_later_record(engine, tmp_path):
+def test_stale_unsynced_marker_does_not_affect_a_later_record(engine, tmp_path):
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, piece("a"))], sync=False)
+        disk.commit([Write(A, ephemeral("a"))], sync=False)
         disk.commit([Write(A, large("b"))], sync=True)
         disk._write([Write(ledger.UNSYNCED + bytes(8), A)], sync=True)
     with closing(engine(tmp_path)) as disk:
@@ -163,14 +167,14 @@ def test_a_mark_that_an_earlier_release_has_left_harms_no_later_record(engine, t
         assert (disk.get(A), unsynced(disk)) == (large("b"), {})
 
 
-def test_a_conversion_skips_lost_pieces_and_keeps_durable_ones_durable(
+def test_conversion_skips_lost_ephemeral_files_and_syncs_durable_files(
     engine, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(conversion, "BATCH_BYTES", 1)
     with closing(engine(tmp_path)) as disk:
-        disk.commit([Write(A, piece("a"))], sync=False)
-        disk.commit([Write(B, piece("b"))], sync=True)
+        disk.commit([Write(A, ephemeral("a"))], sync=False)
+        disk.commit([Write(B, ephemeral("b"))], sync=True)
     cut(value_files(tmp_path)[0])
     conversion.convert(tmp_path, other_engine(engine).engine, lambda size_bytes: None)
     with closing(other_engine(engine)(tmp_path)) as disk:
-        assert (everything(disk), unsynced(disk)) == ({B: piece("b")}, {})
+        assert (everything(disk), unsynced(disk)) == ({B: ephemeral("b")}, {})

@@ -1,4 +1,4 @@
-"""Sections 4.7 to 4.9 and 6.2: replicas that agree, who is a member, nodes that come and go."""
+"""Dynamo paper, sections 4.7 to 4.9 and 6.2: anti-entropy, membership and partitioning."""
 
 from collections import Counter
 from dataclasses import replace
@@ -21,7 +21,7 @@ JOIN = Change(ChangeKind.JOIN, "n5", address="127.0.0.1:7405")
 
 
 def tree(changed: int | None = None) -> HashTree:
-    """A tree over 64 segments, one of which may be another."""
+    """Return a tree of 64 segments, in which the segment `changed` has a different hash."""
     made = HashTree(segments=64, width=8)
     for segment in range(64):
         made.put(segment, bytes([segment + (segment == changed)]) * 16)
@@ -40,8 +40,8 @@ def test_equal_roots_mean_that_nothing_needs_to_be_exchanged() -> None:
     assert tree(changed=7).root != tree().root
 
 
-def test_a_walk_goes_down_only_where_trees_differ() -> None:
-    """4.7: branches are checked one by one; only those that differ are followed."""
+def test_tree_comparison_descends_only_into_differing_branches() -> None:
+    """4.7: hash tree branches are compared separately, and only differing branches are followed."""
     here, there = tree(), tree(changed=19)
     level1 = differing_children(here.children(0, [0]), there.children(0, [0]))
     assert level1 == [19 // 8]
@@ -57,8 +57,10 @@ def test_replicas_agree_again_without_a_read() -> None:
 
 
 def test_hash_trees_outlive_a_change_of_members() -> None:
-    """4.7: a tree for each key range has the drawback that ranges change when nodes join, so that
-    the trees have to be built again. Here ranges are partitions, which never change."""
+    """4.7: key ranges change when nodes join, so their hash trees have to be rebuilt.
+
+    Here the ranges are fixed partitions, so the trees stay valid.
+    """
     bench = Bench("n1", RING, COMPARING)
     bench.hears(StageChange(7, JOIN))
     trees, held = bench.node.trees, {*bench.node.view.local_partitions}
@@ -76,7 +78,7 @@ def test_hash_trees_outlive_a_change_of_members() -> None:
 # 4.8 Membership and failure detection ------------------------------------------------------------
 
 
-def test_a_failure_is_no_change_of_membership() -> None:
+def test_node_failure_does_not_change_membership() -> None:
     """4.8.1: an outage rarely means a permanent departure, so it moves no partitions."""
     bench = Bench("n1", RING)
     before = bench.node.view.cluster
@@ -85,10 +87,10 @@ def test_a_failure_is_no_change_of_membership() -> None:
     assert bench.node.view.cluster == before
 
 
-def test_any_member_takes_an_explicit_change() -> None:
-    """4.8.1: an administrator connects to a node and issues the change; that node writes it down.
+def test_any_member_accepts_and_persists_a_membership_change() -> None:
+    """4.8.1: an administrator issues a membership change at one node, which persists it.
 
-    Here it is first staged, for people to see what it would move, and then committed.
+    Here the change is staged before it is committed, so that users can see what it would move.
     """
     bench = Bench("n2", RING)
     bench.hears(StageChange(7, JOIN))
@@ -96,18 +98,18 @@ def test_any_member_takes_an_explicit_change() -> None:
     bench.hears(CommitPlan(8, bench.node.view.table.ring_version))
     assert "n5" in bench.node.view.table.members
     bench.restart(incarnation=2)
-    assert "n5" in bench.node.view.table.members  # it was on its disk
+    assert "n5" in bench.node.view.table.members  # the change was loaded from disk
 
 
-def test_gossip_spreads_a_change_to_who_did_not_know_it() -> None:
-    """4.8.1: nodes that compare what they know reconcile it, and come to the same view."""
+def test_gossip_spreads_a_membership_change_to_all_nodes() -> None:
+    """4.8.1: gossiping nodes reconcile their membership state and reach the same view."""
     benches = Benches(4, GOSSIPING)
     benches.send("n1", StageChange(7, JOIN))
     benches.run(5.0)
     assert [bench.node.view.table.staged for bench in benches.benches.values()] == [(JOIN,)] * 4
 
 
-def test_histories_are_merged_alike_in_any_order() -> None:
+def test_membership_histories_merge_to_the_same_state_in_any_order() -> None:
     """4.8.1: membership histories of two nodes are reconciled; all views converge."""
     known = cluster_of(RING)
     one, two = stage(known, JOIN, "n1"), stage(known, Change(ChangeKind.LEAVE, "n4"), "n2")
@@ -115,7 +117,7 @@ def test_histories_are_merged_alike_in_any_order() -> None:
     assert merge(merge(known, one), two) == merge(known, merge(one, two))
 
 
-def test_each_second_a_node_compares_with_one_picked_at_random() -> None:
+def test_node_gossips_with_a_random_peer_every_second() -> None:
     """4.8.1: each node contacts a peer chosen at random every second."""
     benches = Benches(4, GOSSIPING)
     benches.run(30.0)
@@ -124,17 +126,20 @@ def test_each_second_a_node_compares_with_one_picked_at_random() -> None:
     assert 25 <= len(asked) <= 35
 
 
-def test_nodes_that_know_the_same_seeds_found_the_same_cluster() -> None:
-    """4.8.2: seeds are known to all nodes, so that no ring stays divided. Here those that
-    cluster.ini names make one table without asking anybody; an older cluster prevails."""
+def test_nodes_with_the_same_seeds_form_the_same_cluster() -> None:
+    """4.8.2: all nodes know the seed nodes, so the ring cannot stay divided.
+
+    Here the nodes in cluster.ini compute the same ring independently, and an existing cluster takes
+    precedence.
+    """
     seeds = {"n1": "a:7401", "n2": "b:7401", "n3": "c:7401"}
     assert initial_state(seeds, 8, 3) == initial_state(dict(reversed(seeds.items())), 8, 3)
     old = cluster_of(Ring(("n1", "n2", "n3", "n4", "n1", "n2", "n3", "n4")))
     assert merge(initial_state(seeds, 8, 3), old).ring_state == old.ring_state
 
 
-def test_who_does_not_answer_is_down_for_who_asked_and_for_nobody_else() -> None:
-    """4.8.3: a purely local notion of failure suffices; nobody needs a global view of it."""
+def test_unreachable_node_is_marked_down_only_by_the_requester() -> None:
+    """4.8.3: local failure detection is sufficient, so nodes need no global view of failures."""
     benches = Benches(4, GOSSIPING)
     benches.drops = lambda e: (
         {e.sender, e.receiver} == {"n1", "n2"} and type(e.message) is not RequestLost
@@ -145,8 +150,8 @@ def test_who_does_not_answer_is_down_for_who_asked_and_for_nobody_else() -> None
     assert benches["n3"].node.members.status() == {"n1": True, "n2": True, "n4": True}
 
 
-def test_who_is_down_is_asked_now_and_then_and_found_again() -> None:
-    """4.8.3: a node that took another to be down retries it periodically."""
+def test_down_node_is_pinged_periodically_until_it_recovers() -> None:
+    """4.8.3: a node periodically retries the peers that it has marked down."""
     bench = Bench("n1", RING)
     bench.hears(RequestLost(99), sender="n2")
     assert [bench.at(at)[0].receiver for at in (1.0, 2.0)] == ["n2", "n2"]
@@ -157,19 +162,19 @@ def test_who_is_down_is_asked_now_and_then_and_found_again() -> None:
 # 4.9 Adding and removing nodes, 6.2 Strategy 3 ----------------------------------------------------
 
 
-def test_a_new_node_is_given_its_ranges_by_those_who_held_them() -> None:
-    """4.9: existing nodes hand over keys of which they are no longer in charge, and no others."""
+def test_joining_node_receives_partitions_from_their_previous_owners() -> None:
+    """4.9: existing nodes hand over only the keys that they no longer own."""
     cluster = cluster_of(Ring(claim(["n1", "n2", "n3", "n4"], 64, 3)))
     found_moves = moves(*commit(stage(cluster, JOIN, "n1"), "n1").ring_state.writing)
     assert {taker for move in found_moves for taker in move.takers} == {"n5"}
     assert all(set(move.givers) <= {"n1", "n2", "n3", "n4"} for move in found_moves)
 
 
-def test_until_the_transfer_is_confirmed_the_old_owners_are_asked() -> None:
-    """4.9: a confirmation round sees to it that the new node has what it is in charge of.
+def test_reads_use_the_old_owners_until_the_transfer_is_confirmed() -> None:
+    """4.9: a confirmation round ensures that the new node has received its keys.
 
-    Here reads go by the old owners until all new ones are ready and everybody knows; meanwhile a
-    write needs a quorum of both.
+    Here reads use the old owners until every member knows that the new owners are ready. Meanwhile,
+    a write needs a quorum of both the old and the new owners.
     """
     table = commit(stage(cluster_of(RING), JOIN, "n1"), "n1").ring_state
     assert table.phase is Phase.BOOTSTRAPPING
@@ -177,8 +182,8 @@ def test_until_the_transfer_is_confirmed_the_old_owners_are_asked() -> None:
     assert [("n5" in ring.members) for ring in table.writing] == [False, True]
 
 
-def test_what_a_node_holds_and_should_not_goes_to_its_owners_and_is_dropped() -> None:
-    """4.9: once the keys have been handed over, they are removed from who held them before."""
+def test_misplaced_copy_is_handed_to_its_owners_and_dropped() -> None:
+    """4.9: the previous owner deletes its keys once it has handed them over."""
     benches = Benches(4)
     key = key_owned_by(benches.ring, "n1", "n2", "n3")
     benches.hold(key, version("book"), "n4")
@@ -188,16 +193,15 @@ def test_what_a_node_holds_and_should_not_goes_to_its_owners_and_is_dropped() ->
 
 
 def test_the_hash_space_is_cut_into_equal_partitions() -> None:
-    """6.2, strategy 3: Q partitions of one size; where they begin depends on no node."""
+    """6.2, strategy 3: there are Q equal partitions, whose boundaries don't depend on the nodes."""
     ring = Ring(("n1",) * 64)
     counts = Counter(ring.partition_of(f"key{number}") for number in range(64_00))
     assert len(counts) == 64
     assert max(counts.values()) < 2 * 100
 
 
-def test_each_of_s_nodes_owns_q_over_s_partitions_whoever_comes_and_goes() -> None:
-    """6.2, strategy 3: a node that leaves gives its partitions to the others, one that joins takes
-    from them, so that each has Q/S."""
+def test_nodes_own_equal_shares_of_partitions_after_joins_and_leaves() -> None:
+    """6.2, strategy 3: each of S nodes owns Q/S of the Q partitions, as nodes join and leave."""
     lists = Ring(claim(["n1", "n2", "n3", "n4"], 64, 3)).preference_lists
     for members in (["n1", "n2", "n3"], ["n1", "n2", "n3", "n5", "n6"]):
         lists = rebalance(lists, [Site(name, name) for name in members], 3)
@@ -207,7 +211,7 @@ def test_each_of_s_nodes_owns_q_over_s_partitions_whoever_comes_and_goes() -> No
 
 
 def test_a_preference_list_spans_several_data_centres() -> None:
-    """4.6: so the loss of a whole data centre loses no data."""
+    """4.6: replicas span data centres, so the loss of a whole data centre loses no data."""
     sites = [Site(f"n{number}", f"h{number}", zone) for number, zone in enumerate("aaabbc")]
     zones = {site.node: site.zone for site in sites}
     ring = initial_state({site.node: site.host for site in sites}, 8, 3, sites).ring_state.reading

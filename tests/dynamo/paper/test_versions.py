@@ -1,4 +1,4 @@
-"""Sections 4.1 to 4.4: the interface, the ring, who holds a key, versions."""
+"""Dynamo paper, sections 4.1 to 4.4: the interface, partitioning, replication and versioning."""
 
 from collections import Counter
 
@@ -19,7 +19,7 @@ D1 = update(EMPTY, NOTHING_SEEN, "x", b"D1", 1.0)
 D2 = update(D1, D1.context, "x", b"D2", 2.0)
 D3 = update(D2, D2.context, "y", b"D3", 3.0)
 D4 = update(D2, D2.context, "z", b"D4", 4.0)
-"""The versions of figure 3, as the servers Sx, Sy and Sz hold them."""
+"""The versions in the paper's figure 3, as written by the servers Sx, Sy and Sz."""
 
 
 # 4.1 System interface ----------------------------------------------------------------------------
@@ -35,7 +35,7 @@ def test_get_returns_all_conflicting_versions_with_one_context() -> None:
     assert reading.context
 
 
-def test_put_replaces_what_its_context_has_seen() -> None:
+def test_put_replaces_the_versions_in_its_context() -> None:
     """4.1, 4.4: put(key, context, object): the context says which version is being updated."""
     store = MemoryStore()
     store.put("cart", b"book")
@@ -43,22 +43,22 @@ def test_put_replaces_what_its_context_has_seen() -> None:
     assert store.get("cart").values == (b"book, lamp",)
 
 
-def test_put_without_a_context_replaces_what_is_older_and_nothing_newer() -> None:
-    """4.1: a put has a context. Here it may have none; it then replaces what was written before it.
+def test_put_without_a_context_replaces_only_older_versions() -> None:
+    """4.1: every put has a context.
 
-    As a put that has seen nothing it would be one more sibling each time, and a program that never
-    reads would pile them up without end.
+    Here the context is optional, and a put without a context replaces all earlier writes. If each
+    such put added a sibling, a program that never reads would accumulate siblings without limit.
     """
     blind = update(D1, None, "y", b"blind", written_at=2.0)
     assert blind.values == (b"blind",)
     assert update(blind, None, "z", b"delayed", written_at=1.5) == blind
 
 
-def test_the_hash_of_a_key_decides_who_holds_it() -> None:
-    """4.1: a hash of the key makes an identifier, and that decides which nodes hold it.
+def test_hash_of_a_key_determines_its_owners() -> None:
+    """4.1: a key's hash determines which nodes store the key.
 
-    Here it is 64 bits of BLAKE2b, not 128 of MD5, and of the text in a key's first braces where
-    there are any, so that keys which belong together lie together.
+    Here the hash is 64-bit BLAKE2b instead of 128-bit MD5. If a key contains braces, only the
+    string in the first pair is hashed, so that related keys are stored together.
     """
     ring = ring_of(5, partitions=64)
     assert len({ring.partition_of(f"key{number}") for number in range(1000)}) == 64
@@ -69,14 +69,14 @@ def test_the_hash_of_a_key_decides_who_holds_it() -> None:
 
 
 def takers_of_change(members: list[str]) -> set[str]:
-    """The nodes that get copies when five members become these."""
+    """Return the nodes that gain copies when the membership changes from `FIVE` to `members`."""
     before = Ring(claim(FIVE, 64, 3)).preference_lists
     after = rebalance(before, [Site(name, name) for name in members], 3)
     return {node for old, new in zip(before, after) for node in new if node not in old}
 
 
-def test_a_node_that_joins_changes_nothing_between_the_others() -> None:
-    """4.2: arrival of a node concerns those it takes from; the others keep what they have."""
+def test_join_moves_no_data_between_existing_nodes() -> None:
+    """4.2: when a node joins, data moves only to the new node."""
     assert takers_of_change([*FIVE, "n6"]) == {"n6"}
 
 
@@ -86,13 +86,13 @@ def test_a_node_has_many_places_on_the_ring() -> None:
     assert sorted(shares.values()) == [12, 13, 13, 13, 13]
 
 
-def test_who_goes_leaves_its_load_to_many() -> None:
+def test_load_of_a_leaving_node_is_spread_over_all_remaining_nodes() -> None:
     """4.2: the load of a node that is gone is dispersed over those that remain."""
     assert takers_of_change(FIVE[1:]) == {"n2", "n3", "n4", "n5"}
 
 
 def test_the_share_of_a_node_follows_its_capacity() -> None:
-    """4.2: a node's number of places is decided by its capacity."""
+    """4.2: a node's capacity determines its number of ring positions."""
     sites = [Site("n1", "h1", capacity=2), Site("n2", "h2"), Site("n3", "h3")]
     state = initial_state({site.node: f"{site.host}:1" for site in sites}, 64, 1, sites).ring_state
     assert Counter(state.owners) == {"n1": 32, "n2": 16, "n3": 16}
@@ -109,13 +109,13 @@ def test_a_key_is_held_by_its_coordinator_and_the_next_nodes_around_the_ring() -
 
 
 def test_a_preference_list_names_distinct_nodes() -> None:
-    """4.3: it skips positions in the ring, so that it holds only distinct nodes."""
+    """4.3: the preference list skips ring positions, so that it contains only distinct nodes."""
     ring = Ring(("n1", "n1", "n2", "n1", "n2", "n3", "n1", "n2"))
     assert ring.partition_owners(0, 3) == ("n1", "n2", "n3")
 
 
 def test_a_preference_list_reaches_beyond_n_nodes() -> None:
-    """4.3: to account for failures, it contains more than N nodes."""
+    """4.3: the preference list contains more than N nodes, to allow for failures."""
     assert sorted(ring_of(5).walk("cart")) == FIVE
 
 
@@ -150,8 +150,8 @@ def test_each_modification_is_a_new_and_immutable_version() -> None:
     assert D1.versions[0].dot != D2.versions[0].dot
 
 
-def test_an_ancestor_is_forgotten() -> None:
-    """4.4: syntactic reconciliation: what another version has seen whole is its ancestor."""
+def test_reconciliation_discards_ancestor_versions() -> None:
+    """4.4: syntactic reconciliation discards a version that another version descends from."""
     assert reconcile([D1, D2]) == D2
     assert reconcile([D3, D1]) == D3
 
@@ -161,7 +161,7 @@ def test_branches_are_kept_for_the_client_to_reconcile() -> None:
     assert set(reconcile([D3, D4]).values) == {b"D3", b"D4"}
 
 
-def test_a_client_collapses_branches() -> None:
+def test_put_with_a_merged_context_replaces_both_branches() -> None:
     """4.4, figure 3: D5, written with the context of both branches, replaces both everywhere."""
     both = reconcile([D3, D4])
     assert both.context.items() >= {"x": 2, "y": 1, "z": 1}.items()
@@ -170,21 +170,23 @@ def test_a_client_collapses_branches() -> None:
     assert reconcile([D1, D2, D3, D4, d5]) == d5
 
 
-def test_a_context_says_of_each_actor_how_many_of_its_events_are_known() -> None:
+def test_context_contains_a_write_counter_for_each_actor() -> None:
     """4.4: a vector clock is a list of (node, counter) pairs.
 
-    Here each version has a name of its own beside it, a dot, so two siblings that came through one
-    node stay apart.
+    Here each version also has its own id, called a dot, so two siblings that were written through
+    the same node remain distinct.
     """
     assert seen(D3.context, Dot("x", 2))
     assert not seen(D3.context, Dot("z", 1))
-    beside = update(D1, NOTHING_SEEN, "x", b"beside", 2.0)
-    assert set(beside.values) == {b"D1", b"beside"}
+    concurrent = update(D1, NOTHING_SEEN, "x", b"beside", 2.0)
+    assert set(concurrent.values) == {b"D1", b"beside"}
 
 
-def test_clocks_are_never_cut_off() -> None:
-    """4.4: beyond ten pairs the oldest is removed, at the risk of false siblings. Here none is:
-    a context that forgets would bring back what was replaced."""
+def test_vector_clocks_are_never_truncated() -> None:
+    """4.4: a vector clock drops its oldest pair beyond ten, at the risk of false siblings.
+
+    Here no pair is dropped, because a truncated context could bring replaced values back.
+    """
     copy = EMPTY
     for number in range(40):
         copy = update(copy, copy.context, f"n{number}", b"v", float(number))
@@ -192,9 +194,12 @@ def test_clocks_are_never_cut_off() -> None:
     assert reconcile([copy, update(EMPTY, NOTHING_SEEN, "n0", b"old", 0.0)]).values == (b"v",)
 
 
-def test_a_node_that_starts_again_is_another_actor() -> None:
-    """4.4: clocks name servers. Here they name one life of one copy: a server on an old copy of its
-    disk would use a count again, and its new write would pass for one that was replaced."""
+def test_restarted_node_uses_a_new_actor_id() -> None:
+    """4.4: vector clock entries identify servers.
+
+    Here an entry identifies one copy in one run of a server. Otherwise a server on an outdated disk
+    would reuse a counter, and its new write would be mistaken for a replaced write.
+    """
     bench = Bench()
     bench.hears(Put(1, (Item("cart", b"1", NOTHING_SEEN),), 1.0))
     before = bench.copy("cart").context

@@ -1,4 +1,4 @@
-"""A node on the workbench: envelopes in, envelopes out, its writes committed as a server would."""
+"""A test harness that passes messages to one node and commits its writes, as a server would."""
 
 from collections.abc import Iterable
 
@@ -23,30 +23,30 @@ SETTINGS = Settings(
     scrub_interval_s=0.0,
     reap_after_s=0.0,
 )
-"""Nothing happens by itself, so that a test sees only what it has brought about."""
+"""Settings that disable background work, so that a test sees only the messages that it causes."""
 
 
 def ring_of(count: int, partitions: int = 8) -> Ring:
-    """A ring that is easy to think about: the members in turn."""
+    """Return a ring whose partitions are assigned round-robin to `count` members."""
     return Ring(tuple(f"n{place % count + 1}" for place in range(partitions)))
 
 
 def cluster_of(ring: Ring, n: int = 3) -> ClusterState:
-    """A cluster that goes by this ring and has come to rest."""
+    """Return the state of a stable cluster that uses `ring`."""
     members = {name: Member(f"host-of-{name}") for name in ring.members}
     table = RingState(RingVersion(ring.epoch), Phase.STABLE, n, ring.members, ring.owners)
     return ClusterState(table, members, {name: Seen(table.ring_version, True) for name in members})
 
 
 def used_disk() -> MemoryDisk:
-    """A disk on which a node has been before: it has nothing to note on it at its start."""
+    """Return an initialized disk, so that a starting node need not write the index marker."""
     disk = MemoryDisk()
     disk.commit([Write(INDEXED, b"0.0")], sync=True)
     return disk
 
 
 class Bench:
-    """One node and its disk; `now` is its clock."""
+    """One node and its disk. `now` is the node's simulated clock."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class Bench:
         self.settle()
 
     def settle(self) -> None:
-        """Let it note what it knows of the cluster, and hear that nobody knows better."""
+        """Complete the node's startup by answering its gossip requests with "no changes"."""
         for asked in self.step().envelopes:
             if isinstance(asked.message, Gossip):
                 self.hears(GossipReply(asked.message.id, None), sender=asked.receiver)
@@ -81,11 +81,11 @@ class Bench:
         return step
 
     def hears(self, *messages: Message, sender: str = "client") -> list[Envelope]:
-        """What the node sends when `messages` come from `sender`."""
+        """Deliver `messages` from `sender`, and return the envelopes that the node sends."""
         return self.step(*(Envelope(sender, self.name, m) for m in messages)).envelopes
 
     def at(self, now: float) -> list[Envelope]:
-        """What the node sends when nothing comes until `now`."""
+        """Advance the clock to `now`, and return the envelopes that the node sends."""
         self.now = now
         return self.step().envelopes
 
@@ -95,7 +95,7 @@ class Bench:
 
 
 def key_owned_by(ring: Ring, *owners: str) -> str:
-    """A key whose preference list begins with these nodes."""
+    """Return a key whose preference list begins with `owners`."""
     keys = (f"key{number}" for number in range(10_000))
     return next(key for key in keys if ring.preference_list(key, len(owners)) == owners)
 

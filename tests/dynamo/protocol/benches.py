@@ -1,4 +1,4 @@
-"""Several nodes on workbenches side by side: what one sends the others hear a millisecond later."""
+"""A test harness for several nodes, which delivers their messages after one millisecond."""
 
 import math
 from collections import Counter
@@ -15,21 +15,21 @@ COMPARING = replace(SETTINGS, anti_entropy_s=10.0)
 
 
 def version(text: str, actor: str = "x-1-1") -> Siblings:
-    """A copy with one version."""
+    """Return a copy whose only value is `text`."""
     return update(EMPTY, NOTHING_SEEN, actor, text.encode(), 1.0)
 
 
 class Benches:
-    """The nodes of one cluster, and time that passes for all of them."""
+    """The nodes of one cluster, with a shared simulated clock."""
 
     def __init__(self, count: int = 3, settings: Settings = COMPARING) -> None:
         self.ring = ring_of(count)
         self.now = 0.0
         self.down: set[str] = set()
         self.drops: Callable[[Envelope], bool] = lambda envelope: False
-        """Says which envelopes get lost on their way."""
+        """A predicate that selects the envelopes that the network loses."""
         self.carried: Counter[str] = Counter()
-        """Messages that have arrived, by type."""
+        """The number of delivered messages of each type."""
         self.seen: list[Envelope] = []
         self._under_way: list[Envelope] = []
         self.benches = {
@@ -43,7 +43,7 @@ class Benches:
         self._under_way.append(Envelope(sender, receiver, message))
 
     def run(self, for_s: float) -> None:
-        """Let time pass."""
+        """Run the nodes for `for_s` simulated seconds."""
         end = self.now + for_s
         for _ in range(100_000):
             at = self.now + 0.001 if self._under_way else self._next_wake()
@@ -55,20 +55,20 @@ class Benches:
         raise AssertionError("the nodes never come to rest")
 
     def copies(self, name: str) -> dict[bytes, Siblings]:
-        """All copies on a node's disk, by their place there."""
+        """Return all copies on a node's disk, by disk key."""
         bench = self.benches[name]
         places = [place for place, _ in bench.disk.scan(*COPIES)]
         return {place: bench.copy(place[3:].decode()) for place in places}
 
     def hold(self, key: str, siblings: Siblings, *names: str) -> None:
-        """Let these nodes have a copy, as if a put had reached only them."""
+        """Store a copy on the named nodes, as if a put had reached only those nodes."""
         for name in names:
             self.benches[name].node.replica.merge(key, siblings, durable=True)
             self._step(name, [])
 
     def _next_wake(self) -> float:
         wakes = (b.node.next_wake() for name, b in self.benches.items() if name not in self.down)
-        # A little later, lest a node that looks at a rounded time never comes to rest.
+        # Wake slightly late, or a rounding error could make a node request the same time forever.
         return max(min((at for at in wakes if at is not None), default=math.inf), self.now) + 1e-6
 
     def _step_all(self) -> None:

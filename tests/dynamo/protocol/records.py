@@ -1,4 +1,4 @@
-"""Copies between nodes, which travel as records, for tests that compare siblings."""
+"""Helpers that convert between siblings and the encoded records in `StoreCopies` messages."""
 
 from collections.abc import Iterable
 from typing import Any

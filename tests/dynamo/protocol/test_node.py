@@ -1,4 +1,4 @@
-"""The node as a whole: a step is computed, and nothing has happened until it is performed."""
+"""`Node.step` computes writes and messages, and leaves all I/O to its caller."""
 
 import pytest
 
@@ -23,7 +23,7 @@ from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of
 PUT = Put(7, (Item("colour", b"green"),), 1.0)
 
 
-def test_a_step_writes_nothing_itself() -> None:
+def test_node_step_returns_writes_without_touching_the_disk() -> None:
     disk = MemoryDisk()
     node = Node("n1", cluster_of(Ring(("n1",)), 1), Settings(n=1, r=1, w=1), disk, incarnation=7)
     step = node.step([Envelope("client", "n1", PUT)], now=0.0, wall=0.0)
@@ -32,11 +32,11 @@ def test_a_step_writes_nothing_itself() -> None:
     assert list(disk.scan(b"", b"\xff")) == []
 
 
-def test_one_commit_holds_the_last_state_of_each_key_of_a_step() -> None:
+def test_node_step_commits_only_the_last_write_of_each_key() -> None:
     bench = Bench()
     puts = [Put(number, (Item(f"key{number % 2}", b"%d" % number),), number) for number in range(6)]
     step = bench.step(*(Envelope("client", "n1", put) for put in puts))
-    assert len(step.writes) == 2 * 2  # with their index entries
+    assert len(step.writes) == 2 * 2  # two copies and their index entries
     assert bench.copy("key0").values == (b"4",)
     assert bench.copy("key1").values == (b"5",)
 
@@ -70,7 +70,7 @@ def test_a_node_that_has_nothing_in_flight_never_wakes() -> None:
     assert bench.node.next_wake() == 0.5
 
 
-def test_a_late_answer_to_an_earlier_life_counts_for_nothing() -> None:
+def test_late_reply_from_before_a_restart_is_ignored() -> None:
     bench = Bench(incarnation=1)
     [store, _] = bench.hears(PUT)
     late = StoreCopiesReply(store.message.id)
@@ -79,13 +79,13 @@ def test_a_late_answer_to_an_earlier_life_counts_for_nothing() -> None:
     assert bench.hears(late, sender="n2") == []
 
 
-def test_ids_of_the_largest_incarnation_fit_a_message() -> None:
+def test_request_ids_of_the_largest_incarnation_fit_in_63_bits() -> None:
     bench = Bench(incarnation=(1 << 38) - 1)
     [store, _] = bench.hears(PUT)
     assert store.message.id < 1 << 63
 
 
-def test_three_nodes_carry_a_put_to_its_get() -> None:
+def test_value_put_through_one_node_is_readable_through_another() -> None:
     benches = {name: Bench(name, incarnation=3) for name in ("n1", "n2", "n3")}
     answers: list[Envelope] = []
 
@@ -106,19 +106,19 @@ def test_three_nodes_carry_a_put_to_its_get() -> None:
 
 
 @pytest.mark.parametrize("context", [None, {}])
-def test_a_put_that_comes_twice_stands_once(context: Context | None) -> None:
+def test_duplicated_put_creates_one_version(context: Context | None) -> None:
     bench = Bench()
     put = Put(7, (Item("colour", b"green", context),), 1.0)
     bench.hears(put, put)
     assert len(bench.copy("colour").versions) == 1
 
 
-def test_the_default_settings_overlap() -> None:
+def test_default_read_and_write_quorums_overlap() -> None:
     defaults = Settings()
     assert defaults.r + defaults.w > defaults.n
     assert SETTINGS.r + SETTINGS.w > SETTINGS.n
 
 
-def test_requests_and_replies_are_told_apart() -> None:
+def test_put_is_a_request_instance_and_a_reply_is_not() -> None:
     assert isinstance(PUT, Request)
     assert not isinstance(StoreCopiesReply(1), Request)

@@ -1,4 +1,4 @@
-"""A node whose disk takes no writes: what it answers, and how others go around it."""
+"""How a node with a read-only disk answers requests, and how other nodes work around it."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -45,7 +45,7 @@ def refused(id: int, by: str = "n2") -> ErrorReply:
 
 
 class FullBench(Bench):
-    """A node that takes no writes, over a disk that would fail the test if one came."""
+    """A read-only node. Any write to its disk fails the test."""
 
     def restart(self, incarnation: int) -> None:
         assert isinstance(self.disk, MemoryDisk)
@@ -66,7 +66,7 @@ def full_bench_with_a_copy() -> FullBench:
     return FullBench(disk=healthy.disk)
 
 
-def test_copies_and_hints_are_refused_with_the_reason_and_reads_and_pings_go_on() -> None:
+def test_read_only_node_refuses_writes_but_answers_reads_and_pings() -> None:
     bench = full_bench_with_a_copy()
     for hint_for in ("", "n3"):
         [answer] = bench.hears(store_copies(2, (("colour", ONE),), hint_for=hint_for), sender="n2")
@@ -77,7 +77,7 @@ def test_copies_and_hints_are_refused_with_the_reason_and_reads_and_pings_go_on(
     assert pong.message == Pong(4)
 
 
-def test_a_get_is_coordinated_and_repairs_others_only() -> None:
+def test_read_only_node_coordinates_a_get_and_repairs_only_its_peers() -> None:
     bench = full_bench_with_a_copy()
     [fetch, _] = bench.hears(Get(7, ("colour",)))
     two = update(ONE, ONE.context, "n2-1-1", b"2", 2.0)
@@ -88,7 +88,7 @@ def test_a_get_is_coordinated_and_repairs_others_only() -> None:
     assert (repair.receiver, type(repair.message)) == ("n3", StoreCopies)
 
 
-def test_a_clients_put_is_passed_to_another_owner_until_one_takes_it() -> None:
+def test_read_only_node_forwards_a_put_until_an_owner_accepts_it() -> None:
     bench = full_bench_with_a_copy()
     [first] = bench.hears(PUT)
     assert isinstance(first.message, Put)
@@ -107,18 +107,18 @@ def test_a_put_that_all_owners_refuse_is_refused_at_once() -> None:
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_put_passed_on_by_a_node_goes_no_further() -> None:
+def test_read_only_node_refuses_an_already_forwarded_put() -> None:
     [answer] = full_bench_with_a_copy().hears(PUT, sender="n2")
     assert answer.message == ErrorReply(7, ErrorReason.READ_ONLY, FULL)
 
 
-def test_an_only_owner_refuses_a_put_itself() -> None:
+def test_read_only_node_refuses_a_put_if_it_is_the_only_owner() -> None:
     bench = FullBench(ring=ring_of(1), settings=replace(SETTINGS, n=1, r=1, w=1))
     [answer] = bench.hears(PUT)
     assert answer.message == ErrorReply(7, ErrorReason.READ_ONLY, FULL)
 
 
-def test_hints_wait_while_this_nodes_own_disk_is_full() -> None:
+def test_hints_are_not_delivered_while_the_local_disk_is_full() -> None:
     healthy = Bench()
     healthy.hears(store_copies(1, (("colour", ONE),), hint_for="n2"), sender="n3")
     bench = FullBench(disk=healthy.disk)
@@ -126,11 +126,11 @@ def test_hints_wait_while_this_nodes_own_disk_is_full() -> None:
     assert bench.node.status(0.0, 2.0)["hints"]["n2"]["waits_for"] == "room on the disk of n1"
 
 
-# A disk of which the reserve is left -------------------------------------------------------------
+# A full disk with only its reserved space left ---------------------------------------------------
 
 
 class ReserveBench(Bench):
-    """A node that has a copy of "colour", and then room only for deletes."""
+    """A node that stores the key "colour", and has free space only for deletes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -156,12 +156,12 @@ def test_a_full_node_coordinates_deletes_and_forwards_other_puts() -> None:
     assert bench.node.replica.read("colour").values == ()
 
 
-def test_a_full_node_stores_the_copies_that_add_no_value_and_no_hints() -> None:
+def test_full_node_stores_deletes_but_refuses_new_values_and_hints() -> None:
     bench = ReserveBench()
-    beside = update(ONE, {}, "n3-1-1", None, 2.0)  # a delete that has not seen the value
-    [stored] = bench.hears(store_copies(2, (("colour", beside),)), sender="n2")
+    concurrent = update(ONE, {}, "n3-1-1", None, 2.0)  # a delete concurrent with the value
+    [stored] = bench.hears(store_copies(2, (("colour", concurrent),)), sender="n2")
     assert stored.message == StoreCopiesReply(2)
-    deleted = update(beside, beside.context, "n3-1-1", None, 3.0)
+    deleted = update(concurrent, concurrent.context, "n3-1-1", None, 3.0)
     [mixed] = bench.hears(store_copies(3, (("new", ONE), ("colour", deleted))), sender="n2")
     assert mixed.message == ErrorReply(3, ErrorReason.READ_ONLY, FULL)
     assert (bench.node.replica.read("new"), bench.node.replica.read("colour")) == (EMPTY, deleted)
@@ -177,10 +177,10 @@ def test_read_repair_adds_no_value_to_a_full_disk() -> None:
     assert bench.node.replica.read("new") == EMPTY
 
 
-# A healthy coordinator, and owners that refuse --------------------------------------------------
+# A healthy coordinator with read-only owners ----------------------------------------------------
 
 
-def test_an_owner_that_refuses_is_not_waited_for_nor_taken_to_be_down() -> None:
+def test_read_only_owner_is_neither_awaited_nor_marked_down() -> None:
     bench = Bench()
     [store, _] = bench.hears(PUT)
     assert bench.hears(refused(store.message.id), sender="n2") == []
@@ -190,7 +190,7 @@ def test_an_owner_that_refuses_is_not_waited_for_nor_taken_to_be_down() -> None:
     assert bench.node.members.up == {"n1", "n2", "n3"}
 
 
-def test_a_substitute_keeps_the_copy_of_an_owner_that_refuses() -> None:
+def test_fallback_stores_a_hint_for_a_read_only_owner() -> None:
     bench = Bench(ring=ring_of(5), settings=replace(SETTINGS, w=3))
     key = key_owned_by(bench.ring, "n1")
     _, second, third, fourth, fifth = bench.ring.preference_list(key, 5)
@@ -199,14 +199,14 @@ def test_a_substitute_keeps_the_copy_of_an_owner_that_refuses() -> None:
     id = stores[0].message.id
     [hinted] = bench.hears(refused(id), sender=second)
     assert (hinted.receiver, hinted.message.hint_for) == (fourth, second)  # type: ignore[union-attr]
-    [again] = bench.hears(refused(id), sender=fourth)  # full as well: the next one
+    [again] = bench.hears(refused(id), sender=fourth)  # the first fallback is full too
     assert (again.receiver, again.message.hint_for) == (fifth, second)  # type: ignore[union-attr]
     bench.hears(StoreCopiesReply(id), sender=third)
     [done] = bench.hears(StoreCopiesReply(id, second), sender=fifth)
     assert done.message == PutReply(7, ("n1", third, fifth))
 
 
-def test_a_quorum_that_refusals_make_impossible_fails_at_once_and_says_why() -> None:
+def test_put_fails_immediately_with_reasons_if_refusals_prevent_a_quorum() -> None:
     bench = Bench()
     [store, _] = bench.hears(PUT)
     assert bench.hears(refused(store.message.id, "n2"), sender="n2") == []
@@ -218,7 +218,7 @@ def test_a_quorum_that_refusals_make_impossible_fails_at_once_and_says_why() -> 
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_refusal_before_the_last_acknowledgement_fails_at_once_too() -> None:
+def test_put_refused_by_a_required_owner_fails_at_the_last_acknowledgement() -> None:
     bench = Bench(settings=replace(SETTINGS, w=3))
     [store, _] = bench.hears(PUT)
     assert bench.hears(refused(store.message.id, "n2"), sender="n2") == []
@@ -227,12 +227,12 @@ def test_a_refusal_before_the_last_acknowledgement_fails_at_once_too() -> None:
     assert sorted(failed.message.answered) == ["n1", "n3"]
 
 
-def test_a_put_that_may_yet_succeed_is_waited_for() -> None:
+def test_put_continues_after_a_refusal_while_a_quorum_is_possible() -> None:
     bench = Bench()
     [store, _] = bench.hears(PUT)
     bench.hears(refused(store.message.id), sender="n2")
     [again] = bench.at(0.6)
-    assert again.receiver == "n3"  # and not the one that has refused
+    assert again.receiver == "n3"  # n2 has refused, so the put is not resent to n2
     [done] = bench.hears(StoreCopiesReply(store.message.id), sender="n3")
     assert isinstance(done.message, PutReply)
 
@@ -251,7 +251,7 @@ def test_a_hinted_copy_that_its_owner_refuses_is_kept_and_tried_again_later() ->
     assert bench.node.hints.refusals == {}
 
 
-def test_hinted_copies_go_in_batches_of_bounded_weight() -> None:
+def test_hint_batches_are_bounded_in_bytes() -> None:
     bench = Bench()
     for number in range(6):
         large = update(EMPTY, None, "n2-1-1", bytes(3 << 20), 1.0)
@@ -259,11 +259,11 @@ def test_hinted_copies_go_in_batches_of_bounded_weight() -> None:
     assert len(bench.at(10.0)) == 2
 
 
-# A disk that has rotted --------------------------------------------------------------------------
+# A corrupt disk ----------------------------------------------------------------------------------
 
 
-class RottenDisk(MemoryDisk):
-    """A disk on which no copy can be read, as LevelDB says it of a block."""
+class CorruptDisk(MemoryDisk):
+    """A disk on which every read of a copy or hint fails with LevelDB's checksum error."""
 
     def get(self, key: bytes) -> bytes | None:
         if key[:1] in b"vh":
@@ -276,12 +276,12 @@ class RottenDisk(MemoryDisk):
         yield from super().scan(start, stop)
 
 
-def test_what_can_t_be_read_is_said_to_be_damaged_and_not_to_be_missing() -> None:
-    bench = Bench(disk=RottenDisk())
+def test_unreadable_copy_is_reported_as_corrupt_instead_of_missing() -> None:
+    bench = Bench(disk=CorruptDisk())
     assert bench.node.replica.read("colour") is None
     [fetched, *asked] = bench.hears(FetchCopies(3, ("colour",)), sender="n2")
     assert fetched.message == ErrorReply(3, ErrorReason.CORRUPT)
-    assert sorted(receivers(asked)) == ["n2", "n3"]  # what they hold is to take its place
+    assert sorted(receivers(asked)) == ["n2", "n3"]  # n1 fetches their copies for the repair
     [listed] = bench.hears(ListCopies(4, "", "", 10), sender="n2")
     assert listed.message == ErrorReply(4, ErrorReason.CORRUPT)
     assert sorted(receivers(bench.hears(ListKeys(5, "", "", 10)))) == ["n2", "n3"]

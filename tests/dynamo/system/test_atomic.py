@@ -7,7 +7,7 @@ import pytest
 
 from dynamo.system import atomic
 
-both = pytest.mark.parametrize("open_file", [atomic.create, atomic.overwrite])
+create_and_overwrite = pytest.mark.parametrize("open_file", [atomic.create, atomic.overwrite])
 
 
 @pytest.fixture
@@ -21,7 +21,7 @@ def write(open_file, path):
         file.write(b"new")
 
 
-@both
+@create_and_overwrite
 @pytest.mark.parametrize("name", ["old", "absent", "link"])
 def test_an_interrupted_write_changes_nothing(open_file, name, old, tmp_path):
     def interrupt():
@@ -43,18 +43,18 @@ def test_two_writers_of_one_file_do_not_mix(old):
     assert old.read_bytes() == b"last"
 
 
-def test_a_name_may_have_the_greatest_length(tmp_path):
+def test_atomic_write_accepts_a_file_name_near_the_length_limit(tmp_path):
     atomic.write(path := tmp_path / ("\N{GRINNING FACE}" * 63), b"new")
     assert path.read_bytes() == b"new"
 
 
-def test_a_secret_does_not_get_the_mode_of_the_old_file(old):
+def test_explicit_mode_overrides_the_mode_of_the_replaced_file(old):
     atomic.write(old, b"secret", 0o600)
     assert old.stat().st_mode & 0o777 == 0o600
 
 
-@both
-def test_an_error_names_the_target(open_file, tmp_path):
+@create_and_overwrite
+def test_atomic_write_error_names_the_target_path(open_file, tmp_path):
     with pytest.raises(FileNotFoundError, match=r"/no/file'$"):
         write(open_file, tmp_path / "no/file")
 
@@ -74,7 +74,7 @@ def test_overwrite_writes_through_a_link(make_link, name, old, tmp_path):
     assert (tmp_path / name).read_bytes() == b"new"
 
 
-def test_overwrite_keeps_the_mode_but_not_the_time(old):
+def test_overwrite_keeps_the_mode_and_updates_the_modification_time(old):
     old.chmod(0o750)
     os.utime(old, (0, 0))
     with atomic.overwrite(old) as file:
@@ -83,7 +83,7 @@ def test_overwrite_keeps_the_mode_but_not_the_time(old):
     assert old.stat().st_mtime > 0
 
 
-@both
+@create_and_overwrite
 def test_a_pipe_is_written_in_place(open_file, tmp_path):
     os.mkfifo(pipe := tmp_path / "pipe")
     with os.fdopen(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
@@ -99,8 +99,8 @@ def test_overwrite_follows_a_link_to_a_pipe_without_a_name(tmp_path):
         assert reader.read(3) == b"new"
 
 
-@both
-def test_a_descriptor_is_written_in_place(open_file, old):
+@create_and_overwrite
+def test_dev_fd_path_is_written_in_place(open_file, old):
     with old.open("r+b") as file:
         write(open_file, Path(f"/dev/fd/{file.fileno()}"))
         assert file.read() == b"new"

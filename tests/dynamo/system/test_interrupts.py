@@ -16,19 +16,19 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 @pytest.fixture
 def silent_address() -> Iterator[str]:
-    """A server that accepts connections and never answers."""
+    """Yield the address of a server that accepts connections and never answers."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         yield f"127.0.0.1:{server.getsockname()[1]}"
 
 
 def in_notebook(call: Callable[[], object]) -> list[str]:
-    """What IPython prints if Ctrl-C is pressed while `call` waits."""
+    """Return the lines that IPython prints if Ctrl-C is pressed while `call` waits."""
     main = threading.get_ident()
     began = threading.Event()
     interrupts: list[int] = []
 
     def is_waiting() -> bool:
-        """For a reply, and not for the event that the client's thread has started."""
+        """Return whether the main thread waits for a reply, rather than for a thread to start."""
         frame = sys._current_frames()[main]
         waits = frame.f_code is threading.Condition.wait.__code__
         return waits and frame.f_back.f_code is not threading.Event.wait.__code__
@@ -45,7 +45,7 @@ def in_notebook(call: Callable[[], object]) -> list[str]:
     def press() -> None:
         began.wait(DEADLINE_S)
         wait_until(is_waiting, "the call to wait for the server")
-        # A signal that comes just before `wait` blocks goes unnoticed.
+        # Repeat the signal, because a signal just before `wait` blocks goes unnoticed.
         wait_until(interrupt, "the interrupt")
 
     presses = threading.Thread(target=press)
@@ -62,20 +62,20 @@ def in_notebook(call: Callable[[], object]) -> list[str]:
     return lines
 
 
-def test_an_interrupted_call_to_the_store_is_one_line(silent_address: str) -> None:
+def test_interrupted_store_call_shows_a_one_line_traceback(silent_address: str) -> None:
     with Client(silent_address) as store:
         assert in_notebook(lambda: store.get("colour")) == ["KeyboardInterrupt"]
         assert in_notebook(lambda: store.put("colour", b"green")) == ["KeyboardInterrupt"]
         assert in_notebook(lambda: list(store.list(""))) == ["KeyboardInterrupt"]
 
 
-def test_an_interrupted_call_to_the_masters_is_one_line(silent_address: str) -> None:
+def test_interrupted_master_call_shows_a_one_line_traceback(silent_address: str) -> None:
     masters = Connection(silent_address)
     assert in_notebook(lambda: masters.run_job("wc")) == ["KeyboardInterrupt"]
     masters.close()
 
 
-def test_notes_are_shown_and_other_errors_are_not_changed() -> None:
+def test_one_line_interrupt_shows_notes_and_leaves_other_errors_unchanged() -> None:
     with pytest.raises(KeyboardInterrupt) as caught, OneLineInterrupt():
         raise KeyboardInterrupt("job wc was killed")
     caught.value.add_note("its output was deleted")

@@ -9,7 +9,7 @@ import pytest
 from dynamo.system import resources
 
 
-def version_1(folder, quota):
+def cgroup_v1_files(folder, quota):
     return {f"{folder}/cpu.cfs_quota_us": quota, f"{folder}/cpu.cfs_period_us": "1000"}
 
 
@@ -20,12 +20,14 @@ def version_1(folder, quota):
         ("cgroup2", "0::/", "/", {"cpu.max": ""}, math.inf),
         ("cgroup2", "0::/a", "/", {"a/cpu.max": "max 1000", "b/cpu.max": "1 1000"}, math.inf),
         ("cgroup2", "0::/a/b", "/", {"a/cpu.max": "2000 1000", "a/b/cpu.max": "8000 1000"}, 2),
-        ("cgroup", "3:cpu,cpuacct:/a\n2:cpuset:/b\n0::/", "/", version_1("a", "3000"), 3),
-        ("cgroup", "1:cpu:/docker/7", "/docker/7", version_1(".", "500"), 0.5),
-        ("cgroup", "1:cpu:/", "/", version_1(".", "-1"), math.inf),
+        ("cgroup", "3:cpu,cpuacct:/a\n2:cpuset:/b\n0::/", "/", cgroup_v1_files("a", "3000"), 3),
+        ("cgroup", "1:cpu:/docker/7", "/docker/7", cgroup_v1_files(".", "500"), 0.5),
+        ("cgroup", "1:cpu:/", "/", cgroup_v1_files(".", "-1"), math.inf),
     ],
 )
-def test_the_lowest_quota_above_a_process_counts(kind, groups, root, files, expected, tmp_path):
+def test_cpu_quota_is_the_lowest_of_a_cgroup_and_its_ancestors(
+    kind, groups, root, files, expected, tmp_path
+):
     (tmp_path / "cgroup").write_text(f"{groups}\n")
     (tmp_path / "mountinfo").write_text(
         f"1 0 8:1 / / rw - ext4 /dev/sda rw\n2 1 0:9 {root} {tmp_path} rw shared:4 - {kind} x rw\n"
@@ -41,7 +43,7 @@ def test_without_cgroups_there_is_no_quota(tmp_path):
 
 
 @pytest.mark.parametrize(("quota", "expected"), [(math.inf, 5), (9, 5), (2.5, 3), (0.1, 1)])
-def test_the_lower_of_affinity_and_quota_is_rounded_up(quota, expected, monkeypatch):
+def test_usable_cpus_is_the_lower_of_affinity_and_quota_rounded_up(quota, expected, monkeypatch):
     monkeypatch.setattr(os, "sched_getaffinity", lambda pid: set(range(5)), raising=False)
     monkeypatch.setattr(resources, "cgroup_quota", lambda process: quota)
     assert resources.usable_cpus() == expected
@@ -64,7 +66,7 @@ def test_memory_is_the_lowest_limit_of_a_cgroup_and_its_ancestors(tmp_path):
         ("cgroup", "2:memory:/", "memory.stat", "rss 7\nhierarchical_memory_limit 4096000"),
     ],
 )
-def test_further_limits_lower_the_usable_but_not_the_granted_memory(
+def test_soft_and_hierarchical_limits_lower_usable_but_not_granted_memory(
     kind, group, name, text, tmp_path
 ):
     (tmp_path / "cgroup").write_text(f"{group}\n")

@@ -9,7 +9,7 @@ N = st.integers(1, 4)
 
 
 def clusters(most=7):
-    """Nodes of the same name may be at other sites in two such clusters."""
+    """Return a strategy for lists of sites. A node's site may differ between two examples."""
     places = st.dictionaries(st.integers(1, 9), PLACES, min_size=1, max_size=most)
     return places.map(
         lambda found: [

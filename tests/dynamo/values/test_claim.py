@@ -1,4 +1,4 @@
-"""The partitions of a new cluster are balanced and spaced."""
+"""A new cluster's partitions are shared evenly, and each member's partitions are spaced apart."""
 
 import subprocess
 import sys
@@ -22,7 +22,7 @@ def members(count: int) -> list[str]:
 
 
 def can_be_spread(count: int, partitions: int, n: int) -> bool:
-    """True if `count` members can be `n` apart: each can own every n-th partition at most."""
+    """Return whether there are enough members to keep each member's partitions `n` apart."""
     return count * (partitions // n) >= partitions
 
 
@@ -32,12 +32,14 @@ def is_balanced(owners: Sequence[str], count: int) -> bool:
 
 
 @given(COUNT, PARTITIONS, N)
-def test_shares_differ_by_at_most_one(count: int, partitions: int, n: int) -> None:
+def test_partition_counts_of_members_differ_by_at_most_one(
+    count: int, partitions: int, n: int
+) -> None:
     assert is_balanced(claim(members(count), partitions, n), count)
 
 
 @pytest.mark.parametrize("partitions", [8, 16, 64])
-def test_a_new_assignment_is_spread_if_the_members_allow_it(partitions: int) -> None:
+def test_partitions_of_a_member_are_spaced_apart_whenever_possible(partitions: int) -> None:
     for n in range(1, 6):
         for count in range(n, partitions + 1):
             if can_be_spread(count, partitions, n):
@@ -60,7 +62,7 @@ def test_the_first_members_own_the_first_partitions() -> None:
 
 
 def test_every_machine_computes_the_same_assignment() -> None:
-    """It depends neither on the order of names nor on Python's random string hashes."""
+    """The assignment depends neither on the order of names nor on Python's hash seed."""
     program = (
         "from dynamo.values.claim import claim\n"
         "print(','.join(claim({f'n{number}' for number in range(1, 8)}, 64, 3)))\n"

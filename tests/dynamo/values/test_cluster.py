@@ -34,7 +34,7 @@ CHANGES = [
 
 
 def with_reports(cluster: ClusterState, *names: str, ready: bool = True) -> ClusterState:
-    """`cluster` after these nodes have reported that they have its ring state."""
+    """Return `cluster` after the named nodes have acknowledged its ring state."""
     reports = {name: Seen(cluster.ring_state.ring_version, ready) for name in names}
     return cluster._replace(seen={**cluster.seen, **reports})
 
@@ -54,7 +54,7 @@ def after_all_report(cluster: ClusterState, *, ready: bool = True) -> ClusterSta
     return advance(with_reports(cluster, *cluster.ring_state.live, ready=ready))
 
 
-# Merging, with states that nodes can reach -------------------------------------------------------
+# Merging reachable cluster states ----------------------------------------------------------------
 
 Nodes = dict[str, ClusterState]
 Action = Callable[[Nodes, str, str, Change], ClusterState]
@@ -89,7 +89,7 @@ ACTIONS: list[Action] = [
 
 @st.composite
 def reachable_states(draw: st.DrawFn) -> list[ClusterState]:
-    """The states of several nodes after random gossip, changes and restarts."""
+    """Generate the states of several nodes after random gossip, changes and restarts."""
     start = draw(
         st.sampled_from(
             [stable_cluster(), initial_state({name: f"{name}:1" for name in NAMES}, 8, 3)]
@@ -122,7 +122,7 @@ def test_merge_is_commutative_associative_and_idempotent(
 
 @pytest.mark.slow
 @given(reachable_states())
-def test_versions_never_decrease(states: list[ClusterState]) -> None:
+def test_ring_versions_never_decrease(states: list[ClusterState]) -> None:
     for one in states:
         assert advance(one).ring_state.ring_version >= one.ring_state.ring_version
         for other in states:
@@ -143,7 +143,9 @@ def test_every_member_has_an_address(states: list[ClusterState]) -> None:
 
 
 @given(reachable_states())
-def test_a_delta_has_what_the_receiver_lacks_and_nothing_else(states: list[ClusterState]) -> None:
+def test_delta_contains_exactly_the_state_that_the_receiver_lacks(
+    states: list[ClusterState],
+) -> None:
     for one in states:
         for known in states:
             merged = merge(one, known)
@@ -208,7 +210,7 @@ def test_nothing_is_staged_before_all_initial_members_have_connected() -> None:
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=str)
-def test_a_change_completes_all_its_phases(change: Change) -> None:
+def test_ring_change_completes_all_its_phases(change: Change) -> None:
     bootstrapping = committed(change)
     old, new = bootstrapping.ring_state.owners, bootstrapping.ring_state.target
     assert bootstrapping.ring_state.phase is Phase.BOOTSTRAPPING
@@ -229,7 +231,7 @@ def test_a_change_completes_all_its_phases(change: Change) -> None:
     assert after_all_report(stable) == with_reports(stable, *stable.ring_state.live)
 
 
-def test_a_phase_begins_when_every_member_has_seen_the_one_before() -> None:
+def test_next_phase_waits_until_every_member_has_seen_the_current_phase() -> None:
     bootstrapping = committed(CHANGES[0])
     assert not all_have_seen(bootstrapping)
     for absent in bootstrapping.ring_state.live:
@@ -246,7 +248,7 @@ def test_reads_use_the_new_owners_only_when_all_are_complete() -> None:
     assert advance(with_reports(waiting, "n5")).ring_state.phase is Phase.SWITCHING
 
 
-def test_a_node_that_leaves_stays_a_member_until_it_departs() -> None:
+def test_leaving_node_stays_a_member_until_it_announces_its_departure() -> None:
     stable = after_all_report(after_all_report(committed(Change(ChangeKind.LEAVE, "n2"))))
     assert "n2" in stable.ring_state.members
     with pytest.raises(ValueError, match="a membership change is in progress"):
@@ -257,7 +259,7 @@ def test_a_node_that_leaves_stays_a_member_until_it_departs() -> None:
     assert "n2" not in left.members
 
 
-def test_an_owner_can_not_depart() -> None:
+def test_node_cannot_depart_while_it_owns_partitions() -> None:
     for cluster in (stable_cluster(), committed(Change(ChangeKind.LEAVE, "n2"))):
         with pytest.raises(ValueError, match="n2 is still in use"):
             depart(cluster, "n2")
@@ -293,7 +295,9 @@ def test_reads_never_switch_to_a_removed_joining_node(change: Change, n: int) ->
     ("name", "phase"),
     [("n3", Phase.BOOTSTRAPPING), ("n3", Phase.SWITCHING), ("n5", Phase.SWITCHING)],
 )
-def test_a_removal_unblocks_the_change_in_progress_and_follows_it(phase: Phase, name: str) -> None:
+def test_removal_unblocks_the_current_ring_change_and_is_applied_afterwards(
+    phase: Phase, name: str
+) -> None:
     cluster = committed(CHANGES[0])
     if phase is Phase.SWITCHING:
         cluster = after_all_report(cluster)
@@ -301,7 +305,7 @@ def test_a_removal_unblocks_the_change_in_progress_and_follows_it(phase: Phase, 
     others = [other for other in cluster.ring_state.live if other != name]
     assert advance(with_reports(cluster, *others)).ring_state == cluster.ring_state
     removed = committed(Change(ChangeKind.REMOVE, name), cluster)
-    # One member may already be in the next phase and read from the target, so it must not change.
+    # The target ring must not change, because a member in the next phase may already read from it.
     assert (removed.ring_state.target, removed.ring_state.phase) == (target, phase)
     while removed.ring_state.target == target:
         removed = after_all_report(removed)
@@ -327,7 +331,7 @@ def test_one_of_two_concurrent_changes_wins_and_the_loser_can_tell() -> None:
     other = committed(CHANGES[1], by="n2")
     both = merge(one, other)
     assert both.ring_state == other.ring_state
-    # The node that committed the other change can tell from this that it was lost.
+    # The different ring version shows n1 that its change was lost.
     assert both.ring_state.ring_version != one.ring_state.ring_version
     assert "n5" not in both.members
     assert both.ring_state.staged == ()
@@ -358,12 +362,12 @@ def test_a_node_that_was_removed_may_join_again() -> None:
     ],
     ids=str,
 )
-def test_an_impossible_change_is_refused(change: Change, complaint: str) -> None:
+def test_impossible_membership_change_is_refused(change: Change, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         stage(stable_cluster(), change, "n1")
 
 
-def test_a_plan_changes_a_node_only_once() -> None:
+def test_staging_a_second_change_for_the_same_node_is_refused() -> None:
     cluster = stage(stable_cluster(), Change(ChangeKind.LEAVE, "n2"), "n1")
     for change in (
         Change(ChangeKind.REMOVE, "n2"),
@@ -409,7 +413,7 @@ def test_the_last_member_can_not_leave() -> None:
 
 
 def test_below_n_members_nodes_leave_one_at_a_time() -> None:
-    """With three replicas a write may be on two nodes only, and both would leave with it."""
+    """With three replicas, a write may be stored only on the two nodes that would leave."""
     three = stable_cluster(NAMES[:3])
     one_leaves = stage(three, Change(ChangeKind.LEAVE, "n2"), "n1")
     with pytest.raises(ValueError, match="below 3 members they must leave one at a time"):
@@ -418,7 +422,7 @@ def test_below_n_members_nodes_leave_one_at_a_time() -> None:
     assert stage(stage(three, replaced, "n1"), Change(ChangeKind.JOIN, "n6", address="n6:1"), "n1")
 
 
-def test_there_are_not_more_members_than_partitions() -> None:
+def test_join_is_refused_if_members_would_outnumber_partitions() -> None:
     eight = stable_cluster(tuple(f"n{number}" for number in range(1, 9)))
     with pytest.raises(ValueError, match="8 partitions can't be shared by more nodes"):
         stage(eight, Change(ChangeKind.JOIN, "n9", address="n9:1"), "n1")
@@ -433,7 +437,7 @@ def test_there_are_not_more_members_than_partitions() -> None:
     ],
     ids=lambda value: str(value),
 )
-def test_a_node_may_take_the_place_of_one_that_goes(members: int, other: Change) -> None:
+def test_departing_nodes_do_not_count_toward_the_member_limit(members: int, other: Change) -> None:
     cluster = stable_cluster(tuple(f"n{number}" for number in range(1, members + 1)))
     join = Change(ChangeKind.JOIN, "n9", address="n9:1")
     changing = committed(join, stage(cluster, other, "n1"))

@@ -1,4 +1,4 @@
-"""How `compare` judges copies that differ. Each case is made by real writes."""
+"""How `compare` classifies replicas' copies of a key. The copies are built by real writes."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -19,7 +19,7 @@ from dynamo.values.versions import (
 def put(
     copy: Siblings, actor: str, value: bytes | None, context: Context | None = None
 ) -> Siblings:
-    """`copy` after a put by a client that has read it, or has the given context."""
+    """Return `copy` after a put with `context`, which defaults to the copy's own context."""
     read = copy.context if context is None else context
     return update(copy, read, actor, value, written_at=float(len(copy.context)))
 
@@ -73,7 +73,7 @@ def test_a_copy_with_only_a_smaller_context_is_current() -> None:
     assert [c.knows_all for c in compared.values()] == [True, False]
 
 
-def test_one_dot_with_two_contents_is_a_contradiction() -> None:
+def test_same_version_id_with_different_values_is_a_contradiction() -> None:
     (version,) = SECOND.versions
     other = SECOND._replace(versions=(version._replace(value=b"something else"),))
     compared = compare({"n1": SECOND, "n2": other, "n3": FIRST})
@@ -83,7 +83,7 @@ def test_one_dot_with_two_contents_is_a_contradiction() -> None:
 
 
 def _copies() -> st.SearchStrategy[list[Siblings]]:
-    """Three replicas after random writes to one of them and merges of two."""
+    """Return a strategy for three replicas after random writes and pairwise merges."""
     step = st.tuples(st.integers(0, 2), st.integers(0, 2), st.booleans())
 
     def run(steps: list[tuple[int, int, bool]]) -> list[Siblings]:
@@ -112,11 +112,11 @@ def test_a_copy_is_current_exactly_if_it_has_the_versions_of_the_merge(
 
 
 @given(_copies())
-def test_there_is_never_a_single_concurrent_copy(copies: list[Siblings]) -> None:
+def test_compare_never_reports_exactly_one_copy_as_concurrent(copies: list[Siblings]) -> None:
     assert states(*copies).count(State.CONCURRENT) != 1
 
 
-def test_versions_are_compared_by_dot_and_not_by_value() -> None:
+def test_versions_are_compared_by_id_and_not_by_value() -> None:
     left = Siblings({"a": 1}, (Version(Dot("a", 1), b"same", 1.0),))
     right = Siblings({"b": 1}, (Version(Dot("b", 1), b"same", 2.0),))
     assert states(left, right) == [State.CONCURRENT] * 2

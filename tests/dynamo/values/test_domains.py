@@ -1,4 +1,4 @@
-"""Fallbacks, what a cluster can lose, and ring states from before there were sites."""
+"""Failure domains: fallback placement, fault tolerance, and old ring states without sites."""
 
 from itertools import combinations
 
@@ -21,13 +21,13 @@ def cluster_at(sites, n=3):
     return initial_state({site.node: f"{site.host}:1" for site in sites}, 16, n, sites)
 
 
-def said(sites, masters=(), n=3, r=0, w=0):
+def tolerance(sites, masters=(), n=3, r=0, w=0):
     ring = cluster_at(sites, n).ring_state.reading
     return sentence(ring.preference_lists, ring.quorum(r), ring.quorum(w), sites, masters)
 
 
-def on(*hosts):
-    """A server on each of these hosts; "a/h1" is the host h1 in the zone a."""
+def sites_on(*hosts):
+    """Return one site for each host. "a/h1" means host h1 in zone a."""
     places = (host.rpartition("/") for host in hosts)
     return [Site(f"n{k}", host, zone) for k, (zone, _, host) in enumerate(places)]
 
@@ -40,7 +40,7 @@ def test_a_fallback_is_on_the_host_that_lacks_a_copy():
 
 
 def test_a_fallback_is_in_another_zone_rather_than_on_another_host():
-    sites = on("a/h1", "a/h2", "b/h3", "b/h3", "a/h4")
+    sites = sites_on("a/h1", "a/h2", "b/h3", "b/h3", "a/h4")
     ring = cluster_at(sites, n=2).ring_state.reading
     for key in KEYS:
         assert "n3" in [place.node for place in ring.placements(key, 2, {"n0", "n1", "n3", "n4"})]
@@ -53,40 +53,40 @@ DATA = " may be lost without losing data, and "
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        (said(NINE), "any one host" + BOTH),
-        (said(on("h1")), "no node" + BOTH),
-        (said(on("h1", "h2")), f"any one host{DATA}no node without losing service"),
-        (said(on("h1", "h1", "h2")), "any one node (but not host h1)" + BOTH),
-        (said(on("a/h1", "b/h2", "c/h3", "c/h4")), "any one zone" + BOTH),
-        (said(on("a/h1", "a/h2", "b/h3")), "any one host (but not zone a)" + BOTH),
-        (said(on(*"12345"), n=5), "any 2 hosts" + BOTH),
-        (said(NINE, on("h0", "h1", "h2")), "any one host" + BOTH),
+        (tolerance(NINE), "any one host" + BOTH),
+        (tolerance(sites_on("h1")), "no node" + BOTH),
+        (tolerance(sites_on("h1", "h2")), f"any one host{DATA}no node without losing service"),
+        (tolerance(sites_on("h1", "h1", "h2")), "any one node (but not host h1)" + BOTH),
+        (tolerance(sites_on("a/h1", "b/h2", "c/h3", "c/h4")), "any one zone" + BOTH),
+        (tolerance(sites_on("a/h1", "a/h2", "b/h3")), "any one host (but not zone a)" + BOTH),
+        (tolerance(sites_on(*"12345"), n=5), "any 2 hosts" + BOTH),
+        (tolerance(NINE, sites_on("h0", "h1", "h2")), "any one host" + BOTH),
         (
-            said(NINE, on("h0", "h0", "h2")),
+            tolerance(NINE, sites_on("h0", "h0", "h2")),
             f"any one host{DATA}any one node (but not host h0, with 2 of the 3 masters) without "
             "losing service",
         ),
         (
-            said(on("h", "h", "h"), on("h")),
+            tolerance(sites_on("h", "h", "h"), sites_on("h")),
             f"any one node (but not host h){DATA}any one node (but no master, and not host h) "
             "without losing service",
         ),
     ],
 )
-def test_the_sentence_names_the_largest_domain_that_may_be_lost(text, expected):
+def test_tolerance_summary_names_the_largest_domain_that_may_be_lost(text, expected):
     assert text == expected
 
 
 @given(clusters(), N)
-def test_a_zone_may_be_lost_exactly_if_no_write_quorum_fits_into_one(sites, n):
+def test_zone_loss_is_tolerated_exactly_if_every_write_quorum_spans_zones(sites, n):
     ring, zones = cluster_at(sites, n).ring_state.reading, {s.node: s.zone for s in sites}
     quorums = (q for nodes in ring.preference_lists for q in combinations(nodes, ring.quorum(0)))
     is_safe = all(len({zones[node] for node in quorum}) > 1 for quorum in quorums)
-    assert said(sites, n=n).startswith(("any one zone", "any 2 zones")) == is_safe
+    assert tolerance(sites, n=n).startswith(("any one zone", "any 2 zones")) == is_safe
 
 
 def stored_by_an_earlier_version(**fields):
-    """A cluster of nine whose ring state has only the first eleven fields."""
+    """Return a nine-node cluster decoded from the old ring state format of eleven fields."""
     cluster = initial_state({site.node: f"{site.host}:1" for site in NINE}, 16, 3)
     state = cluster.ring_state._replace(ring_version=RingVersion(4), **fields)
     stored = msgspec.msgpack.encode([list(state)[:11], cluster.members, cluster.seen])
@@ -97,14 +97,14 @@ def walk(owners, partition):
     return tuple(dict.fromkeys(owners[partition:] + owners[:partition]))[:3]
 
 
-def test_a_stored_state_keeps_its_placement_also_in_the_middle_of_a_change():
+def test_old_ring_state_keeps_its_placement_even_during_a_change():
     target = tuple(f"n{number % 7 + 1}" for number in range(16))
     state = stored_by_an_earlier_version(phase=Phase.BOOTSTRAPPING, target=target).ring_state
     for ring, owners in zip(state.writing, (state.owners, target), strict=True):
         assert ring.preference_lists == tuple(walk(owners, p) for p in range(16))
 
 
-def test_only_a_commit_spreads_a_stored_state():
+def test_old_ring_state_is_spread_over_hosts_only_by_an_explicit_commit():
     cluster = stored_by_an_earlier_version()
     assert changes.advance(cluster) == cluster
     before, after = changes.commit(cluster, "n1", Layout(3, NINE)).ring_state.writing

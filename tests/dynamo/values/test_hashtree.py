@@ -20,17 +20,17 @@ from dynamo.values.ring import Ring, claim
 from tests.support import lengths
 
 SHAPES = ((4, 2), (16, 4), (27, 3), (8, 8), (1024, 32))
-"""Segments and width: deep and flat trees, with many and with few keys in a segment."""
+"""(segments, width) pairs for deep and flat trees, with many or few keys per segment."""
 
 DIGESTS = st.binary(min_size=1, max_size=3)
 KEYS = st.text("ab\0é\ud800", max_size=3)
 CONTENTS = st.dictionaries(KEYS, DIGESTS, max_size=30)
 CHANGES = st.lists(st.tuples(KEYS, st.none() | DIGESTS, st.booleans()), max_size=60)
-"""Key, new digest or None to remove it, and whether the root is read in between."""
+"""Lists of (key, new digest or None to remove the key, whether to read the root afterwards)."""
 
 
 class Partition:
-    """Keys and digests with their tree, like a node's disk and memory."""
+    """A partition's keys and digests, with their hash tree."""
 
     def __init__(self, contents: Mapping[str, bytes], shape: tuple[int, int] = (16, 4)) -> None:
         self.tree = HashTree(*shape)
@@ -56,7 +56,7 @@ def root_of(contents: Mapping[str, bytes], shape: tuple[int, int] = (1024, 32)) 
 
 @dataclass
 class Descent:
-    """One comparison of `here` with `there`, and how much `there` had to send for it."""
+    """A top-down comparison of two trees, which counts the data that `there` has to send."""
 
     here: Partition
     there: Partition
@@ -103,7 +103,7 @@ def test_a_tree_depends_on_its_contents_and_not_on_their_history(
 
 
 @given(CONTENTS, CONTENTS, st.sampled_from(SHAPES))
-def test_roots_are_equal_exactly_if_contents_are(
+def test_tree_roots_are_equal_exactly_if_contents_are_equal(
     mine: dict[str, bytes], theirs: dict[str, bytes], shape: tuple[int, int]
 ) -> None:
     roots = {Partition(contents, shape).tree.root for contents in (mine, theirs)}
@@ -132,7 +132,7 @@ def test_swapped_digests_change_the_root() -> None:
     assert root_of({first: b"1", second: b"2"}) != root_of({first: b"2", second: b"1"})
 
 
-def test_a_key_and_its_digest_do_not_run_into_each_other() -> None:
+def test_hash_depends_on_the_boundary_between_key_and_digest() -> None:
     keys = [f"key {number}" for number in range(100)]
     together = [key for key in keys if segment_of(key, 4) == segment_of(key + "x", 4)]
     assert together
@@ -146,11 +146,11 @@ def test_hashes_and_segments_are_the_same_on_every_machine() -> None:
     assert [segment_of(key, 16) for key in ("colour", "größe", "")] == [12, 8, 3]
 
 
-# Descents ----------------------------------------------------------------------------------------
+# Tree comparisons --------------------------------------------------------------------------------
 
 
 @given(CONTENTS, CONTENTS, st.sampled_from(SHAPES))
-def test_a_descent_finds_exactly_the_keys_that_differ(
+def test_tree_comparison_finds_exactly_the_differing_keys(
     mine: dict[str, bytes], theirs: dict[str, bytes], shape: tuple[int, int]
 ) -> None:
     descent = Descent(Partition(mine, shape), Partition(theirs, shape))
@@ -177,7 +177,7 @@ def test_trees_are_equal_after_all_differences_are_repaired(
 
 @pytest.mark.slow
 @lengths.each(shape=[(1024, 32), (1024, 4), (256, 16), (4096, 2)], differing=[0, 1, 7, 50])
-def test_a_descent_transfers_hashes_for_differences_only(
+def test_tree_comparison_transfers_hashes_only_for_differences(
     shape: tuple[int, int], differing: int
 ) -> None:
     """The paper's section 4.7: the children of equal nodes are never requested."""
@@ -197,7 +197,7 @@ def test_a_descent_transfers_hashes_for_differences_only(
     assert sum(len(keys.different) for keys in descent.differences) == differing
 
 
-def test_a_change_of_one_key_changes_one_path() -> None:
+def test_changing_one_key_changes_one_path_from_root_to_leaf() -> None:
     partition = Partition({f"key {number}": b"d" for number in range(500)}, (64, 4))
     tree = partition.tree
     before = [tree.children(level, range(4**level)) for level in range(tree.depth)]
@@ -217,7 +217,7 @@ def test_trees_of_different_shapes_are_not_compared() -> None:
         differing_children(mine, theirs)
 
 
-def test_a_reply_for_other_nodes_is_refused() -> None:
+def test_comparing_children_of_different_tree_nodes_is_refused() -> None:
     tree = HashTree(16, 4)
     with pytest.raises(ValueError, match="other nodes"):
         differing_children(tree.children(1, [0, 1]), tree.children(1, [0, 2]))
@@ -237,22 +237,22 @@ def test_the_keys_of_one_partition_spread_over_all_segments() -> None:
     assert used_segments(keys) > len(keys) * 0.6
 
 
-def test_the_chunks_of_one_extent_spread_although_they_share_a_routing_part() -> None:
+def test_keys_with_the_same_routing_part_spread_over_segments() -> None:
     assert used_segments([f"file:{{4f2a:00000}}:{number:05d}" for number in range(500)]) > 350
 
 
-# Wrong use ---------------------------------------------------------------------------------------
+# Invalid arguments -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
     "shape", [(0, 2), (1, 2), (12, 4), (16, 1), (16, 0), (16, -4), (1 << 21, 2), (-4, 2)]
 )
-def test_an_impossible_shape_is_refused(shape: tuple[int, int]) -> None:
+def test_impossible_tree_shape_is_refused(shape: tuple[int, int]) -> None:
     with pytest.raises(ValueError, match="a power of its width"):
         HashTree(*shape)
 
 
-def test_unknown_levels_and_nodes_are_refused() -> None:
+def test_hash_tree_refuses_out_of_range_levels_and_nodes() -> None:
     tree = HashTree(16, 4)
     for level in (-1, 2):
         with pytest.raises(ValueError, match=f"levels from 0 to 1, not {level}"):

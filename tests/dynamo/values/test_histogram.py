@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from dynamo.values.histogram import BOUNDS, Histogram, bucket
 
 WIDTH = 2 ** (1 / 8)
-"""The ratio of successive bounds."""
+"""The ratio between successive bucket bounds."""
 
 values = st.lists(st.floats(2e-5, 1e6), min_size=1, max_size=50)
 
@@ -27,7 +27,7 @@ def test_histograms_add_up(one: list[float], other: list[float]) -> None:
 
 
 @given(values)
-def test_pairs_can_be_read_back(sample: Sequence[float]) -> None:
+def test_histogram_round_trips_through_pairs(sample: Sequence[float]) -> None:
     histogram = Histogram.of(sample)
     assert Histogram.of_pairs(histogram.pairs()) == histogram
 

@@ -45,7 +45,7 @@ def test_with_more_replicas_than_before_no_owner_loses_a_partition() -> None:
     ]
 
 
-def test_each_ring_has_its_own_number_of_replicas() -> None:
+def test_changing_the_replica_count_adds_or_removes_owners() -> None:
     one, two = Ring(("a", "b"), n=1), Ring(("a", "b"), n=2)
     assert moves(one, two) == [Move(0, ("b",), ()), Move(1, ("a",), ())]
     assert moves(two, one) == [Move(0, (), ("b",)), Move(1, (), ("a",))]
@@ -61,25 +61,25 @@ def test_rings_of_different_sizes_are_refused() -> None:
 OF_FOUR = ("a", "b", "c", "d")
 
 
-def on(*hosts: str) -> list[Site]:
+def sites_on(*hosts: str) -> list[Site]:
     return [Site(node, host) for node, host in zip("abcd", hosts)]
 
 
 def test_a_good_ring_has_no_warnings() -> None:
-    assert warnings(Ring(OF_FOUR), on("h1", "h2", "h3", "h4")) == []
+    assert warnings(Ring(OF_FOUR), sites_on("h1", "h2", "h3", "h4")) == []
 
 
 def test_warns_of_too_few_replicas() -> None:
-    assert warnings(Ring(("a", "b"), n=3), on("h1", "h2")) == [
+    assert warnings(Ring(("a", "b"), n=3), sites_on("h1", "h2")) == [
         "every key has 2 replicas, not 3: only 2 members own partitions"
     ]
-    assert warnings(Ring(("a",), n=2), on("h1")) == [
+    assert warnings(Ring(("a",), n=2), sites_on("h1")) == [
         "every key has 1 replica, not 2: only 1 member owns partitions"
     ]
 
 
 def test_warns_of_replicas_on_the_same_host_or_in_the_same_zone() -> None:
-    assert warnings(Ring(OF_FOUR, n=2), on("h1", "h1", "h2", "h2")) == [
+    assert warnings(Ring(OF_FOUR, n=2), sites_on("h1", "h1", "h2", "h2")) == [
         "2 of 4 partitions have more replicas on one host than necessary (partition 0 has 2 on h1)"
     ]
     in_zones = [Site(node, node, zone) for node, zone in zip("abcd", "xyyx")]
@@ -89,5 +89,5 @@ def test_warns_of_replicas_on_the_same_host_or_in_the_same_zone() -> None:
 
 
 def test_no_warning_if_replicas_can_not_be_on_more_hosts() -> None:
-    assert warnings(Ring(OF_FOUR), on("h1", "h1", "h1", "h1")) == []
-    assert warnings(Ring(OF_FOUR), on("h1", "h2", "h1", "h2")) == []
+    assert warnings(Ring(OF_FOUR), sites_on("h1", "h1", "h1", "h1")) == []
+    assert warnings(Ring(OF_FOUR), sites_on("h1", "h2", "h1", "h2")) == []

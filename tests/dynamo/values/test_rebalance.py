@@ -1,4 +1,4 @@
-"""Lists are spread, follow the capacities, and move as few copies as an exact solver does."""
+"""Rebalancing spreads replicas, respects capacities, and moves close to the fewest copies."""
 
 import subprocess
 import sys
@@ -15,7 +15,7 @@ from dynamo.values.ring import Ring
 from tests.dynamo.values.strategies import N, clusters
 
 
-def alike(count):
+def equal_sites(count):
     return [Site(f"n{number}", f"h{number}") for number in range(1, count + 1)]
 
 
@@ -24,7 +24,7 @@ def new_lists(sites, partitions, n):
     return rebalance(walks, sites, n)
 
 
-def held(lists):
+def copies_per_node(lists):
     return Counter(chain.from_iterable(lists))
 
 
@@ -33,7 +33,7 @@ def moved(before, after):
 
 
 def best_lists(sites, n):
-    """By trying all: the sets of nodes with the fewest in one zone, and then on one host."""
+    """Find by brute force the owner sets with the fewest nodes per zone, and then per host."""
 
     def crowding(chosen):
         return tuple(max(Counter(site[key] for site in chosen).values()) for key in (2, 1))
@@ -44,7 +44,7 @@ def best_lists(sites, n):
 
 
 def fewest_moves(present, allowed, shares):
-    """By dynamic programming: the fewest copies that move if each node is to store its share."""
+    """Return the fewest moves that give each node its share, by dynamic programming."""
     nodes = sorted(shares)
     costs = {tuple(shares[node] for node in nodes): 0}
     for old in present:
@@ -61,23 +61,26 @@ def fewest_moves(present, allowed, shares):
 
 @pytest.mark.slow
 @given(clusters(), clusters(), N, N)
-def test_lists_are_as_spread_as_the_cluster_allows(before, after, old_n, n):
+def test_replicas_are_spread_over_zones_and_hosts_as_far_as_possible(before, after, old_n, n):
     lists = rebalance(new_lists(before, 16, old_n), after, n)
     allowed = best_lists(after, n)
     assert all(set(nodes) in allowed and len(nodes) == len(allowed[0]) for nodes in lists)
-    assert held(lists).keys() == {site.node for site in after}
+    assert copies_per_node(lists).keys() == {site.node for site in after}
 
 
 @given(clusters(5), clusters(5), N, N)
 def test_a_change_moves_at_most_one_copy_more_than_it_must(before, after, old_n, n):
     present = new_lists(before, 8, old_n)
     lists = rebalance(present, after, n)
-    assert moved(present, lists) <= fewest_moves(present, best_lists(after, n), held(lists)) + 1
+    assert (
+        moved(present, lists)
+        <= fewest_moves(present, best_lists(after, n), copies_per_node(lists)) + 1
+    )
 
 
 @pytest.mark.slow
 @given(clusters(5), N)
-def test_no_other_lists_give_more_usable_space(sites, n):
+def test_rebalancing_maximizes_usable_space(sites, n):
     def fullness(counts):
         return max(count / site.capacity for count, site in zip(counts, sites))
 
@@ -88,7 +91,7 @@ def test_no_other_lists_give_more_usable_space(sites, n):
             for chosen in best_lists(sites, n)
             for counts in possible
         }
-    ours = held(new_lists(sites, 8, n))
+    ours = copies_per_node(new_lists(sites, 8, n))
     least = min(fullness(counts) for counts in possible if all(counts))
     assert fullness([ours[site.node] for site in sites]) == least
 
@@ -100,20 +103,20 @@ def test_without_a_change_no_copy_moves(sites, n):
 
 
 @pytest.mark.parametrize("count", range(3, 16))
-def test_among_equal_nodes_only_the_share_of_one_that_joins_or_leaves_moves(count):
-    small = new_lists(alike(count), 64, 3)
-    large = rebalance(small, alike(count + 1), 3)
-    assert moved(small, large) == held(large)[f"n{count + 1}"] == 192 // (count + 1)
-    left = rebalance(large, alike(count + 1)[1:], 3)
-    assert moved(large, left) == held(large)["n1"]
+def test_only_the_share_of_a_joining_or_leaving_node_moves_among_equal_nodes(count):
+    small = new_lists(equal_sites(count), 64, 3)
+    large = rebalance(small, equal_sites(count + 1), 3)
+    assert moved(small, large) == copies_per_node(large)[f"n{count + 1}"] == 192 // (count + 1)
+    left = rebalance(large, equal_sites(count + 1)[1:], 3)
+    assert moved(large, left) == copies_per_node(large)["n1"]
     for lists in (large, left):
-        for counts in (held(lists), Counter(nodes[0] for nodes in lists)):
+        for counts in (copies_per_node(lists), Counter(nodes[0] for nodes in lists)):
             assert max(counts.values()) - min(counts.values()) <= 1
 
 
 def test_shares_follow_capacity_until_a_host_has_every_partition():
     sites = [Site("a", "h1", "", 100), Site("b", "h2", "", 3), Site("c", "h3", "", 1)]
-    assert held(new_lists(sites, 64, 2)) == {"a": 64, "b": 48, "c": 16}
+    assert copies_per_node(new_lists(sites, 64, 2)) == {"a": 64, "b": 48, "c": 16}
 
 
 def test_the_first_two_replicas_are_in_different_zones():
@@ -122,8 +125,8 @@ def test_the_first_two_replicas_are_in_different_zones():
     assert all(zones[one] != zones[two] for one, two, _ in new_lists(sites, 64, 3))
 
 
-def test_every_machine_computes_the_same_lists():
-    """They depend neither on the order of the sites nor on Python's random string hashes."""
+def test_every_machine_computes_the_same_preference_lists():
+    """The lists depend neither on the order of the sites nor on Python's hash seed."""
     program = (
         "from dynamo.values.rebalance import *\n"
         "sites = {Site(f'n{k}', f'h{k % 4}', capacity=1 + k % 3) for k in range(9)}\n"
@@ -141,7 +144,7 @@ def test_every_machine_computes_the_same_lists():
 
 @pytest.mark.long
 def test_a_thousand_nodes_share_4096_partitions():
-    present = new_lists(alike(999), 4096, 3)
-    changed = rebalance(present, alike(1000), 3)
-    assert set(held(changed).values()) == {12, 13}
+    present = new_lists(equal_sites(999), 4096, 3)
+    changed = rebalance(present, equal_sites(1000), 3)
+    assert set(copies_per_node(changed).values()) == {12, 13}
     assert moved(present, changed) == 12

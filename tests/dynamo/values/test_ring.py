@@ -29,13 +29,13 @@ def ring_of(count: int, n: int = 3, partitions: int = 64) -> Ring:
         ("{x", "{x"),
     ],
 )
-def test_the_first_braces_hold_the_routing_part(key: str, part: str) -> None:
+def test_routing_part_of_a_key_is_inside_its_first_braces(key: str, part: str) -> None:
     assert routing_part(key) == part
 
 
 @pytest.mark.slow
 @given(MEMBERS, PARTITIONS, N, st.text())
-def test_a_key_has_n_distinct_nodes_or_all_members(
+def test_preference_list_contains_n_distinct_nodes_or_all_members(
     members: list[str], partitions: int, n: int, key: str
 ) -> None:
     ring = Ring(claim(members, partitions, n))
@@ -47,7 +47,7 @@ def test_a_key_has_n_distinct_nodes_or_all_members(
 
 
 def test_the_partition_of_a_key_never_changes() -> None:
-    """Data on disk depends on it: a change of the hash needs a migration."""
+    """Stored data depends on the key hash, so changing the hash requires a migration."""
     ring = ring_of(5)
     partitions = [ring.partition_of(key) for key in ("colour", "/books/emma.txt", "ключ")]
     assert partitions == [23, 18, 19]
@@ -60,7 +60,7 @@ def test_keys_spread_over_all_partitions() -> None:
     assert max(spread.values()) < 2 * 100
 
 
-def test_without_failures_the_owners_take_part() -> None:
+def test_copies_are_placed_on_the_owners_when_all_nodes_are_up() -> None:
     ring = ring_of(5)
     members = ring.members
     owners = ring.preference_list("colour", 3)
@@ -80,9 +80,7 @@ def test_a_fallback_replaces_each_owner_that_is_down() -> None:
 @given(
     st.lists(st.sampled_from("abcdefgh"), min_size=16, max_size=16), N, st.sets(st.integers(0, 7))
 )
-def test_a_walk_around_the_ring_determines_the_nodes(
-    owners: list[str], n: int, down: set[int]
-) -> None:
+def test_owners_and_fallbacks_follow_ring_order(owners: list[str], n: int, down: set[int]) -> None:
     ring = Ring(tuple(owners))
     partition = ring.partition_of("colour")
     walk = list(dict.fromkeys(owners[partition:] + owners[:partition]))
@@ -94,13 +92,13 @@ def test_a_walk_around_the_ring_determines_the_nodes(
     ]
     assert ring.preference_list("colour", n) == tuple(walk[:n])
     assert list(ring.walk("colour")) == walk
-    for _ in range(2):  # the second time from the cache
+    for _ in range(2):  # the second call is answered from the cache
         assert ring.placements("colour", n, up) == [place for place in expected if place.node]
     for count in (n, 8, 1, n + 1):
         assert ring.partition_owners(partition, count) == tuple(walk[:count])
 
 
-def test_with_too_few_nodes_up_the_list_is_short_and_without_duplicates() -> None:
+def test_placements_are_fewer_but_distinct_if_too_few_nodes_are_up() -> None:
     ring = ring_of(4)
     owners = ring.preference_list("colour", 3)
     placed = ring.placements("colour", 3, {owners[0]})

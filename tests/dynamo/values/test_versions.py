@@ -14,12 +14,12 @@ from dynamo.values.versions import EMPTY, NOTHING_SEEN, Dot, Siblings, join, rec
 ACTORS = ("a", "b", "c")
 
 Event = str
-"""A write, named by its value."""
+"""A write, identified by its value."""
 
 
 @dataclass
 class Model:
-    """What a copy must contain: all events that have reached it, and the current ones."""
+    """A reference model of a copy: all writes that it has seen, and the writes not yet replaced."""
 
     known: frozenset[Event] = frozenset()
     current: frozenset[Event] = frozenset()
@@ -83,7 +83,9 @@ def run(actions: list[tuple[str, str, str, int]]) -> Cluster:
 
 
 @given(ACTIONS)
-def test_copies_match_the_model(actions: list[tuple[str, str, str, int]]) -> None:
+def test_version_vectors_match_a_set_based_reference_model(
+    actions: list[tuple[str, str, str, int]],
+) -> None:
     cluster = run(actions)
     for actor in ACTORS:
         current = {(version.value or b"").decode() for version in cluster.copies[actor].versions}
@@ -104,7 +106,7 @@ def test_merging_is_commutative_associative_and_idempotent(
 
 
 @given(ACTIONS)
-def test_a_dot_is_never_used_twice(actions: list[tuple[str, str, str, int]]) -> None:
+def test_version_id_is_never_reused(actions: list[tuple[str, str, str, int]]) -> None:
     cluster = Cluster()
     names: dict[Dot, bytes | None] = {}
     for name, actor, other, number in actions:
@@ -116,7 +118,7 @@ def test_a_dot_is_never_used_twice(actions: list[tuple[str, str, str, int]]) -> 
 
 
 @given(st.lists(st.dictionaries(st.sampled_from(ACTORS), st.integers(1, 9)), max_size=4))
-def test_a_joined_context_covers_what_any_covers_and_no_more(
+def test_joined_context_covers_exactly_the_union_of_its_inputs(
     contexts: list[dict[str, int]],
 ) -> None:
     joined = join(contexts)
@@ -128,8 +130,10 @@ def test_a_joined_context_covers_what_any_covers_and_no_more(
 
 @dataclass
 class EphemeralCluster:
-    """Three copies of one key with ephemeral writes. Each copy is dropped when that is allowed.
-    `wall` is the clock of all."""
+    """Three copies of one ephemeral key, each of which is dropped as early as allowed.
+
+    `wall` is their shared clock.
+    """
 
     copies: dict[str, Siblings] = field(default_factory=lambda: dict.fromkeys(ACTORS, EMPTY))
     wall: float = 0.0
@@ -160,10 +164,10 @@ class EphemeralCluster:
 
 
 @given(ACTIONS)
-def test_what_an_ephemeral_write_has_replaced_never_comes_back(
+def test_value_replaced_by_an_ephemeral_write_never_comes_back(
     actions: list[tuple[str, str, str, int]],
 ) -> None:
-    """This holds for replicas that missed the write, and for writes that expire soon."""
+    """The value stays replaced even if a replica missed the write, or the write expires soon."""
     cluster = EphemeralCluster()
     for name, actor, other, number in actions:
         getattr(cluster, name)(actor, other, number)
@@ -214,9 +218,9 @@ def test_only_purely_ephemeral_copies_are_dropped() -> None:
     ephemeral = update(EMPTY, None, "a~", b"1", written_at=1.0, expires_at=5.0)
     assert versions.droppable_at(ephemeral) == 5.0
     assert versions.droppable_at(EMPTY) == math.inf
-    lasting = update(EMPTY, None, "a", b"1", written_at=1.0, expires_at=5.0)
-    assert versions.droppable_at(lasting) == math.inf
-    assert versions.droppable_at(reconcile([ephemeral, lasting])) == math.inf
+    non_ephemeral = update(EMPTY, None, "a", b"1", written_at=1.0, expires_at=5.0)
+    assert versions.droppable_at(non_ephemeral) == math.inf
+    assert versions.droppable_at(reconcile([ephemeral, non_ephemeral])) == math.inf
     deleted = update(ephemeral, None, "a~", None, written_at=2.0)
     assert (versions.is_deleted(deleted, 2.0), versions.droppable_at(deleted)) == (True, 5.0)
 
@@ -238,7 +242,7 @@ def test_a_blind_put_replaces_earlier_writes() -> None:
     assert update(early, None, "b", b"late", 2.0).values == (b"late",)
 
 
-def test_the_same_of_two_puts_in_one_microsecond_wins_everywhere() -> None:
+def test_puts_with_equal_timestamps_have_the_same_winner_on_every_replica() -> None:
     one, other = (update(EMPTY, None, "a", value, 1.0) for value in (b"one", b"other"))
     merged = reconcile([one, other])
     assert len(merged.values) == 1
@@ -250,8 +254,8 @@ def test_a_late_blind_put_replaces_nothing_newer() -> None:
     assert update(new, None, "a", b"old", 1.0) == new
 
 
-def test_a_blind_put_that_two_nodes_coordinate_is_one_event() -> None:
-    """The first node was paused, so the client sent the put to another. Now the first resumes."""
+def test_blind_put_coordinated_by_two_nodes_creates_one_version() -> None:
+    """The client retries on a second node while the first is paused, and then the first resumes."""
     there = update(EMPTY, None, "b", b"1", 1.0)
     late = update(EMPTY, None, "a", b"1", 1.0)
     assert reconcile([there, late]) == there
@@ -260,8 +264,8 @@ def test_a_blind_put_that_two_nodes_coordinate_is_one_event() -> None:
         assert reconcile([deleted, late]).values == ()
 
 
-def test_a_put_with_a_context_that_two_nodes_coordinate_is_one_event() -> None:
-    """The first node was paused, so the client sent the put to another. Now the first resumes."""
+def test_put_with_a_context_coordinated_by_two_nodes_creates_one_version() -> None:
+    """The client retries on a second node while the first is paused, and then the first resumes."""
     base = update(EMPTY, None, "b", b"0", 1.0)
     there = update(base, base.context, "b", b"1", 2.0)
     late = update(base, base.context, "a", b"1", 2.0)
@@ -284,7 +288,7 @@ def test_a_blind_put_replaces_versions_that_its_coordinator_lacks() -> None:
 
 
 def test_a_writer_with_a_slow_clock_learns_of_newer_writes() -> None:
-    """Then it can write again: a delete must not leave an earlier value behind."""
+    """The writer can then retry, so that its delete does not leave an earlier value behind."""
     fast = update(EMPTY, NOTHING_SEEN, "a", b"fast", 9.0)
     slow = update(fast, None, "b", None, 5.0)
     assert round(versions.overtaken_by(slow, None, None, 5.0), 3) == 9.0
@@ -298,7 +302,7 @@ def test_a_writer_with_a_slow_clock_learns_of_newer_writes() -> None:
     assert round(versions.overtaken_by(blind, NOTHING_SEEN, b"late", 5.0), 3) == 9.0
 
 
-def test_a_context_keeps_the_latest_marks_only() -> None:
+def test_context_keeps_only_the_ids_of_the_latest_puts() -> None:
     copy = EMPTY
     for number in range(20):
         copy = update(copy, copy.context, "a", b"%d" % number, float(number))
@@ -306,7 +310,7 @@ def test_a_context_keeps_the_latest_marks_only() -> None:
     assert update(copy, NOTHING_SEEN, "a", b"19", 19.0) == copy
 
 
-def test_a_context_is_kept_although_the_copy_lacks_its_writes() -> None:
+def test_put_replaces_versions_in_its_context_that_the_local_copy_lacks() -> None:
     there = update(EMPTY, None, "b", b"there", 1.0)
     here = update(EMPTY, there.context, "a", b"after it", 2.0)
     assert reconcile([here, there]).values == (b"after it",)

@@ -1,4 +1,4 @@
-"""What waits at a node whose application is late, and for how long."""
+"""Admission control delays bulk requests while a node misses its latency target."""
 
 from dataclasses import replace
 
@@ -29,8 +29,10 @@ CHUNK = bytes(1 << 20)
 
 
 class Late(Bench):
-    """A busy node with a late application. Its replicas don't answer, so it admits one chunk a
-    second."""
+    """A busy node that misses its latency target.
+
+    Its replicas don't answer, so the node admits one chunk per second.
+    """
 
     def step(self, *envelopes):
         self.node.monitor.add(took_s=0.5, requests=100, now=self.now)
@@ -52,7 +54,7 @@ def of_kind(kind, envelopes):
     return [one.message for one in envelopes if isinstance(one.message, kind)]
 
 
-def test_clients_take_turns_and_hear_that_they_wait():
+def test_queued_clients_take_turns_and_receive_progress_messages():
     bench = Late()
     assert of_kind(Progress, bench.load([1, 2, 3, 4])) == [Progress(id) for id in (2, 3, 4)]
     bench.load([9], client="other")
@@ -61,7 +63,7 @@ def test_clients_take_turns_and_hear_that_they_wait():
     assert bench.written == [1, 2, 9]
 
 
-def test_unmarked_requests_and_copies_pass():
+def test_non_bulk_requests_and_replica_writes_bypass_the_queue():
     bench = Late()
     bench.load([1, 2])
     bench.load([3], may_wait_s=0.0)
@@ -69,13 +71,13 @@ def test_unmarked_requests_and_copies_pass():
     assert bench.written == [1, 3, 4]
 
 
-def test_nothing_waits_without_a_target():
+def test_bulk_requests_are_not_delayed_without_a_latency_target():
     bench = Late(settings=replace(SETTINGS, latency_target_s=0.0))
     bench.load([1, 2, 3])
     assert bench.written == [1, 2, 3]
 
 
-def test_the_window_doubles_when_the_application_has_stopped():
+def test_admission_window_doubles_after_application_requests_stop():
     bench = Late()
     bench.load(range(10))
     bench.now, counts = RECENT_S + 0.1, [1]
@@ -94,7 +96,9 @@ def test_the_window_doubles_when_the_application_has_stopped():
 @pytest.mark.parametrize(
     ("burst", "took_s", "latency_s"), [(50, 3.0, 3.0), (50, 0.01, 0.0), (1, 3.0, 0.0)]
 )
-def test_an_application_that_waits_for_its_replies_still_counts(burst, took_s, latency_s):
+def test_latency_is_still_reported_when_slow_replies_lower_the_request_rate(
+    burst, took_s, latency_s
+):
     monitor = Monitor()
     monitor.add(0.01, requests=burst, now=0.0)
     for now in (3.0, 6.0, 9.0):
@@ -102,7 +106,7 @@ def test_an_application_that_waits_for_its_replies_still_counts(burst, took_s, l
     assert monitor.latency_s(9.0) == latency_s
 
 
-def test_a_callers_own_timeout_ends_the_wait_and_includes_it():
+def test_queueing_time_is_limited_and_counts_toward_the_request_timeout():
     bench = Late()
     bench.load([1, 2, 3, 4], may_wait_s=4.0)
     bench.at(4.0)
@@ -110,20 +114,20 @@ def test_a_callers_own_timeout_ends_the_wait_and_includes_it():
     assert len(of_kind(ErrorReply, bench.at(8.0))) == 4
 
 
-def test_a_node_that_was_paused_begins_nothing_after_the_callers_timeout():
+def test_paused_node_does_not_start_a_queued_put_after_its_timeout():
     bench = Late()
     bench.load([1, 2], may_wait_s=4.0)
     assert [one.id for one in of_kind(ErrorReply, bench.at(9.0)) if one.is_unwritten] == [2]
     assert bench.written == [1]
 
 
-def test_the_queue_is_bounded_in_bytes():
+def test_admission_queue_refuses_puts_beyond_its_byte_limit():
     bench = Late(settings=replace(SETTINGS, pending_bytes=2 * len(CHUNK)))
     [refusal] = of_kind(ErrorReply, bench.load([1, 2, 3]))
     assert (refusal.id, refusal.reason, refusal.is_unwritten) == (3, ErrorReason.OVERLOADED, True)
 
 
-def test_an_overdue_node_gives_back_what_waits():
+def test_node_with_a_stalled_disk_returns_running_and_queued_puts():
     bench = Late()
     bench.load([1, 2], may_return=True)
     given_back = of_kind(ErrorReply, bench.node.give_back(0.5))
@@ -133,7 +137,7 @@ def test_an_overdue_node_gives_back_what_waits():
 
 
 @pytest.mark.parametrize(("size_bytes", "keys"), [(10, 4), (len(CHUNK), 1)])
-def test_gets_are_cut_by_the_size_of_earlier_replies(size_bytes, keys):
+def test_bulk_gets_are_truncated_according_to_earlier_reply_sizes(size_bytes, keys):
     bench, names = Late(), tuple(f"{{route}}{number}" for number in range(4))
     bench.hears(Put(1, tuple(Item(name, bytes(size_bytes)) for name in names), 1.0))
     get = Envelope("reader", "n1", Get(2, names, r=1), may_wait_s=450.0)
@@ -144,7 +148,7 @@ def test_gets_are_cut_by_the_size_of_earlier_replies(size_bytes, keys):
 
 
 @pytest.mark.parametrize(("kind", "next_at"), [(Bench, 0.125), (Late, 0.375)])
-def test_hints_rest_for_twice_the_time_of_a_batch(kind, next_at):
+def test_slow_node_pauses_hint_delivery_for_twice_the_batch_time(kind, next_at):
     bench = kind("n4", ring_of(4), replace(SETTINGS, handoff_batch=1))
     route = key_owned_by(bench.ring, "n1", "n2", "n3")
     hints = tuple((f"{{{route}}}{number}", version("a")) for number in range(2))
@@ -157,7 +161,7 @@ def test_hints_rest_for_twice_the_time_of_a_batch(kind, next_at):
     assert bench.now == 1.0 + next_at
 
 
-def test_a_latency_travels_two_hops_and_no_further():
+def test_latency_report_propagates_at_most_two_hops():
     coordinator, replica, loader = Monitor(), Monitor(), Monitor()
     both = [Envelope("a", "b", Ping(1)), Envelope("a", "b", Pong(1))]
     coordinator.add(took_s=0.3, requests=100, now=0.0)
@@ -170,7 +174,7 @@ def test_a_latency_travels_two_hops_and_no_further():
 
 
 @pytest.mark.parametrize(("size_bytes", "latency_s"), [(SMALL_BYTES, 0.3), (SMALL_BYTES + 1, 0.0)])
-def test_only_small_values_are_an_applications(size_bytes, latency_s):
+def test_latency_monitor_measures_only_requests_with_small_values(size_bytes, latency_s):
     value = bytes(size_bytes)
     copy = versions.update(versions.EMPTY, None, "a", value, 1.0)
     put = Put(1, (Item("key", value),), 1.0), PutReply(1, ())

@@ -1,4 +1,4 @@
-"""What a node does with its requests when its own commit is overdue, or another node's."""
+"""Request handling while the disk commit of a node or of its peer is overdue."""
 
 import math
 
@@ -50,7 +50,7 @@ def returnable(message):
     return Envelope("client", "n1", message, may_return=True)
 
 
-def test_a_disk_recovers_only_by_a_quick_fsync_long_after_the_last_overdue_commit():
+def test_overdue_disk_recovers_only_by_a_fast_fsync_after_the_recovery_period():
     watch = DiskWatch()
     commits = [(0.0, 1.0, True), (1.5, 1.6, True), (4.5, 4.6, False), (5.0, 6.0, True)]
     for began_at, ended_at, sync in commits:
@@ -65,13 +65,13 @@ def test_a_disk_recovers_only_by_a_quick_fsync_long_after_the_last_overdue_commi
     assert not watch.is_overdue(at + 0.1)
 
 
-def test_a_large_commit_may_take_longer():
+def test_large_commit_is_allowed_more_time_before_it_is_overdue():
     watch = DiskWatch()
     watch.begin(Step([Write(b"key", bytes(8 << 20))], True, []), 0.0)
     assert (watch.is_overdue(2.0), watch.is_overdue(3.0)) == (False, True)
 
 
-def test_copies_are_refused_only_while_a_commit_hangs():
+def test_replica_writes_are_refused_only_while_a_commit_hangs():
     watch, node, copies = DiskWatch(), Bench().node, Envelope("n2", "n1", StoreCopies(1, ()))
     watch.begin(SMALL, 0.0)
     assert watch.reply_to(copies, node, 1.0) is None
@@ -80,7 +80,7 @@ def test_copies_are_refused_only_while_a_commit_hangs():
     assert watch.reply_to(copies, node, 6.0) is None
 
 
-def test_a_conditional_put_that_was_given_back_is_never_written():
+def test_conditional_put_returned_to_the_client_is_never_written():
     bench = Bench(ring=RING)
     fetch, _ = bench.step(returnable(put(1, condition=Condition.ABSENT))).envelopes
     [given_back] = bench.node.give_back(0.5)
@@ -89,7 +89,7 @@ def test_a_conditional_put_that_was_given_back_is_never_written():
     assert (bench.copy(KEY), bench.node.coordinator.pending_requests) == (EMPTY, 0)
 
 
-def test_a_starting_node_gives_back_what_waits_for_it_to_settle():
+def test_starting_node_can_return_queued_requests_to_the_client():
     node = Node("n1", cluster_of(RING), SETTINGS, used_disk(), incarnation=1)
     node.step([returnable(put(1))], 0.0, 0.0)
     [given_back] = node.give_back(0.5)
@@ -99,7 +99,7 @@ def test_a_starting_node_gives_back_what_waits_for_it_to_settle():
     assert (node.next_wake() or math.inf) > 61.0
 
 
-def test_the_callers_of_running_and_waiting_compare_and_sets_are_told_to_try_again():
+def test_stalled_node_tells_compare_and_set_callers_to_retry():
     bench = Bench(ring=RING)
     swaps = [
         Put(id, (Item(KEY, b""),), 1.0, round=Round(id, id, call=id, clock=1.0)) for id in (1, 2)
@@ -109,20 +109,20 @@ def test_the_callers_of_running_and_waiting_compare_and_sets_are_told_to_try_aga
     assert replies == [RoundReply(1, Verdict.AGAIN), RoundReply(2, Verdict.AGAIN)]
 
 
-def test_a_request_without_another_node_is_kept():
+def test_stalled_node_keeps_a_request_that_no_other_node_can_take():
     bench = Bench(ring=RING)
     bench.hears(put(1))
     assert bench.node.give_back(0.5) == []
 
 
-def test_the_next_conditional_put_reads_only_when_the_next_owner_has_had_its_time():
+def test_conditional_put_waits_for_the_handover_of_a_returned_put():
     bench = Bench(ring=RING)
     bench.node.coordinator.give_back(returnable(put(1, condition=Condition.ABSENT)), 0.0)
     assert bench.hears(put(2, condition=Condition.ABSENT)) == []
     assert receivers(bench.at(HANDOVER_S)) == ["n2", "n3"]
 
 
-def test_a_put_that_was_given_back_is_recognised_after_its_mark_is_forgotten():
+def test_retry_of_a_returned_put_is_recognised_after_many_later_writes():
     for condition in Condition.NONE, Condition.UNCHANGED:
         nodes, first = Benches(4), put(1, {}, condition)
         nodes.run(5.0)
@@ -144,7 +144,7 @@ def test_a_put_that_was_given_back_is_recognised_after_its_mark_is_forgotten():
         assert latest.values == (b"%d" % (2 + MARKS),)
 
 
-def test_a_put_leaves_a_hint_for_an_owner_whose_disk_hangs_and_does_not_wait_for_it():
+def test_put_stores_a_hint_instead_of_waiting_for_a_stalled_owner():
     bench = Bench(ring=RING)
     id = bench.hears(put(1))[0].message.id
     [hint] = bench.hears(ErrorReply(id, ErrorReason.OVERDUE), sender="n3")
@@ -154,7 +154,7 @@ def test_a_put_leaves_a_hint_for_an_owner_whose_disk_hangs_and_does_not_wait_for
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_put_that_needs_such_an_owner_asks_it_again():
+def test_put_retries_stalled_owners_that_its_quorum_needs():
     bench = Bench()
     id = bench.hears(put(1))[0].message.id
     for owner in "n2", "n3":
@@ -164,7 +164,7 @@ def test_a_put_that_needs_such_an_owner_asks_it_again():
     assert isinstance(done.message, PutReply)
 
 
-def test_a_forwarded_request_goes_on_to_the_next_owner_and_the_last_one_keeps_it():
+def test_forwarded_put_skips_stalled_owners_except_the_last():
     bench = Bench("n4", RING)
     [request] = bench.hears(put(1, condition=Condition.ABSENT))
     for owner in "n1", "n2":

@@ -1,24 +1,24 @@
-"""Who is up, in a node's own judgement (Dynamo paper, section 4.8.3)."""
+"""Each node decides locally which members are up (Dynamo paper, section 4.8.3)."""
 
 from dynamo.protocol.messages import Ping, Pong, RequestLost, StoreCopiesReply
 from tests.dynamo.protocol.bench import Bench, receivers
 
 
-def test_all_are_up_until_one_leaves_a_request_unanswered() -> None:
+def test_member_is_marked_down_when_a_request_to_it_is_lost() -> None:
     bench = Bench()
     assert bench.node.members.up == {"n1", "n2", "n3"}
     bench.hears(RequestLost(99), sender="n2")
     assert bench.node.members.up == {"n1", "n3"}
 
 
-def test_whatever_is_heard_of_a_member_shows_that_it_is_up() -> None:
+def test_any_message_from_a_member_marks_it_up() -> None:
     bench = Bench()
     bench.hears(RequestLost(99), sender="n2")
     bench.hears(StoreCopiesReply(12345), sender="n2")
     assert bench.node.members.up == {"n1", "n2", "n3"}
 
 
-def test_a_member_that_is_down_is_asked_again_and_again_until_it_answers() -> None:
+def test_down_member_is_pinged_until_it_answers() -> None:
     bench = Bench()
     bench.hears(RequestLost(99), sender="n2")
     assert bench.at(0.5) == []
@@ -36,7 +36,7 @@ def test_a_ping_is_answered() -> None:
     assert (answer.receiver, answer.message) == ("n2", Pong(7))
 
 
-def test_strangers_and_the_node_itself_are_never_down() -> None:
+def test_failure_detector_ignores_non_members_and_the_node_itself() -> None:
     bench = Bench()
     bench.hears(RequestLost(99), sender="n1")
     bench.hears(RequestLost(99), sender="client")

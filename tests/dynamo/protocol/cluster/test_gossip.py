@@ -1,6 +1,6 @@
-"""What one node tells of its cluster, and takes in (Dynamo paper, sections 4.8.1 and 4.8.2).
+"""How one node sends and receives cluster state (Dynamo paper, sections 4.8.1 and 4.8.2).
 
-Several nodes at once, with changes and faults: `test_gossip_model.py`.
+`test_gossip_model.py` tests several nodes together, with ring changes and faults.
 """
 
 import math
@@ -43,18 +43,22 @@ from dynamo.values.cluster import (
 from tests.dynamo.protocol.bench import cluster_of, ring_of
 
 SETTINGS = Settings(gossip_s=1.0, resend_s=0.5, suspect_s=1.5)
-SEVEN = cluster_of(ring_of(7))
-FOUNDED = initial_state({name: f"host-of-{name}" for name in ("n1", "n2", "n3")}, partitions=8, n=3)
-"""As three nodes make it that have not met."""
+SEVEN_NODES = cluster_of(ring_of(7))
+NEW_CLUSTER = initial_state(
+    {name: f"host-of-{name}" for name in ("n1", "n2", "n3")}, partitions=8, n=3
+)
+"""The initial state that three nodes compute before they have contacted each other."""
 
 
-class Gossiping:
-    """The gossiper of `n1` and its disk; `fills` are the partitions that it was told may lack
-    anything."""
+class GossipBench:
+    """The gossiper of node `n1`, with its disk.
+
+    `fills` lists the partitions that the gossiper has asked the node to copy from other replicas.
+    """
 
     def __init__(
         self,
-        cluster: ClusterState = SEVEN,
+        cluster: ClusterState = SEVEN_NODES,
         settings: Settings = SETTINGS,
         silent: bool = False,
         has_old_copies: bool = False,
@@ -65,7 +69,7 @@ class Gossiping:
         self.view = View("n1", cluster)
         self.members = FailureDetector("n1", self.view.members, settings, ids)
         self.synced: list[bool] = []
-        """Of each step that wrote anything: whether it asked for an fsync."""
+        """Whether each step that wrote to disk requested an fsync."""
         self.gossip = Gossiper(
             NodeContext(
                 self.view,
@@ -92,13 +96,13 @@ class Gossiping:
             self.members.mark_down(member, self.now)
 
     def hears(self, message: Message, sender: str = "n2") -> list[Message]:
-        """The answers, and whatever else is sent in the same step."""
+        """Deliver `message`, and return all messages that the gossiper sends in that step."""
         envelope = Envelope(sender, "n1", message)
         handle = self.gossip.handlers.get(type(message), self.gossip.on_reply)
         return self._step(handle(envelope, self.now))
 
     def at(self, now: float) -> list[Message]:
-        """What is sent when nothing comes until `now`."""
+        """Advance the clock to `now`, and return the messages that the gossiper sends."""
         self.now = now
         return self._step([])
 
@@ -116,9 +120,9 @@ class Gossiping:
         return known
 
 
-def settled(cluster: ClusterState = SEVEN, settings: Settings = SETTINGS) -> Gossiping:
-    """One that has heard a member and told of its new life, a while ago."""
-    gossiping = Gossiping(cluster, settings)
+def settled(cluster: ClusterState = SEVEN_NODES, settings: Settings = SETTINGS) -> GossipBench:
+    """Return a gossiper that has finished starting and has announced its new incarnation."""
+    gossiping = GossipBench(cluster, settings)
     for asked in gossiping.at(0.0):
         if isinstance(asked, Gossip):
             gossiping.hears(GossipReply(asked.id, None))
@@ -135,15 +139,17 @@ def rumours(messages: Iterable[Message]) -> list[Rumour]:
     return [message for message in messages if isinstance(message, Rumour)]
 
 
-NEXT = RingVersion(SEVEN.ring_state.ring_version.epoch + 1)
-JOINING = commit(stage(SEVEN, Change(ChangeKind.JOIN, "n8", address="host-of-n8"), "n2"), "n2")
-"""The seven, with a change under way."""
+NEXT_VERSION = RingVersion(SEVEN_NODES.ring_state.ring_version.epoch + 1)
+JOINING = commit(
+    stage(SEVEN_NODES, Change(ChangeKind.JOIN, "n8", address="host-of-n8"), "n2"), "n2"
+)
+"""The seven-node cluster while an eighth node is joining."""
 
 
-# Rounds -------------------------------------------------------------------------------------------
+# Gossip rounds ------------------------------------------------------------------------------------
 
 
-def test_in_each_round_a_settled_node_compares_a_digest_with_one_member_and_says_no_more() -> None:
+def test_idle_node_sends_one_gossip_message_per_round() -> None:
     gossiping = settled()
     for number in range(1, 6):
         wake_at = gossiping.gossip.next_wake()
@@ -155,26 +161,26 @@ def test_in_each_round_a_settled_node_compares_a_digest_with_one_member_and_says
         assert wake_at < number * SETTINGS.gossip_s + 1.0
 
 
-def test_without_gossip_in_the_background_nothing_happens_until_something_comes() -> None:
+def test_rumours_are_forwarded_even_if_periodic_gossip_is_disabled() -> None:
     gossiping = settled(settings=replace(SETTINGS, gossip_s=0.0))
     assert gossiping.gossip.next_wake() == math.inf
-    assert rumours(gossiping.hears(Rumour(5, seen_by("n3", NEXT))))
+    assert rumours(gossiping.hears(Rumour(5, seen_by("n3", NEXT_VERSION))))
 
 
-def test_those_that_are_down_are_neither_asked_nor_told() -> None:
+def test_gossip_skips_members_that_are_down() -> None:
     gossiping = settled()
     for name in ("n2", "n3", "n4", "n5"):
         gossiping.members.mark_down(name, gossiping.now)
     gossiping.now = 0.6
-    envelope = Envelope("n6", "n1", Rumour(5, seen_by("n3", NEXT)))
+    envelope = Envelope("n6", "n1", Rumour(5, seen_by("n3", NEXT_VERSION)))
     list(gossiping.gossip.handlers[Rumour](envelope, 0.6))
     assert {e.receiver for e in gossiping.gossip.tick(0.6)} == {"n6", "n7"}
 
 
-# Comparing ----------------------------------------------------------------------------------------
+# Comparing cluster states -------------------------------------------------------------------------
 
 
-def test_two_that_know_the_same_send_each_other_a_digest_and_nothing_else() -> None:
+def test_nodes_with_equal_state_exchange_only_a_digest() -> None:
     gossiping = settled()
     [asked] = gossiping.at(2.0)
     assert isinstance(asked, Gossip)
@@ -182,52 +188,52 @@ def test_two_that_know_the_same_send_each_other_a_digest_and_nothing_else() -> N
     assert gossiping.hears(GossipReply(asked.id, None)) == []
 
 
-def test_who_asks_with_another_digest_is_told_all_that_is_known() -> None:
+def test_different_digest_is_answered_with_the_full_cluster_state() -> None:
     gossiping = settled()
     assert gossiping.hears(Gossip(9, b"other")) == [GossipReply(9, gossiping.view.cluster)]
 
 
-def test_whoever_answers_with_what_it_knows_is_told_what_it_lacks_and_no_more() -> None:
+def test_peer_that_sends_its_state_receives_only_the_entries_it_lacks() -> None:
     gossiping = settled()
-    theirs = SEVEN._replace(seen={**SEVEN.seen, "n3": Seen(NEXT, True)})
+    theirs = SEVEN_NODES._replace(seen={**SEVEN_NODES.seen, "n3": Seen(NEXT_VERSION, True)})
     first, *others = rumours(gossiping.hears(GossipReply(9, theirs)))
     mine = gossiping.view.cluster
     assert first.news == Delta(None, {"n1": mine.members["n1"]}, {})
-    assert mine.seen["n3"] == Seen(NEXT, True)
-    assert all(other.news == seen_by("n3", NEXT) for other in others)
+    assert mine.seen["n3"] == Seen(NEXT_VERSION, True)
+    assert all(other.news == seen_by("n3", NEXT_VERSION) for other in others)
 
 
 # Rumours ------------------------------------------------------------------------------------------
 
 
-def test_what_is_new_is_told_to_a_few_members_as_the_difference_alone() -> None:
+def test_new_state_is_forwarded_to_a_few_members_as_a_delta() -> None:
     gossiping = settled()
-    heard, *told = gossiping.hears(Rumour(5, seen_by("n3", NEXT)))
+    heard, *told = gossiping.hears(Rumour(5, seen_by("n3", NEXT_VERSION)))
     assert heard == RumourReply(5)
-    assert [rumour.news for rumour in rumours(told)] == [seen_by("n3", NEXT)] * FANOUT
+    assert [rumour.news for rumour in rumours(told)] == [seen_by("n3", NEXT_VERSION)] * FANOUT
 
 
-def test_what_was_known_before_is_not_told_again() -> None:
+def test_known_rumour_is_not_forwarded_again() -> None:
     gossiping = settled()
-    gossiping.hears(Rumour(5, seen_by("n3", NEXT)))
+    gossiping.hears(Rumour(5, seen_by("n3", NEXT_VERSION)))
     gossiping.now += 2 * RUMOUR_S
-    assert gossiping.hears(Rumour(6, seen_by("n3", NEXT))) == [RumourReply(6)]
-    assert gossiping.hears(Rumour(7, seen_by("n3", SEVEN.ring_state.ring_version))) == [
+    assert gossiping.hears(Rumour(6, seen_by("n3", NEXT_VERSION))) == [RumourReply(6)]
+    assert gossiping.hears(Rumour(7, seen_by("n3", SEVEN_NODES.ring_state.ring_version))) == [
         RumourReply(7)
     ]
 
 
-def test_what_comes_in_short_succession_is_told_together() -> None:
+def test_rumours_in_quick_succession_are_forwarded_together() -> None:
     gossiping = settled()
-    gossiping.hears(Rumour(5, seen_by("n3", NEXT)))
-    assert gossiping.hears(Rumour(6, seen_by("n4", NEXT))) == [RumourReply(6)]
-    assert gossiping.hears(Rumour(7, seen_by("n5", NEXT))) == [RumourReply(7)]
+    gossiping.hears(Rumour(5, seen_by("n3", NEXT_VERSION)))
+    assert gossiping.hears(Rumour(6, seen_by("n4", NEXT_VERSION))) == [RumourReply(6)]
+    assert gossiping.hears(Rumour(7, seen_by("n5", NEXT_VERSION))) == [RumourReply(7)]
     told = rumours(gossiping.at(gossiping.now + RUMOUR_S))
     assert {name for rumour in told for name in rumour.news.seen} == {"n4", "n5"}
     assert len(told) == FANOUT
 
 
-def test_a_new_table_is_told_with_all_members_and_only_once_it_is_to_be_synced() -> None:
+def test_new_ring_state_is_synced_and_forwarded_with_all_members() -> None:
     gossiping = settled()
     gossiping.synced.clear()
     told = rumours(gossiping.hears(Rumour(5, Delta(*JOINING))))
@@ -239,15 +245,15 @@ def test_a_new_table_is_told_with_all_members_and_only_once_it_is_to_be_synced()
         assert rumour.news.seen["n1"].ring_version == JOINING.ring_state.ring_version
 
 
-def test_what_others_have_seen_is_worth_no_commit() -> None:
+def test_ring_version_report_of_a_peer_causes_no_disk_commit() -> None:
     gossiping = settled()
     gossiping.synced.clear()
-    gossiping.hears(Rumour(5, seen_by("n3", NEXT)))
+    gossiping.hears(Rumour(5, seen_by("n3", NEXT_VERSION)))
     gossiping.at(5.0)
     assert gossiping.synced == []
 
 
-def test_a_life_of_another_is_kept_on_disk_in_time_without_fsync() -> None:
+def test_new_incarnation_of_a_peer_is_saved_without_fsync() -> None:
     gossiping = settled()
     gossiping.synced.clear()
     again = Member("host-of-n3", version=4, incarnation=99)
@@ -256,25 +262,25 @@ def test_a_life_of_another_is_kept_on_disk_in_time_without_fsync() -> None:
     assert gossiping.on_disk.members["n3"] == again
 
 
-# Starting -----------------------------------------------------------------------------------------
+# Node startup -------------------------------------------------------------------------------------
 
 
-def test_the_first_nodes_answer_once_all_of_them_have_met_and_not_before() -> None:
-    gossiping = Gossiping(FOUNDED)
+def test_new_cluster_starts_only_after_all_initial_members_have_reported() -> None:
+    gossiping = GossipBench(NEW_CLUSTER)
     gossiping.at(0.0)
-    gossiping.hears(GossipReply(1, FOUNDED))
-    gossiping.hears(Rumour(2, seen_by("n2", FOUNDED.ring_state.ring_version)))
+    gossiping.hears(GossipReply(1, NEW_CLUSTER))
+    gossiping.hears(Rumour(2, seen_by("n2", NEW_CLUSTER.ring_state.ring_version)))
     assert not gossiping.gossip.settled
-    gossiping.at(60.0)  # nor does waiting help: there may be an older cluster
+    gossiping.at(60.0)  # no timeout applies, because an older cluster may exist
     assert not gossiping.gossip.settled
-    gossiping.hears(Rumour(3, seen_by("n3", FOUNDED.ring_state.ring_version)))
+    gossiping.hears(Rumour(3, seen_by("n3", NEW_CLUSTER.ring_state.ring_version)))
     assert gossiping.view.table.ring_version == RingVersion(1)
     gossiping.hears(GossipReply(4, None))
     assert gossiping.gossip.settled
 
 
-def test_a_node_that_starts_again_asks_several_and_settles_when_one_has_answered() -> None:
-    gossiping = Gossiping()
+def test_restarted_node_asks_several_members_and_starts_after_one_reply() -> None:
+    gossiping = GossipBench()
     asked = gossiping.at(0.0)
     assert [type(message) for message in asked[:FANOUT]] == [Gossip] * FANOUT
     assert not gossiping.gossip.settled
@@ -282,8 +288,8 @@ def test_a_node_that_starts_again_asks_several_and_settles_when_one_has_answered
     assert gossiping.gossip.settled
 
 
-def test_a_node_that_nobody_answers_goes_by_what_its_disk_knows() -> None:
-    gossiping = Gossiping()
+def test_isolated_node_starts_from_its_saved_state_after_a_timeout() -> None:
+    gossiping = GossipBench()
     gossiping.at(0.0)
     gossiping.mark_all_down()
     gossiping.at(SETTINGS.suspect_s - 0.1)
@@ -292,9 +298,9 @@ def test_a_node_that_nobody_answers_goes_by_what_its_disk_knows() -> None:
     assert gossiping.gossip.settled
 
 
-def test_a_node_waits_longer_for_the_state_of_a_member_that_is_up() -> None:
-    """Its reply may be late. Without it an old copy of this node's disk would serve reads."""
-    gossiping = Gossiping()
+def test_starting_node_waits_longer_for_gossip_while_a_member_is_up() -> None:
+    """The member's reply may be late. Without it, an outdated disk could serve reads."""
+    gossiping = GossipBench()
     gossiping.at(0.0)
     gossiping.at(SETTINGS.suspect_s)
     assert not gossiping.gossip.settled
@@ -302,53 +308,58 @@ def test_a_node_waits_longer_for_the_state_of_a_member_that_is_up() -> None:
     assert gossiping.gossip.settled
 
 
-def test_nobody_hears_of_a_new_life_before_it_is_sure_that_the_disk_is_not_an_old_one() -> None:
-    gossiping = Gossiping()
+def test_new_incarnation_is_announced_only_after_a_peer_confirms_the_disk() -> None:
+    gossiping = GossipBench()
     gossiping.at(0.0)
     [answer] = gossiping.hears(Gossip(9, b"other"))
     assert isinstance(answer, GossipReply) and answer.cluster is not None
-    assert answer.cluster.members["n1"] == SEVEN.members["n1"]
+    assert answer.cluster.members["n1"] == SEVEN_NODES.members["n1"]
     told = rumours(gossiping.hears(GossipReply(1, None)))
     assert all(rumour.news.members["n1"].incarnation == 7 for rumour in told)
     assert told
 
 
-def test_a_node_that_nobody_answers_leaves_it_to_others_to_tell_of_its_lives() -> None:
-    """Who hears of the new life forgets the last one, which this disk may know nothing of."""
-    gossiping = Gossiping()
+def test_isolated_node_does_not_announce_its_new_incarnation() -> None:
+    """Peers would forget the previous incarnation, which is needed to detect an outdated disk."""
+    gossiping = GossipBench()
     gossiping.mark_all_down()
     told = [*gossiping.at(0.0), *gossiping.at(SETTINGS.suspect_s), *gossiping.at(5.0)]
     assert gossiping.gossip.settled
-    assert gossiping.on_disk.members["n1"] == SEVEN.members["n1"]
+    assert gossiping.on_disk.members["n1"] == SEVEN_NODES.members["n1"]
     assert rumours(told) == []
-    assert sum(isinstance(message, Gossip) for message in told) > FANOUT  # it goes on asking
+    # n1 keeps asking its peers.
+    assert sum(isinstance(message, Gossip) for message in told) > FANOUT
     later = Member("host-of-n1", version=1, incarnation=6)
-    gossiping.hears(GossipReply(1, SEVEN._replace(members={**SEVEN.members, "n1": later})))
+    gossiping.hears(
+        GossipReply(1, SEVEN_NODES._replace(members={**SEVEN_NODES.members, "n1": later}))
+    )
     assert sorted(gossiping.fills) == list(gossiping.view.local_partitions)
 
 
-def test_a_disk_that_others_know_a_later_life_of_is_filled_first_and_outlives_that() -> None:
-    gossiping = Gossiping()
+def test_node_with_an_outdated_disk_rebuilds_and_raises_its_version() -> None:
+    gossiping = GossipBench()
     gossiping.at(0.0)
     later = Member("host-of-n1", version=5, incarnation=6)
-    gossiping.hears(GossipReply(1, SEVEN._replace(members={**SEVEN.members, "n1": later})))
+    gossiping.hears(
+        GossipReply(1, SEVEN_NODES._replace(members={**SEVEN_NODES.members, "n1": later}))
+    )
     assert sorted(gossiping.fills) == list(gossiping.view.local_partitions)
     assert gossiping.view.cluster.members["n1"] == Member("host-of-n1", 7, 7, stands_in_for=5)
 
 
-# Who is not heard, and who stays out -------------------------------------------------------------
+# Incompatible, read-only and removed nodes -------------------------------------------------------
 
 
-def test_a_new_node_with_another_number_of_partitions_says_so_and_takes_nothing() -> None:
-    gossiping = Gossiping(FOUNDED)
+def test_new_node_reports_a_partition_count_mismatch_and_does_not_start() -> None:
+    gossiping = GossipBench(NEW_CLUSTER)
     gossiping.at(0.0)
     gossiping.hears(GossipReply(1, cluster_of(ring_of(4, partitions=16))))
     assert "partitions = 16 in cluster.ini" in gossiping.gossip.incompatible
-    assert gossiping.view.table == FOUNDED.ring_state
+    assert gossiping.view.table == NEW_CLUSTER.ring_state
     assert not gossiping.gossip.settled
 
 
-def test_a_member_is_led_astray_by_no_node_with_another_number_of_partitions() -> None:
+def test_member_ignores_a_ring_with_a_different_partition_count() -> None:
     gossiping = settled()
     before = gossiping.view.cluster
     stranger = cluster_of(ring_of(4, partitions=16))
@@ -360,72 +371,72 @@ def test_a_member_is_led_astray_by_no_node_with_another_number_of_partitions() -
     assert gossiping.view.cluster is before
 
 
-def test_the_table_of_another_cluster_is_not_taken_in() -> None:
+def test_ring_state_of_another_cluster_is_ignored() -> None:
     gossiping = settled()
-    other = SEVEN.ring_state._replace(ring_version=RingVersion(99), cluster_id="another")
-    gossiping.hears(Rumour(5, Delta(other, SEVEN.members, SEVEN.seen)))
-    gossiping.hears(GossipReply(6, SEVEN._replace(ring_state=other)))
-    assert gossiping.view.table == SEVEN.ring_state
+    other = SEVEN_NODES.ring_state._replace(ring_version=RingVersion(99), cluster_id="another")
+    gossiping.hears(Rumour(5, Delta(other, SEVEN_NODES.members, SEVEN_NODES.seen)))
+    gossiping.hears(GossipReply(6, SEVEN_NODES._replace(ring_state=other)))
+    assert gossiping.view.table == SEVEN_NODES.ring_state
 
 
-def test_a_node_whose_disk_takes_no_writes_learns_and_says_nothing_of_itself() -> None:
-    gossiping = Gossiping(silent=True)
+def test_read_only_node_learns_ring_changes_without_acknowledging_them() -> None:
+    gossiping = GossipBench(silent=True)
     gossiping.at(0.0)
     gossiping.hears(GossipReply(1, JOINING))
     cluster = gossiping.view.cluster
     assert cluster.ring_state == JOINING.ring_state
-    assert cluster.members["n1"].incarnation == 0  # that of its last life, which could write
+    assert cluster.members["n1"].incarnation == 0  # unchanged since n1 was last writable
     assert (
-        cluster.seen["n1"].ring_version == SEVEN.ring_state.ring_version
-    )  # so the change waits for it
+        cluster.seen["n1"].ring_version == SEVEN_NODES.ring_state.ring_version
+    )  # the ring change therefore waits for n1
     assert gossiping.fills == [] and gossiping.synced == []
 
 
-def test_a_node_whose_disk_takes_no_writes_begins_no_change() -> None:
-    gossiping = Gossiping(silent=True)
+def test_read_only_node_refuses_to_stage_a_ring_change() -> None:
+    gossiping = GossipBench(silent=True)
     gossiping.at(0.0)
     join = StageChange(3, Change(ChangeKind.JOIN, "n8", address="host-of-n8"))
     [refused] = gossiping.hears(join, sender="operator")
     assert isinstance(refused, ErrorReply) and "n1 is read-only" in refused.detail
-    assert gossiping.view.table == SEVEN.ring_state
+    assert gossiping.view.table == SEVEN_NODES.ring_state
 
 
-REMOVED = SEVEN.ring_state._replace(
-    ring_version=NEXT,
-    members=SEVEN.ring_state.members[1:],
+REMOVED = SEVEN_NODES.ring_state._replace(
+    ring_version=NEXT_VERSION,
+    members=SEVEN_NODES.ring_state.members[1:],
     owners=("n2", "n3", "n4", "n5", "n6", "n7", "n2", "n3"),
     removed=("n1",),
 )
-BACK = REMOVED._replace(
-    ring_version=RingVersion(NEXT.epoch + 1),
+REJOINING = REMOVED._replace(
+    ring_version=RingVersion(NEXT_VERSION.epoch + 1),
     phase=Phase.BOOTSTRAPPING,
-    members=SEVEN.ring_state.members,
-    target=SEVEN.ring_state.owners,
+    members=SEVEN_NODES.ring_state.members,
+    target=SEVEN_NODES.ring_state.owners,
     removed=(),
 )
 
 
-def of_table(table: RingState) -> ClusterState:
+def cluster_with(table: RingState) -> ClusterState:
     members = {name: Member(f"host-of-{name}") for name in table.members}
     return ClusterState(table, members, {})
 
 
-def test_a_node_that_was_removed_stays_out_while_it_has_its_old_copies() -> None:
-    gossiping = Gossiping(of_table(REMOVED), has_old_copies=True)
+def test_removed_node_cannot_rejoin_with_its_old_data() -> None:
+    gossiping = GossipBench(cluster_with(REMOVED), has_old_copies=True)
     gossiping.at(0.0)
-    gossiping.hears(Rumour(5, Delta(*of_table(BACK))))
+    gossiping.hears(Rumour(5, Delta(*cluster_with(REJOINING))))
     assert gossiping.view.table == REMOVED
 
 
 def test_a_node_that_was_removed_and_is_empty_may_join_again() -> None:
-    gossiping = Gossiping(of_table(REMOVED), has_old_copies=False)
+    gossiping = GossipBench(cluster_with(REMOVED), has_old_copies=False)
     gossiping.at(0.0)
-    gossiping.hears(Rumour(5, Delta(*of_table(BACK))))
-    assert gossiping.view.table == BACK
+    gossiping.hears(Rumour(5, Delta(*cluster_with(REJOINING))))
+    assert gossiping.view.table == REJOINING
     assert gossiping.fills
 
 
-# Operators ----------------------------------------------------------------------------------------
+# Ring changes by operators ------------------------------------------------------------------------
 
 
 def test_a_plan_that_has_changed_since_it_was_shown_is_not_committed() -> None:
@@ -438,9 +449,9 @@ def test_a_plan_that_has_changed_since_it_was_shown_is_not_committed() -> None:
     assert gossiping.view.table.phase is Phase.STABLE
 
 
-def test_a_node_fills_what_it_gains_by_a_change_and_nothing_else() -> None:
+def test_node_bootstraps_exactly_the_partitions_it_gains() -> None:
     gossiping = settled()
-    staged = stage(SEVEN, Change(ChangeKind.LEAVE, "n6"), "n2")
+    staged = stage(SEVEN_NODES, Change(ChangeKind.LEAVE, "n6"), "n2")
     leave = commit(stage(staged, Change(ChangeKind.LEAVE, "n5"), "n2"), "n2")
     gossiping.hears(Rumour(5, Delta(*leave)))
     before, after = leave.ring_state.writing
@@ -449,10 +460,10 @@ def test_a_node_fills_what_it_gains_by_a_change_and_nothing_else() -> None:
     assert {*gossiping.fills} == gained
 
 
-def test_a_node_that_is_leaving_fills_nothing() -> None:
+def test_leaving_node_bootstraps_no_partitions() -> None:
     gossiping = settled()
     gossiping.hears(
-        Rumour(5, Delta(*commit(stage(SEVEN, Change(ChangeKind.LEAVE, "n1"), "n2"), "n2")))
+        Rumour(5, Delta(*commit(stage(SEVEN_NODES, Change(ChangeKind.LEAVE, "n1"), "n2"), "n2")))
     )
     assert gossiping.view.table.leaving == ("n1",)
     assert gossiping.fills == []

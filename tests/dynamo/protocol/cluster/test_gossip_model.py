@@ -1,9 +1,9 @@
-"""A model of ring changes: real `Gossiper`s over a network that loses, reorders and repeats, driven
-by chance, and one key whose copies are counted by hand.
+"""A randomized model of ring changes, with real `Gossiper`s on an unreliable network.
 
-What must hold at any moment, for the views that nodes have just then: a write acknowledged by the
-view of one is met by a read through that of any other. Where a fill has had to do with it, the data
-itself tells: no read of R copies misses an acknowledged write.
+The network loses, reorders and duplicates messages. The model tracks the writes to one partition.
+
+Two invariants must always hold. A write quorum in any node's view overlaps a read quorum in any
+other node's view. And no read of R copies misses an acknowledged write, even after a bootstrap.
 """
 
 from collections.abc import Iterable
@@ -29,13 +29,13 @@ from tests.support import lengths
 N, R, W = 3, 2, 2
 PARTITIONS = 8
 PARTITION = 0
-"""The one whose copies are counted."""
+"""The partition whose writes the model tracks."""
 SETTINGS = Settings(n=N, r=R, w=W, gossip_s=1.0)
 
 
 @cache
 def read_that_misses(reading: Ring, writing: tuple[Ring, ...]) -> set[str] | None:
-    """Nodes that make up a read quorum, where a write quorum of each ring has none of them."""
+    """Return a read quorum that is disjoint from some write quorum of each ring, or None."""
     for partition in range(PARTITIONS):
         lists = [ring.partition_owners(partition, N) for ring in writing]
         owners = reading.partition_owners(partition, N)
@@ -46,7 +46,7 @@ def read_that_misses(reading: Ring, writing: tuple[Ring, ...]) -> set[str] | Non
 
 
 class Node:
-    """A gossiper, its disk, and its copy of the one partition: the writes that it holds."""
+    """A gossiper, its disk, and the writes that the node stores for the tracked partition."""
 
     def __init__(self, name: str, names: Iterable[str], random: Random) -> None:
         self.name = name
@@ -93,7 +93,7 @@ class Node:
 
     @property
     def coordinates(self) -> bool:
-        """A node does so only where it owns what is read; all others pass requests on."""
+        """Whether the node coordinates requests. Nodes outside the read ring only forward them."""
         return self.running and self.gossip.settled and self.name in self.view.ring.members
 
     @property
@@ -112,11 +112,11 @@ class World:
         self.next_write = count(1)
         self.in_flight: list[tuple[str, int, set[str]]] = []
         self.dead: set[str] = set()
-        """Removed by an operator. None of them is ever started again."""
+        """The nodes that an operator has removed. They are never restarted."""
         self.epochs = 0
         self.story: list[str] = []
 
-    # What happens --------------------------------------------------------------------------------
+    # Random events -------------------------------------------------------------------------------
 
     def some_event(self) -> None:
         events = [
@@ -180,10 +180,10 @@ class World:
     def live(self) -> list[Node]:
         return [node for name, node in self.nodes.items() if name not in self.dead]
 
-    # Changes -------------------------------------------------------------------------------------
+    # Ring changes --------------------------------------------------------------------------------
 
     def change(self) -> None:
-        """An operator stages something at one or two nodes, and commits it there."""
+        """Stage and commit a random ring change at one or two nodes, as an operator would."""
         askable = [n for n in self.live() if n.running and n.gossip.settled]
         for node in self.random.sample(askable, min(len(askable), self.random.choice([1, 1, 2]))):
             change = self.some_change(node)
@@ -199,7 +199,7 @@ class World:
                 self.bury(change.node)
 
     def remove_again(self) -> None:
-        """The operator finds that a removal was lost to a change committed at the same time."""
+        """Repeat each node removal that was lost to a concurrent ring change."""
         for node in self.live():
             for name in self.dead & {*node.view.members}:
                 self.ask(node, ClearPlan(1))
@@ -207,7 +207,7 @@ class World:
                     self.ask(node, CommitPlan(1, node.view.table.ring_version))
 
     def depart(self) -> None:
-        """A node that was leaving, and owns nothing any more, says so."""
+        """Announce the departure of each leaving node that no longer owns a partition."""
         for node in self.live():
             table, name = node.view.table, node.name
             if name in table.leaving and name not in (*table.owners, *table.target):
@@ -222,7 +222,7 @@ class World:
         )
         joins = {ChangeKind.JOIN: "", ChangeKind.REPLACE: spare}.get(kind)
         if kind is ChangeKind.REMOVE and (self.dead or len(members) <= N):
-            kind = ChangeKind.JOIN  # a second loss may be one too many
+            kind = ChangeKind.JOIN  # removing another node could lose data
         if kind is ChangeKind.JOIN:
             self.ready(spare)
             return Change(kind, spare, address=f"{spare}:1")
@@ -233,7 +233,7 @@ class World:
         return Change(kind, some)
 
     def ready(self, name: str) -> None:
-        """A node that is to join is running before it does."""
+        """Start the node `name` if necessary, because a node must be running before it joins."""
         if name not in self.nodes:
             self.nodes[name] = Node(name, ["n1", "n2", "n3", "n4", name], self.random)
 
@@ -245,7 +245,7 @@ class World:
         answers = self.step(node.name, Envelope("operator", node.name, message))
         return answers != [] and not isinstance(answers[0].message, ErrorReply)
 
-    # Writes and fills ----------------------------------------------------------------------------
+    # Writes and bootstraps -----------------------------------------------------------------------
 
     def begin_write(self) -> None:
         node = self.random.choice(self.live())
@@ -253,7 +253,7 @@ class World:
             self.in_flight.append((node.name, next(self.next_write), set()))
 
     def store(self) -> None:
-        """One node stores a write, or one is acknowledged by what its coordinator sees now."""
+        """Store a pending write on one owner, and acknowledge the write once it has a quorum."""
         if not self.in_flight:
             return
         place = self.random.randrange(len(self.in_flight))
@@ -274,7 +274,7 @@ class World:
             del self.in_flight[place]
 
     def fill(self) -> None:
-        """A node that fills does so from as many owners as meet every write quorum."""
+        """Let each bootstrapping node copy from enough owners to overlap every write quorum."""
         for node in self.live():
             if node.running and PARTITION in node.filling | node.catching_up:
                 self.fill_from_others(node)
@@ -296,7 +296,7 @@ class World:
     def answers(self, other: str, asker: str) -> bool:
         return asker not in self.nodes[other].view.table.removed
 
-    # What must hold ------------------------------------------------------------------------------
+    # Invariants ----------------------------------------------------------------------------------
 
     def check(self) -> None:
         views = [node.view for node in self.live() if node.coordinates]
@@ -323,7 +323,7 @@ class World:
 
 
 @lengths.seeds(in_ci=20, long=100)
-def test_every_read_meets_every_acknowledged_write_whatever_phases_nodes_are_in(
+def test_reads_see_every_acknowledged_write_during_ring_changes(
     seeds: range,
 ) -> None:
     for seed in seeds:
@@ -337,7 +337,7 @@ def test_every_read_meets_every_acknowledged_write_whatever_phases_nodes_are_in(
 
 
 @pytest.mark.parametrize("block", lengths.first(range(4), in_ci=1))
-def test_when_faults_stop_every_change_finishes_and_all_agree(block: int) -> None:
+def test_ring_changes_finish_and_nodes_agree_after_faults_stop(block: int) -> None:
     finished = set()
     for seed in range(block * 15, block * 15 + 15):
         world = World(seed)
@@ -358,7 +358,7 @@ def test_when_faults_stop_every_change_finishes_and_all_agree(block: int) -> Non
         views = [node.view for node in world.live() if node.name in node.view.members]
         assert len({view.table for view in views}) == 1, (seed, world.story)
         table = views[0].table
-        if table.ring_version.epoch:  # else a founder was removed before all had met
+        if table.ring_version.epoch:  # 0 if an initial member was removed during startup
             assert table.phase is Phase.STABLE, (seed, world.story, views[0].cluster)
         finished.add(table.ring_version.epoch)
-    assert max(finished) > 5  # several changes, one after another
+    assert max(finished) > 5  # some run completed several successive ring changes

@@ -1,4 +1,4 @@
-"""Anti-entropy (Dynamo paper, section 4.7): owners that missed writes agree again, unread."""
+"""Anti-entropy repairs missed writes without client reads (Dynamo paper, section 4.7)."""
 
 from dataclasses import replace
 
@@ -35,7 +35,7 @@ from tests.dynamo.protocol.benches import COMPARING, Benches, version
 from tests.dynamo.protocol.records import store_copies
 
 ROUND_S = 15.0
-"""Longer than a round of all with all takes."""
+"""Enough time for every pair of nodes to compare their data once."""
 
 
 def keys_of(ring: Ring, partition: int, count: int) -> list[str]:
@@ -49,11 +49,11 @@ def agree(benches: Benches, *names: str) -> bool:
     return all(copies == held[0] for copies in held)
 
 
-# Rounds ------------------------------------------------------------------------------------------
+# Anti-entropy rounds -----------------------------------------------------------------------------
 
 
 @pytest.mark.guarantee("a replica missed writes")
-def test_owners_that_missed_writes_get_them_though_nobody_reads() -> None:
+def test_anti_entropy_repairs_missed_writes_without_reads() -> None:
     benches = Benches()
     for number in range(100):
         names = [("n1",), ("n2", "n3"), ("n3",), ("n1", "n2", "n3")][number % 4]
@@ -75,7 +75,7 @@ def test_copies_that_differ_on_both_sides_are_merged_on_both() -> None:
         assert benches[name].copy("colour") == reconcile([one, other])
 
 
-def test_what_a_node_has_seen_replaced_does_not_come_back() -> None:
+def test_anti_entropy_does_not_resurrect_a_deleted_value() -> None:
     benches = Benches()
     old = version("old")
     deleted = update(old, old.context, "n2-1-1", None, 2.0)
@@ -85,7 +85,7 @@ def test_what_a_node_has_seen_replaced_does_not_come_back() -> None:
     assert [benches[name].copy("colour") for name in benches.ring.members] == [deleted] * 3
 
 
-def test_owners_that_agree_say_no_more_than_their_roots() -> None:
+def test_identical_replicas_exchange_only_tree_roots() -> None:
     benches = Benches()
     for number in range(50):
         benches.hold(f"key {number}", version("v"), "n1", "n2", "n3")
@@ -93,7 +93,7 @@ def test_owners_that_agree_say_no_more_than_their_roots() -> None:
     assert set(benches.carried) == {"GetTreeRoots", "GetTreeRootsReply"}
 
 
-def test_a_walk_costs_what_differs_and_not_what_there_is() -> None:
+def test_anti_entropy_traffic_depends_on_differences_not_on_data_size() -> None:
     benches = Benches()
     for number in range(500):
         benches.hold(f"key {number}", version("v"), "n1", "n2", "n3")
@@ -105,7 +105,7 @@ def test_a_walk_costs_what_differs_and_not_what_there_is() -> None:
     assert 1 <= benches.carried["FetchCopies"] + benches.carried["StoreCopies"] <= 6
 
 
-def test_a_node_that_was_down_is_asked_soon_after_it_is_back() -> None:
+def test_recovered_node_is_repaired_before_the_next_scheduled_round() -> None:
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=1000.0))
     benches.run(1.0)
     benches.down.add("n3")
@@ -117,11 +117,11 @@ def test_a_node_that_was_down_is_asked_soon_after_it_is_back() -> None:
     assert agree(benches)
 
 
-def test_what_a_node_missed_a_moment_ago_is_in_the_trees_it_is_compared_by() -> None:
+def test_recent_missed_write_is_repaired_when_hash_trees_already_exist() -> None:
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=1000.0))
     for name, peer in (("n1", "n2"), ("n2", "n1"), ("n3", "n1")):
         benches.send(name, GetTreeRoots(1, tuple(range(8)), 1000.0), sender=peer)
-    benches.run(1.0)  # now there are trees
+    benches.run(1.0)  # the nodes build their hash trees
     benches.down.add("n3")
     benches.send("n1", Put(1, (Item("colour", b"v"),), 1.0))
     benches.run(5.0)
@@ -137,13 +137,13 @@ def test_without_anti_entropy_nothing_is_compared() -> None:
     assert benches.carried == {}
 
 
-def test_each_pair_compares_once_in_a_period() -> None:
+def test_each_pair_of_nodes_compares_once_per_anti_entropy_period() -> None:
     benches = Benches()
     benches.run(100.0)
-    assert 55 <= benches.carried["GetTreeRoots"] <= 70  # six ordered pairs, ten periods
+    assert 55 <= benches.carried["GetTreeRoots"] <= 70  # 6 ordered node pairs times 10 periods
 
 
-# Lots --------------------------------------------------------------------------------------------
+# Batched repairs ---------------------------------------------------------------------------------
 
 
 def hold_in_one_partition(benches: Benches, count: int, *names: str) -> list[str]:
@@ -154,7 +154,7 @@ def hold_in_one_partition(benches: Benches, count: int, *names: str) -> list[str
 
 
 def two_benches() -> Benches:
-    """Two nodes of which only n1 asks."""
+    """Return a two-node cluster in which only n1 starts comparisons."""
     benches = Benches(2, settings=replace(COMPARING, n=2, w=1, r=1))
     benches.drops = not_from_n1
     return benches
@@ -164,23 +164,23 @@ def not_from_n1(envelope: Envelope) -> bool:
     return isinstance(envelope.message, GetTreeRoots) and envelope.sender != "n1"
 
 
-def repairs(benches: Benches) -> int:
-    """Messages that carried copies, or asked for some."""
+def repair_message_count(benches: Benches) -> int:
+    """Return the number of messages that stored or requested copies."""
     return benches.carried["FetchCopies"] + benches.carried["StoreCopies"]
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_hundreds_of_keys_that_one_lacks_take_a_few_messages(name: str) -> None:
-    """What n1 has it pushes, what n2 has it fetches."""
+def test_hundreds_of_missing_keys_are_repaired_in_a_few_messages(name: str) -> None:
+    """Node n1 pushes the keys that n2 lacks, and fetches the keys that only n2 stores."""
     benches = two_benches()
     hold_in_one_partition(benches, 300, name)
     benches.run(ROUND_S)
     assert agree(benches)
-    assert 3 <= repairs(benches) <= 8
+    assert 3 <= repair_message_count(benches) <= 8
     assert benches["n1"].node.antientropy.repaired == 300
 
 
-def test_hundreds_of_copies_that_differ_are_merged_on_both_sides_in_a_few_messages() -> None:
+def test_hundreds_of_conflicting_copies_are_merged_in_a_few_messages() -> None:
     benches = two_benches()
     one, other = version("1", "n1-1-1"), version("2", "n2-1-1")
     keys = keys_of(benches.ring, 3, 300)
@@ -190,7 +190,7 @@ def test_hundreds_of_copies_that_differ_are_merged_on_both_sides_in_a_few_messag
     benches.run(ROUND_S)
     assert agree(benches)
     assert benches["n1"].copy(keys[0]) == reconcile([one, other])
-    assert 6 <= repairs(benches) <= 16
+    assert 6 <= repair_message_count(benches) <= 16
 
 
 def damage(benches: Benches, name: str, keys: list[str]) -> None:
@@ -199,8 +199,8 @@ def damage(benches: Benches, name: str, keys: list[str]) -> None:
 
 
 @pytest.mark.parametrize("damaged", ["n1", "n2"])
-def test_damaged_copies_keep_no_others_from_being_given(damaged: str) -> None:
-    """n2 is fetched from; n1 leaves out what it can't read."""
+def test_corrupt_copies_on_the_sender_do_not_block_other_repairs(damaged: str) -> None:
+    """Corrupt copies are skipped both when n1 fetches from n2 and when n1 pushes to n2."""
     benches = two_benches()
     other = "n1" if damaged == "n2" else "n2"
     keys = hold_in_one_partition(benches, 300, damaged)
@@ -211,17 +211,18 @@ def test_damaged_copies_keep_no_others_from_being_given(damaged: str) -> None:
     }
 
 
-def test_damaged_copies_keep_no_others_from_being_taken() -> None:
+def test_corrupt_copy_on_the_receiver_does_not_block_other_repairs() -> None:
     benches = two_benches()
     keys = hold_in_one_partition(benches, 300, "n1")
-    damage(benches, "n2", [keys[7]])  # without an index entry, so that n1 takes it to be missing
-    benches.drops = lambda e: not_from_n1(e) or isinstance(e.message, FetchCopies)  # nobody heals
+    damage(benches, "n2", [keys[7]])  # it has no index entry, so n1 thinks that n2 lacks it
+    # Drop fetch requests, so that the corrupt copy is not repaired.
+    benches.drops = lambda e: not_from_n1(e) or isinstance(e.message, FetchCopies)
     benches.run(ROUND_S)
     disk = benches["n2"].disk
     assert [key for key in keys if disk.get(copy_key(3, key)) in (None, b"rubbish")] == [keys[7]]
 
 
-def test_a_peer_that_is_filling_gives_what_it_has() -> None:
+def test_anti_entropy_fetches_copies_from_a_bootstrapping_peer() -> None:
     benches = two_benches()
     keys = hold_in_one_partition(benches, 300, "n2")
     benches["n2"].node.antientropy.start_bootstrap([3])
@@ -229,7 +230,7 @@ def test_a_peer_that_is_filling_gives_what_it_has() -> None:
     assert set(benches.copies("n1")) == {copy_key(3, key) for key in keys}
 
 
-def test_a_copy_that_is_damaged_where_a_lot_goes_is_healed_and_the_lot_arrives() -> None:
+def test_receiver_of_a_batch_repairs_its_corrupt_copy_and_converges() -> None:
     benches = Benches()
     keys = hold_in_one_partition(benches, 300, "n1", "n3")
     benches.hold(keys[7], version("old", "n2-1-1"), "n2")
@@ -240,9 +241,9 @@ def test_a_copy_that_is_damaged_where_a_lot_goes_is_healed_and_the_lot_arrives()
 
 
 @pytest.mark.parametrize("name", ["n1", "n2"])
-def test_copies_too_large_for_one_lot_go_in_several(name: str) -> None:
+def test_repair_of_large_copies_is_split_into_bounded_batches(name: str) -> None:
     benches = two_benches()
-    hold_in_one_partition(benches, 200, name)  # by which copies are taken to be small
+    hold_in_one_partition(benches, 200, name)  # these keys make n1 expect small copies
     for key in keys_of(benches.ring, 4, 12):
         benches.hold(key, version("v" * (1 << 20)), name)
     weights = []
@@ -262,7 +263,7 @@ def test_copies_too_large_for_one_lot_go_in_several(name: str) -> None:
     assert max(weights) <= WINDOW_BYTES + (2 << 20)
 
 
-def test_what_comes_twice_counts_once() -> None:
+def test_duplicated_repair_messages_are_counted_once() -> None:
     benches = two_benches()
     hold_in_one_partition(benches, 200, "n1")
     hold_in_one_partition(benches, 100, "n2")
@@ -288,7 +289,7 @@ def test_what_comes_twice_counts_once() -> None:
     assert benches["n1"].node.antientropy.repaired == 200
 
 
-def test_any_message_with_a_lot_may_be_lost() -> None:
+def test_replicas_converge_although_repair_batches_are_lost() -> None:
     benches = Benches()
     hold_in_one_partition(benches, 300, "n1")
     hold_in_one_partition(benches, 10, "n2")
@@ -299,10 +300,10 @@ def test_any_message_with_a_lot_may_be_lost() -> None:
     assert agree(benches)
 
 
-# What goes wrong ---------------------------------------------------------------------------------
+# Faults during anti-entropy ----------------------------------------------------------------------
 
 
-def test_a_peer_that_falls_silent_holds_up_nobody() -> None:
+def test_unresponsive_peer_does_not_block_anti_entropy() -> None:
     benches = Benches()
     silent = {
         "GetTreeRootsReply",
@@ -316,10 +317,10 @@ def test_a_peer_that_falls_silent_holds_up_nobody() -> None:
         benches.hold(f"key {number}", version("v"), "n1")
     benches.run(3 * ROUND_S)
     assert agree(benches, "n1", "n2")
-    assert agree(benches, "n1", "n3")  # which asks, and can be answered
+    assert agree(benches, "n1", "n3")  # n3's own requests are still answered
 
 
-def test_who_has_nothing_to_fill_compares_no_sooner_for_it() -> None:
+def test_empty_bootstrap_does_not_trigger_an_early_comparison() -> None:
     benches = Benches()
     benches.run(0.1)
     benches.seen.clear()
@@ -330,7 +331,7 @@ def test_who_has_nothing_to_fill_compares_no_sooner_for_it() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lost", [0, 1, 2, 3, 4, 5, 6, 7, 8, 9])
-def test_any_message_may_be_lost(lost: int) -> None:
+def test_replicas_converge_although_every_tenth_message_is_lost(lost: int) -> None:
     benches = Benches()
     heard = iter(range(10_000))
     benches.drops = lambda e: e.sender != "client" and next(heard) % 10 == lost
@@ -340,7 +341,7 @@ def test_any_message_may_be_lost(lost: int) -> None:
     assert agree(benches)
 
 
-def test_a_peer_that_starts_again_in_the_middle_is_asked_again() -> None:
+def test_replicas_converge_after_a_peer_restarts_during_a_comparison() -> None:
     benches = Benches()
     for number in range(200):
         benches.hold(f"key {number}", version("v"), "n1")
@@ -359,7 +360,7 @@ def test_a_peer_that_starts_again_in_the_middle_is_asked_again() -> None:
     assert agree(benches)
 
 
-def test_a_damaged_copy_is_skipped_and_keeps_no_other_from_agreeing() -> None:
+def test_anti_entropy_skips_a_corrupt_copy_and_repairs_the_other_keys() -> None:
     benches = Benches()
     for number in range(20):
         benches.hold(f"key {number}", version("v"), "n1")
@@ -369,7 +370,7 @@ def test_a_damaged_copy_is_skipped_and_keeps_no_other_from_agreeing() -> None:
     assert len(benches.copies("n2")) == len(benches.copies("n3")) == 19
 
 
-def test_a_peer_that_takes_no_writes_is_still_read() -> None:
+def test_anti_entropy_fetches_from_a_peer_that_refuses_writes() -> None:
     benches = Benches()
     benches.hold("here", version("v"), "n1")
     benches.hold("there", version("v"), "n2")
@@ -391,7 +392,7 @@ def test_a_peer_that_takes_no_writes_is_still_read() -> None:
     assert agree(benches, "n1", "n3")
 
 
-def test_an_entry_without_a_copy_is_removed_where_it_is_met() -> None:
+def test_anti_entropy_removes_an_index_entry_without_a_copy() -> None:
     benches = Benches()
     key, partition = "gone", benches.ring.partition_of("gone")
     place = index_key(partition, segment_of(key), key)
@@ -403,7 +404,7 @@ def test_an_entry_without_a_copy_is_removed_where_it_is_met() -> None:
     assert set(benches.carried) == {"GetTreeRoots", "GetTreeRootsReply"}
 
 
-def test_a_copy_without_an_entry_is_found_and_its_partition_indexed_anew() -> None:
+def test_anti_entropy_restores_missing_index_entries() -> None:
     benches = Benches()
     first, second = keys_of(benches.ring, 3, 2)
     for key in (first, second):
@@ -416,10 +417,10 @@ def test_a_copy_without_an_entry_is_found_and_its_partition_indexed_anew() -> No
     ]
 
 
-# What an answer may cost -------------------------------------------------------------------------
+# Replies to hash tree requests -------------------------------------------------------------------
 
 
-def test_lists_of_segments_are_cut_at_a_sensible_size() -> None:
+def test_segment_listing_replies_respect_the_segment_limit() -> None:
     bench = Bench()
     keys = keys_of(bench.ring, 0, ENTRIES_LIMIT + 500)
     for key in keys:
@@ -435,7 +436,7 @@ def test_lists_of_segments_are_cut_at_a_sensible_size() -> None:
         answered += len(answer.message.segments)
 
 
-def test_roots_are_told_once_the_partition_has_been_hashed() -> None:
+def test_tree_root_is_reported_only_after_the_partition_is_hashed() -> None:
     bench = Bench()
     bench.node.replica.merge("colour", version("v"), durable=True)
     bench.step()
@@ -447,7 +448,7 @@ def test_roots_are_told_once_the_partition_has_been_hashed() -> None:
     assert [p for p, _ in second.message.roots] == [partition]
 
 
-def test_a_root_has_the_latest_writes_whatever_age_the_asker_allows() -> None:
+def test_tree_root_includes_the_latest_writes_regardless_of_max_age() -> None:
     bench = Bench()
     bench.hears(GetTreeRoots(1, (0,), 10.0), sender="n2")
     key = keys_of(bench.ring, 0, 1)[0]
@@ -459,60 +460,60 @@ def test_a_root_has_the_latest_writes_whatever_age_the_asker_allows() -> None:
         assert reply.message == current
 
 
-# Filling -----------------------------------------------------------------------------------------
+# Bootstrapping -----------------------------------------------------------------------------------
 
 
 def lose_disk(benches: Benches, name: str) -> None:
-    """A node starts on an empty disk, and knows that it should not be empty."""
+    """Restart a node on an empty disk, and start bootstrapping all its partitions."""
     disk = benches[name].disk
     disk.commit([Write(key, None) for key, _ in disk.scan(b"", b"\xff")], sync=True)
     benches[name].restart(incarnation=9)
     benches[name].node.antientropy.start_bootstrap(range(8))
 
 
-def filled(benches: Benches, name: str) -> bool:
+def is_bootstrapped(benches: Benches, name: str) -> bool:
     return not benches[name].node.bootstrap.pending
 
 
 @pytest.mark.guarantee("a disk is lost")
-def test_a_lost_disk_is_filled_from_the_others_and_then_whole() -> None:
+def test_lost_disk_is_rebuilt_from_the_other_replicas() -> None:
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=0.0))
     for number in range(100):
         benches.hold(f"key {number}", version("v"), "n1", "n2" if number % 2 else "n3")
     benches.run(1.0)
     lose_disk(benches, "n1")
     benches.run(10.0)
-    assert filled(benches, "n1")
+    assert is_bootstrapped(benches, "n1")
     assert len(benches.copies("n1")) == 100
     assert list(benches["n1"].disk.scan(*BOOTSTRAPS)) == []
 
 
-def test_one_of_the_others_is_not_enough_and_two_are() -> None:
+def test_bootstrap_waits_for_both_other_replicas() -> None:
     benches = Benches()
     benches.hold("colour", version("v"), "n1", "n3")
     benches.down.add("n3")
     lose_disk(benches, "n1")
     benches.run(3 * ROUND_S)
-    assert not filled(benches, "n1")
+    assert not is_bootstrapped(benches, "n1")
     assert benches["n1"].copy("colour") == Siblings({}, ())
     benches.down.clear()
     benches.run(ROUND_S)
-    assert filled(benches, "n1")
+    assert is_bootstrapped(benches, "n1")
     assert benches["n1"].copy("colour") == version("v")
 
 
-def test_where_all_fill_they_know_together_what_there_is_to_know() -> None:
+def test_replicas_converge_when_all_of_them_bootstrap_at_once() -> None:
     benches = Benches()
     for name in benches.ring.members:
         benches[name].node.antientropy.start_bootstrap(range(8))
     benches.hold("one", version("v"), "n1")
     benches.hold("two", version("v"), "n2")
     benches.run(2 * ROUND_S)
-    assert all(filled(benches, name) for name in benches.ring.members)
+    assert all(is_bootstrapped(benches, name) for name in benches.ring.members)
     assert agree(benches)
 
 
-def test_a_fill_survives_a_restart_of_the_node_that_is_filling() -> None:
+def test_pending_bootstrap_survives_a_restart() -> None:
     bench = Bench()
     bench.node.antientropy.start_bootstrap([2, 5])
     bench.step()
@@ -520,23 +521,23 @@ def test_a_fill_survives_a_restart_of_the_node_that_is_filling() -> None:
     assert sorted(bench.node.bootstrap.pending) == [2, 5]
 
 
-def test_a_node_with_nobody_to_fill_from_is_whole() -> None:
+def test_bootstrap_completes_in_a_single_node_cluster() -> None:
     benches = Benches(1, settings=replace(COMPARING, n=1, r=1, w=1))
     benches["n1"].node.antientropy.start_bootstrap(range(8))
     benches.run(1.0)
-    assert filled(benches, "n1")
+    assert is_bootstrapped(benches, "n1")
 
 
-def filling_bench(key: str) -> Bench:
+def bootstrapping_bench(key: str) -> Bench:
     bench = Bench()
     bench.step()
     bench.node.antientropy.start_bootstrap([bench.ring.partition_of(key)])
-    bench.step()  # asks the others what they have
+    bench.step()  # the node starts comparing with its peers
     return bench
 
 
-def test_a_filling_node_never_says_that_there_is_nothing() -> None:
-    bench = filling_bench("colour")
+def test_bootstrapping_node_refuses_reads_instead_of_reporting_missing_keys() -> None:
+    bench = bootstrapping_bench("colour")
     assert "copying" in (why := bench.node.replica.obstacle("colour"))
     [refused] = bench.hears(FetchCopies(1, ("colour",)), sender="n2")
     assert refused.message == ErrorReply(1, ErrorReason.BOOTSTRAPPING, why)
@@ -555,8 +556,8 @@ def test_a_filling_node_never_says_that_there_is_nothing() -> None:
     )
 
 
-def test_a_filling_node_passes_requests_on_instead_of_coordinating_them() -> None:
-    bench = filling_bench("colour")
+def test_bootstrapping_node_forwards_requests_instead_of_coordinating() -> None:
+    bench = bootstrapping_bench("colour")
     [passed_on] = bench.hears(Get(7, ("colour",)))
     assert passed_on.receiver in ("n2", "n3")
     assert isinstance(passed_on.message, Get)
@@ -567,12 +568,13 @@ def test_a_filling_node_passes_requests_on_instead_of_coordinating_them() -> Non
     done = GetReply(again.message.id, (version("v"),), ("n2", "n3"))
     [answer] = bench.hears(done, sender=again.receiver)
     assert answer.message == GetReply(7, (version("v"),), ("n2", "n3"))
-    [refused] = bench.hears(Get(8, ("colour",)), sender="n3")  # passed on to here: not in a circle
+    # A request that another node has forwarded is not forwarded again, to avoid a loop.
+    [refused] = bench.hears(Get(8, ("colour",)), sender="n3")
     assert (refused.message.id, refused.message.reason) == (8, ErrorReason.BOOTSTRAPPING)
 
 
-def test_a_fill_takes_no_tree_from_before_it_began() -> None:
-    """An old tree may lack what its node acknowledged a moment before this one lost its disk."""
+def test_bootstrap_does_not_rely_on_an_outdated_hash_tree() -> None:
+    """A peer's old tree may lack a write that was acknowledged just before the disk was lost."""
     benches = Benches(settings=replace(COMPARING, anti_entropy_s=1000.0))
     benches.hold("old", version("v"), "n1", "n2", "n3")
     for partition in range(8):
@@ -583,14 +585,14 @@ def test_a_fill_takes_no_tree_from_before_it_began() -> None:
     benches.hold(late, version("v"), "n2")
     lose_disk(benches, "n1")
     benches.run(20.0)
-    assert filled(benches, "n1")
+    assert is_bootstrapped(benches, "n1")
     assert benches["n1"].copy(late) == version("v")
 
 
 # Status ------------------------------------------------------------------------------------------
 
 
-def test_the_status_tells_of_rounds_and_fills() -> None:
+def test_status_reports_anti_entropy_rounds_and_bootstraps() -> None:
     benches = Benches()
     benches.hold("colour", version("v"), "n1", "n3")
     benches.drops = lambda e: isinstance(e.message, GetTreeRoots) and e.sender != "n2"
@@ -608,8 +610,7 @@ def test_the_status_tells_of_rounds_and_fills() -> None:
     assert status["peers"]["n1"]["waits_for"] == "n1 to answer"
 
 
-def test_no_copy_is_lost_on_the_way() -> None:
-    """All of the disk is where it was, and the others have got it too."""
+def test_anti_entropy_leaves_the_source_copies_unchanged() -> None:
     benches = Benches()
     for number in range(300):
         benches.hold(f"key {number}", version(str(number)), "n2")

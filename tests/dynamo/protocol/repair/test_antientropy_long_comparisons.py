@@ -1,4 +1,4 @@
-"""Comparisons that take long, or never end: what nodes do, and what operators see of it."""
+"""How nodes handle and report anti-entropy comparisons that are slow or never finish."""
 
 from dataclasses import replace
 
@@ -27,9 +27,12 @@ def ages(benches):
 
 
 @pytest.fixture
-def mixed(monkeypatch):
-    """As beside 0.4.0, all segments of a partition of n1 seem to differ. Their lists take 13 s, and
-    a turn lasts for 1 s."""
+def slow_cluster(monkeypatch):
+    """Return a cluster in which all segments of one partition of n1 appear to differ.
+
+    This happens when the peers run release 0.4.0. Listing the segments takes 13 s, but each turn of
+    a comparison lasts only 1 s.
+    """
     monkeypatch.setattr("dynamo.protocol.repair.exchange.SEGMENTS_LIMIT", 4)
     monkeypatch.setattr(patience, "STALLED_S", 10.0)
     benches = Benches(settings=replace(COMPARING, timeout_s=1.0))
@@ -43,7 +46,10 @@ def mixed(monkeypatch):
 
 
 def wait_as_restart(benches, timeout_s=None):
-    """Why `mapreduce restart` gives up on n1; "" if it waits until n1 has compared."""
+    """Wait for n1's comparisons as `mapreduce restart` does.
+
+    Return the reason for giving up, or "" if the comparisons finished.
+    """
     waiting = patience.Patience(timeout_s, benches.now)
     while None in ages(benches) and not waiting.exhausted(benches.now):
         assert benches.now < 300
@@ -52,21 +58,21 @@ def wait_as_restart(benches, timeout_s=None):
     return waiting.exhausted(benches.now)
 
 
-def test_a_partition_that_takes_many_turns_is_repaired_and_a_restart_waits_for_it(mixed):
+def test_rolling_restart_waits_until_a_slow_comparison_finishes(slow_cluster):
     for number in range(300):
-        mixed.hold(f"key {number}", version("v"), "n2")
-    assert wait_as_restart(mixed) == ""
-    assert mixed.now > 2 * patience.STALLED_S
-    assert mixed.copies("n1") == mixed.copies("n2")
+        slow_cluster.hold(f"key {number}", version("v"), "n2")
+    assert wait_as_restart(slow_cluster) == ""
+    assert slow_cluster.now > 2 * patience.STALLED_S
+    assert slow_cluster.copies("n1") == slow_cluster.copies("n2")
 
 
-def test_a_timeout_ends_the_wait_despite_progress(mixed):
-    assert wait_as_restart(mixed, timeout_s=15) == "15 s (--timeout)"
+def test_rolling_restart_timeout_applies_despite_repair_progress(slow_cluster):
+    assert wait_as_restart(slow_cluster, timeout_s=15) == "15 s (--timeout)"
 
 
-def test_a_comparison_that_always_fails_halfway_is_no_progress(mixed):
-    mixed.drops = lambda e: isinstance(e.message, ListSegments) and 100 in e.message.segments
-    assert wait_as_restart(mixed) == "10 s without progress"
+def test_rolling_restart_gives_up_if_a_comparison_keeps_failing(slow_cluster):
+    slow_cluster.drops = lambda e: isinstance(e.message, ListSegments) and 100 in e.message.segments
+    assert wait_as_restart(slow_cluster) == "10 s without progress"
 
 
 @pytest.mark.parametrize(
@@ -77,7 +83,7 @@ def test_a_comparison_that_always_fails_halfway_is_no_progress(mixed):
         ("0.5.0", None, "has not compared its data with n1, n2 since it started"),
     ],
 )
-def test_a_restart_advises_a_stop_only_if_old_nodes_make_no_progress(
+def test_rolling_restart_advises_a_full_stop_only_if_old_release_nodes_stall(
     release, timeout_s, ending, tmp_path, monkeypatch
 ):
     benches, of_server = Benches(), {"overdue_s": 0.0, "process": {"version": release}}
@@ -92,15 +98,18 @@ def test_a_restart_advises_a_stop_only_if_old_nodes_make_no_progress(
     assert str(raised.value).endswith(ending)
 
 
-def test_a_bootstrap_counts_on_nothing_that_was_listed_before_it_began(mixed):
-    mixed.run(20.0)
-    mixed["n1"].node.antientropy.start_bootstrap([0])
-    mixed.seen.clear()
-    mixed.run(40.0)
-    assert mixed["n1"].node.bootstrap.is_complete(0)
+def test_bootstrap_restarts_a_comparison_from_the_first_segment(slow_cluster):
+    slow_cluster.run(20.0)
+    slow_cluster["n1"].node.antientropy.start_bootstrap([0])
+    slow_cluster.seen.clear()
+    slow_cluster.run(40.0)
+    assert slow_cluster["n1"].node.bootstrap.is_complete(0)
     for peer in "n2", "n3":
-        lists = [e for e in mixed.seen if type(e.message) is ListSegments and e.receiver == peer]
-        assert [e.message.segments[0] for e in lists].index(0) <= 1  # one may have been in flight
+        lists = [
+            e for e in slow_cluster.seen if type(e.message) is ListSegments and e.receiver == peer
+        ]
+        # One request may already have been in flight when the bootstrap began.
+        assert [e.message.segments[0] for e in lists].index(0) <= 1
 
 
 def test_a_peer_that_was_never_compared_is_reported_after_an_hour():

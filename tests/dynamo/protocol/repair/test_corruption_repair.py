@@ -1,4 +1,4 @@
-"""Damaged copies are refused until they have been healed from the other replicas."""
+"""A node refuses to use a corrupt copy until it has repaired the copy from other replicas."""
 
 from dataclasses import replace
 
@@ -43,7 +43,7 @@ def damage(bench: Bench, key: str = KEY) -> None:
 
 
 def damaged_bench(copy: Siblings = OURS, **extra: object) -> tuple[Bench, list[Envelope]]:
-    """A node that has just met its damaged copy, and what it asks the others."""
+    """Return a node that has just detected a corrupt copy, and the repair requests it sent."""
     bench = Bench(**extra)  # type: ignore[arg-type]
     bench.hears(store_copies(1, ((KEY, copy),)), sender="n2")
     damage(bench)
@@ -53,7 +53,7 @@ def damaged_bench(copy: Siblings = OURS, **extra: object) -> tuple[Bench, list[E
 
 
 def waits_for(bench: Bench) -> str:
-    """Why the copy has not been healed yet."""
+    """Return the reason why the corrupt copy has not been repaired yet."""
     reasons: dict[str, str] = bench.node.status(bench.now, bench.now)["damaged"]["waits_for"]
     return reasons[KEY]
 
@@ -61,8 +61,8 @@ def waits_for(bench: Bench) -> str:
 # One node ----------------------------------------------------------------------------------------
 
 
-def test_a_copy_is_healed_when_so_many_have_answered_that_one_of_them_knows_every_write() -> None:
-    """N - W + 1 of them: here both others, because each may be the one with the second copy."""
+def test_corrupt_copy_is_repaired_after_enough_replicas_answer() -> None:
+    """Repair needs N - W + 1 replies, because either peer may store a write's only other copy."""
     bench, asked = damaged_bench()
     assert sorted(receivers(asked)) == ["n2", "n3"]
     id = asked[0].message.id
@@ -76,8 +76,8 @@ def test_a_copy_is_healed_when_so_many_have_answered_that_one_of_them_knows_ever
     assert stored.message == StoreCopiesReply(3)
 
 
-def test_one_other_copy_is_too_few_although_all_have_to_store_a_put() -> None:
-    """A compare-and-set is only on a majority."""
+def test_corruption_repair_needs_two_replies_even_if_w_equals_n() -> None:
+    """A compare-and-set is stored only on a majority of the replicas, regardless of W."""
     bench, asked = damaged_bench(settings=replace(SETTINGS, r=1, w=3))
     bench.hears(FetchCopiesReply(asked[0].message.id, (OURS,)), sender="n3")
     assert bench.node.replica.read(KEY) is None
@@ -85,7 +85,7 @@ def test_one_other_copy_is_too_few_although_all_have_to_store_a_put() -> None:
     assert bench.copy(KEY) == BOTH
 
 
-def test_what_nobody_else_has_heard_of_was_never_acknowledged_and_leaves_nothing() -> None:
+def test_corrupt_copy_is_deleted_if_no_other_replica_has_the_key() -> None:
     bench, asked = damaged_bench()
     for peer in ("n2", "n3"):
         bench.hears(FetchCopiesReply(asked[0].message.id, (EMPTY,)), sender=peer)
@@ -94,7 +94,7 @@ def test_what_nobody_else_has_heard_of_was_never_acknowledged_and_leaves_nothing
     assert not any(found for _, found in entries)
 
 
-def test_a_healed_copy_is_on_disk_with_its_life_begun_anew() -> None:
+def test_repaired_copy_is_synced_and_restarts_its_write_counter() -> None:
     bench, asked = damaged_bench()
     for peer in ("n2", "n3"):
         step = bench.step(Envelope(peer, "n1", FetchCopiesReply(asked[0].message.id, (THEIRS,))))
@@ -104,7 +104,7 @@ def test_a_healed_copy_is_on_disk_with_its_life_begun_anew() -> None:
     assert (dot.actor, dot.counter) == ("n1-1-1", 1)
 
 
-def test_where_another_copy_is_damaged_too_all_others_have_to_answer() -> None:
+def test_repair_waits_for_all_peers_if_a_second_copy_is_corrupt() -> None:
     bench, asked = damaged_bench(settings=replace(SETTINGS, r=1, w=3))
     id = asked[0].message.id
     bench.hears(ErrorReply(id, ErrorReason.CORRUPT), sender="n2")
@@ -113,7 +113,7 @@ def test_where_another_copy_is_damaged_too_all_others_have_to_answer() -> None:
     assert bench.copy(KEY) == OURS
 
 
-def test_a_node_that_fills_is_asked_for_what_it_has_which_proves_nothing() -> None:
+def test_reply_of_a_bootstrapping_peer_does_not_complete_a_repair() -> None:
     bench, asked = damaged_bench(settings=replace(SETTINGS, r=1, w=3))
     id = asked[0].message.id
     [again] = bench.hears(ErrorReply(id, ErrorReason.BOOTSTRAPPING), sender="n2")
@@ -124,7 +124,7 @@ def test_a_node_that_fills_is_asked_for_what_it_has_which_proves_nothing() -> No
     assert bench.copy(KEY) == OURS
 
 
-def test_while_too_few_answer_the_copy_waits_and_is_tried_again() -> None:
+def test_corruption_repair_is_retried_while_too_few_replicas_answer() -> None:
     bench, asked = damaged_bench()
     bench.hears(FetchCopiesReply(asked[0].message.id, (OURS,)), sender="n2")
     assert [e.receiver for e in bench.at(0.6) if isinstance(e.message, FetchCopies)] == ["n3"]
@@ -133,12 +133,12 @@ def test_while_too_few_answer_the_copy_waits_and_is_tried_again() -> None:
     assert waits_for(bench) == "n3 to answer"
     bench.at(1.2 + SETTINGS.hint_retry_s + 0.1)
     assert waits_for(bench) == "n3 to answer"
-    bench.hears(StoreCopiesReply(77), sender="n3")  # anything from it: it is up again
+    bench.hears(StoreCopiesReply(77), sender="n3")  # any message marks n3 as up again
     again = [e for e in bench.at(20.0) if isinstance(e.message, FetchCopies)]
     assert sorted(receivers(again)) == ["n2", "n3"]
 
 
-def test_where_there_is_no_other_copy_it_stays_refused_and_says_so() -> None:
+def test_corrupt_only_copy_makes_puts_and_gets_fail() -> None:
     bench, asked = damaged_bench(ring=ring_of(1), settings=replace(SETTINGS, n=1, r=1, w=1))
     assert asked == []
     assert waits_for(bench) == "no other copy"
@@ -147,7 +147,7 @@ def test_where_there_is_no_other_copy_it_stays_refused_and_says_so() -> None:
         assert refused.message == ErrorReply(request.id, ErrorReason.CORRUPT)
 
 
-def test_where_all_copies_are_damaged_they_stay_refused() -> None:
+def test_key_stays_unreadable_if_all_its_copies_are_corrupt() -> None:
     bench, asked = damaged_bench()
     for peer in ("n2", "n3"):
         bench.hears(ErrorReply(asked[0].message.id, ErrorReason.CORRUPT), sender=peer)
@@ -155,7 +155,7 @@ def test_where_all_copies_are_damaged_they_stay_refused() -> None:
     assert bench.node.replica.read(KEY) is None
 
 
-def test_few_copies_are_under_way_at_a_time() -> None:
+def test_number_of_concurrent_corruption_repairs_is_limited() -> None:
     bench = Bench()
     keys = [f"key {number}" for number in range(50)]
     for key in keys:
@@ -172,7 +172,7 @@ def test_few_copies_are_under_way_at_a_time() -> None:
     assert all(bench.copy(key) == OURS for key in keys)
 
 
-# Requests ----------------------------------------------------------------------------------------
+# Client requests for a key with a corrupt copy ---------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -184,20 +184,20 @@ def test_few_copies_are_under_way_at_a_time() -> None:
     ],
     ids=["put", "checked", "lot"],
 )
-def test_a_put_is_coordinated_by_an_owner_whose_copy_is_sound(put: Put) -> None:
+def test_put_is_forwarded_to_an_owner_with_an_intact_copy(put: Put) -> None:
     bench, _ = damaged_bench()
     relayed = [e for e in bench.hears(put) if isinstance(e.message, type(put))]
     assert len(relayed) == 1
     assert relayed[0].receiver in ("n2", "n3")
     id = relayed[0].message.id
     [again] = bench.hears(ErrorReply(id, ErrorReason.CORRUPT), sender=relayed[0].receiver)
-    assert {again.receiver, relayed[0].receiver} == {"n2", "n3"}  # that one's is damaged as well
+    assert {again.receiver, relayed[0].receiver} == {"n2", "n3"}  # the put goes to the last owner
     [done] = bench.hears(PutReply(id, ("n2", "n3")), sender=again.receiver)
     assert done.message == PutReply(7, ("n2", "n3"))
 
 
 def test_a_put_in_progress_survives_the_repair_of_its_coordinators_copy() -> None:
-    """The other owners may not have it yet, and its coordinator counts in the quorum."""
+    """The coordinator counts toward the quorum, and the other owners may still lack the write."""
     bench = Bench(settings=replace(SETTINGS, r=1, w=3))
     bench.hears(Put(7, (Item(KEY, b"new"),), 2.0))
     damage(bench)
@@ -208,7 +208,7 @@ def test_a_put_in_progress_survives_the_repair_of_its_coordinators_copy() -> Non
     assert bench.copy(KEY).values == (b"new",)
 
 
-def test_nothing_of_a_lot_is_written_where_one_of_its_copies_is_damaged() -> None:
+def test_coordinator_writes_no_key_of_a_batch_if_one_copy_is_corrupt() -> None:
     bench, _ = damaged_bench()
     keys = (f"key {number}" for number in range(100))
     other = next(k for k in keys if bench.ring.partition_of(k) == bench.ring.partition_of(KEY))
@@ -225,7 +225,7 @@ def test_nothing_of_a_lot_is_written_where_one_of_its_copies_is_damaged() -> Non
     assert bench.copy(other) == EMPTY
 
 
-def test_an_owner_with_a_damaged_copy_is_asked_to_store_a_put_until_it_can() -> None:
+def test_put_is_resent_to_an_owner_with_a_corrupt_copy_until_stored() -> None:
     bench = Bench()
     [to_n2, _] = bench.hears(Put(7, (Item(KEY, b"new"),), 2.0))
     id = to_n2.message.id
@@ -233,12 +233,12 @@ def test_an_owner_with_a_damaged_copy_is_asked_to_store_a_put_until_it_can() -> 
     [done] = bench.hears(StoreCopiesReply(id), sender="n3")
     assert sorted(done.message.nodes) == ["n1", "n3"]
     assert receivers(bench.at(1.5)) == ["n2"]
-    assert bench.node.members.status()["n2"]  # it answers: it is not taken to be down
+    assert bench.node.members.status()["n2"]  # n2 has answered, so it is not marked down
     bench.hears(StoreCopiesReply(id), sender="n2")
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_substitute_keeps_what_an_owner_with_a_damaged_copy_can_t_take() -> None:
+def test_fallback_receives_a_hint_for_an_owner_with_a_corrupt_copy() -> None:
     ring = ring_of(4)
     bench = Bench(ring=ring)
     names = (f"key {number}" for number in range(1000))
@@ -248,7 +248,7 @@ def test_a_substitute_keeps_what_an_owner_with_a_damaged_copy_can_t_take() -> No
     assert (hinted.receiver, hinted.message.hint_for) == ("n4", "n2")
 
 
-def test_a_get_counts_the_copy_here_again_once_it_is_healed() -> None:
+def test_pending_get_uses_the_local_copy_once_it_is_repaired() -> None:
     bench, asked = damaged_bench()
     sent = bench.hears(Get(7, (KEY,)))
     fetch = next(e.message for e in sent if isinstance(e.message, FetchCopies))
@@ -262,8 +262,8 @@ def test_a_get_counts_the_copy_here_again_once_it_is_healed() -> None:
 # Several nodes -----------------------------------------------------------------------------------
 
 
-def test_an_acknowledged_write_outlives_damage_though_only_one_other_had_it() -> None:
-    """The reason for all this: n3 missed the write, n1's copy of it rots and is written again."""
+def test_acknowledged_write_on_two_replicas_survives_corruption_of_one() -> None:
+    """Node n3 missed the write. Then n1's copy becomes corrupt, and n1 receives a new write."""
     benches = Benches()
     benches.hold(KEY, OURS, "n1", "n2")
     damage(benches["n1"])
@@ -273,7 +273,7 @@ def test_an_acknowledged_write_outlives_damage_though_only_one_other_had_it() ->
     assert benches["n1"].copy(KEY) == OURS
 
 
-def test_the_scrub_finds_what_nobody_reads_and_it_is_healed() -> None:
+def test_scrub_finds_and_repairs_corrupt_copies_without_client_reads() -> None:
     benches = Benches(settings=replace(SETTINGS, scrub_interval_s=60.0))
     benches.run(1.0)
     keys = [f"key {number}" for number in range(20)]
@@ -285,7 +285,7 @@ def test_the_scrub_finds_what_nobody_reads_and_it_is_healed() -> None:
     assert benches["n1"].node.corruption.repaired == len(keys)
 
 
-def test_the_scrub_waits_for_repairs_so_that_it_forgets_no_copy(monkeypatch) -> None:
+def test_scrub_pauses_instead_of_overflowing_the_repair_queue(monkeypatch) -> None:
     monkeypatch.setattr(corruption_repair, "QUEUE_LIMIT", 8)
     monkeypatch.setattr(scrub, "SLICE_COPIES", 2)
     benches = Benches(settings=replace(SETTINGS, anti_entropy_s=0.0))
@@ -303,7 +303,7 @@ def test_the_scrub_waits_for_repairs_so_that_it_forgets_no_copy(monkeypatch) -> 
 
 
 @pytest.mark.guarantee("a copy is corrupt")
-def test_two_copies_that_are_damaged_at_once_are_healed_from_the_third() -> None:
+def test_two_corrupt_copies_are_repaired_from_the_third() -> None:
     benches = Benches()
     benches.hold(KEY, OURS, "n1", "n2", "n3")
     for name in ("n1", "n2"):
@@ -313,7 +313,7 @@ def test_two_copies_that_are_damaged_at_once_are_healed_from_the_third() -> None
     assert benches["n1"].copy(KEY) == benches["n2"].copy(KEY) == OURS
 
 
-def test_damage_is_healed_when_the_owners_are_back() -> None:
+def test_corrupt_copy_is_repaired_when_a_down_owner_returns() -> None:
     benches = Benches()
     benches.hold(KEY, OURS, "n1", "n2", "n3")
     damage(benches["n1"])
@@ -326,10 +326,10 @@ def test_damage_is_healed_when_the_owners_are_back() -> None:
     assert benches["n1"].copy(KEY) == OURS
 
 
-# Giving up ---------------------------------------------------------------------------------------
+# Dropping copies that cannot be repaired ---------------------------------------------------------
 
 
-def test_a_copy_that_nobody_can_heal_is_given_up_when_somebody_says_so() -> None:
+def test_unrepairable_copy_is_dropped_on_request() -> None:
     bench = Bench(ring=ring_of(1), settings=replace(SETTINGS, n=1, r=1, w=1))
     bench.hears(Put(1, (Item(KEY, b"lost"),), 1.0))
     damage(bench)
@@ -348,7 +348,7 @@ def test_a_copy_that_nobody_can_heal_is_given_up_when_somebody_says_so() -> None
     assert bench.node.status(30.0, 30.0)["damaged"]["waits_for"] == {}
 
 
-def test_what_may_yet_be_healed_or_is_whole_is_not_given_up() -> None:
+def test_drop_corrupt_refuses_repairable_and_intact_copies() -> None:
     bench, asked = damaged_bench()
     before = bench.disk.get(copy_key(bench.ring.partition_of(KEY), KEY))
     refused = [e.message for e in bench.hears(DropCorrupt(3, KEY)) if e.receiver == "client"]
@@ -364,7 +364,7 @@ def test_what_may_yet_be_healed_or_is_whole_is_not_given_up() -> None:
     assert bench.copy(KEY) == OURS
 
 
-def test_a_get_that_meets_damaged_copies_alone_says_so() -> None:
+def test_failed_get_names_the_nodes_with_corrupt_copies() -> None:
     bench, _ = damaged_bench()
     asked = bench.hears(Get(9, (KEY,)))
     id = next(e.message.id for e in asked if e.receiver == "n2")
@@ -374,7 +374,7 @@ def test_a_get_that_meets_damaged_copies_alone_says_so() -> None:
     assert failed[0].detail == "corrupt on n1 and n2, see `dynamo explain`"
 
 
-def test_where_all_copies_are_damaged_one_that_is_given_up_frees_the_others() -> None:
+def test_dropping_one_of_three_corrupt_copies_unblocks_the_other_replicas() -> None:
     bench, asked = damaged_bench()
     id = asked[0].message.id
     for peer in ("n2", "n3"):

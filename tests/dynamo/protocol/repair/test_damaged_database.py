@@ -24,13 +24,13 @@ def test_partitions_gained_in_a_lost_ring_change_are_bootstrapped():
 
 @pytest.fixture(params=ENGINES)
 def sole_node(request, tmp_path):
-    """A cluster's only node, on which the key "order:50" is in a corrupt block."""
+    """Yield a cluster's only node, on which the key "order:50" is in a corrupt block."""
     engine = engine_named(request.param)
     options = {"ring": ring_of(1), "settings": replace(SETTINGS, n=1, r=1, w=1)}
     items = tuple(Item(f"order:{number}", b"<%d>" % number * 200) for number in range(100))
     with closing(engine(tmp_path)) as disk:
         Bench(disk=disk, **options).hears(Put(1, items, 1.0))
-    engine(tmp_path).close()  # turns the log into a sorted file
+    engine(tmp_path).close()  # reopening flushes the log to a sorted file
     [table] = [*tmp_path.glob("*.ldb"), *tmp_path.glob("*.sst")]
     table.write_bytes(table.read_bytes().replace(b"<50>", b"<51>", 1))
     with closing(engine(tmp_path)) as disk:
@@ -43,9 +43,9 @@ def test_listing_across_a_corrupt_block_names_the_damaged_database(sole_node):
     assert "the database of n1 is damaged" in failure.message.detail
 
 
-def test_read_only_node_refuses_to_give_up_a_key_with_the_remedy(sole_node):
+def test_read_only_node_refuses_drop_corrupt_and_advises_a_restore(sole_node):
     disk = sole_node.disk
-    disk._broken = "Corruption: block checksum mismatch"  # as after a failed compaction
+    disk._broken = "Corruption: block checksum mismatch"  # simulate a failed compaction
     node = Node("n1", sole_node.node.initial, sole_node.settings, disk, 3, read_only="damaged")
     request = Envelope("client", "n1", DropCorrupt(2, "order:50"))
     [refusal] = node.step([request], 0.0, 0.0).envelopes

@@ -1,4 +1,4 @@
-"""Hinted handoff (Dynamo paper, section 4.6): kept, delivered, and deleted on the owner's word."""
+"""Hints are stored, delivered, and deleted once acknowledged (Dynamo paper, section 4.6)."""
 
 from dataclasses import replace
 
@@ -24,18 +24,18 @@ from tests.dynamo.protocol.records import first_copy, store_copies
 
 RING = ring_of(5)
 KEY = key_owned_by(RING, "n1", "n2", "n3")
-SUBSTITUTE = RING.placements(KEY, 3, {"n1", "n3", "n4", "n5"})[1].node
+FALLBACK = RING.placements(KEY, 3, {"n1", "n3", "n4", "n5"})[1].node
 NEW = update(EMPTY, NOTHING_SEEN, "n1-1-1", b"new", 1.0)
-BESIDE = update(EMPTY, NOTHING_SEEN, "n3-1-1", b"beside", 2.0)
+CONCURRENT = update(EMPTY, NOTHING_SEEN, "n3-1-1", b"beside", 2.0)
 
 
 def coordinator() -> Bench:
     return Bench("n1", RING)
 
 
-def substitute() -> Bench:
-    """The node that stands in for n2, which it takes to be down."""
-    bench = Bench(SUBSTITUTE, RING)
+def fallback() -> Bench:
+    """Return the fallback node for n2, with n2 marked as down."""
+    bench = Bench(FALLBACK, RING)
     bench.hears(RequestLost(99), sender="n2")
     return bench
 
@@ -45,7 +45,7 @@ def hints(bench: Bench) -> list[bytes]:
 
 
 def stores(envelopes: list[Envelope]) -> list[tuple[str, str]]:
-    """Receiver and hint of each copy that is sent."""
+    """Return the receiver and the `hint_for` field of each `StoreCopies` message."""
     found = [(e.receiver, e.message) for e in envelopes]
     return [(to, message.hint_for) for to, message in found if isinstance(message, StoreCopies)]
 
@@ -53,14 +53,14 @@ def stores(envelopes: list[Envelope]) -> list[tuple[str, str]]:
 # The coordinator ---------------------------------------------------------------------------------
 
 
-def test_a_node_that_is_down_is_stood_in_for_by_the_next_one_around_the_ring() -> None:
+def test_next_node_on_the_ring_is_the_fallback_for_a_down_owner() -> None:
     bench = coordinator()
     bench.hears(RequestLost(99), sender="n2")
     sent = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0))
-    assert stores(sent) == [(SUBSTITUTE, "n2"), ("n3", "")]
+    assert stores(sent) == [(FALLBACK, "n2"), ("n3", "")]
 
 
-def test_a_busy_node_is_asked_again_and_not_stood_in_for() -> None:
+def test_slow_owner_is_retried_instead_of_replaced_by_a_fallback() -> None:
     bench = coordinator()
     assert stores(bench.hears(Put(7, (Item(KEY, b"v"),), 1.0, w=3))) == [("n2", ""), ("n3", "")]
     for late in (0.5, 1.0, 5.0):
@@ -68,18 +68,18 @@ def test_a_busy_node_is_asked_again_and_not_stood_in_for() -> None:
     assert bench.node.members.up == set(bench.ring.members)
 
 
-def test_a_lost_request_is_given_to_a_substitute_at_once() -> None:
+def test_lost_write_request_is_sent_to_a_fallback_immediately() -> None:
     bench = coordinator()
     [to_n2, _] = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0))
-    assert stores(bench.hears(RequestLost(to_n2.message.id), sender="n2")) == [(SUBSTITUTE, "n2")]
+    assert stores(bench.hears(RequestLost(to_n2.message.id), sender="n2")) == [(FALLBACK, "n2")]
 
 
-def test_a_lost_substitute_is_replaced_by_the_next() -> None:
+def test_unreachable_fallback_is_replaced_by_the_next_fallback() -> None:
     bench = coordinator()
     bench.hears(RequestLost(99), sender="n2")
     [hinted, _] = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0, w=3))
-    other = ({"n4", "n5"} - {SUBSTITUTE}).pop()
-    assert stores(bench.hears(RequestLost(hinted.message.id), sender=SUBSTITUTE)) == [(other, "n2")]
+    other = ({"n4", "n5"} - {FALLBACK}).pop()
+    assert stores(bench.hears(RequestLost(hinted.message.id), sender=FALLBACK)) == [(other, "n2")]
 
 
 @pytest.mark.parametrize("reason", ErrorReason)
@@ -98,27 +98,27 @@ def test_each_failed_owner_has_its_own_fallback(first: str, second: str) -> None
     assert stores(bench.hears(RequestLost(id), sender=second)) == [("n5", second)]
 
 
-def test_a_put_ends_without_a_hint_if_no_substitute_is_up() -> None:
+def test_put_succeeds_without_a_hint_if_no_fallback_is_up() -> None:
     bench = coordinator()
     for down in ("n2", "n4", "n5"):
         bench.hears(RequestLost(99), sender=down)
     [to_n3] = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0))
     [answer] = bench.hears(StoreCopiesReply(to_n3.message.id), sender="n3")
     assert answer.message == PutReply(7, ("n1", "n3"))
-    assert stores(bench.hears(Pong(0), sender=SUBSTITUTE) + bench.at(0.5)) == []
+    assert stores(bench.hears(Pong(0), sender=FALLBACK) + bench.at(0.5)) == []
 
 
-def test_a_substitute_completes_the_quorum_only_when_the_owners_can_not() -> None:
+def test_fallback_completes_the_quorum_only_if_the_owners_cannot() -> None:
     bench = coordinator()
     bench.hears(RequestLost(99), sender="n2")
     sent = bench.hears(Put(7, (Item(KEY, b"v"),), 1.0))
     id = sent[0].message.id
-    assert bench.hears(StoreCopiesReply(id, "n2"), sender=SUBSTITUTE) == []  # n3 may yet answer
+    assert bench.hears(StoreCopiesReply(id, "n2"), sender=FALLBACK) == []  # n3 may yet answer
     answers = bench.hears(RequestLost(id), sender="n3")
-    assert PutReply(7, ("n1", SUBSTITUTE)) in [e.message for e in answers]
+    assert PutReply(7, ("n1", FALLBACK)) in [e.message for e in answers]
 
 
-def test_without_substitutes_a_small_cluster_still_says_who_was_silent() -> None:
+def test_failed_put_without_fallbacks_names_the_unresponsive_owners() -> None:
     bench = Bench("n1", ring_of(3))
     [to_n2, _] = bench.hears(Put(7, (Item("key", b"v"),), 1.0))
     for silent in ("n2", "n3"):
@@ -127,11 +127,11 @@ def test_without_substitutes_a_small_cluster_still_says_who_was_silent() -> None
     assert [(f.needed, f.answered, set(f.silent)) for f in failed] == [(2, ("n1",), {"n2", "n3"})]
 
 
-# The substitute ----------------------------------------------------------------------------------
+# The fallback node -------------------------------------------------------------------------------
 
 
-def test_a_hinted_copy_is_kept_apart_and_is_not_the_nodes_own() -> None:
-    bench = substitute()
+def test_hint_is_stored_separately_from_the_nodes_own_copies() -> None:
+    bench = fallback()
     [answer] = bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     assert answer.message == StoreCopiesReply(5, "n2")
     assert hints(bench) == [hint_key("n2", KEY)]
@@ -139,15 +139,15 @@ def test_a_hinted_copy_is_kept_apart_and_is_not_the_nodes_own() -> None:
     assert bench.node.hints.hint_counts == {"n2": 1}
 
 
-def test_it_is_delivered_when_the_owner_is_back_and_deleted_on_its_acknowledgement() -> None:
-    bench = substitute()
+def test_hint_is_delivered_to_the_recovered_owner_and_then_deleted() -> None:
+    bench = fallback()
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     [ping] = bench.at(1.0)
     assert isinstance(ping.message, Ping)
     [delivery] = bench.hears(Pong(ping.message.id), sender="n2")
     assert delivery.receiver == "n2"
     assert delivery.message == store_copies(delivery.message.id, ((KEY, NEW),))
-    assert hints(bench) == [hint_key("n2", KEY)]  # not yet: it may never arrive
+    assert hints(bench) == [hint_key("n2", KEY)]  # kept, because the delivery may be lost
     bench.hears(StoreCopiesReply(delivery.message.id), sender="n2")
     assert hints(bench) == []
     assert bench.node.hints.hint_counts == {}
@@ -155,8 +155,8 @@ def test_it_is_delivered_when_the_owner_is_back_and_deleted_on_its_acknowledgeme
     assert bench.node.next_wake() is None
 
 
-def test_a_delivery_that_is_not_acknowledged_is_sent_again() -> None:
-    bench = substitute()
+def test_hint_is_resent_until_acknowledged() -> None:
+    bench = fallback()
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     bench.hears(Pong(1), sender="n2")
     [again] = bench.at(1.0)
@@ -165,45 +165,45 @@ def test_a_delivery_that_is_not_acknowledged_is_sent_again() -> None:
     assert hints(bench) == []
 
 
-def test_a_copy_that_has_changed_under_way_is_kept_and_delivered_too() -> None:
-    bench = substitute()
+def test_hint_that_changes_during_delivery_is_delivered_again() -> None:
+    bench = fallback()
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     [first] = bench.hears(Pong(1), sender="n2")
-    bench.hears(store_copies(6, ((KEY, BESIDE),), hint_for="n2"), sender="n3")
+    bench.hears(store_copies(6, ((KEY, CONCURRENT),), hint_for="n2"), sender="n3")
     [second] = bench.hears(StoreCopiesReply(first.message.id), sender="n2")
     assert isinstance(second.message, StoreCopies)
-    assert first_copy(second.message) == reconcile([NEW, BESIDE])
+    assert first_copy(second.message) == reconcile([NEW, CONCURRENT])
     bench.hears(StoreCopiesReply(second.message.id), sender="n2")
     assert hints(bench) == []
 
 
 def test_late_acknowledgement_counts_only_for_the_copy_that_was_sent() -> None:
-    bench = substitute()
+    bench = fallback()
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     [first] = bench.hears(Pong(1), sender="n2")
-    bench.hears(store_copies(6, ((KEY, BESIDE),), hint_for="n2"), sender="n3")
+    bench.hears(store_copies(6, ((KEY, CONCURRENT),), hint_for="n2"), sender="n3")
     assert bench.at(100.0) == [first]
     [second] = acknowledge(bench, [first, first])
-    assert first_copy(second.message) == reconcile([NEW, BESIDE])
+    assert first_copy(second.message) == reconcile([NEW, CONCURRENT])
     assert bench.at(200.0) == [second]
     acknowledge(bench, [second])
     assert hints(bench) == []
 
 
 def test_hints_survive_a_restart_of_the_node_that_keeps_them() -> None:
-    bench = substitute()
+    bench = fallback()
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     bench.restart(incarnation=2)
     assert bench.node.hints.hint_counts == {"n2": 1}
     assert bench.node.hints.since == {"n2": 1.0}
     wake_at = bench.node.next_wake()
-    assert wake_at is not None  # nobody has to ask it for anything
-    [delivery] = bench.at(wake_at)  # all are up until the contrary is seen
+    assert wake_at is not None  # the node schedules the delivery without any request
+    [delivery] = bench.at(wake_at)  # a restarted node assumes that all members are up
     assert stores([delivery]) == [("n2", "")]
 
 
 def with_batches_of_two(hint_count: int) -> Bench:
-    bench = Bench(SUBSTITUTE, RING, replace(SETTINGS, handoff_batch=2))
+    bench = Bench(FALLBACK, RING, replace(SETTINGS, handoff_batch=2))
     bench.hears(RequestLost(99), sender="n2")
     for number in range(hint_count):
         bench.hears(store_copies(number, ((f"key{number}", NEW),), hint_for="n2"), sender="n1")
@@ -214,7 +214,7 @@ def acknowledge(bench: Bench, batch: list[Envelope]) -> list[Envelope]:
     return bench.hears(*(StoreCopiesReply(one.message.id) for one in batch), sender="n2")
 
 
-def test_deliveries_are_throttled_to_a_batch() -> None:
+def test_hints_are_delivered_one_batch_at_a_time() -> None:
     bench = with_batches_of_two(5)
     batches = [bench.hears(Pong(1), sender="n2")]
     while batches[-1]:
@@ -223,7 +223,7 @@ def test_deliveries_are_throttled_to_a_batch() -> None:
     assert hints(bench) == []
 
 
-def test_a_batch_continues_the_scan_and_earlier_keys_follow_at_its_end() -> None:
+def test_hint_added_behind_the_scan_position_is_delivered_last() -> None:
     bench = with_batches_of_two(5)
     batch, keys = bench.hears(Pong(1), sender="n2"), []
     bench.hears(store_copies(9, (("early", NEW),), hint_for="n2"), sender="n1")
@@ -233,8 +233,8 @@ def test_a_batch_continues_the_scan_and_earlier_keys_follow_at_its_end() -> None
     assert hints(bench) == []
 
 
-def test_past_the_limit_a_hint_is_refused() -> None:
-    bench = Bench(SUBSTITUTE, RING, replace(SETTINGS, hints_limit=1))
+def test_hint_beyond_the_hints_limit_is_refused() -> None:
+    bench = Bench(FALLBACK, RING, replace(SETTINGS, hints_limit=1))
     bench.hears(RequestLost(99), sender="n2")
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     [refused] = bench.hears(store_copies(6, (("another", NEW),), hint_for="n2"), sender="n1")
@@ -244,7 +244,7 @@ def test_past_the_limit_a_hint_is_refused() -> None:
 
 def test_a_damaged_hint_is_dropped_and_the_others_are_delivered() -> None:
     disk = MemoryDisk()
-    bench = Bench(SUBSTITUTE, RING, disk=disk)
+    bench = Bench(FALLBACK, RING, disk=disk)
     bench.hears(RequestLost(99), sender="n2")
     bench.hears(store_copies(5, ((KEY, NEW),), hint_for="n2"), sender="n1")
     bench.hears(store_copies(6, (("zz", NEW),), hint_for="n2"), sender="n1")

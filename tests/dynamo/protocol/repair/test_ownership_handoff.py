@@ -1,4 +1,4 @@
-"""A node gives away what it no longer owns, whatever state the new owners are in."""
+"""A node hands off the copies that it no longer owns, whatever state the new owners are in."""
 
 from dataclasses import replace
 
@@ -15,7 +15,7 @@ COPY = version("a")
 
 
 def change_ring(benches: Benches, **changes: object) -> None:
-    """All nodes that are up learn of a later ring state."""
+    """Send a newer ring state with `changes` to all nodes that are up."""
     known = benches["n1"].node.view.table
     later = RingVersion(known.ring_version.epoch + 1)
     ring_state = known._replace(ring_version=later, **changes)  # type: ignore[arg-type]
@@ -23,7 +23,7 @@ def change_ring(benches: Benches, **changes: object) -> None:
         benches.send(name, Rumour(0, Delta(ring_state, {}, {})), sender=name)
 
 
-def test_another_owner_gets_the_copies_if_the_first_one_has_a_full_disk() -> None:
+def test_handoff_uses_another_owner_if_the_first_has_a_full_disk() -> None:
     benches = Benches(4)
     ring = benches.ring
     key = key_owned_by(ring, "n1", "n2", "n3")
@@ -52,7 +52,7 @@ def test_the_last_member_keeps_hints_for_a_removed_node_as_its_own_copies() -> N
     assert last.node.hints.hint_counts == {}
 
 
-def test_a_hint_in_a_corrupt_block_is_not_shown_and_stops_nothing() -> None:
+def test_fetch_hints_skips_a_hint_in_a_corrupt_block() -> None:
     class BadBlock(MemoryDisk):
         is_bad = False
 

@@ -1,4 +1,4 @@
-"""The slow walk over all copies: an index is made where there is none, damage is found and told."""
+"""The scrub scans all copies slowly, builds a missing index, and reports corruption."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -22,14 +22,14 @@ from tests.dynamo.protocol.bench import SETTINGS, Bench
 from tests.dynamo.protocol.benches import version
 
 DAY_S = POLL_S / 3
-"""Days are short here, as the node gossips all the time. A week still spans several polls."""
+"""A shortened day, because the node gossips constantly. A week still spans several scrub polls."""
 WEEKLY = replace(SETTINGS, scrub_interval_s=7 * DAY_S)
 INDEX = (b"w", b"x")
-ALL = tuple(range(8))
+ALL_PARTITIONS = tuple(range(8))
 
 
-def held_by(*keys: str) -> MemoryDisk:
-    """A disk with copies of these keys and their index."""
+def disk_with(*keys: str) -> MemoryDisk:
+    """Return a disk that contains copies of `keys` and their index entries."""
     disk = MemoryDisk()
     bench = Bench(disk=disk)
     for key in keys:
@@ -39,21 +39,21 @@ def held_by(*keys: str) -> MemoryDisk:
 
 
 def without_index(disk: MemoryDisk) -> MemoryDisk:
-    """The same as it was before there was an index."""
+    """Delete the disk's index, to imitate a release that had no index."""
     writes = [Write(key, None) for key, _ in disk.scan(*INDEX)]
     disk.commit([*writes, Write(INDEXED, None)], sync=True)
     return disk
 
 
 def roots(bench: Bench) -> dict[int, bytes]:
-    bench.hears(GetTreeRoots(1, ALL, 10.0), sender="n2")
-    [done] = bench.hears(GetTreeRoots(2, ALL, 10.0), sender="n2")
+    bench.hears(GetTreeRoots(1, ALL_PARTITIONS, 10.0), sender="n2")
+    [done] = bench.hears(GetTreeRoots(2, ALL_PARTITIONS, 10.0), sender="n2")
     assert isinstance(done.message, GetTreeRootsReply)
     return dict(done.message.roots)
 
 
 def run(bench: Bench, for_s: float) -> None:
-    """Let time pass, one wake of the node after the other."""
+    """Advance the clock by `for_s`, and step the node at each of its wake-up times."""
     end = bench.now + for_s
     while (at := bench.node.next_wake()) is not None and at <= end:
         bench.at(max(bench.now, at))
@@ -63,13 +63,13 @@ def run(bench: Bench, for_s: float) -> None:
 KEYS = [f"key {number}" for number in range(1000)]
 
 
-def test_a_disk_from_before_there_was_an_index_gets_one_and_only_then_is_compared() -> None:
-    indexed = held_by(*KEYS)
+def test_unindexed_disk_is_indexed_before_its_tree_roots_are_reported() -> None:
+    indexed = disk_with(*KEYS)
     wanted = list(indexed.scan(*INDEX))
     truth = roots(Bench(disk=indexed))
     bench = Bench(disk=without_index(indexed))
     bench.step()
-    assert set(roots(bench)) <= {0}  # the first slice held all of that partition
+    assert set(roots(bench)) <= {0}  # the scrub's first step has indexed only partition 0
     run(bench, 60.0)
     assert list(bench.disk.scan(*INDEX)) == wanted
     assert roots(bench) == truth
@@ -78,8 +78,8 @@ def test_a_disk_from_before_there_was_an_index_gets_one_and_only_then_is_compare
     assert bench.node.trees.unindexed == set()
 
 
-def test_an_index_that_was_half_made_is_made_again_after_a_restart() -> None:
-    bench = Bench(disk=without_index(held_by(*KEYS)))
+def test_interrupted_indexing_completes_after_a_restart() -> None:
+    bench = Bench(disk=without_index(disk_with(*KEYS)))
     for _ in range(3):
         bench.at(bench.now + 0.1)
     assert 0 < len(list(bench.disk.scan(*INDEX))) < len(KEYS)
@@ -88,9 +88,9 @@ def test_an_index_that_was_half_made_is_made_again_after_a_restart() -> None:
     assert len(list(bench.disk.scan(*INDEX))) == len(KEYS)
 
 
-def test_one_step_reads_a_slice_only() -> None:
+def test_scrub_indexes_a_bounded_number_of_copies_per_step() -> None:
     in_one_partition = [f"{{colour}} {number}" for number in range(600)]
-    bench = Bench(disk=without_index(held_by(*in_one_partition)))
+    bench = Bench(disk=without_index(disk_with(*in_one_partition)))
     writes = []
     for _ in range(100):
         bench.now += 0.1
@@ -98,8 +98,8 @@ def test_one_step_reads_a_slice_only() -> None:
     assert [count for count in writes if count > 1] == [256, 256, 88 + 1]
 
 
-def test_what_is_written_meanwhile_is_indexed_as_it_is() -> None:
-    bench = Bench(disk=without_index(held_by("colour")))
+def test_write_during_indexing_has_a_correct_index_entry() -> None:
+    bench = Bench(disk=without_index(disk_with("colour")))
     bench.node.replica.merge("colour", version("new", "y-1-1"), durable=True)
     run(bench, 10.0)
     place = index_key(bench.ring.partition_of("colour"), segment_of("colour"), "colour")
@@ -111,8 +111,8 @@ def test_what_is_written_meanwhile_is_indexed_as_it_is() -> None:
 
 
 @pytest.mark.slow
-def test_each_week_every_copy_is_read_and_damage_is_told() -> None:
-    bench = Bench(settings=WEEKLY, disk=held_by(*KEYS))
+def test_weekly_scrub_reports_a_corrupt_copy_once_per_week() -> None:
+    bench = Bench(settings=WEEKLY, disk=disk_with(*KEYS))
     bench.restart(incarnation=2)
     damaged: list[str] = []
     bench.node.scrub.when_damaged.append(damaged.append)
@@ -122,7 +122,7 @@ def test_each_week_every_copy_is_read_and_damage_is_told() -> None:
     assert damaged == []
     run(bench, 2 * DAY_S)
     assert damaged == ["key 7"]
-    bench.restart(incarnation=3)  # and the week begins again, whoever starts
+    bench.restart(incarnation=3)  # a restart does not make the next scrub start early
     bench.node.scrub.when_damaged.append(damaged.append)
     run(bench, DAY_S)
     assert damaged == ["key 7"]
@@ -131,8 +131,8 @@ def test_each_week_every_copy_is_read_and_damage_is_told() -> None:
     assert len(list(bench.disk.scan(*COPIES))) == len(KEYS)
 
 
-def test_a_wrong_entry_is_made_good_within_the_week() -> None:
-    bench = Bench(settings=WEEKLY, disk=held_by(*KEYS))
+def test_weekly_scrub_fixes_wrong_and_missing_index_entries() -> None:
+    bench = Bench(settings=WEEKLY, disk=disk_with(*KEYS))
     before = list(bench.disk.scan(*INDEX))
     bench.disk.commit([Write(before[3][0], b"rubbish!"), Write(before[5][0], None)], sync=True)
     run(bench, 8 * DAY_S)
@@ -140,8 +140,8 @@ def test_a_wrong_entry_is_made_good_within_the_week() -> None:
     assert bench.node.scrub.fixed_entries == 2
 
 
-class BlockLost(MemoryDisk):
-    """A disk on which a block of copies can't be read: scans end before it, as LevelDB's do."""
+class CorruptBlockDisk(MemoryDisk):
+    """A disk with an unreadable block. Scans fail when they reach the block, as in LevelDB."""
 
     def __init__(self, block: set[bytes]) -> None:
         super().__init__()
@@ -160,10 +160,10 @@ class BlockLost(MemoryDisk):
 
 
 @pytest.mark.slow
-def test_copies_in_a_block_that_can_t_be_read_are_told_of_and_those_behind_it_are_read() -> None:
-    whole = held_by(*KEYS)
+def test_scrub_reports_the_keys_of_a_corrupt_block_and_continues() -> None:
+    whole = disk_with(*KEYS)
     lost = [place for place, _ in whole.scan(*COPIES)][500:520]
-    bench = Bench(settings=WEEKLY, disk=(disk := BlockLost(set(lost))))
+    bench = Bench(settings=WEEKLY, disk=(disk := CorruptBlockDisk(set(lost))))
     disk.restore(whole.snapshot())
     place = [place for place, _ in whole.scan(*COPIES) if place[:3] == lost[-1][:3]][-1]
     disk.flip_bit(place, 100)

@@ -1,4 +1,7 @@
-"""One node's sweep. tests/simulation/store/test_dropped_pieces.py has whole clusters."""
+"""How one node deletes ephemeral copies by prefix, on a `DropEphemeral` request.
+
+tests/simulation/store/test_dropped_pieces.py tests whole clusters.
+"""
 
 from dataclasses import replace
 
@@ -22,7 +25,7 @@ from dynamo.values.versions import EMPTY, update
 from tests.dynamo.protocol.bench import SETTINGS, Bench
 
 EPHEMERAL = update(EMPTY, None, "a~", b"piece", written_at=1.0, expires_at=600.0)
-LASTING = update(EMPTY, None, "a", b"value", written_at=2.0, expires_at=600.0)
+NON_EPHEMERAL = update(EMPTY, None, "a", b"value", written_at=2.0, expires_at=600.0)
 KEYS = [f"run.1:{number}" for number in range(100)]
 DROP = DropEphemeral(7, "run.1:")
 SLICE = 5
@@ -44,7 +47,10 @@ def stored(bench):
 
 
 def first_reply(bench, *requests):
-    """The first reply that is no `Progress`. The node must ask for each step by itself."""
+    """Step the node until it sends a reply other than `Progress`, and return that reply.
+
+    Also check that the node schedules each further step itself.
+    """
     envelopes = [Envelope("master", "n1", request) for request in requests]
     while True:
         step, envelopes = bench.node.step(envelopes, 0.0, 0.0), []
@@ -56,41 +62,48 @@ def first_reply(bench, *requests):
         assert bench.node.next_wake() <= 0.0
 
 
-def test_a_sweep_goes_in_slices_and_leaves_nothing_even_after_a_power_failure(bench):
+def test_drop_ephemeral_deletes_in_batches_and_survives_a_power_failure(bench):
     assert first_reply(bench, DROP) == DropEphemeralReply(7, 100, ("n1", "n2", "n3"))
     bench.disk.crash()
     assert not [key for key in bench.disk.snapshot() if b"run.1" in key]
     assert bench.node.next_wake() > 0.0
 
 
-def test_other_prefixes_and_lasting_and_corrupt_copies_stay(bench):
-    others, lasting, corrupt = ["run.1", "run.10:1", "run.1;"], [*KEYS[:60], "run.1:new"], KEYS[60]
-    bench.hears(copies(others, EPHEMERAL), copies(lasting, LASTING), sender="n2")
+def test_drop_keeps_other_prefixes_and_non_ephemeral_and_corrupt_copies(bench):
+    others, non_ephemeral, corrupt = (
+        ["run.1", "run.10:1", "run.1;"],
+        [*KEYS[:60], "run.1:new"],
+        KEYS[60],
+    )
+    bench.hears(copies(others, EPHEMERAL), copies(non_ephemeral, NON_EPHEMERAL), sender="n2")
     bench.disk.flip_bit(copy_key(bench.ring.partition_of(corrupt), corrupt), 50)
     assert first_reply(bench, DROP).copies == 39
-    assert stored(bench) == {*others, *lasting, corrupt}
+    assert stored(bench) == {*others, *non_ephemeral, corrupt}
 
 
-def test_a_copy_stays_that_has_become_lasting_in_the_same_step(bench):
-    bench.step(Envelope("master", "n1", DROP), Envelope("n2", "n1", copies(KEYS, LASTING)))
+def test_drop_keeps_a_copy_that_became_non_ephemeral_in_the_same_step(bench):
+    bench.step(Envelope("master", "n1", DROP), Envelope("n2", "n1", copies(KEYS, NON_EPHEMERAL)))
     assert first_reply(bench).copies == 0
     assert stored(bench) == set(KEYS)
 
 
-def test_ephemeral_hints_go_and_lasting_ones_stay(bench):
-    hints = copies(KEYS[:20], EPHEMERAL, hint_for="n3"), copies(KEYS[:1], LASTING, hint_for="n3")
+def test_drop_deletes_only_ephemeral_hints(bench):
+    hints = (
+        copies(KEYS[:20], EPHEMERAL, hint_for="n3"),
+        copies(KEYS[:1], NON_EPHEMERAL, hint_for="n3"),
+    )
     bench.hears(*hints, sender="n2")
     assert first_reply(bench, DROP).copies == 119
     assert bench.node.hints.hint_counts == {"n3": 1}
     assert [key for key in KEYS if bench.node.hints.has_hint(key)] == KEYS[:1]
 
 
-def test_a_short_sweep_does_not_wait_for_a_long_one(bench):
+def test_small_drop_request_does_not_wait_for_a_large_drop(bench):
     assert first_reply(bench, DROP, DropEphemeral(8, "other")).id == 8
     assert first_reply(bench).copies == 100
 
 
-def test_one_scan_passes_all_partitions_that_are_empty(bench):
+def test_drop_skips_all_empty_partitions_with_one_scan(bench):
     first_reply(bench, DROP)
     outlines, scans = bench.disk.outlines, []
     bench.disk.outlines = lambda *bounds: scans.append(bounds) or outlines(*bounds)
@@ -98,7 +111,7 @@ def test_one_scan_passes_all_partitions_that_are_empty(bench):
     assert len(scans) == 1
 
 
-def test_a_full_disk_is_swept(bench):
+def test_drop_ephemeral_works_on_a_full_disk(bench):
     bench.disk.full = "full"
     bench.node = Node("n1", bench.node.initial, bench.settings, bench.disk, 2, "full")
     assert first_reply(bench, DROP).copies == 100
@@ -106,16 +119,16 @@ def test_a_full_disk_is_swept(bench):
     assert not any(bench.disk.scan(*EXPIRIES))
 
 
-def test_a_disk_that_takes_no_deletes_confirms_nothing(bench):
+def test_drop_ephemeral_fails_on_a_broken_disk(bench):
     bench.node = Node("n1", bench.node.initial, bench.settings, bench.disk, 2, "broken")
     assert first_reply(bench, DROP).reason is ErrorReason.READ_ONLY
 
 
-def test_an_empty_prefix_is_refused(bench):
+def test_drop_ephemeral_refuses_an_empty_prefix(bench):
     assert first_reply(bench, DropEphemeral(7, "")).reason is ErrorReason.REQUEST
     assert stored(bench) == set(KEYS)
 
 
-def test_only_servers_may_drop():
+def test_only_servers_may_drop_ephemeral_copies():
     assert [role for role in Role if not refusal_for(Caller("ann", role))(DROP)] == [Role.SERVER]
     assert refusal_for_task([DROP.prefix])(DROP)

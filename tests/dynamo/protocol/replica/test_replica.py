@@ -1,4 +1,4 @@
-"""One node's copies: merged, never overwritten; a copy that was gone gets a new actor."""
+"""A replica merges incoming copies, and uses a new actor id after it has lost a copy."""
 
 import pytest
 
@@ -22,7 +22,7 @@ from tests.dynamo.protocol.records import store_copies
 
 ONE = update(EMPTY, None, "n2-1-1", b"1", 1.0)
 TWO = update(ONE, ONE.context, "n2-1-1", b"2", 2.0)
-BESIDE = update(EMPTY, NOTHING_SEEN, "n3-1-1", b"beside", 3.0)
+CONCURRENT = update(EMPTY, NOTHING_SEEN, "n3-1-1", b"beside", 3.0)
 
 
 def actors(siblings: Siblings) -> list[str]:
@@ -43,18 +43,18 @@ def test_a_stored_copy_is_committed_and_acknowledged() -> None:
     assert bench.copy("colour") == ONE
 
 
-def test_what_arrives_is_merged_whatever_the_order() -> None:
-    for order in ((ONE, TWO, BESIDE), (BESIDE, TWO, ONE), (TWO, ONE, BESIDE)):
+def test_incoming_copies_merge_to_the_same_result_in_any_order() -> None:
+    for order in ((ONE, TWO, CONCURRENT), (CONCURRENT, TWO, ONE), (TWO, ONE, CONCURRENT)):
         bench = Bench()
         for copy in order:
             bench.hears(store_copies(5, (("colour", copy),)), sender="n2")
-        assert bench.copy("colour") == versions.reconcile([TWO, BESIDE])
+        assert bench.copy("colour") == versions.reconcile([TWO, CONCURRENT])
 
 
 def test_writes_of_one_step_see_each_other() -> None:
     bench = Bench()
     bench.hears(
-        store_copies(5, (("colour", ONE),)), store_copies(6, (("colour", BESIDE),)), sender="n2"
+        store_copies(5, (("colour", ONE),)), store_copies(6, (("colour", CONCURRENT),)), sender="n2"
     )
     assert bench.copy("colour").values == (b"beside", b"1")
 
@@ -71,8 +71,8 @@ def test_only_durable_writes_make_the_commit_sync() -> None:
     assert bench.step()[:2] == ([], False)
 
 
-def test_a_durable_copy_is_acknowledged_only_when_it_is_synced_even_if_it_came_before() -> None:
-    """A write without fsync can carry a durable sibling along, before its own message comes."""
+def test_durable_write_is_synced_even_if_the_copy_is_already_stored() -> None:
+    """A durable sibling can first arrive as part of another write that requests no fsync."""
     disk = MemoryDisk()
     bench = Bench(disk=disk)
     bench.hears(store_copies(5, (("colour", ONE),), durable=False), sender="n2")
@@ -81,7 +81,7 @@ def test_a_durable_copy_is_acknowledged_only_when_it_is_synced_even_if_it_came_b
     assert bench.copy("colour") == ONE
 
 
-def test_a_fetch_tells_the_copy_or_that_there_is_none() -> None:
+def test_fetch_returns_the_stored_copy_or_an_empty_copy() -> None:
     bench = Bench()
     bench.hears(store_copies(5, (("colour", ONE),)), sender="n2")
     replies = bench.hears(FetchCopies(6, ("colour",)), FetchCopies(7, ("shape",)), sender="n3")
@@ -91,7 +91,7 @@ def test_a_fetch_tells_the_copy_or_that_there_is_none() -> None:
     ]
 
 
-def test_a_damaged_copy_is_not_told_as_nothing_and_is_counted() -> None:
+def test_fetch_of_a_corrupt_copy_fails_and_is_counted() -> None:
     bench = Bench()
     bench.hears(store_copies(5, (("colour", ONE),)), sender="n2")
     damage(bench, "colour")
@@ -101,8 +101,8 @@ def test_a_damaged_copy_is_not_told_as_nothing_and_is_counted() -> None:
     assert bench.node.replica.corrupt_reads == 2
 
 
-def test_a_damaged_copy_is_not_begun_anew_by_what_arrives() -> None:
-    """It would count from then on, though it may lack what only it and one other held."""
+def test_corrupt_copy_is_not_overwritten_by_incoming_writes() -> None:
+    """An overwritten copy would count toward quorums, although it may lack acknowledged writes."""
     bench = Bench()
     bench.hears(store_copies(5, (("colour", ONE),)), sender="n2")
     damage(bench, "colour")
@@ -115,7 +115,7 @@ def test_a_damaged_copy_is_not_begun_anew_by_what_arrives() -> None:
     assert bench.disk.get(copy_key(bench.ring.partition_of("colour"), "colour")) == before
 
 
-def test_a_copy_keeps_its_actor_while_the_node_runs() -> None:
+def test_writes_to_one_key_share_an_actor_id_while_the_node_runs() -> None:
     bench = Bench(incarnation=0x2A)
     first = write(bench, "colour", b"1", NOTHING_SEEN, 1.0)
     second = write(bench, "colour", b"2", NOTHING_SEEN, 2.0)
@@ -135,7 +135,7 @@ def test_a_restarted_node_writes_under_a_new_actor() -> None:
 
 @pytest.mark.guarantee("a disk is an old copy")
 def test_a_node_on_an_old_copy_of_its_disk_loses_no_write() -> None:
-    """Riak lost acknowledged writes so (riak_kv issue 679)."""
+    """Riak lost acknowledged writes in this scenario (riak_kv issue 679)."""
     bench, peer = Bench(incarnation=1), Bench("n2").node.replica
     old = write(bench, "colour", b"old", None, 1.0)
     bench.step()
@@ -153,7 +153,7 @@ def test_a_node_on_an_old_copy_of_its_disk_loses_no_write() -> None:
     assert held.values == (b"again", b"newer")
 
 
-def test_a_copy_that_was_gone_gets_a_new_actor() -> None:
+def test_write_after_a_lost_copy_uses_a_new_actor_id() -> None:
     bench = Bench(incarnation=1)
     write(bench, "colour", b"1", NOTHING_SEEN, 1.0)
     bench.step()
@@ -163,7 +163,7 @@ def test_a_copy_that_was_gone_gets_a_new_actor() -> None:
     assert actors(copy) == ["n1-1-2"]
 
 
-def test_a_damaged_copy_is_a_gap_in_a_listing_which_does_not_count_for_its_partition() -> None:
+def test_listing_omits_a_corrupt_copy_and_marks_its_partition_incomplete() -> None:
     bench, request = Bench(), ListCopies(9, "", "", 10)
     bench.hears(store_copies(1, (("a", ONE),)), store_copies(2, (("b", ONE),)), sender="n2")
     assert bench.node.pages.answer(request).filling == ()

@@ -1,4 +1,4 @@
-"""A tree that a node loads is that of its disk's index, on each engine."""
+"""The hash trees that a node loads at startup match its disk's index, on each storage engine."""
 
 import re
 import shutil
@@ -33,7 +33,7 @@ def write(bench, keys, text="v"):
 
 
 def hashed(bench):
-    """The same node with `KEYS`, after it has hashed all its trees."""
+    """Write `KEYS`, run the node until all its hash trees are built, and return `bench`."""
     write(bench, KEYS)
     while None in [bench.node.trees.tree(p) for p in bench.node.view.local_partitions]:
         bench.at(bench.now + 0.1)
@@ -45,35 +45,35 @@ def stop(bench):
     bench.disk.close()
 
 
-def right_trees(bench):
-    """The number of trees in memory. Each must be complete, and that of the index."""
+def verified_tree_count(bench):
+    """Check that each hash tree in memory matches the index, and return the number of trees."""
     trees = bench.node.trees
     for partition in trees.in_memory:
         assert trees.known_tree(partition).root == fresh_tree(bench.disk, partition).root
     return len(trees.in_memory)
 
 
-def test_trees_are_loaded_once_and_go_on_following_writes(engine, tmp_path):
+def test_saved_trees_are_loaded_only_once_and_track_later_writes(engine, tmp_path):
     stop(hashed(Bench(disk=engine(tmp_path))))
     with closing(engine(tmp_path)) as disk:
         bench = Bench(disk=disk)
-        assert right_trees(bench) == 8
+        assert verified_tree_count(bench) == 8
         bench.node.replica.drop(KEYS[0])
         write(bench, [*KEYS[100:], "new"], "w")
-        assert right_trees(bench) == 8
-    with closing(engine(tmp_path)) as disk:  # after a crash
-        assert right_trees(Bench(disk=disk)) == 0
+        assert verified_tree_count(bench) == 8
+    with closing(engine(tmp_path)) as disk:  # the trees were not saved, as after a crash
+        assert verified_tree_count(Bench(disk=disk)) == 0
 
 
-def test_a_conversion_keeps_the_trees(engine, tmp_path):
+def test_engine_conversion_keeps_the_saved_hash_trees(engine, tmp_path):
     [other] = [engine_named(name) for name in ENGINES if name != engine.engine]
     stop(hashed(Bench(disk=engine(tmp_path))))
     assert convert(tmp_path, other.engine, lambda size_bytes: None)
     with closing(other(tmp_path)) as disk:
-        assert right_trees(Bench(disk=disk)) == 8
+        assert verified_tree_count(Bench(disk=disk)) == 8
 
 
-def test_a_restored_folder_has_its_own_trees_or_none(engine, tmp_path):
+def test_copied_folder_has_saved_trees_only_if_the_node_was_stopped(engine, tmp_path):
     stop(hashed(Bench(disk=engine(tmp_path / "n1"))))
     shutil.copytree(tmp_path / "n1", tmp_path / "stopped")
     bench = Bench(disk=engine(tmp_path / "n1"))
@@ -82,15 +82,15 @@ def test_a_restored_folder_has_its_own_trees_or_none(engine, tmp_path):
     stop(bench)
     for name, trees in ("stopped", 8), ("running", 0):
         with closing(engine(tmp_path / name)) as disk:
-            assert right_trees(Bench(disk=disk)) == trees
+            assert verified_tree_count(Bench(disk=disk)) == trees
 
 
 @pytest.mark.slow
-def test_a_write_over_an_unreadable_entry_has_its_tree_hashed_anew(engine, tmp_path):
+def test_write_over_a_corrupt_index_entry_rebuilds_the_hash_tree(engine, tmp_path):
     bench = hashed(Bench(disk=engine(tmp_path)))
     write(bench, [f"further {number}" for number in range(3000)])
     stop(bench)
-    engine(tmp_path).close()  # writes out the log
+    engine(tmp_path).close()  # reopening flushes the log to a sorted file
     key = next(key for key in KEYS if bench.ring.partition_of(key) == 4)
     [path] = tmp_path.glob(SORTED)
     data = bytearray(path.read_bytes())
@@ -140,24 +140,24 @@ def test_the_scrub_corrects_a_tree_whose_index_has_changed_without_a_write():
     bench.node.scrub.request(partition)
     for _ in range(3):
         bench.at(bench.now + 1.0)
-    assert (bench.node.scrub.fixed_entries, right_trees(bench)) == (1, 8)
+    assert (bench.node.scrub.fixed_entries, verified_tree_count(bench)) == (1, 8)
 
 
 def test_a_read_only_node_uses_the_trees_and_leaves_them_saved():
     stop(bench := hashed(Bench()))
     bench.node = Node("n1", cluster_of(bench.ring), SETTINGS, bench.disk, 2, "the disk fails")
     write(bench, KEYS, "w")
-    assert (right_trees(bench), bench.node.last_writes()) == (8, [])
+    assert (verified_tree_count(bench), bench.node.last_writes()) == (8, [])
     bench.restart(3)
-    assert right_trees(bench) == 8
+    assert verified_tree_count(bench) == 8
 
 
 @pytest.mark.slow
-def test_more_trees_than_one_sweep_takes_are_loaded_and_leave_nothing():
+def test_large_number_of_saved_trees_is_loaded_and_then_deleted_from_disk():
     stop(bench := hashed(Bench(ring=ring_of(3, partitions=1024))))
     assert next(bench.disk.scan(*EXPIRIES))[0] == saved_trees.LIST_KEY
     bench.restart(2)
-    assert right_trees(bench) == 1024
+    assert verified_tree_count(bench) == 1024
     for second in range(100, 110):
         bench.at(second)
     assert not list(bench.disk.scan(*EXPIRIES))

@@ -1,4 +1,4 @@
-"""A key with many large siblings can always be read, sent and repaired: puts that add more fail."""
+"""The total size of a key's siblings is limited, so the key can always be read and repaired."""
 
 import pytest
 
@@ -23,31 +23,31 @@ KEY = "colour"
 
 
 def answer(bench: Bench, put: Put) -> PutReply | ErrorReply:
-    """Of a put that needs no other node."""
+    """Return the reply to a put that needs no other node."""
     [done] = [e.message for e in bench.hears(put) if isinstance(e.message, PutReply | ErrorReply)]
     return done
 
 
-def beside(number: int, value: bytes = LARGE, node: str = "n1") -> Put:
-    """A put that replaces nothing, and that no other node has been sent."""
+def sibling_put(number: int, value: bytes = LARGE, node: str = "n1") -> Put:
+    """Return a unique put that adds a sibling and replaces no value."""
     return Put(number, (Item(KEY, value, {}),), number + int(node[1:]) / 10, w=1)
 
 
-def filled(name: str) -> Bench:
-    """A node that has taken all it takes while it heard nothing of the others."""
+def node_at_limit(name: str) -> Bench:
+    """Return an isolated node that has accepted siblings up to the size limit."""
     bench = Bench(name)
     for number, value in enumerate((LARGE, LARGE, LARGE[: 2 << 20]), start=1):
-        assert isinstance(answer(bench, beside(number, value, name)), PutReply)
-    assert isinstance(answer(bench, beside(4, LARGE[: 1 << 20], name)), ErrorReply)
+        assert isinstance(answer(bench, sibling_put(number, value, name)), PutReply)
+    assert isinstance(answer(bench, sibling_put(4, LARGE[: 1 << 20], name)), ErrorReply)
     return bench
 
 
-def test_a_put_that_would_leave_too_much_is_refused_and_changes_nothing() -> None:
+def test_put_beyond_the_sibling_size_limit_is_refused_and_writes_nothing() -> None:
     bench = Bench()
-    assert isinstance(answer(bench, beside(1)), PutReply)
-    assert isinstance(answer(bench, beside(2)), PutReply)
+    assert isinstance(answer(bench, sibling_put(1)), PutReply)
+    assert isinstance(answer(bench, sibling_put(2)), PutReply)
     before = bench.disk.snapshot()  # type: ignore[attr-defined]
-    refused = answer(bench, beside(3))
+    refused = answer(bench, sibling_put(3))
     assert isinstance(refused, ErrorReply)
     assert refused.reason is ErrorReason.KEY
     assert refused.size_bytes == 3 * len(LARGE) > refused.limit_bytes > 2 * len(LARGE)
@@ -59,25 +59,25 @@ def test_a_put_that_would_leave_too_much_is_refused_and_changes_nothing() -> Non
 
 
 @pytest.mark.slow
-def test_what_is_too_much_already_can_be_made_less() -> None:
+def test_key_over_the_sibling_size_limit_accepts_puts_that_shrink_it() -> None:
     bench = Bench()
     for name in ("n2", "n3"):
-        bench.hears(store_copies(9, ((KEY, filled(name).copy(KEY)),)), sender=name)
-    assert isinstance(answer(bench, beside(30, b"one more")), ErrorReply)
+        bench.hears(store_copies(9, ((KEY, node_at_limit(name).copy(KEY)),)), sender=name)
+    assert isinstance(answer(bench, sibling_put(30, b"one more")), ErrorReply)
     some = dict([bench.copy(KEY).versions[0].dot])
     assert isinstance(answer(bench, Put(31, (Item(KEY, b"for some", some),), 31.0, w=1)), PutReply)
     assert isinstance(answer(bench, Put(32, (Item(KEY, None),), 32.0, w=1)), PutReply)
     assert values_bytes(bench.copy(KEY)) == 0
 
 
-def test_none_of_a_lot_is_written_if_one_of_it_is_refused() -> None:
+def test_whole_batch_is_refused_if_one_key_exceeds_the_sibling_limit() -> None:
     bench = Bench()
-    assert isinstance(answer(bench, beside(1)), PutReply)
-    assert isinstance(answer(bench, beside(2)), PutReply)
+    assert isinstance(answer(bench, sibling_put(1)), PutReply)
+    assert isinstance(answer(bench, sibling_put(2)), PutReply)
     partition = bench.ring.partition_of(KEY)
     keys = (f"key {number}" for number in range(1000))
     other = next(key for key in keys if bench.ring.partition_of(key) == partition)
-    lot = Put(
+    batch = Put(
         3,
         (
             Item(other, b"value"),
@@ -86,13 +86,13 @@ def test_none_of_a_lot_is_written_if_one_of_it_is_refused() -> None:
         written_at=0.5,
         w=1,
     )
-    assert isinstance(answer(bench, lot), ErrorReply)
+    assert isinstance(answer(bench, batch), ErrorReply)
     assert bench.copy(other) == Siblings({}, ())
 
 
 @pytest.mark.slow
-def test_what_all_owners_took_apart_can_be_sent_once_it_is_merged() -> None:
-    benches = [filled(name) for name in ("n1", "n2", "n3")]
+def test_merged_siblings_of_all_owners_fit_in_one_message() -> None:
+    benches = [node_at_limit(name) for name in ("n1", "n2", "n3")]
     for bench in benches[1:]:
         benches[0].hears(store_copies(9, ((KEY, bench.copy(KEY)),)), sender=bench.name)
     merged = benches[0].copy(KEY)

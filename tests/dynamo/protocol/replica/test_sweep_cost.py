@@ -1,4 +1,4 @@
-"""A sweep that deletes takes linear time, although an engine steps over deleted keys one by one."""
+"""Bulk deletion takes linear time, although a storage engine's scans step over each deleted key."""
 
 from dataclasses import replace
 
@@ -16,7 +16,7 @@ KEYS, SLICE = 300, 5
 
 
 class CountingDisk(MemoryDisk):
-    """Counts the deleted keys before the first key of each scan."""
+    """A disk that counts the deleted keys that scans step over before their first result."""
 
     def __init__(self):
         super().__init__()
@@ -44,7 +44,7 @@ def drop(bench):
 
 
 def disown(bench):
-    """The node starts with these copies in a cluster in which it owns nothing."""
+    """Restart the node with its copies in a cluster in which it owns no partition."""
     bench.disk.restore(dict(bench.disk.scan(*COPIES)))
     cluster = cluster_of(Ring(("n2",)), n=1)
     cluster.members["n1"] = Member("host-of-n1")
@@ -52,7 +52,7 @@ def disown(bench):
 
 
 @pytest.mark.parametrize("begin", [expire, drop, disown])
-def test_a_slice_does_not_step_over_all_that_earlier_ones_have_deleted(begin, monkeypatch):
+def test_batched_deletion_does_not_rescan_already_deleted_keys(begin, monkeypatch):
     monkeypatch.setattr(ownership_handoff, "DROP_BATCH", SLICE)
     settings, disk = replace(SETTINGS, n=1, r=1, w=1, expiry_batch=SLICE), CountingDisk()
     bench = Bench("n1", ring_of(1, partitions=1), settings, disk)

@@ -1,4 +1,4 @@
-"""The index of copies and the trees over it: always what is on disk, at a small price."""
+"""The index of copies and its hash trees always match the disk, and are cheap to maintain."""
 
 import math
 from random import Random
@@ -20,7 +20,7 @@ from tests.dynamo.protocol.benches import version
 
 
 class Index:
-    """Trees over a disk, and the steps that commit to it."""
+    """The hash trees of one disk, with a `step` method that commits their writes."""
 
     def __init__(self, disk: MemoryDisk | None = None) -> None:
         self.disk = disk or MemoryDisk()
@@ -41,7 +41,7 @@ class Index:
         self.step()
 
     def tree(self) -> HashTree:
-        """What is on disk now, hashed by as many steps as it takes."""
+        """Step until the hash tree of partition 0 is built, and return the tree."""
         for _ in range(1000):
             tree = self.trees.tree(0)
             if tree is not None:
@@ -54,7 +54,7 @@ class Index:
 
 
 def fresh_root(index: Index) -> bytes:
-    """The root that is made of what is on disk from the beginning."""
+    """Return the root of a hash tree that is built from scratch from the same disk."""
     return Index(index.disk).root()
 
 
@@ -64,7 +64,7 @@ CHANGES = st.lists(
 
 
 @given(CHANGES)
-def test_a_tree_is_always_that_of_what_is_on_disk(
+def test_hash_tree_matches_the_disk_after_any_changes(
     changes: list[tuple[str, str | None, bool]],
 ) -> None:
     index = Index()
@@ -73,7 +73,7 @@ def test_a_tree_is_always_that_of_what_is_on_disk(
             index.trees.remove(0, key)
         else:
             index.trees.add(0, key, version(text, f"{text}-1-1"), durable=True)
-        if look:  # in the very step that has staged it
+        if look:  # request the tree before the change is committed
             index.trees.tree(0)
         index.step()
     assert index.root() == fresh_root(index)
@@ -81,7 +81,7 @@ def test_a_tree_is_always_that_of_what_is_on_disk(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 128, 10_000])
-def test_few_changes_and_many_give_the_same_tree_as_a_new_one(count: int) -> None:
+def test_incrementally_updated_tree_equals_a_rebuilt_tree(count: int) -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(5000)))
     before = index.root()
@@ -93,7 +93,7 @@ def test_few_changes_and_many_give_the_same_tree_as_a_new_one(count: int) -> Non
 
 
 @pytest.mark.slow
-def test_one_step_hashes_a_slice_only() -> None:
+def test_large_hash_tree_is_built_over_several_steps() -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(10_000)))
     steps = 0
@@ -105,7 +105,7 @@ def test_one_step_hashes_a_slice_only() -> None:
 
 
 @pytest.mark.slow
-def test_what_is_staged_while_a_tree_is_hashed_is_in_the_next_one() -> None:
+def test_hash_tree_includes_writes_made_while_it_was_built() -> None:
     index = Index()
     index.enter(*(f"key {number}" for number in range(10_000)))
     index.trees.tree(0)
@@ -115,7 +115,7 @@ def test_what_is_staged_while_a_tree_is_hashed_is_in_the_next_one() -> None:
 
 
 @given(CHANGES)
-def test_writes_before_and_after_the_scan_of_a_step_count_once(
+def test_writes_interleaved_with_the_tree_scan_are_hashed_once(
     changes: list[tuple[str, str | None, bool]],
 ) -> None:
     index = Index()
@@ -134,7 +134,7 @@ def test_writes_before_and_after_the_scan_of_a_step_count_once(
     assert index.root() == fresh_root(index)
 
 
-def test_a_complete_tree_follows_writes_without_a_scan() -> None:
+def test_built_hash_tree_is_updated_without_a_disk_scan() -> None:
     index = Index()
     index.enter("a", "b")
     before = index.root()
@@ -144,7 +144,7 @@ def test_a_complete_tree_follows_writes_without_a_scan() -> None:
     assert after == fresh_root(index) != before
 
 
-def test_an_outdated_tree_is_withheld_until_it_has_the_writes_of_its_step() -> None:
+def test_invalidated_tree_is_unavailable_until_pending_writes_are_included() -> None:
     index = Index()
     before = index.root()
     index.trees.add(0, "a", version("v"), durable=True)
@@ -154,14 +154,14 @@ def test_an_outdated_tree_is_withheld_until_it_has_the_writes_of_its_step() -> N
     assert index.trees.tree(0).root == fresh_root(index) != before
 
 
-def test_a_partition_that_nobody_compares_costs_no_hashing() -> None:
+def test_hash_tree_is_not_built_until_requested() -> None:
     index = Index()
     index.enter("a")
     assert index.trees.next_wake() == math.inf
     assert index.trees.known_tree(0) is None
 
 
-def test_the_entries_of_a_segment_are_those_of_its_keys() -> None:
+def test_segment_lists_only_the_index_entries_of_its_own_keys() -> None:
     index = Index()
     index.enter("größe", "colour")
     segment = segment_of("größe")
@@ -169,17 +169,17 @@ def test_the_entries_of_a_segment_are_those_of_its_keys() -> None:
     assert dict(index.trees.entries(1, [segment])) == {segment: {}}
 
 
-def test_a_digest_names_the_versions_of_a_copy_and_nothing_else() -> None:
+def test_copy_digest_depends_on_versions_but_not_on_context_order() -> None:
     one, two = version("1", "a"), version("2", "b")
     both = reconcile([one, two])
     digests = {digest_of(copy) for copy in (EMPTY, one, two, both, both._replace(versions=()))}
     assert len(digests) == 5
     backwards = Siblings(dict(reversed(both.context.items())), both.versions)
     assert digest_of(backwards) == digest_of(both)
-    assert digest_of(one).hex() == "e58e6357286fa633"  # the same on every machine
+    assert digest_of(one).hex() == "e58e6357286fa633"  # digests must not vary between machines
 
 
-def test_an_entry_is_in_the_same_commit_as_its_copy() -> None:
+def test_index_entry_is_committed_together_with_its_copy() -> None:
     bench = Bench()
     bench.hears(Put(1, (Item("colour", b"green"),), 1.0))
     partition = bench.ring.partition_of("colour")
@@ -187,11 +187,11 @@ def test_an_entry_is_in_the_same_commit_as_its_copy() -> None:
     assert entries == {"colour": digest_of(bench.copy("colour"))}
 
 
-def test_purely_ephemeral_copies_are_in_no_index() -> None:
+def test_purely_ephemeral_copies_are_not_indexed() -> None:
     index = Index()
-    passing = update(EMPTY, NOTHING_SEEN, "n1-1-1~", b"v", 1.0)
-    index.enter("colour", copy=passing)
+    ephemeral = update(EMPTY, NOTHING_SEEN, "n1-1-1~", b"v", 1.0)
+    index.enter("colour", copy=ephemeral)
     segment = segment_of("colour")
     assert dict(index.trees.entries(0, [segment])) == {segment: {}}
-    index.enter("colour", copy=update(passing, passing.context, "n1-1-2", b"w", 2.0))
+    index.enter("colour", copy=update(ephemeral, ephemeral.context, "n1-1-2", b"w", 2.0))
     assert dict(index.trees.entries(0, [segment])) != {segment: {}}

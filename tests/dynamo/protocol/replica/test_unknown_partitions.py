@@ -1,4 +1,4 @@
-"""Disks are absent and return: no node takes an empty disk for an empty partition."""
+"""When disks go missing and return, no node mistakes an empty disk for an empty partition."""
 
 from dataclasses import replace
 from itertools import count
@@ -23,8 +23,10 @@ from tests.dynamo.protocol.benches import COMPARING, Benches, version
 
 
 class Cluster(Benches):
-    """Nodes that gossip, and whose disks can be exchanged. Only the first two of the owners of
-    `key` have its acknowledged write."""
+    """Gossiping nodes whose disks can be swapped.
+
+    Only the first two owners of `key` store its acknowledged write.
+    """
 
     def __init__(self, nodes=3, n=3, w=2):
         super().__init__(nodes, replace(COMPARING, n=n, w=w, gossip_s=1.0, anti_entropy_s=2.0))
@@ -34,7 +36,7 @@ class Cluster(Benches):
         self.hold(self.key, version("kept"), *self.ring.preference_list(self.key, min(n, 2)))
 
     def start(self, name, disk):
-        """Start a node on `disk`, and return the disk that it had."""
+        """Restart a node on `disk`, and return its previous disk."""
         bench = self[name]
         before, bench.disk = bench.disk, disk
         addresses = {one: member.address for one, member in cluster_of(self.ring).members.items()}
@@ -54,7 +56,7 @@ class Cluster(Benches):
         self.run(8.0)
 
     def ask(self, request, node="n1"):
-        """A node's reply to a client."""
+        """Send a client request to `node`, and return the reply."""
         bench, replies = self[node], []
 
         def step(*envelopes):
@@ -82,7 +84,7 @@ class Cluster(Benches):
     ("nodes", "n", "absent"),
     [(2, 1, ["n1"]), (3, 3, ["n1", "n2"]), (4, 3, ["n1", "n2", "n3"]), (4, 3, ["n1", "n2"])],
 )
-def test_reads_fail_and_say_why_until_the_disks_return(nodes, n, absent):
+def test_reads_fail_with_an_explanation_until_missing_disks_return(nodes, n, absent):
     cluster = Cluster(nodes, n)
     disks = cluster.unmount(*absent)
     assert cluster.unknown()[cluster.ring.partition_of(cluster.key)] == tuple(absent)
@@ -98,7 +100,7 @@ def test_reads_fail_and_say_why_until_the_disks_return(nodes, n, absent):
 
 
 @pytest.mark.guarantee("several disks are absent")
-def test_one_of_two_absent_disks_is_enough_also_after_restarts():
+def test_data_is_recovered_when_one_of_two_missing_disks_returns():
     cluster = Cluster()
     disks = cluster.unmount("n1", "n2")
     cluster.mount({name: cluster[name].disk for name in disks})
@@ -116,7 +118,7 @@ def test_one_lost_disk_among_intact_replicas_repairs_itself(w):
     assert cluster.get() == (b"kept",)
 
 
-def test_disks_that_were_replaced_for_good_are_old_copies_and_do_not_vouch():
+def test_remounting_two_outdated_disks_marks_their_partitions_unknown():
     cluster = Cluster()
     disks = cluster.unmount("n1") | cluster.unmount("n2")
     assert not cluster.unknown()
@@ -124,7 +126,7 @@ def test_disks_that_were_replaced_for_good_are_old_copies_and_do_not_vouch():
     assert set(cluster.unknown().values()) == {("n1", "n2")}
 
 
-def test_what_an_operator_gives_up_is_served_with_all_that_is_left_also_after_a_crash():
+def test_given_up_partition_serves_its_remaining_data_even_after_a_crash():
     cluster = Cluster()
     cluster.hold(cluster.key, version("left", "y-1-1"), "n3")
     cluster.unmount("n1", "n2")
@@ -135,7 +137,7 @@ def test_what_an_operator_gives_up_is_served_with_all_that_is_left_also_after_a_
     assert cluster.get() == (b"left",)
 
 
-def test_a_partition_whose_source_is_only_down_cannot_be_given_up():
+def test_partition_cannot_be_declared_lost_while_a_replica_is_merely_down():
     cluster = Cluster()
     cluster.down.add("n2")
     cluster.unmount("n1")
@@ -143,7 +145,7 @@ def test_a_partition_whose_source_is_only_down_cannot_be_given_up():
     assert len(cluster["n1"].node.bootstrap.pending) == 8
 
 
-def test_empty_nodes_say_whom_they_wait_for():
+def test_node_with_an_empty_disk_names_the_member_it_waits_for():
     cluster = Cluster()
     cluster.down.add("n3")
     cluster.unmount("n1", "n2")
@@ -153,7 +155,7 @@ def test_empty_nodes_say_whom_they_wait_for():
     assert error.detail.endswith("n3")
 
 
-def test_empty_nodes_do_not_believe_a_stranger_who_knows_only_the_first_moment():
+def test_empty_nodes_do_not_trust_the_initial_state_from_a_non_member():
     cluster = Cluster()
     cluster.down.add("n3")
     cluster.unmount("n1", "n2")
@@ -166,7 +168,7 @@ def test_empty_nodes_do_not_believe_a_stranger_who_knows_only_the_first_moment()
     assert cluster.unknown()
 
 
-def test_the_error_of_a_listing_is_that_of_the_partition_with_the_fewest_replicas():
+def test_listing_error_describes_the_partition_with_the_fewest_replicas():
     cluster = Cluster(4)
     cluster.down |= {"n3", "n4"}
     error = cluster.ask(ListKeys(1, "", "", 9, timeout_s=1.0))

@@ -12,13 +12,16 @@ from tests.dynamo.protocol.bench import SETTINGS, Bench, ring_of
 
 LIVE = update(EMPTY, None, "", b"value", 1.0)
 DELETED = update(LIVE, None, "", None, 2.0)
-AGAIN = update(DELETED, None, "", b"again", 3.0)
+REWRITTEN = update(DELETED, None, "", b"again", 3.0)
 EXPIRED = update(LIVE, None, "", b"brief", 2.5, expires_at=4.0)
-BESIDE = update(DELETED, NOTHING_SEEN, "n9-1-1", b"sibling", 2.7)
+CONCURRENT = update(DELETED, NOTHING_SEEN, "n9-1-1", b"sibling", 2.7)
 
 
 class Nodes(MemoryStore):
-    """Lists through nodes that repair nothing. Gets are answered from memory, and counted."""
+    """A store that lists keys through real nodes, with repair disabled.
+
+    Gets are answered from memory, and counted.
+    """
 
     def __init__(self, count=3, down=()):
         super().__init__()

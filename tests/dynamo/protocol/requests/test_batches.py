@@ -1,4 +1,4 @@
-"""Many keys with the same owners in one request: like each alone, answered as one."""
+"""A batch request handles each key like a single request, and returns one reply for all keys."""
 
 from dataclasses import replace
 
@@ -49,8 +49,8 @@ def records(bench: Bench) -> list[bytes | None]:
     return [bench.disk.get(copy_key(bench.ring.partition_of(key), key)) for key in KEYS]
 
 
-def written(*, settings: object = SETTINGS) -> tuple[Bench, StoreCopies]:
-    """A node that has taken on a batch, and what it sends the others."""
+def start_batch_put(*, settings: object = SETTINGS) -> tuple[Bench, StoreCopies]:
+    """Start a batch put, and return the coordinator and its message to the replicas."""
     bench = Bench(settings=settings)  # type: ignore[arg-type]
     sent = bench.hears(PUT)
     assert sorted(receivers(sent)) == ["n2", "n3"]
@@ -59,8 +59,8 @@ def written(*, settings: object = SETTINGS) -> tuple[Bench, StoreCopies]:
     return bench, message
 
 
-def test_a_batch_is_written_here_sent_as_one_message_and_answered_at_the_quorum() -> None:
-    bench, store = written()
+def test_batch_is_stored_locally_replicated_and_answered_at_the_quorum() -> None:
+    bench, store = start_batch_put()
     assert values(bench) == [(b"1",), (b"2",), (b"3",)]
     [done] = bench.hears(StoreCopiesReply(store.id), sender="n3")
     assert (done.receiver, done.message) == ("client", PutReply(7, done.message.nodes))
@@ -69,22 +69,22 @@ def test_a_batch_is_written_here_sent_as_one_message_and_answered_at_the_quorum(
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_replica_with_a_copy_merges() -> None:
-    _, store = written()
+def test_replica_merges_a_batch_with_its_existing_copies() -> None:
+    _, store = start_batch_put()
     replica = Bench("n2")
     replica.hears(store_copies(1, ((B, OLD),)), sender="n3")
     replica.hears(store, sender="n1")
     assert replica.copy(B).values == (b"2",)
 
 
-def test_both_replicas_hold_the_same_afterwards() -> None:
-    bench, store = written()
+def test_replica_and_coordinator_store_equal_copies_after_a_batch_put() -> None:
+    bench, store = start_batch_put()
     replica = Bench("n2")
     replica.hears(store, sender="n1")
     assert [replica.copy(key) for key in KEYS] == [bench.copy(key) for key in KEYS]
 
 
-def test_each_key_replaces_what_was_written_before_it_and_nothing_later() -> None:
+def test_batch_put_replaces_only_older_values() -> None:
     bench = Bench()
     bench.hears(store_copies(1, ((A, OLD),)), store_copies(2, ((B, NEWER),)), sender="n2")
     bench.hears(PUT)
@@ -92,7 +92,7 @@ def test_each_key_replaces_what_was_written_before_it_and_nothing_later() -> Non
     assert bench.copy(B).values == (b"newer", b"2")
 
 
-def test_a_newer_write_without_a_context_wins_and_the_writer_hears_of_it() -> None:
+def test_batch_put_loses_to_a_newer_blind_write_and_reports_it() -> None:
     newer = update(EMPTY, None, "n2-1-1", b"newer", 9.0)
     bench = Bench()
     bench.hears(store_copies(1, ((B, newer),)), sender="n2")
@@ -102,8 +102,8 @@ def test_a_newer_write_without_a_context_wins_and_the_writer_hears_of_it() -> No
     assert [(one.key, round(one.written_at)) for one in done.message.overtakers] == [(B, 9)]
 
 
-def test_a_replica_tells_that_it_has_seen_a_newer_write() -> None:
-    _, store = written()
+def test_replica_reports_a_newer_write_in_its_acknowledgement() -> None:
+    _, store = start_batch_put()
     replica = Bench("n2")
     replica.hears(
         store_copies(1, ((B, update(EMPTY, None, "n3-1-1", b"newer", 9.0)),)), sender="n3"
@@ -113,7 +113,7 @@ def test_a_replica_tells_that_it_has_seen_a_newer_write() -> None:
     assert replica.copy(B).values == (b"newer",)
 
 
-def test_of_two_values_of_one_key_the_later_in_the_batch_stands() -> None:
+def test_last_value_of_a_repeated_key_in_a_batch_wins() -> None:
     bench = Bench()
     bench.hears(
         Put(
@@ -131,13 +131,13 @@ def test_of_two_values_of_one_key_the_later_in_the_batch_stands() -> None:
 
 @pytest.mark.guarantee("a node is paused")
 def test_a_batch_that_arrives_again_changes_nothing() -> None:
-    bench, _ = written()
+    bench, _ = start_batch_put()
     bench.hears(PUT)
     assert values(bench) == [(b"1",), (b"2",), (b"3",)]
 
 
-def test_none_deletes() -> None:
-    bench, _ = written()
+def test_none_value_in_a_batch_deletes_its_key() -> None:
+    bench, _ = start_batch_put()
     bench.hears(
         Put(
             8,
@@ -151,7 +151,7 @@ def test_none_deletes() -> None:
     assert values(bench) == [(), (), (b"3",)]
 
 
-def test_a_batch_without_fsync_asks_nobody_for_one() -> None:
+def test_non_durable_batch_requests_no_fsync_on_any_replica() -> None:
     bench = Bench()
     batch = Put(7, ITEMS, 5.0, durable=False)
     step = bench.step(Envelope("client", "n1", batch))
@@ -160,12 +160,12 @@ def test_a_batch_without_fsync_asks_nobody_for_one() -> None:
 
 
 def two_keys(bench: Bench, *owners: str) -> tuple[tuple[str, str], Put]:
-    """The first keys that these two nodes own, and a put of both."""
+    """Return one key for each of two owners, and a put of both keys."""
     keys = key_owned_by(bench.ring, owners[0]), key_owned_by(bench.ring, owners[1])
     return keys, Put(7, (Item(keys[0], b"1"), Item(keys[1], b"2")), 1.0)
 
 
-def test_keys_of_several_partitions_with_the_same_owners_are_one_put() -> None:
+def test_batch_put_may_span_partitions_with_the_same_owners() -> None:
     bench = Bench()
     keys, put = two_keys(bench, "n1", "n2")
     sent = bench.hears(put)
@@ -174,7 +174,7 @@ def test_keys_of_several_partitions_with_the_same_owners_are_one_put() -> None:
     assert [bench.copy(key).values for key in keys] == [(b"1",), (b"2",)]
 
 
-def test_a_put_of_keys_with_different_owners_is_refused_and_the_client_sends_each_alone() -> None:
+def test_batch_put_of_keys_with_different_owners_is_refused() -> None:
     bench = Bench(ring=ring_of(4))
     keys, put = two_keys(bench, "n1", "n2")
     [refused] = bench.hears(put)
@@ -205,7 +205,7 @@ def test_if_the_owners_of_one_key_change_during_a_put_both_keys_need_a_quorum() 
     bench.node.view.change(cluster_of(after))
     moved = list(bench.node.coordinator.on_ring_change(0.0))
     assert sorted(receivers(moved)) == ["n4", "n5"]
-    assert bench.hears(StoreCopiesReply(id), sender="n2") == []  # no quorum of the second key
+    assert bench.hears(StoreCopiesReply(id), sender="n2") == []  # the second key lacks a quorum
     [done] = bench.hears(StoreCopiesReply(id), sender="n4")
     assert isinstance(done.message, PutReply)
 
@@ -216,24 +216,24 @@ def test_an_empty_batch_is_refused() -> None:
         assert refused.message.reason == ErrorReason.REQUEST
 
 
-def test_a_batch_fails_at_its_deadline_with_the_numbers() -> None:
-    bench, store = written(settings=replace(SETTINGS, w=3, timeout_s=0.4))
+def test_batch_timeout_reports_the_quorum_size_and_unresponsive_nodes() -> None:
+    bench, store = start_batch_put(settings=replace(SETTINGS, w=3, timeout_s=0.4))
     bench.hears(StoreCopiesReply(store.id), sender="n2")
     [failed] = bench.at(0.4)
     assert failed.message.reason == ErrorReason.QUORUM
     assert (failed.message.needed, failed.message.silent) == (3, ("n3",))
 
 
-def test_a_substitute_keeps_each_key_of_a_batch_for_its_owner() -> None:
-    _, store = written()
-    substitute = Bench("n1", ring=ring_of(4))
+def test_fallback_stores_a_hint_for_each_key_of_a_batch() -> None:
+    _, store = start_batch_put()
+    fallback = Bench("n1", ring=ring_of(4))
     hinted = StoreCopies(9, store.copies, hint_for="n2")
-    [ack] = substitute.hears(hinted, sender="n3")[:1]
+    [ack] = fallback.hears(hinted, sender="n3")[:1]
     assert ack.message == StoreCopiesReply(9, hint_for="n2")
-    assert substitute.node.hints.hint_counts == {"n2": len(KEYS)}
+    assert fallback.node.hints.hint_counts == {"n2": len(KEYS)}
 
 
-def test_a_node_that_holds_no_copy_passes_a_batch_on_and_the_answer_back() -> None:
+def test_non_owner_forwards_a_batch_and_relays_the_reply() -> None:
     ring = ring_of(5)
     key = key_owned_by(ring, "n2", "n3", "n4")
     bench = Bench("n1", ring=ring)
@@ -247,7 +247,7 @@ def test_a_node_that_holds_no_copy_passes_a_batch_on_and_the_answer_back() -> No
 # Get ---------------------------------------------------------------------------------------------
 
 
-def test_a_get_of_a_batch_merges_key_by_key_and_repairs_only_the_keys_that_are_stale() -> None:
+def test_batch_get_merges_each_key_and_repairs_only_stale_keys() -> None:
     bench = Bench()
     bench.hears(
         store_copies(1, ((A, OLD),)),
@@ -277,7 +277,7 @@ def test_the_coordinators_own_stale_copies_are_repaired() -> None:
     assert [bench.copy(key) for key in KEYS] == [OLD, NEWER, EMPTY]
 
 
-def test_an_answer_ends_where_it_is_full_and_gives_one_key_at_least() -> None:
+def test_batch_reply_is_truncated_by_size_but_contains_at_least_one_key() -> None:
     large = update(EMPTY, None, "n2-1-1", bytes(BATCH_BYTES), 1.0)
     bench = Bench(settings=replace(SETTINGS, r=1))
     for number, key in enumerate(KEYS):
@@ -286,7 +286,7 @@ def test_an_answer_ends_where_it_is_full_and_gives_one_key_at_least() -> None:
     assert answer.message == GetReply(7, (large,), ("n1",))
 
 
-def test_the_shortest_answer_of_the_quorum_counts() -> None:
+def test_batch_get_is_truncated_to_the_shortest_reply_of_the_quorum() -> None:
     bench = Bench()
     [asked, _] = bench.hears(GET)
     [done] = bench.hears(FetchCopiesReply(asked.message.id, (OLD, OLD)), sender="n2")
@@ -297,7 +297,7 @@ def test_the_shortest_answer_of_the_quorum_counts() -> None:
 
 
 def with_corrupt_copy(name: str, key: str) -> Bench:
-    """A node that has a copy of each key; that of `key` is corrupt."""
+    """Return a node that stores all `KEYS`, with a corrupt copy of `key`."""
     bench = Bench(name)
     bench.hears(store_copies(1, tuple((each, OLD) for each in KEYS)), sender="n3")
     record = records(bench)[KEYS.index(key)]
@@ -323,7 +323,7 @@ def test_a_replica_stores_all_but_the_corrupt_copy() -> None:
     assert (bench.copy(A), bench.copy(C)) == (NEWER, NEWER)
 
 
-def test_a_put_of_a_batch_fails_at_once_if_only_nodes_with_corrupt_copies_are_awaited() -> None:
+def test_batch_put_fails_immediately_if_corrupt_copies_prevent_a_quorum() -> None:
     for keys, failures in ((KEYS, [ErrorReply(7, ErrorReason.CORRUPT)]), ((A,), [])):
         bench = Bench()
         put = Put(7, tuple(Item(key, b"1") for key in keys), 5.0)
@@ -334,7 +334,7 @@ def test_a_put_of_a_batch_fails_at_once_if_only_nodes_with_corrupt_copies_are_aw
 
 
 def test_a_put_of_a_batch_waits_for_nodes_that_are_down() -> None:
-    bench, store = written()
+    bench, store = start_batch_put()
     for peer in ("n2", "n3"):
         sent = bench.hears(RequestLost(store.id), sender=peer)
         assert "client" not in receivers(sent)
@@ -342,7 +342,7 @@ def test_a_put_of_a_batch_waits_for_nodes_that_are_down() -> None:
     assert isinstance(done.message, PutReply)
 
 
-def test_a_get_of_a_batch_fails_at_once_if_only_corrupt_copies_are_missing() -> None:
+def test_batch_get_fails_immediately_if_corrupt_copies_prevent_a_quorum() -> None:
     bench = with_corrupt_copy("n1", A)
     asked = bench.hears(GET)
     id = next(a.message.id for a in asked if a.message == FetchCopies(a.message.id, KEYS))

@@ -56,7 +56,7 @@ def test_listing_waits_for_a_quorum_of_each_partitions_owners():
     assert isinstance(reply.message, ListKeysReply)
 
 
-def test_put_is_capped_for_each_ring_while_replicas_are_added():
+def test_replica_count_of_a_put_is_capped_per_ring_while_replicas_are_added():
     bench = Bench(ring=RING)
     state = bench.node.view.table
     growing = state._replace(

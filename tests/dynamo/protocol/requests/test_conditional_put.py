@@ -29,8 +29,11 @@ def put(condition: Condition, context: Context | None = None, at: float = 5.0) -
     return Put(7, (Item("colour", b"green", context),), at, condition=condition)
 
 
-def finds(request: Put, there: Siblings) -> tuple[Bench, list[Envelope]]:
-    """What the node sends once one other replica has told what it holds."""
+def put_after_reading(request: Put, there: Siblings) -> tuple[Bench, list[Envelope]]:
+    """Start a conditional put, and answer its read with the copy `there`.
+
+    Return the coordinator and the envelopes that it sends next.
+    """
     bench = Bench()
     asked = bench.hears(request)
     assert sorted(receivers(asked)) == ["n2", "n3"]
@@ -40,8 +43,8 @@ def finds(request: Put, there: Siblings) -> tuple[Bench, list[Envelope]]:
 
 
 @pytest.mark.parametrize("there", [EMPTY, DELETED], ids=["nothing", "a tombstone"])
-def test_if_absent_puts_where_a_quorum_holds_nothing_live(there: Siblings) -> None:
-    bench, sent = finds(put(Condition.ABSENT), there)
+def test_put_if_absent_succeeds_if_the_quorum_has_no_live_value(there: Siblings) -> None:
+    bench, sent = put_after_reading(put(Condition.ABSENT), there)
     assert sorted(receivers(sent)) == ["n2", "n3"]
     store = sent[0].message
     assert isinstance(store, StoreCopies)
@@ -52,8 +55,8 @@ def test_if_absent_puts_where_a_quorum_holds_nothing_live(there: Siblings) -> No
     assert (done.receiver, done.message.id) == ("client", 7)
 
 
-def test_if_absent_fails_where_another_replica_holds_a_value() -> None:
-    bench, [refused] = finds(put(Condition.ABSENT), ONE)
+def test_put_if_absent_fails_if_another_replica_has_a_value() -> None:
+    bench, [refused] = put_after_reading(put(Condition.ABSENT), ONE)
     assert isinstance(refused.message, ErrorReply)
     assert refused.message.reason is ErrorReason.CONFLICT
     assert (refused.message.context, refused.message.values) == (ONE.context, 1)
@@ -61,8 +64,8 @@ def test_if_absent_fails_where_another_replica_holds_a_value() -> None:
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_if_context_puts_where_nothing_unseen_stands() -> None:
-    _, sent = finds(put(Condition.UNCHANGED, ONE.context), ONE)
+def test_put_if_context_succeeds_if_the_key_is_unchanged() -> None:
+    _, sent = put_after_reading(put(Condition.UNCHANGED, ONE.context), ONE)
     assert {type(envelope.message) for envelope in sent} == {StoreCopies}
     store = sent[0].message
     assert isinstance(store, StoreCopies)
@@ -71,15 +74,15 @@ def test_if_context_puts_where_nothing_unseen_stands() -> None:
 
 @pytest.mark.parametrize("seen", [ONE.context, NOTHING_SEEN])
 @pytest.mark.parametrize("there", [TWO, DELETED], ids=["a value", "a delete"])
-def test_if_context_fails_where_something_newer_stands(seen: Context, there: Siblings) -> None:
-    _, [refused] = finds(put(Condition.UNCHANGED, seen), there)
+def test_put_if_context_fails_after_a_newer_write(seen: Context, there: Siblings) -> None:
+    _, [refused] = put_after_reading(put(Condition.UNCHANGED, seen), there)
     assert isinstance(refused.message, ErrorReply)
     assert refused.message.reason is ErrorReason.CONFLICT
     assert (refused.message.context, refused.message.values) == (there.context, len(there.values))
 
 
 @pytest.mark.parametrize("condition", [Condition.ABSENT, Condition.UNCHANGED])
-def test_of_two_at_once_through_one_node_one_wins(condition: Condition) -> None:
+def test_second_concurrent_conditional_put_on_one_node_conflicts(condition: Condition) -> None:
     bench = Bench()
     context = NOTHING_SEEN if condition is Condition.UNCHANGED else None
     first = bench.hears(put(condition, context, at=5.0))[0].message.id
@@ -91,36 +94,36 @@ def test_of_two_at_once_through_one_node_one_wins(condition: Condition) -> None:
 
 
 @pytest.mark.parametrize("condition", [Condition.ABSENT, Condition.UNCHANGED])
-def test_a_put_that_arrives_again_is_no_conflict_with_itself(condition: Condition) -> None:
+def test_retried_conditional_put_does_not_conflict_with_itself(condition: Condition) -> None:
     context = NOTHING_SEEN if condition is Condition.UNCHANGED else None
     request = put(condition, context)
     there = update(EMPTY, NOTHING_SEEN, "n2-1-1", request.items[0].value, request.written_at)
-    _, sent = finds(request, there)
+    _, sent = put_after_reading(request, there)
     store = sent[0].message
     assert isinstance(store, StoreCopies)
     assert first_copy(store).values == (b"green",)
     assert len(first_copy(store).versions) == 1
 
 
-def test_if_context_replaces_what_its_reader_saw_though_no_copy_read_here_has_heard_of_it() -> None:
-    _, sent = finds(put(Condition.UNCHANGED, TWO.context), ONE)
+def test_put_if_context_replaces_a_seen_version_that_the_quorum_lacks() -> None:
+    _, sent = put_after_reading(put(Condition.UNCHANGED, TWO.context), ONE)
     store = sent[0].message
     assert isinstance(store, StoreCopies)
     assert reconcile([first_copy(store), TWO]).values == (b"green",)
 
 
-def test_an_ephemeral_put_that_arrives_again_is_no_conflict_with_the_tombstone_beside_it() -> None:
+def test_retried_ephemeral_put_does_not_conflict_with_its_own_tombstone() -> None:
     long_lived = update(EMPTY, None, "n2-1-1~", b"1", 1.0, expires_at=500.0)
     request = msgspec.structs.replace(
         put(Condition.UNCHANGED, long_lived.context), expires_at=50.0, ephemeral=True
     )
     there = update(long_lived, long_lived.context, "n2-1-1~", b"green", 5.0, expires_at=50.0)
     assert len(there.versions) == 2
-    _, sent = finds(request, there)
+    _, sent = put_after_reading(request, there)
     assert {type(envelope.message) for envelope in sent} == {StoreCopies}
 
 
-def test_nor_is_it_one_once_what_came_before_has_expired() -> None:
+def test_retried_put_does_not_conflict_with_its_own_expired_value() -> None:
     request = msgspec.structs.replace(put(Condition.UNCHANGED, NOTHING_SEEN), expires_at=50.0)
     there = update(EMPTY, NOTHING_SEEN, "n2-1-1", b"green", 5.0, expires_at=50.0)
     bench = Bench()
@@ -130,7 +133,7 @@ def test_nor_is_it_one_once_what_came_before_has_expired() -> None:
     assert {type(envelope.message) for envelope in sent} == {StoreCopies}
 
 
-def test_without_a_read_quorum_it_fails_at_its_deadline_and_writes_nothing() -> None:
+def test_conditional_put_without_a_read_quorum_fails_and_writes_nothing() -> None:
     bench = Bench()
     bench.hears(put(Condition.ABSENT))
     assert sorted(receivers(bench.at(0.5))) == ["n2", "n3"]

@@ -1,4 +1,4 @@
-"""Client requests at the node that coordinates them: replies, silence, deadlines, repair."""
+"""How a coordinator handles client requests: quorums, retries, deadlines and read repair."""
 
 import math
 from dataclasses import replace
@@ -49,7 +49,7 @@ def envelope(bench: Bench, message: Message, sender: str = "client") -> Envelope
 # Put ---------------------------------------------------------------------------------------------
 
 
-def test_a_put_is_written_here_sent_to_the_others_and_answered_at_the_quorum() -> None:
+def test_put_is_stored_locally_replicated_and_answered_at_the_quorum() -> None:
     bench = Bench()
     sent = bench.hears(PUT)
     assert sorted(receivers(sent)) == ["n2", "n3"]
@@ -67,7 +67,7 @@ def test_a_put_is_written_here_sent_to_the_others_and_answered_at_the_quorum() -
     assert bench.node.coordinator.next_wake() == math.inf
 
 
-def test_the_same_acknowledgement_twice_counts_once() -> None:
+def test_duplicate_acknowledgement_counts_once_toward_the_quorum() -> None:
     bench = Bench(settings=replace(SETTINGS, w=3))
     [store, _] = bench.hears(PUT)
     ack = StoreCopiesReply(store.message.id)
@@ -75,7 +75,7 @@ def test_the_same_acknowledgement_twice_counts_once() -> None:
     assert len(bench.hears(ack, sender="n3")) == 1
 
 
-def test_a_put_of_one_replica_answers_at_once() -> None:
+def test_put_with_a_write_quorum_of_one_is_answered_immediately() -> None:
     bench = Bench()
     sent = bench.hears(changed(PUT, w=1))
     assert receivers(sent).count("client") == 1
@@ -93,7 +93,7 @@ def test_a_request_may_ask_for_fewer_replicas() -> None:
     assert sent[0].message.nodes == ("n1",)
 
 
-def test_the_silent_are_asked_again_and_the_put_fails_at_its_deadline() -> None:
+def test_put_retries_unresponsive_replicas_and_fails_at_its_deadline() -> None:
     bench = Bench(settings=replace(SETTINGS, w=3))
     [store, _] = bench.hears(changed(PUT, timeout_s=0.8))
     bench.hears(StoreCopiesReply(store.message.id), sender=store.receiver)
@@ -112,14 +112,14 @@ def test_the_silent_are_asked_again_and_the_put_fails_at_its_deadline() -> None:
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_put_without_fsync_asks_nobody_for_one() -> None:
+def test_non_durable_put_requests_no_fsync_on_any_replica() -> None:
     bench = Bench()
     step = bench.node.step([envelope(bench, changed(PUT, durable=False))], 0.0, 0.0)
     assert not step.sync
     assert [sent.message.durable for sent in step.envelopes] == [False, False]
 
 
-def test_a_context_replaces_what_it_has_seen() -> None:
+def test_put_replaces_only_the_versions_in_its_context() -> None:
     bench = Bench()
     bench.hears(store_copies(1, (("colour", ONE),)), sender="n2")
     bench.hears(Put(7, (Item("colour", b"after", ONE.context),), 5.0))
@@ -129,7 +129,7 @@ def test_a_context_replaces_what_it_has_seen() -> None:
 
 
 @pytest.mark.parametrize("context", [None, NOTHING_SEEN])
-def test_the_writer_hears_that_a_newer_write_has_overtaken_its_put(context: Context | None) -> None:
+def test_put_reply_reports_a_newer_write_to_the_same_key(context: Context | None) -> None:
     bench = Bench()
     [store, _] = bench.hears(Put(7, (Item("colour", b"green", context),), 1.0))
     assert store.message.written_at == PUT.written_at
@@ -139,7 +139,7 @@ def test_the_writer_hears_that_a_newer_write_has_overtaken_its_put(context: Cont
     assert (done.message.overtakers, done.message.rejected) == (newer, ())
 
 
-def test_a_write_lost_in_a_crash_after_its_copy_was_sent_shares_its_dot_with_no_later_one() -> None:
+def test_version_id_of_a_write_lost_in_a_crash_is_not_reused() -> None:
     bench = Bench()
     [first, _] = bench.hears(Put(7, (Item("colour", b"1", NOTHING_SEEN),), 1.0))
     seen = first_copy(first.message).context
@@ -162,7 +162,7 @@ def test_a_delete_is_a_put_of_a_tombstone() -> None:
 # Get ---------------------------------------------------------------------------------------------
 
 
-def test_a_get_merges_what_the_quorum_holds() -> None:
+def test_get_merges_the_copies_of_the_quorum() -> None:
     bench = Bench()
     bench.hears(store_copies(1, (("colour", ONE),)), sender="n2")
     sent = bench.hears(GET)
@@ -174,7 +174,7 @@ def test_a_get_merges_what_the_quorum_holds() -> None:
     assert sorted(done.message.nodes) == ["n1", "n2"]
 
 
-def test_the_last_answer_starts_the_repair_of_all_that_are_stale() -> None:
+def test_last_reply_to_a_get_starts_read_repair_of_all_stale_replicas() -> None:
     bench = Bench()
     bench.hears(store_copies(1, (("colour", ONE),)), sender="n2")
     id = bench.hears(GET)[0].message.id
@@ -187,7 +187,7 @@ def test_the_last_answer_starts_the_repair_of_all_that_are_stale() -> None:
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_who_stays_silent_delays_the_repair_of_the_others_only_a_while() -> None:
+def test_read_repair_waits_only_briefly_for_an_unresponsive_replica() -> None:
     bench = Bench()
     id = bench.hears(GET)[0].message.id
     bench.now = 0.2
@@ -208,14 +208,14 @@ def test_equal_replicas_need_no_repair() -> None:
     assert step == ([], False, [])
 
 
-def test_a_get_of_one_copy_asks_nobody() -> None:
+def test_get_with_a_read_quorum_of_one_is_answered_locally() -> None:
     bench = Bench()
     bench.hears(store_copies(1, (("colour", ONE),)), sender="n2")
     [done] = bench.hears(Get(7, ("colour",), r=1))
     assert done.message == GetReply(7, (ONE,), ("n1",))
 
 
-def test_a_get_asks_the_silent_again_and_fails_at_its_deadline() -> None:
+def test_get_retries_unresponsive_replicas_and_fails_at_its_deadline() -> None:
     bench = Bench()
     bench.hears(Get(7, ("colour",), timeout_s=0.8))
     assert sorted(receivers(bench.at(0.5))) == ["n2", "n3"]
@@ -225,7 +225,7 @@ def test_a_get_asks_the_silent_again_and_fails_at_its_deadline() -> None:
     assert bench.hears(FetchCopiesReply(1, (ONE,)), sender="n2") == []
 
 
-def test_a_damaged_copy_counts_for_nothing() -> None:
+def test_corrupt_copy_does_not_count_toward_the_read_quorum() -> None:
     bench = Bench()
     bench.hears(store_copies(1, (("colour", ONE),)), sender="n2")
     bench.disk.commit(
@@ -240,7 +240,7 @@ def test_a_damaged_copy_counts_for_nothing() -> None:
     assert sorted(done.message.nodes) == ["n2", "n3"]
 
 
-# Passing on --------------------------------------------------------------------------------------
+# Forwarding --------------------------------------------------------------------------------------
 
 
 def relaying() -> tuple[Bench, str]:
@@ -249,7 +249,7 @@ def relaying() -> tuple[Bench, str]:
 
 
 @pytest.mark.parametrize("kind", ["put", "get"])
-def test_a_node_that_holds_no_copy_passes_a_request_on_and_the_answer_back(kind: str) -> None:
+def test_non_owner_forwards_a_request_and_relays_the_reply(kind: str) -> None:
     bench, key = relaying()
     request = Put(7, (Item(key, b"green"),), 1.0) if kind == "put" else Get(7, (key,))
     [passed] = bench.hears(request)
@@ -264,7 +264,7 @@ def test_a_node_that_holds_no_copy_passes_a_request_on_and_the_answer_back(kind:
     assert bench.copy(key) == EMPTY
 
 
-def test_a_busy_owner_keeps_a_request_and_one_that_is_lost_is_followed_by_the_next() -> None:
+def test_forwarding_retries_a_slow_owner_and_skips_an_unreachable_owner() -> None:
     bench, key = relaying()
     [passed] = bench.hears(Get(7, (key,), timeout_s=1.7))
     assert [receivers(bench.at(now)) for now in (0.5, 1.0)] == [["n2"], ["n2"]]
@@ -277,7 +277,7 @@ def test_a_busy_owner_keeps_a_request_and_one_that_is_lost_is_followed_by_the_ne
     assert failed.message.reason == ErrorReason.QUORUM
 
 
-def test_an_owner_s_failure_is_passed_back() -> None:
+def test_forwarding_node_relays_the_owners_error() -> None:
     bench, key = relaying()
     [passed] = bench.hears(Get(7, (key,)))
     failed = ErrorReply(passed.message.id, ErrorReason.OVERLOADED, "too much")
@@ -298,18 +298,18 @@ def test_a_list_waits_until_every_partition_is_covered() -> None:
     assert receivers(bench.at(0.5)) == ["n3", "n4", "n5"]
     [failed] = bench.at(0.8)
     assert failed.message.reason == ErrorReason.QUORUM
-    assert failed.message.answered == ()  # of the partition that neither n1 nor n2 owns
+    assert failed.message.answered == ()  # neither n1 nor n2 owns the reported partition
     assert failed.message.silent == ("n3", "n4", "n5")
 
 
 @pytest.mark.parametrize("limit", [0, -1, 2001])
-def test_a_page_of_a_wrong_size_is_refused(limit: int) -> None:
+def test_listing_with_an_invalid_page_size_is_refused(limit: int) -> None:
     [failed] = Bench().hears(ListKeys(7, "", "", limit))
     assert failed.message.reason == ErrorReason.REQUEST
     assert str(limit) in failed.message.detail
 
 
-# Refusals, and what else there is ----------------------------------------------------------------
+# Refusals and other requests ---------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -324,7 +324,7 @@ def test_a_page_of_a_wrong_size_is_refused(limit: int) -> None:
         Get(7, ("colour",), n=3, r=4),
     ],
 )
-def test_a_quorum_that_can_t_be_met_is_refused_before_anything_is_written(
+def test_impossible_quorum_is_refused_before_anything_is_written(
     request_: Put | Get,
 ) -> None:
     bench = Bench()
@@ -335,7 +335,7 @@ def test_a_quorum_that_can_t_be_met_is_refused_before_anything_is_written(
     assert step.writes == []
 
 
-def test_past_the_limit_of_requests_in_flight_the_answer_is_overloaded() -> None:
+def test_request_beyond_the_pending_limit_is_refused_as_overloaded() -> None:
     bench = Bench(settings=replace(SETTINGS, pending_limit=2))
     sent = bench.hears(PUT, GET, PUT)
     refused = [each.message for each in sent if isinstance(each.message, ErrorReply)]
@@ -343,7 +343,7 @@ def test_past_the_limit_of_requests_in_flight_the_answer_is_overloaded() -> None
     assert "2 requests are in flight" in refused[0].detail
 
 
-def test_the_ring_is_told_to_whoever_asks() -> None:
+def test_get_ring_returns_owners_addresses_and_settings() -> None:
     bench = Bench()
     [told] = bench.hears(GetRing(7))
     ring = told.message

@@ -1,4 +1,4 @@
-"""A node answers a read without a step only if a step would give the same, committed answer."""
+"""`Node.read_now` answers a read only if `Node.step` would give the same, committed answer."""
 
 import msgspec
 import pytest
@@ -36,13 +36,13 @@ def read(request):
     return request.param
 
 
-def test_reply_equals_that_of_a_step(bench, read):
+def test_immediate_read_returns_the_same_reply_as_a_normal_read(bench, read):
     reply = bench.node.read_now(read, 0.0, 0.0)
     assert reply.message.siblings[0].values == (b"green",)
     assert bench.step(read).envelopes == [reply]
 
 
-def test_value_expires_although_no_step_has_run(bench):
+def test_immediate_read_hides_an_expired_value(bench):
     assert bench.node.read_now(DIRECT_GET, 0.0, wall=101.0).message.siblings[0].values == ()
 
 
@@ -52,7 +52,7 @@ def test_read_does_not_wait_for_the_commit_of_another_key(bench, read):
 
 
 @pytest.mark.parametrize("changed", ["key", "ring", "bootstrap"])
-def test_uncommitted_change_needs_a_step(bench, read, changed):
+def test_immediate_read_is_declined_while_a_change_is_uncommitted(bench, read, changed):
     node = bench.node
     partition = bench.ring.partition_of(KEY)
     if changed == "bootstrap":
@@ -77,7 +77,7 @@ def test_uncommitted_change_needs_a_step(bench, read, changed):
 
 
 @pytest.mark.parametrize("state", ["starting", "read-only", "recovering"])
-def test_node_that_is_not_serving_normally_needs_a_step(bench, read, state):
+def test_immediate_read_is_declined_unless_the_node_serves_normally(bench, read, state):
     read_only = "no space" if state == "read-only" else ""
     bench.node = Node("n1", bench.node.initial, bench.settings, bench.disk, 2, read_only)
     bench.step()
@@ -86,24 +86,24 @@ def test_node_that_is_not_serving_normally_needs_a_step(bench, read, state):
     assert bench.node.read_now(read, 0.0, 0.0) is None
 
 
-def test_removed_sender_needs_a_step(bench):
+def test_immediate_read_is_declined_for_a_removed_sender(bench):
     change_ring(bench.node, removed=("n9",))
     bench.step()
     assert bench.node.read_now(FETCH, 0.0, 0.0)
     assert bench.node.read_now(msgspec.structs.replace(FETCH, sender="n9"), 0.0, 0.0) is None
 
 
-def test_sender_that_was_down_needs_a_step(bench):
+def test_immediate_read_is_declined_for_a_sender_marked_down(bench):
     bench.node.members.mark_down("n2", 0.0)
     assert bench.node.read_now(FETCH, 0.0, 0.0) is None
 
 
-def test_corrupt_copy_needs_a_step(bench, read):
+def test_immediate_read_is_declined_for_a_corrupt_copy(bench, read):
     bench.disk.commit([Write(copy_key(bench.ring.partition_of(KEY), KEY), b"rubbish")], sync=True)
     assert bench.node.read_now(read, 0.0, 0.0) is None
 
 
-def test_read_that_raises_needs_a_step(bench, read, monkeypatch):
+def test_immediate_read_is_declined_after_a_disk_error(bench, read, monkeypatch):
     def fail(key):
         raise Unreadable("too many open files")
 
@@ -116,10 +116,10 @@ def test_read_that_raises_needs_a_step(bench, read, monkeypatch):
     [{"may_wait_s": 9.0}, {"message": Get(5, (KEY,))}, {"message": FetchCopies(5, (KEY, KEY))}],
     ids=["bulk", "coordinated", "batch"],
 )
-def test_other_reads_need_a_step(bench, changes):
+def test_immediate_read_is_declined_for_bulk_coordinated_and_batch_reads(bench, changes):
     assert bench.node.read_now(msgspec.structs.replace(DIRECT_GET, **changes), 0.0, 0.0) is None
 
 
-def test_coordinators_latency_is_heard_and_passed_on(bench):
+def test_immediate_read_records_and_echoes_the_coordinators_latency(bench):
     reply = bench.node.read_now(msgspec.structs.replace(FETCH, latency_s=0.3), 0.0, 0.0)
     assert reply.latency_s == bench.node.monitor.latency_s(0.0) == 0.3

@@ -1,4 +1,4 @@
-"""Listings of real nodes: they are right while replicas disagree, and cost what they return."""
+"""Listings are correct while replicas disagree, and their cost is proportional to the result."""
 
 import io
 import random
@@ -16,7 +16,14 @@ from dynamo.protocol.messages import OutlineCopies
 from dynamo.protocol.replica import pages
 from dynamo.store import MemoryStore
 from dynamo.values.versions import is_deleted, reconcile
-from tests.dynamo.protocol.requests.listed_nodes import AGAIN, BESIDE, DELETED, EXPIRED, LIVE, Nodes
+from tests.dynamo.protocol.requests.listed_nodes import (
+    CONCURRENT,
+    DELETED,
+    EXPIRED,
+    LIVE,
+    REWRITTEN,
+    Nodes,
+)
 
 
 @pytest.fixture
@@ -31,7 +38,7 @@ def rows_read(monkeypatch):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_listing_has_what_gets_would_find_while_replicas_disagree(seed, monkeypatch):
+def test_listing_returns_exactly_the_live_keys_while_replicas_disagree(seed, monkeypatch):
     monkeypatch.setattr(pages, "TOMBSTONES_IN_A_STRIDE", 1)
     monkeypatch.setattr(pages, "STRIDES_IN_A_PAGE", 2)
     chance = random.Random(seed)
@@ -39,7 +46,7 @@ def test_a_listing_has_what_gets_would_find_while_replicas_disagree(seed, monkey
     store, live = Nodes(chance.choice([3, 5]), down=chance.choice([(), ("n2",)])), set()
     for key in sorted({"".join(chance.choices("ab/\U0010ffff", k=n % 4 + 1)) for n in range(60)}):
         owners = store.ring.preference_list(key, 3)
-        writes = chance.sample([LIVE, DELETED, DELETED, AGAIN, EXPIRED, BESIDE], k=2)
+        writes = chance.sample([LIVE, DELETED, DELETED, REWRITTEN, EXPIRED, CONCURRENT], k=2)
         for copy in writes:
             store.hold(key, copy, chance.sample(owners, k=chance.choice([2, 3])))
         if not is_deleted(reconcile(writes), 5.0):
@@ -62,7 +69,7 @@ def test_a_folder_that_only_a_stale_replica_has_is_not_listed():
     assert list(store.list("/", delimiter="/")) == ["/half/"]
 
 
-def test_nodes_skip_subfolders_and_stop_at_the_limit(rows_read):
+def test_listing_skips_subfolder_contents_and_stops_at_the_limit(rows_read):
     store = Nodes()
     store.multi_put({f"/{folder}/{number}": b"" for folder in "ab" for number in range(200)})
     per_seek = 3 * len(store.ring.owners)
@@ -75,7 +82,7 @@ def test_nodes_skip_subfolders_and_stop_at_the_limit(rows_read):
     assert (store.counts["pages"], store.counts[OutlineCopies]) == (2, 0)
 
 
-def test_tombstones_do_not_fill_pages():
+def test_tombstones_do_not_count_toward_the_listing_page_size():
     store = Nodes()
     for number in range(200):
         store.hold(f"/a/{number}", DELETED)
@@ -85,7 +92,7 @@ def test_tombstones_do_not_fill_pages():
 
 
 @pytest.mark.parametrize("tag", ["etag", "version"])
-def test_nodes_send_the_size_the_time_and_the_tag_of_each_file(tag):
+def test_listing_includes_file_size_time_and_tag_without_extra_gets(tag):
     store = Nodes()
     file = files.write(store, "/a", io.BytesIO(bytes(9000)))
     store.put("/plain", b"12345")
@@ -98,7 +105,7 @@ def test_nodes_send_the_size_the_time_and_the_tag_of_each_file(tag):
     assert store.counts["gets"] == 0
 
 
-def test_no_summary_of_a_stale_copy_or_of_a_huge_name_is_used():
+def test_listing_falls_back_to_a_get_for_stale_or_oversized_summaries():
     store = Nodes()
     store.put("/huge", msgspec.msgpack.encode(Manifest(7, 1.0, (), writer="w" * 999)))
     store.hold("/stale", LIVE, ["n1"])

@@ -1,4 +1,4 @@
-"""What the requests in flight may weigh together: past it a node refuses, and never grows."""
+"""A node limits the total size of its pending requests, and refuses requests beyond the limit."""
 
 from dataclasses import replace
 
@@ -31,8 +31,8 @@ def reasons(envelopes: list[Envelope]) -> list[ErrorReason]:
     return [e.message.reason for e in envelopes if isinstance(e.message, ErrorReply)]
 
 
-@pytest.mark.parametrize("nodes", [3, 5])  # n1 owns the key among three, and passes it on else
-def test_puts_past_the_bytes_in_flight_are_refused_until_others_have_ended(nodes: int) -> None:
+@pytest.mark.parametrize("nodes", [3, 5])  # n1 owns the key with 3 nodes, and forwards with 5
+def test_puts_beyond_the_pending_byte_limit_are_refused_until_others_finish(nodes: int) -> None:
     ring = ring_of(nodes)
     keys = (f"key {number}" for number in range(100))
     key = next(key for key in keys if ("n1" in ring.preference_list(key, 3)) == (nodes == 3))
@@ -49,9 +49,9 @@ def test_puts_past_the_bytes_in_flight_are_refused_until_others_have_ended(nodes
     assert reasons(bench.hears(Put(3, (Item(key, b""),), 1.0))) == []
 
 
-def test_a_lot_weighs_what_its_values_do() -> None:
+def test_pending_size_of_a_batch_is_the_sum_of_its_values() -> None:
     bench = Bench(settings=SMALL)
-    lot = Put(
+    batch = Put(
         1,
         (
             Item("colour", bytes(300)),
@@ -59,18 +59,18 @@ def test_a_lot_weighs_what_its_values_do() -> None:
         ),
         1.0,
     )
-    bench.hears(lot)
+    bench.hears(batch)
     assert bench.node.coordinator.held_bytes == 700
 
 
-def test_an_answered_put_does_not_linger_where_half_of_the_room_is_taken() -> None:
+def test_answered_put_is_released_early_above_half_the_pending_byte_limit() -> None:
     bench = Bench(settings=SMALL)
     [store, _] = bench.hears(put(1, 600))
     bench.hears(StoreCopiesReply(store.message.id), sender="n2")
     assert bench.node.coordinator.held_bytes == 0
 
 
-def test_a_get_whose_copies_have_no_room_is_refused_and_frees_what_it_held() -> None:
+def test_get_beyond_the_pending_byte_limit_is_refused_and_released() -> None:
     bench = Bench(settings=replace(SMALL, r=3))
     sent = bench.hears(Get(1, ("one",)), Get(2, ("two",)))
     first, second = (e.message.id for e in sent if e.receiver == "n2")

@@ -1,4 +1,4 @@
-"""Counting: who counts, when it is enough, which replicas are stale."""
+"""Which replies count toward a quorum, when the quorum is met, and which replicas are stale."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,11 +10,13 @@ KEY = "colour"
 NODES = ("a", "b", "c")
 OLD = update(EMPTY, None, "a-1", b"old", 1.0)
 NEW = update(OLD, OLD.context, "a-1", b"new", 2.0)
-BESIDE = update(EMPTY, NOTHING_SEEN, "b-1", b"beside", 3.0)
+CONCURRENT = update(EMPTY, NOTHING_SEEN, "b-1", b"beside", 3.0)
 
 
 @given(st.lists(st.sampled_from((*NODES, "stranger"))), st.integers(1, 3))
-def test_a_write_is_counted_once_for_each_node_that_was_asked(acks: list[str], w: int) -> None:
+def test_write_quorum_counts_each_owner_once_and_ignores_other_nodes(
+    acks: list[str], w: int
+) -> None:
     quorum = WriteQuorum([Owners(NODES, w)])
     for node in acks:
         quorum.add(node)
@@ -23,7 +25,7 @@ def test_a_write_is_counted_once_for_each_node_that_was_asked(acks: list[str], w
     assert quorum.enough(up=NODES) == (len(set(acks) & set(NODES)) >= w)
 
 
-def test_a_substitute_counts_only_when_too_few_owners_are_left_to_wait_for() -> None:
+def test_fallback_counts_toward_the_quorum_only_if_too_few_owners_are_up() -> None:
     quorum = WriteQuorum([Owners(NODES, 2)])
     quorum.add("a")
     quorum.add("d", hint_for="b")
@@ -34,7 +36,7 @@ def test_a_substitute_counts_only_when_too_few_owners_are_left_to_wait_for() -> 
     assert quorum.silent == ("b", "c")
 
 
-def test_two_substitutes_for_one_owner_count_as_one() -> None:
+def test_two_fallbacks_for_one_owner_count_as_one_acknowledgement() -> None:
     quorum = WriteQuorum([Owners(NODES, 2)])
     quorum.add("d", hint_for="b")
     quorum.add("e", hint_for="b")
@@ -43,24 +45,24 @@ def test_two_substitutes_for_one_owner_count_as_one() -> None:
     assert quorum.enough(up=("d", "e"))
 
 
-def test_an_owner_that_has_answered_makes_its_substitute_superfluous() -> None:
+def test_owner_and_its_fallback_count_as_one_acknowledgement() -> None:
     quorum = WriteQuorum([Owners(NODES, 3)])
     for node, hint_for in (("a", ""), ("d", "b"), ("b", "")):
         quorum.add(node, hint_for)
-    assert not quorum.enough(up=("a", "b", "d"))  # a and b, and d only again for b
+    assert not quorum.enough(up=("a", "b", "d"))  # d is b's fallback, so only a and b count
 
 
-def test_a_read_merges_all_copies_that_came() -> None:
+def test_read_quorum_merges_all_received_copies() -> None:
     quorum = ReadQuorum([KEY], NODES, 2)
     quorum.add("a", (OLD,))
     assert not quorum.enough
-    quorum.add("b", (BESIDE,))
+    quorum.add("b", (CONCURRENT,))
     assert quorum.enough
-    assert quorum.answer() == (reconcile([OLD, BESIDE]),)
+    assert quorum.answer() == (reconcile([OLD, CONCURRENT]),)
     assert quorum.silent == ("c",)
 
 
-def test_an_empty_copy_is_an_answer() -> None:
+def test_empty_copy_counts_toward_the_read_quorum() -> None:
     quorum = ReadQuorum([KEY], NODES, 2)
     quorum.add("a", (EMPTY,))
     quorum.add("b", (EMPTY,))
@@ -69,7 +71,7 @@ def test_an_empty_copy_is_an_answer() -> None:
     assert quorum.repairs() == {}
 
 
-def test_nothing_is_repaired_when_no_replica_that_answered_is_an_owner_any_more() -> None:
+def test_read_repair_skips_former_owners() -> None:
     quorum = ReadQuorum([KEY], NODES, 2)
     quorum.add("a", (OLD,))
     quorum.set_owners(("d", "e", "f"))
@@ -84,15 +86,15 @@ def test_only_stale_replicas_that_answered_are_repaired() -> None:
     assert quorum.repairs() == {"a": ((KEY, NEW),), "c": ((KEY, NEW),)}
 
 
-def test_replicas_that_hold_parts_are_all_repaired() -> None:
+def test_replicas_with_concurrent_versions_are_all_repaired() -> None:
     quorum = ReadQuorum([KEY], NODES, 2)
     quorum.add("a", (NEW,))
-    quorum.add("b", (BESIDE,))
-    merged = reconcile([NEW, BESIDE])
+    quorum.add("b", (CONCURRENT,))
+    merged = reconcile([NEW, CONCURRENT])
     assert quorum.repairs() == {"a": ((KEY, merged),), "b": ((KEY, merged),)}
 
 
-def test_strangers_and_second_copies() -> None:
+def test_read_quorum_ignores_non_owners_and_counts_each_owner_once() -> None:
     quorum = ReadQuorum([KEY], NODES, 2)
     quorum.add("stranger", (NEW,))
     quorum.add("a", (OLD,))
@@ -101,12 +103,12 @@ def test_strangers_and_second_copies() -> None:
     assert quorum.answer() == (NEW,)
 
 
-def test_while_partitions_move_a_write_needs_a_quorum_of_both_tables() -> None:
+def test_write_needs_a_quorum_of_old_and_new_owners_during_a_ring_change() -> None:
     quorum = WriteQuorum([Owners("abc", 2), Owners("bcd", 2)])
     up = ("a", "b", "c", "d")
     quorum.add("a")
     quorum.add("b")
-    assert not quorum.enough(up)  # enough of the old owners, one of the new
+    assert not quorum.enough(up)  # two old owners have answered, but only one new owner
     assert quorum.shortfall(up) == (2, ("b",), ("c", "d"))
     quorum.add("d")
     assert quorum.enough(up)
@@ -114,7 +116,7 @@ def test_while_partitions_move_a_write_needs_a_quorum_of_both_tables() -> None:
     assert quorum.silent == ("c",)
 
 
-def test_what_was_counted_stays_counted_when_other_nodes_become_owners() -> None:
+def test_quorum_keeps_only_replies_of_remaining_owners_after_a_ring_change() -> None:
     write, read = WriteQuorum([Owners("abc", 2)]), ReadQuorum([KEY], ("a", "b", "c"), 2)
     write.add("a")
     write.add("c")

@@ -1,4 +1,4 @@
-"""Requests and copies while partitions move: by which of two tables of owners each is done."""
+"""Whether requests and copies go to the old or the new owners while partitions move."""
 
 import msgspec
 import pytest
@@ -31,15 +31,15 @@ RING = ring_of(4)
 BEFORE = RING.owners
 AFTER = (*RING.owners[1:], RING.owners[0])
 KEY = key_owned_by(RING, "n1", "n2", "n3")
-"""By the table after the change n2, n3 and n4 hold it."""
+"""A key whose owners after the ring change are n2, n3 and n4."""
 ONE = update(EMPTY, None, "n1-1-1", b"1", 1.0)
 PUT = Put(7, (Item(KEY, b"green"),), 1.0)
 
 
-def go_by(
+def change_ring(
     bench: Bench, phase: Phase, owners: tuple[str, ...], target: tuple[str, ...] = ()
 ) -> list[Envelope]:
-    """Let the node hear of a table; what it says to clients and about keys."""
+    """Send the node a new ring state, and return its resulting replica requests and replies."""
     known = bench.node.view.table
     table = known._replace(
         ring_version=RingVersion(known.ring_version.epoch + 1),
@@ -55,19 +55,19 @@ def go_by(
 def bench_in(phase: Phase) -> Bench:
     bench = Bench("n2", RING)
     if phase is not Phase.STABLE:
-        go_by(bench, Phase.BOOTSTRAPPING, BEFORE, AFTER)
+        change_ring(bench, Phase.BOOTSTRAPPING, BEFORE, AFTER)
     if phase is Phase.SWITCHING:
-        go_by(bench, Phase.SWITCHING, BEFORE, AFTER)
+        change_ring(bench, Phase.SWITCHING, BEFORE, AFTER)
     return bench
 
 
 @pytest.mark.parametrize("phase", [Phase.BOOTSTRAPPING, Phase.SWITCHING])
-def test_a_put_needs_a_quorum_of_the_old_owners_and_one_of_the_new(phase: Phase) -> None:
+def test_put_needs_quorums_of_both_old_and_new_owners(phase: Phase) -> None:
     bench = bench_in(phase)
     stores = bench.hears(PUT)
     assert sorted(receivers(stores)) == ["n1", "n3", "n4"]
     id = stores[0].message.id
-    assert bench.hears(StoreCopiesReply(id), sender="n1") == []  # two of the old, one of the new
+    assert bench.hears(StoreCopiesReply(id), sender="n1") == []  # the new owners lack a quorum
     [done] = bench.hears(StoreCopiesReply(id), sender="n4")
     assert done.message == PutReply(7, ("n1", "n2", "n4"))
 
@@ -75,7 +75,7 @@ def test_a_put_needs_a_quorum_of_the_old_owners_and_one_of_the_new(phase: Phase)
 def test_a_put_under_way_when_a_change_begins_needs_the_new_owners_too() -> None:
     bench = bench_in(Phase.STABLE)
     id = bench.hears(PUT)[0].message.id
-    [more] = go_by(bench, Phase.BOOTSTRAPPING, BEFORE, AFTER)
+    [more] = change_ring(bench, Phase.BOOTSTRAPPING, BEFORE, AFTER)
     assert more.receiver == "n4" and isinstance(more.message, StoreCopies)
     assert bench.hears(StoreCopiesReply(id), sender="n1") == []
     assert [e.message for e in bench.hears(StoreCopiesReply(id), sender="n4")] == [
@@ -83,7 +83,7 @@ def test_a_put_under_way_when_a_change_begins_needs_the_new_owners_too() -> None
     ]
 
 
-def test_gets_go_by_the_old_owners_until_all_have_filled_up() -> None:
+def test_gets_use_the_old_owners_until_bootstrapping_ends() -> None:
     asked = {phase: sorted(receivers(bench_in(phase).hears(Get(7, (KEY,))))) for phase in Phase}
     assert asked == {
         Phase.STABLE: ["n1", "n3"],
@@ -92,11 +92,11 @@ def test_gets_go_by_the_old_owners_until_all_have_filled_up() -> None:
     }
 
 
-def test_a_get_under_way_counts_no_copy_of_one_that_is_no_owner_any_more() -> None:
+def test_pending_get_discards_the_reply_of_a_former_owner() -> None:
     bench = bench_in(Phase.BOOTSTRAPPING)
     id = bench.hears(Get(7, (KEY,), r=3))[0].message.id
     assert bench.hears(FetchCopiesReply(id, (ONE,)), sender="n1") == []
-    again = go_by(bench, Phase.SWITCHING, BEFORE, AFTER)
+    again = change_ring(bench, Phase.SWITCHING, BEFORE, AFTER)
     assert sorted(receivers(again)) == ["n3", "n4"]
     assert bench.hears(FetchCopiesReply(id, (EMPTY,)), sender="n3") == []
     [done, *_] = bench.hears(FetchCopiesReply(id, (ONE,)), sender="n4")
@@ -107,38 +107,42 @@ def page(id: int, epoch: int) -> ListCopiesReply:
     return ListCopiesReply(id, (), end="", epoch=epoch)
 
 
-def test_a_list_counts_no_page_from_before_the_change_began() -> None:
-    """The owner of a partition by now may have had none of it when it made that page."""
+def test_listing_discards_pages_from_before_a_ring_change() -> None:
+    """A partition's new owner may have had none of its keys when it produced the page."""
     bench = bench_in(Phase.STABLE)
     id = bench.hears(ListKeys(7, "", "", 10))[0].message.id
     assert bench.hears(page(id, 1), sender="n1") == []
-    assert go_by(bench, Phase.BOOTSTRAPPING, BEFORE, AFTER) != []
-    assert sorted(receivers(go_by(bench, Phase.SWITCHING, BEFORE, AFTER))) == ["n1", "n3", "n4"]
+    assert change_ring(bench, Phase.BOOTSTRAPPING, BEFORE, AFTER) != []
+    assert sorted(receivers(change_ring(bench, Phase.SWITCHING, BEFORE, AFTER))) == [
+        "n1",
+        "n3",
+        "n4",
+    ]
     assert bench.hears(page(id, 3), sender="n4") == []
-    assert bench.hears(page(id, 1), sender="n1") == []  # it has been long on its way
-    [done] = bench.hears(page(id, 2), sender="n1")  # that one knew of the change
+    assert bench.hears(page(id, 1), sender="n1") == []  # a delayed page from the old ring
+    [done] = bench.hears(page(id, 2), sender="n1")  # a page from after the ring change began
     assert done.message == ListKeysReply(7, (), "")
 
 
-def test_a_copy_that_belongs_here_again_is_not_dropped_by_a_comparison_from_before() -> None:
+def test_handoff_keeps_a_copy_whose_partition_returned_to_the_node() -> None:
     bench = Bench("n1", RING)
     bench.hears(store_copies(1, ((KEY, ONE),)), sender="n2")
-    go_by(bench, Phase.STABLE, AFTER)
+    change_ring(bench, Phase.STABLE, AFTER)
     [asked] = [e for e in bench.at(1.0) if isinstance(e.message, GetTreeRoots)]
     assert asked.message.partitions == (RING.partition_of(KEY),)
     [told] = bench.hears(msgspec.structs.replace(asked.message, id=2), sender="n4")
     assert isinstance(told.message, GetTreeRootsReply)
-    go_by(bench, Phase.STABLE, BEFORE)
+    change_ring(bench, Phase.STABLE, BEFORE)
     bench.hears(msgspec.structs.replace(told.message, id=asked.message.id), sender=asked.receiver)
     for later in (1.1, 2.0, 4.0):
         bench.at(later)
     assert bench.copy(KEY) == ONE
 
 
-def test_a_copy_that_does_not_belong_here_is_dropped_once_an_owner_has_it() -> None:
+def test_former_owner_drops_a_copy_once_a_new_owner_stores_it() -> None:
     bench = Bench("n1", RING)
     bench.hears(store_copies(1, ((KEY, ONE),)), sender="n2")
-    go_by(bench, Phase.STABLE, AFTER)
+    change_ring(bench, Phase.STABLE, AFTER)
     [asked] = [e for e in bench.at(1.0) if isinstance(e.message, GetTreeRoots)]
     [told] = bench.hears(msgspec.structs.replace(asked.message, id=2), sender="n4")
     assert bench.copy(KEY) == ONE
@@ -148,7 +152,7 @@ def test_a_copy_that_does_not_belong_here_is_dropped_once_an_owner_has_it() -> N
 
 
 def leave(bench: Bench) -> None:
-    """Let the node hear of a table in which it is no member."""
+    """Send the node a ring state in which it is not a member."""
     table = bench.node.view.table
     rest = tuple(name for name in table.members if name != bench.name)
     owners = tuple(rest[place % len(rest)] for place in range(len(table.owners)))
@@ -158,8 +162,8 @@ def leave(bench: Bench) -> None:
     bench.hears(Rumour(0, Delta(told, {}, {})), sender="n3")
 
 
-def test_a_node_that_has_left_lets_a_member_list() -> None:
-    """It would not hear that a partition has gone on to others since."""
+def test_departed_node_forwards_listings_to_a_member() -> None:
+    """A departed node receives no gossip, so it would miss later partition moves."""
     bench = Bench("n1", RING)
     bench.hears(store_copies(1, ((KEY, ONE),)), sender="n2")
     leave(bench)
@@ -170,7 +174,7 @@ def test_a_node_that_has_left_lets_a_member_list() -> None:
     assert done == Envelope("n1", "client", ListKeysReply(7, (KEY,), ""))
 
 
-def test_a_node_that_is_no_member_drops_what_it_fetched_to_become_one() -> None:
+def test_node_that_is_no_longer_a_member_drops_its_copies() -> None:
     bench = Bench("n1", RING)
     bench.hears(store_copies(1, ((KEY, ONE),)), sender="n2")
     leave(bench)
@@ -178,7 +182,7 @@ def test_a_node_that_is_no_member_drops_what_it_fetched_to_become_one() -> None:
     assert bench.copy(KEY) == EMPTY
 
 
-def test_a_node_that_was_removed_keeps_what_it_has() -> None:
+def test_forcibly_removed_node_keeps_its_copies() -> None:
     bench = Bench("n1", RING)
     bench.hears(store_copies(1, ((KEY, ONE),)), sender="n2")
     known = bench.node.view.table

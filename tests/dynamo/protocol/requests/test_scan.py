@@ -1,4 +1,4 @@
-"""Scans of real nodes: they give what gets would, in replies of a bounded size."""
+"""Scans of real nodes return the same values as gets, in replies of a bounded size."""
 
 import random
 
@@ -10,14 +10,24 @@ from dynamo.protocol.messages import Envelope, ErrorReason, Get, ListCopies, Lis
 from dynamo.protocol.replica import pages
 from dynamo.values.versions import NOTHING_SEEN, as_of, reconcile, update
 from tests.dynamo.protocol.bench import Bench, key_owned_by, ring_of
-from tests.dynamo.protocol.requests.listed_nodes import AGAIN, BESIDE, DELETED, EXPIRED, LIVE, Nodes
+from tests.dynamo.protocol.requests.listed_nodes import (
+    CONCURRENT,
+    DELETED,
+    EXPIRED,
+    LIVE,
+    REWRITTEN,
+    Nodes,
+)
 
 BLANK = update(LIVE, None, "", b"", 1.5)
-SIBLINGS = update(AGAIN, NOTHING_SEEN, "n8-1-1", b"newest", 3.5)
+SIBLINGS = update(REWRITTEN, NOTHING_SEEN, "n8-1-1", b"newest", 3.5)
 
 
 def scan(nodes, prefix="", chance=None):
-    """All batches. An owner coordinates, or with `chance` any node for a page."""
+    """Yield the batches of a scan over all partitions.
+
+    An owner coordinates each request. If `chance` is given, a random node coordinates each page.
+    """
 
     def ask(key, request):
         owners = [one for one in nodes.ring.partition_owners(partition, 3) if one in nodes.up]
@@ -41,14 +51,16 @@ def pairs_in(batches):
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_scan_has_what_gets_would_find_while_a_replica_is_behind(seed, monkeypatch):
+def test_scan_returns_the_latest_values_while_a_replica_is_stale(seed, monkeypatch):
     chance = random.Random(seed)
     monkeypatch.setattr(pages, "TOMBSTONES_IN_A_STRIDE", 1)
     monkeypatch.setattr(pages, "STRIDES_IN_A_PAGE", 2)
     monkeypatch.setattr(scanning, "PAGE_LIMIT", chance.choice([1, 3, 50]))
     nodes, values = Nodes(chance.choice([3, 5]), down=chance.choice([(), ("n2",)])), {}
     for key in ("k", *(f"k{chance.choice('aé')}{number}" for number in range(80))):
-        old, other = chance.choices([LIVE, DELETED, AGAIN, EXPIRED, BESIDE, BLANK, SIBLINGS], k=2)
+        old, other = chance.choices(
+            [LIVE, DELETED, REWRITTEN, EXPIRED, CONCURRENT, BLANK, SIBLINGS], k=2
+        )
         if chance.random() < 0.8:
             nodes.hold(key, old)
         new = reconcile([old, other])
@@ -61,7 +73,7 @@ def test_a_scan_has_what_gets_would_find_while_a_replica_is_behind(seed, monkeyp
     assert sum(batch.with_siblings for batch in batches) == siblings
 
 
-def test_replicas_that_agree_need_one_round_among_the_owners_and_no_get():
+def test_scan_of_identical_replicas_needs_one_round_and_no_gets():
     nodes = Nodes(5)
     nodes.multi_put(items := {f"k{number}": b"%d" % number for number in range(100)})
     assert dict(pairs_in(scan(nodes))) == items
@@ -69,7 +81,7 @@ def test_replicas_that_agree_need_one_round_among_the_owners_and_no_get():
 
 
 @pytest.mark.parametrize(("value_bytes", "count"), [(100_000, 60), (1 << 20, 8)])
-def test_batches_are_bounded_in_bytes(value_bytes, count):
+def test_scan_batches_are_bounded_in_bytes(value_bytes, count):
     nodes = Nodes()
     nodes.multi_put({f"{{together}}{number}": bytes(value_bytes) for number in range(count)})
     sizes = [sum(len(value) for _, value in batch.pairs) for batch in scan(nodes)]
@@ -90,7 +102,7 @@ def test_a_former_owner_does_not_claim_that_the_partition_is_empty():
     assert reply.message.filling == (0,)
 
 
-def test_one_owner_alone_gives_no_page():
+def test_scan_fails_if_only_one_owner_answers():
     bench = Bench()
     sent = [*bench.hears(ListKeys(1, "", "", 10, partition=3)), *bench.at(11.0)]
     [error] = [one.message for one in sent if one.receiver == "client"]
@@ -98,6 +110,6 @@ def test_one_owner_alone_gives_no_page():
 
 
 @pytest.mark.parametrize("partition", [-1, 8])
-def test_a_partition_that_the_ring_lacks_is_refused(partition):
+def test_scan_of_a_nonexistent_partition_is_refused(partition):
     [reply] = Bench().hears(ListKeys(1, "", "", 10, partition=partition))
     assert reply.message.detail == f"partitions are 0 to 7, not {partition}"

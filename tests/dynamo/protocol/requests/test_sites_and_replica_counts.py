@@ -1,4 +1,4 @@
-"""Requests in a ring with sites, and while the number of replicas changes."""
+"""Requests in a ring that spans several hosts, and while the number of replicas changes."""
 
 from dataclasses import replace
 
@@ -30,7 +30,7 @@ def change_replicas(benches, n):
 
 
 @pytest.mark.parametrize(("fallback", "counts"), [("a2", False), ("b2", True)])
-def test_a_fallback_counts_only_on_a_host_without_a_copy(fallback, counts):
+def test_fallback_counts_toward_the_quorum_only_on_a_host_without_a_copy(fallback, counts):
     domains = Domains([Site(node, node[0]) for node in ("a1", "a2", "b1", "b2", "c1")], 3)
     quorum = WriteQuorum([Owners(("a1", "b1", "c1"), 2, domains)])
     quorum.add("a1")
@@ -38,7 +38,7 @@ def test_a_fallback_counts_only_on_a_host_without_a_copy(fallback, counts):
     assert quorum.enough(up=("a1", fallback)) == counts
 
 
-def test_a_fallback_for_two_owners_counts_once():
+def test_fallback_for_two_owners_counts_once_toward_the_quorum():
     quorum = WriteQuorum([Owners("abc", 3)])
     quorum.add("a")
     quorum.add("d", hint_for="b")
@@ -46,8 +46,8 @@ def test_a_fallback_for_two_owners_counts_once():
     assert not quorum.enough(up="ad")
 
 
-def test_a_get_counts_no_reply_from_before_the_replicas_became_fewer():
-    """n2 may have answered before it had caught up."""
+def test_get_discards_replies_from_before_the_replica_count_was_lowered():
+    """Node n2 may have answered before it had copied the writes that it missed."""
     bench = Bench("n1", settings=MAJORITIES)
     key = key_owned_by(bench.ring, "n1", "n2", "n3")
     asked, *_ = bench.hears(Get(1, (key,)))
@@ -62,7 +62,7 @@ def test_a_get_counts_no_reply_from_before_the_replicas_became_fewer():
     assert reply.message.siblings[0].values == (b"book",)
 
 
-def test_ephemeral_values_reach_the_owners_that_more_replicas_add():
+def test_raising_the_replica_count_copies_ephemeral_values_to_new_owners():
     benches = Benches(3, replace(MAJORITIES, expiry_batch=7))
     change_replicas(benches, 1)
     keys = [f"piece{number}" for number in range(40)]

@@ -1,7 +1,7 @@
-"""A coordinator that can't reach its quorum says so soon: another node may reach it.
+"""A coordinator that can't reach a quorum fails early, so the client can try another node.
 
-Dynamo answers as soon as it can tell; who has been down for long is not waited for, and a member
-that is slow, or has gone a moment ago, is.
+The coordinator does not wait for members that have been down for a long time. It does wait for
+members that are slow or have only just gone down.
 """
 
 from dataclasses import replace
@@ -28,18 +28,18 @@ from dynamo.values.versions import EMPTY
 from tests.dynamo.protocol.bench import SETTINGS, Bench, key_owned_by, receivers, ring_of
 
 PUT = Put(7, (Item("colour", b"green"),), 1.0)
-LOT = Put(7, (Item("colour", b"green"), Item("{colour} 2", b"blue")), written_at=1.0)
+BATCH = Put(7, (Item("colour", b"green"), Item("{colour} 2", b"blue")), written_at=1.0)
 
 
 def cut_off(bench: Bench, *peers: str, for_s: float) -> None:
-    """Nothing has been heard of these peers for so long."""
+    """Mark `peers` as down, and advance the clock by `for_s`."""
     for peer in peers:
         bench.hears(RequestLost(99), sender=peer)
     bench.at(bench.now + for_s)
 
 
 def failure(bench: Bench, request: Message) -> ErrorReply:
-    """The only thing that the node sends when it hears `request`."""
+    """Check that `request` fails immediately with a quorum error, and return the error."""
     [sent] = bench.hears(request)
     assert isinstance(sent.message, ErrorReply)
     assert sent.message.reason == ErrorReason.QUORUM
@@ -47,8 +47,8 @@ def failure(bench: Bench, request: Message) -> ErrorReply:
     return sent.message
 
 
-@pytest.mark.parametrize("put", [PUT, LOT])
-def test_a_put_that_too_few_can_store_fails_before_anything_is_written(put: Message) -> None:
+@pytest.mark.parametrize("put", [PUT, BATCH])
+def test_put_without_a_reachable_quorum_fails_before_writing(put: Message) -> None:
     bench = Bench()
     cut_off(bench, "n2", "n3", for_s=1.0)
     failed = failure(bench, put)
@@ -58,7 +58,7 @@ def test_a_put_that_too_few_can_store_fails_before_anything_is_written(put: Mess
     assert bench.copy("colour") == EMPTY
 
 
-def test_a_put_gives_up_once_the_others_have_been_down_for_long() -> None:
+def test_pending_put_fails_once_its_replicas_have_been_down_long_enough() -> None:
     bench = Bench()
     cut_off(bench, "n2", "n3", for_s=0.9)
     assert bench.hears(PUT) == []
@@ -69,7 +69,7 @@ def test_a_put_gives_up_once_the_others_have_been_down_for_long() -> None:
     assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_put_waits_for_one_that_is_up_and_names_all_that_have_stored_it() -> None:
+def test_failing_put_waits_for_live_replicas_and_names_them_in_its_error() -> None:
     bench = Bench(settings=replace(SETTINGS, w=3))
     cut_off(bench, "n3", for_s=0.7)
     [store] = bench.hears(PUT)
@@ -80,7 +80,7 @@ def test_a_put_waits_for_one_that_is_up_and_names_all_that_have_stored_it() -> N
     assert failed.message.silent == ("n3",)
 
 
-def test_a_put_goes_on_where_a_substitute_is_left() -> None:
+def test_put_succeeds_through_a_fallback_when_two_owners_are_down() -> None:
     bench = Bench(ring=ring_of(4))
     key = key_owned_by(bench.ring, "n1", "n2", "n3")
     cut_off(bench, "n2", "n3", for_s=5.0)
@@ -94,7 +94,7 @@ def test_a_put_goes_on_where_a_substitute_is_left() -> None:
 
 
 @pytest.mark.parametrize("get", [Get(7, ("colour",)), Get(7, ("colour", "{colour} 2"))])
-def test_a_get_that_too_few_can_answer_fails_at_once(get: Message) -> None:
+def test_get_without_a_reachable_quorum_fails_immediately(get: Message) -> None:
     bench = Bench()
     cut_off(bench, "n2", "n3", for_s=1.0)
     failed = failure(bench, get)
@@ -102,7 +102,7 @@ def test_a_get_that_too_few_can_answer_fails_at_once(get: Message) -> None:
     assert set(failed.silent) == {"n2", "n3"}
 
 
-def test_a_get_of_one_replica_needs_nobody_else() -> None:
+def test_get_with_a_read_quorum_of_one_succeeds_on_an_isolated_node() -> None:
     bench = Bench()
     bench.hears(msgspec.structs.replace(PUT, w=1))
     cut_off(bench, "n2", "n3", for_s=1.0)
@@ -110,7 +110,7 @@ def test_a_get_of_one_replica_needs_nobody_else() -> None:
     assert done.message.siblings[0].values == (b"green",)
 
 
-def test_a_get_asks_on_while_enough_may_answer() -> None:
+def test_get_asks_all_owners_while_a_quorum_is_reachable() -> None:
     bench = Bench()
     cut_off(bench, "n2", for_s=1.0)
     asked = bench.hears(Get(7, ("colour",)))
@@ -118,14 +118,14 @@ def test_a_get_asks_on_while_enough_may_answer() -> None:
     assert all(isinstance(one.message, FetchCopies) for one in asked)
 
 
-def test_one_that_answers_anything_is_waited_for_again() -> None:
+def test_put_is_sent_to_a_down_member_that_has_answered_a_ping() -> None:
     bench = Bench()
     cut_off(bench, "n2", "n3", for_s=1.0)
     bench.hears(Pong(1), sender="n3")
     assert "n3" in receivers(bench.hears(PUT))
 
 
-def test_a_listing_and_a_put_that_looks_first_give_up_too() -> None:
+def test_listing_and_conditional_put_fail_early_without_a_reachable_quorum() -> None:
     for request in (ListKeys(7, "", "", 10), msgspec.structs.replace(PUT, condition="absent")):
         bench = Bench()
         cut_off(bench, "n2", "n3", for_s=1.0)
@@ -135,7 +135,7 @@ def test_a_listing_and_a_put_that_looks_first_give_up_too() -> None:
         assert bench.node.coordinator.pending_requests == 0
 
 
-def test_a_node_without_a_copy_gives_up_when_no_owner_is_there() -> None:
+def test_forwarded_get_fails_early_if_all_owners_are_down() -> None:
     bench = Bench(ring=ring_of(4))
     key = key_owned_by(bench.ring, "n2", "n3", "n4")
     cut_off(bench, "n2", "n3", "n4", for_s=1.0)
