@@ -17,7 +17,7 @@ TESTS = (
     "tests/mapreduce/features/reuse/code/test_edits.py",
     "tests/mapreduce/engine/usercode/shipping/test_imports.py",
     "tests/mapreduce/engine/usercode/shipping/test_unpicklable.py",
-    "tests/mapreduce/conformance/test_own_modules.py::test_here",
+    "tests/mapreduce/conformance/test_own_modules.py::test_user_modules_and_log_levels_reach_tasks",
 )
 
 

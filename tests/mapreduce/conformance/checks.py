@@ -24,7 +24,7 @@ def expected_of(name: str) -> Expected:
 
 
 def content(case: Case, path: str) -> bytes:
-    """What a file of the case is on a disk."""
+    """Return the bytes of one of the case's input files."""
     given = case.files[path]
     if isinstance(given, bytes):
         return given
@@ -32,14 +32,14 @@ def content(case: Case, path: str) -> bytes:
 
 
 def below(folder: str, case: Case) -> list[Input]:
-    """The inputs of a case whose files are in `folder`."""
+    """Return the case's inputs with their paths placed under `folder`."""
     return [Input(f"{folder}/{g.path}", g.format, g.mapper) for g in case.inputs]
 
 
 def check(case: Case, result: RunResult, written: Mapping[str, bytes]) -> None:
-    """Compare a run with the sequential evaluation: names and content of files, and counters.
+    """Compare a run's file names, file contents and counters with the sequential evaluation.
 
-    `written` are the files of the output folder, but for `_SUCCESS`.
+    `written` contains the files of the output folder, except `_SUCCESS`.
     """
     expected, job = expected_of(case.name), case.job
     left = dict(written)
@@ -53,10 +53,10 @@ def check(case: Case, result: RunResult, written: Mapping[str, bytes]) -> None:
             ]
             whole = [by_task[task] for task in sorted(by_task)]
         else:
-            # How many map tasks there are, each runner decides.
+            # The number of map tasks depends on the runner, so compare the concatenated files.
             parts, whole = [b"".join(parts)], [by_task[0]]
         for part, pairs in zip(parts, whole, strict=True):
-            same(job.outputs[name.partition("-")[0]], part, pairs)
+            assert_file_contains(job.outputs[name.partition("-")[0]], part, pairs)
     check_main(job, expected, left)
     assert result.summary["state"] == "succeeded"
     assert {name: result.counters.get(name) for name in expected.counters} == expected.counters
@@ -73,33 +73,38 @@ def check_main(job: Job, expected: Expected, written: Mapping[str, bytes]) -> No
     if expected.parts_are_known and not job.merged:
         assert len(names) == len(expected.main)
         for name, pairs in zip(names, expected.main):
-            same(job.output_format, written[name], pairs)
+            assert_file_contains(job.output_format, written[name], pairs)
     else:
         pairs = [pair for part in expected.main for pair in part]
-        same(job.output_format, b"".join(written[name] for name in names), pairs)
+        assert_file_contains(job.output_format, b"".join(written[name] for name in names), pairs)
         if job.steps[-1].reducer is not None and not job.merged:
             assert len(names) == job.steps[-1].reducers
 
 
-def same(output_format: str, data: bytes, pairs: Sequence[Pair]) -> None:
-    """Files for programs, whose bytes may differ though they hold the same, are compared by it."""
+def assert_file_contains(output_format: str, data: bytes, pairs: Sequence[Pair]) -> None:
+    """Assert that an output file contains exactly `pairs`.
+
+    Pickle and Parquet files are decoded first, because equal content can have different bytes.
+    """
     if output_format in ("pickle", "parquet"):
         found = list(formats.decode_output(output_format, [data], "part"))
         assert found == list(pairs)
-        assert list(map(spelled, found)) == list(map(spelled, pairs))
+        assert list(map(typed_repr, found)) == list(map(typed_repr, pairs))
     else:
         unpacked = gzip.decompress(data) if "compress=gzip" in output_format else data
         assert unpacked == sequential.written_file(output_format, pairs)
 
 
-def spelled(value: Any) -> str:
-    """Tells 1, 1.0 and True apart. The order of a set's members is not of its value: it may be
-    another one in a copy."""
+def typed_repr(value: Any) -> str:
+    """Return a representation of a value that distinguishes 1, 1.0 and True.
+
+    Set members are sorted, because a copy of a set may iterate in a different order.
+    """
     kind = type(value).__name__
     if isinstance(value, frozenset):
-        return f"{kind}{sorted(map(spelled, value))}"
+        return f"{kind}{sorted(map(typed_repr, value))}"
     if isinstance(value, tuple | list):
-        return f"{kind}{list(map(spelled, value))}"
+        return f"{kind}{list(map(typed_repr, value))}"
     return repr(value)
 
 

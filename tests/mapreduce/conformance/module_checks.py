@@ -79,13 +79,13 @@ def check_both_ways(notebook, capsys, **where):
     assert "value of shop.marks.MARK, shop.rules.BLOCKED, " in capsys.readouterr().err
     assert runs.read_text() != "x"
 
-    # The program still has its own modules and classes.
+    # The runs must leave the calling program's modules and classes unchanged.
     notebook.cell("first = Seen().of(prices('bb')[0])")
     assert notebook.names["first"] == BY_VALUE[0]
 
 
 def check_large_value(notebook, **where):
-    """It is no part of the code that the job and its tasks carry."""
+    """Check that a large global value reaches the tasks separately from the job's pickled code."""
     notebook.cell("TABLE = {n: bytes([n]) * 1_000_000 for n in range(12)}")
     notebook.cell("def size(n): return len(TABLE[n])")
     sizes = Dataset.range(2, per_task=1).map(notebook.names["size"])

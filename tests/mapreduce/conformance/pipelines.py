@@ -1,4 +1,4 @@
-"""Pipelines for all runners, each with the lines that plain Python computes for it."""
+"""Pipelines that every runner is tested with, and their output as computed by plain Python."""
 
 import asyncio
 import random
@@ -19,7 +19,10 @@ SPLIT_BYTES = 1500
 
 
 class Pipeline(NamedTuple):
-    """`make` gets the lines of `TEXT`, and the options with which to persist."""
+    """A pipeline and its expected output lines.
+
+    `make` receives a dataset of the lines of `TEXT`, and the options to pass to `persist`.
+    """
 
     name: str
     make: Callable[[Dataset[str], dict[str, Any]], Dataset[Any]]
@@ -38,7 +41,7 @@ def commonest(lines: Dataset[str], _: Any) -> Dataset[Any]:
 
 
 def joins(lines: Dataset[str], _: Any) -> Dataset[Any]:
-    """A side that is sent to the tasks, one that is shuffled, and a dataset that is read twice."""
+    """Build a pipeline with a broadcast join, a shuffled join and a dataset that is used twice."""
     prices = Dataset.from_items([Price(*pair) for pair in PRICES.items()], per_task=10)
     by_word = prices.map(lambda price: (price.word, price))
     words = lines.flat_map(lambda line: [(word, 1) for word in line.split()])
@@ -65,7 +68,7 @@ def portions(lines: Dataset[str], _: Any) -> Dataset[Any]:
 
 
 def retries(lines: Dataset[str], _: Any) -> Dataset[Any]:
-    """The first line succeeds at its second try, and the last line is rejected."""
+    """Build a pipeline whose first line succeeds on a retry and whose last line is rejected."""
     tries: Counter[str] = Counter()
 
     def flaky(line: str) -> str:
@@ -88,7 +91,7 @@ PIPELINES = [
 
 
 def check(pipeline: Pipeline, path: str, output: str, **options: Any) -> None:
-    """Run a pipeline over the file `path`, which has `TEXT`."""
+    """Run a pipeline over the file `path`, which must contain `TEXT`, and check the output."""
     options["split_bytes"] = SPLIT_BYTES
     result = pipeline.make(Dataset.read(path), options).write(output, **options)
     assert list(result) == pipeline.expected
@@ -115,7 +118,7 @@ def check_shuffle(**options: Any) -> None:
 
 
 def check_columns(**options: Any) -> None:
-    """Exact columns pass a broadcast and a shuffle without rows, and reach the program."""
+    """Check that an empty result keeps its column types through a broadcast join and a shuffle."""
     import pyarrow
 
     prices = Dataset.from_arrow(pyarrow.table({"word": [*PRICES], "cents": [*PRICES.values()]}))
@@ -137,7 +140,7 @@ def without_w7(line: str) -> Any:
 
 
 def check_cleaning(path: str, output: str, **options: Any) -> None:
-    """The context, a class for batches, positions, and the options of `write`."""
+    """Check a data-cleaning pipeline: rejects, a batch class, indexes and `write` options."""
     options["split_bytes"] = SPLIT_BYTES
     kept = [line for line in LINES if "w7" not in line.split()]
     rows = Dataset.read(path).flat_map(without_w7).map_batches(Lengths)

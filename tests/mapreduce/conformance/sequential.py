@@ -1,9 +1,9 @@
-"""What a job has to give, the plain way: its records one after the other, in one process.
+"""A reference implementation that evaluates a job record by record, in one process.
 
-Nothing of the engine is used: no splits, tasks, attempts, spills or merges. From the rest comes
-only what is the public meaning of a job: the classes that users write, and of
-`mapreduce.values.portable_hash` the partition and the order of keys where a job does not say its
-own. A combiner is never called: it must not change the result.
+The engine is not used, so there are no splits, tasks, attempts, spills or merges. Only the code
+that defines a job's public meaning is shared: the base classes for users, and the default
+partitioning and key order in `mapreduce.values.portable_hash`. Combiners are never called, because
+they must not change the result.
 """
 
 import bz2
@@ -28,7 +28,7 @@ from mapreduce.values.portable_hash import order, partition_of, written
 
 
 class Given(NamedTuple):
-    """An input whose files have been read: their records, by path."""
+    """An input that has been read into memory, with its records keyed by file path."""
 
     records: Mapping[str, Sequence[Pair]]
     mapper: Any = None
@@ -36,16 +36,19 @@ class Given(NamedTuple):
 
 
 class Expected:
-    """The pairs of each file that a job has to write, and the user's counters."""
+    """The expected result of a job: the pairs of each output file, and the user's counters."""
 
     def __init__(self, job: Job) -> None:
         self.main: list[list[Pair]] = []
-        """One list for each partition. Where `parts_are_known` is false, only all of them one
-        behind the other are defined: in a map-only job and in a total order."""
+        """The pairs of the main output, with one list for each partition.
+
+        For a map-only job or a total order, `parts_are_known` is false, and only the concatenation
+        of the lists is defined.
+        """
         last = job.steps[-1]
         self.parts_are_known = last.reducer is not None and not last.total_order
         self.named: dict[tuple[str, str], defaultdict[int, list[Pair]]] = {}
-        """By the name of the output, with its step, and "m" or "r": the pairs of each task."""
+        """Each task's named-output pairs, keyed by output name (with step) and "m" or "r"."""
         self.counters: Counter[str] = Counter()
 
     def emit(self, output: str, step: int, kind: str, task: int, pair: Pair) -> None:
@@ -75,7 +78,7 @@ def evaluate(job: Job, given: Sequence[Given]) -> Expected:
 def _inputs(
     job: Job, number: int, given: Sequence[Given], outputs: Mapping[int, list[Pair]]
 ) -> Iterator[Given]:
-    """What a step reads. `outputs` are those of the steps so far, by their `id`."""
+    """Yield the inputs of a step. `outputs` maps the `id` of each earlier step to its pairs."""
     default = Input(job.steps[number - 2] if number > 1 else JOB_INPUTS)
     for named in job.steps[number - 1].inputs or [default]:
         if named.path is JOB_INPUTS:
@@ -85,7 +88,7 @@ def _inputs(
 
 
 class Row(tuple):
-    """A pair that is the first two columns of a row in a table, which a later step may get."""
+    """A pair from a table row's first two columns, which keeps the whole row for later steps."""
 
     @classmethod
     def of(cls, table: Any, at: int) -> "Row":
@@ -94,11 +97,11 @@ class Row(tuple):
         return row
 
 
-# Map ---------------------------------------------------------------------------------------------
+# Evaluating the map stage ------------------------------------------------------------------------
 
 
 def _tasks(job: Job, step: Step, given: Given) -> list[Given]:
-    """What each map task reads, where that matters: a job where it does has a file for each."""
+    """Divide an input into map tasks, with one task per file if tasks affect the result."""
     if job.task_per_file or is_partition_reducer(step.reducer):
         return [given._replace(records={path: records}) for path, records in given.records.items()]
     return [given]
@@ -109,27 +112,27 @@ def _mapped(job: Job, number: int, given: Given, expected: Expected) -> list[Pai
     mapper = make()
     mapper.context = context = _context(job, number, "m", 0, expected)
     mapper.setup()
-    pairs = _given(context, ())
+    pairs = _produced_pairs(context, ())
     if hasattr(mapper, "map_all"):
-        pairs += _given(context, mapper.map_all(_each_record(context, given)))
-        return pairs + _given(context, mapper.cleanup())
+        pairs += _produced_pairs(context, mapper.map_all(_each_record(context, given)))
+        return pairs + _produced_pairs(context, mapper.cleanup())
     for path, records in given.records.items():
         context.input = path
         if hasattr(mapper, "map_batch"):
-            pairs += _given(context, mapper.map_batch(records))
+            pairs += _produced_pairs(context, mapper.map_batch(records))
         elif hasattr(mapper, "map_table"):
             if records:
                 returned = mapper.map_table(_table(records, given.of_step))
-                pairs += _given(context, ())
+                pairs += _produced_pairs(context, ())
                 pairs += (Row.of(returned, at) for at in range(len(returned)))
         else:
             for key, value in records:
-                pairs += _given(context, mapper.map(key, value))
-    return pairs + _given(context, mapper.cleanup())
+                pairs += _produced_pairs(context, mapper.map(key, value))
+    return pairs + _produced_pairs(context, mapper.cleanup())
 
 
 def _table(records: Sequence[Pair], of_step: bool) -> Any:
-    """Records of text or of parquet, or those of a step."""
+    """Build the table that `map_table` receives from text, Parquet or an earlier step."""
     if isinstance(records[0], Row):
         return pyarrow.concat_tables(row.table for row in records)
     if of_step:
@@ -148,8 +151,8 @@ def _each_record(context: Context, given: Given) -> Iterator[Pair]:
         yield from records
 
 
-def _given(context: Context, pairs: Iterable[Pair] | None) -> list[Pair]:
-    """What a method has emitted and returned."""
+def _produced_pairs(context: Context, pairs: Iterable[Pair] | None) -> list[Pair]:
+    """Return the pairs that a user's method has emitted, followed by the pairs it returned."""
     returned = [] if pairs is None else [(key, value) for key, value in pairs]
     emitted = list(context.emitted)
     context.emitted.clear()
@@ -172,23 +175,25 @@ def _context(job: Job, number: int, kind: str, task: int, expected: Expected) ->
     )
 
 
-# Reduce ------------------------------------------------------------------------------------------
+# Evaluating the reduce stage ---------------------------------------------------------------------
 
 
 def _reduced(
     job: Job, number: int, mapped: list[list[Pair]], expected: Expected
 ) -> list[list[Pair]]:
-    """The output of each reduce task; one for all if the step is in total order. `mapped` is what
-    each map task has given."""
+    """Return each reduce task's output, given each map task's output in `mapped`.
+
+    A step with a total order is evaluated as a single reduce task.
+    """
     step = job.steps[number - 1]
-    parted = [_parted(step, pairs) for pairs in mapped]
+    parted = [_partitioned(step, pairs) for pairs in mapped]
     return [
         _reduce(job, number, task, [partitions[task] for partitions in parted], expected)
         for task in range(1 if step.total_order else step.reducers)
     ]
 
 
-def _parted(step: Step, pairs: list[Pair]) -> list[list[Pair]]:
+def _partitioned(step: Step, pairs: list[Pair]) -> list[list[Pair]]:
     partitions: list[list[Pair]] = [[] for _ in range(1 if step.total_order else step.reducers)]
     for key, value in pairs:
         partitions[0 if step.total_order else _partition(step, key)].append((key, value))
@@ -202,20 +207,24 @@ def _reduce(
     reducer = step.reducer()
     reducer.context = context = _context(job, number, "r", task, expected)
     reducer.setup()
-    output = _given(context, ())
+    output = _produced_pairs(context, ())
     if isinstance(reducer, PartitionReducer):
         for piece in filter(None, pieces):
             groups = _groups(step, piece)
             reducer.reduce([(key, value) for key, values in groups for value in values])
-        return output + _given(context, reducer.output()) + _given(context, reducer.cleanup())
+        return (
+            output
+            + _produced_pairs(context, reducer.output())
+            + _produced_pairs(context, reducer.cleanup())
+        )
     partition = [pair for piece in pieces for pair in piece]
     groups = [(key, iter(values)) for key, values in _groups(step, partition)]
     if hasattr(reducer, "reduce_all"):
-        output += _given(context, reducer.reduce_all(iter(groups)))
+        output += _produced_pairs(context, reducer.reduce_all(iter(groups)))
     else:
         for key, values in groups:
-            output += _given(context, reducer.reduce(key, values))
-    return output + _given(context, reducer.cleanup())
+            output += _produced_pairs(context, reducer.reduce(key, values))
+    return output + _produced_pairs(context, reducer.cleanup())
 
 
 def _partition(step: Step, key: Any) -> int:
@@ -229,7 +238,7 @@ def _partition(step: Step, key: Any) -> int:
 
 
 def _groups(step: Step, pairs: list[Pair]) -> list[tuple[Any, list[Any]]]:
-    """Keys, or groups of keys, with their values, in order."""
+    """Return each key or group key with its values, in the order that the reducer sees."""
     values: dict[Any, list[Any]] = {}
     for key, value in pairs:
         values.setdefault(key, []).append(value)
@@ -247,42 +256,44 @@ def _groups(step: Step, pairs: list[Pair]) -> list[tuple[Any, list[Any]]]:
 
 
 def _rank(step: Step, key: Any) -> Any:
-    """What keys are sorted by: their groups, and in these the keys themselves."""
+    """Return the value by which a key is sorted: first by its group key, then by the key itself."""
     rank = order(key)
     if step.sort_key is not None:
-        # Among keys of which it says the same, their canonical form decides.
+        # Keys with equal sort keys are ordered by their canonical form.
         rank = step.sort_key(key), isinstance(key, str), written(key)
     return (order(step.group_key(key)), rank) if step.group_key else rank
 
 
-# Files -------------------------------------------------------------------------------------------
+# Reading input files and encoding output files ---------------------------------------------------
 
 Content = bytes | list[Pair]
-"""What a file holds; of the format "pickle" simply its pairs."""
+"""The content of an input file: bytes, or a list of pairs for the "pickle" format."""
 
 
 def read(job: Job, inputs: Sequence[Input], files: Mapping[str, Content]) -> list[Given]:
-    """The inputs of a job, each with the files that it names: by path, by folder or by a glob. What
-    two of them name alike is read once."""
+    """Read the files that each input selects by path, folder or glob.
+
+    A file that two inputs select with the same format and mapper is read only once.
+    """
     seen = set()
     found = []
     for given in inputs:
         read_as = given.format or job.input_format
         named: dict[str, list[Pair]] = {}
         for path in sorted(files):
-            if _names(str(given.path), path) and (path, read_as, given.mapper) not in seen:
+            if _selects(str(given.path), path) and (path, read_as, given.mapper) not in seen:
                 seen.add((path, read_as, given.mapper))
                 named[path] = records(read_as, path, files[path])
         found.append(Given(named, given.mapper))
     return found
 
 
-def _names(given: str, path: str) -> bool:
+def _selects(given: str, path: str) -> bool:
     return path == given or path.startswith(f"{given}/") or PurePosixPath(path).match(given)
 
 
 def records(input_format: str, path: str, content: Content) -> list[Pair]:
-    """What a file holds, in an input format."""
+    """Parse a file's content into the records of an input format."""
     if not isinstance(content, bytes):
         return content
     unpack = {"gz": gzip.decompress, "bz2": bz2.decompress, "xz": lzma.decompress}
@@ -315,7 +326,7 @@ def _parsed(of_format: str) -> tuple[str, dict[str, str]]:
 
 
 def _lines(content: bytes, errors: str) -> list[Pair]:
-    """A text, line by line, each with its position in bytes."""
+    """Split bytes into decoded lines, each paired with its byte offset."""
     found = []
     position = 0
     while position < len(content):
@@ -330,7 +341,7 @@ def _lines(content: bytes, errors: str) -> list[Pair]:
 
 
 def written_file(output_format: str, pairs: Sequence[Pair]) -> bytes:
-    """A file of an output format; compressed ones without the compression."""
+    """Return the uncompressed bytes of an output file that contains `pairs`."""
     name, options = _parsed(output_format)
     if name == "raw":
         return b"".join(value for _, value in pairs)
@@ -351,7 +362,7 @@ def written_file(output_format: str, pairs: Sequence[Pair]) -> bytes:
 
 
 def _text_line(key: Any, value: Any) -> bytes:
-    """Where the key is bytes, both are as they are."""
+    """Encode a pair as a text line. With a bytes key, bytes fields are written unchanged."""
     if not isinstance(key, bytes):
         return f"{key}\t{value}\n".encode()
     fields = [key] if value is None else [key, value]
@@ -361,7 +372,7 @@ def _text_line(key: Any, value: Any) -> bytes:
 
 @contextlib.contextmanager
 def _importable(modules: Sequence[str | Path]) -> Iterator[None]:
-    """Let the job's modules be imported, and forget them afterwards."""
+    """Make the job's modules importable, and unload them on exit."""
     paths = [str(p if p.suffix == ".zip" else p.parent) for p in map(Path, modules)]
     before = set(sys.modules)
     sys.path[:0] = paths

@@ -1,4 +1,4 @@
-"""An attempt that dies after it has written, and the one that takes its place, leave no trace."""
+"""An attempt that crashes after writing output does not affect the job's files or counters."""
 
 import os
 from pathlib import Path
@@ -11,11 +11,11 @@ from tests.mapreduce.conformance import sequential
 from tests.mapreduce.conformance.sequential import written_file
 
 PAIRS = 10_000
-"""So many that some of them are written when the attempt dies."""
+"""Enough pairs that an attempt has already written some of them when it crashes."""
 
 
 class DiesOnce:
-    """Ends its process at the end of its task, once."""
+    """A mixin that kills the task's process during the first attempt's `cleanup`."""
 
     context: Any
 
@@ -58,7 +58,9 @@ LAST_STEPS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("steps", LAST_STEPS.values(), ids=LAST_STEPS.keys())
-def test_a_dead_attempt_leaves_no_trace(steps: list[Step], tmp_path: Path) -> None:
+def test_crashed_attempt_does_not_affect_output_or_counters(
+    steps: list[Step], tmp_path: Path
+) -> None:
     mark, out = tmp_path / "mark", tmp_path / "out"
     job = Job("dies", steps=steps, outputs={"seen": "text"}, params={"mark": mark})
     (tmp_path / "in").write_bytes(b"a\nb\n")

@@ -1,4 +1,4 @@
-"""All that a job can see of its tasks is the same wherever its input is."""
+"""Task boundaries and random numbers do not depend on where a job's input is stored."""
 
 import io
 import random
@@ -15,7 +15,7 @@ DICE = random.Random(7)
 
 
 class Revealing(Mapper):
-    """Its pairs show the borders of tasks and batches, and all kinds of random numbers."""
+    """A mapper whose output reveals task boundaries, batch boundaries and random numbers."""
 
     def setup(self):
         self.lines = 0
@@ -66,14 +66,14 @@ def parts(job, books, output, **options):
 
 
 @pytest.mark.parametrize("name", JOBS)
-def test_runner_slots_and_folder_do_not_show_in_the_parts(tmp_path, name):
+def test_output_does_not_depend_on_runner_or_input_folder(tmp_path, name):
     here, there = (write_books(tmp_path / path, "abcdef") for path in ("books", "deep/copy"))
     inline = parts(JOBS[name], here, tmp_path / "inline", runner="inline")
     assert len(inline) >= 3
     assert parts(JOBS[name], f"file://{there}", tmp_path / "local", processes=2) == inline
 
 
-def test_a_new_file_leaves_the_other_tasks_their_random_numbers(tmp_path):
+def test_new_input_file_does_not_change_random_numbers_of_other_tasks(tmp_path):
     before, after = (
         set(
             parts(
@@ -90,7 +90,7 @@ def test_a_new_file_leaves_the_other_tasks_their_random_numbers(tmp_path):
 
 
 @pytest.mark.long
-def test_nor_do_replicas_and_chunks(tmp_path):
+def test_input_in_the_store_gives_same_output_as_local_files(tmp_path):
     books = write_books(tmp_path / "books", "abcdef")
     (books / "long").write_text("".join(f"{number:012} {'x' * 777}\n" for number in range(4000)))
     with LocalCluster(nodes=5, workers=1) as cluster:

@@ -1,5 +1,8 @@
-"""One job with lists, functions, a broadcast, automatic reducers and partition folders, in all
-runners; and keys as the output of a cluster."""
+"""Jobs with Python lists as input run on each runner, and can be reused and replayed.
+
+The main job also uses function reducers, a broadcast, automatic reducers and partition folders. The
+last test writes a cluster job's output to store keys.
+"""
 
 import io
 import json
@@ -20,14 +23,16 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_on_this_machine(runner, tmp_path: Path, monkeypatch):
+def test_job_with_list_inputs_runs_locally_and_leaves_no_temporary_files(
+    runner, tmp_path: Path, monkeypatch
+):
     (tmp_path / "scratch").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "scratch"))
     check_sales(output=tmp_path / "out", runner=runner)
     assert not list((tmp_path / "scratch").iterdir())
 
 
-def test_reuse_notices_a_change_of_a_list_that_is_broadcast(tmp_path: Path):
+def test_changed_broadcast_list_prevents_reuse(tmp_path: Path):
     for number, (names, reused) in enumerate([("ab", 0), ("ab", 3), ("ac", 0)]):
         job = sales_job(list(names), reuse=True)
         result = job.run(output=tmp_path / str(number), runner="inline")
@@ -42,14 +47,14 @@ def cluster(common_cluster):
 
 
 @pytest.mark.core_only
-def test_on_a_cluster_only_the_output_stays(cluster):
+def test_cluster_job_with_list_inputs_leaves_only_its_output(cluster):
     check_sales(output="/sales", runner="cluster", cluster=cluster.config.path)
     wait_until(
         lambda: all(path.startswith("/sales/") for path in cluster.store.list("/")), "the cleanup"
     )
 
 
-def test_a_task_over_items_is_replayed(cluster):
+def test_task_of_job_with_list_input_can_be_replayed(cluster):
     handle = cluster.submit(Job("again", reducer=sum, reducers="auto"), [5, 6])
     handle.wait()
     pairs = replay(cluster.store, of_reply(handle.record()), parse_task("reduce-00000"))
@@ -67,11 +72,12 @@ def test_replayed_items_of_a_dataset_have_no_key(cluster):
     handle.remove(output=True)
 
 
-def test_replay_of_shuffle_has_the_reducers_of_the_run(cluster):
+def test_replayed_shuffle_uses_reducer_count_of_original_run(cluster):
     def fail_at_end(numbers):
         raise ValueError(f"received {len(numbers)} numbers")
 
-    # The input is large enough for two reducers, but the first pass's output is not.
+    # The job's input is large enough for two reducers, but the output of the shuffle's first pass
+    # is not.
     text = "".join(f"{number:15000}\n" for number in range(100))
     files.write(cluster.store, "/padded", io.BytesIO(text.encode()))
     shuffled = Dataset.read("/padded").map(int).shuffle().map_batches(fail_at_end, size=100)
@@ -87,7 +93,7 @@ def test_replay_of_shuffle_has_the_reducers_of_the_run(cluster):
     files.remove(cluster.store, "/padded")
 
 
-def test_pairs_are_served_by_get(cluster):
+def test_output_written_to_store_keys_is_readable_with_get(cluster):
     cluster.store.multi_put({"square:2": b"old", "square:other": b"stays"})
     job = Job("squares", mapper=lambda number: [(number, {"is": number**2})])
     handle = cluster.submit(job, Items(range(3000), 1000), output="keys:square:")

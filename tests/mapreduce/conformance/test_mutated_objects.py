@@ -1,4 +1,4 @@
-"""What is given is what an object held then, whatever becomes of it afterwards."""
+"""Mutating an object after emitting it does not change the emitted key or value."""
 
 import operator
 from pathlib import Path
@@ -12,7 +12,7 @@ LINES = "fig 1\npear 2\nfig 3\nplum 4\n"
 
 
 class Fruit:
-    """A key of the user's own, which can change."""
+    """A mutable user-defined key."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -28,7 +28,7 @@ class Fruit:
 
 
 class Refills(Mapper):
-    """One object of each kind, filled anew for each pair."""
+    """A mapper that mutates and emits the same value object for every pair."""
 
     def setup(self):
         self.fruit, self.pair = Fruit(""), [None, None]
@@ -70,7 +70,7 @@ class RefillsPairs(Refills):
 
 
 class RefillsLater(Refills):
-    """Numbers first, then lists."""
+    """A mapper that emits immutable numbers first, and then a reused list."""
 
     def map(self, key, value):
         for name, held in super().map(key, value):
@@ -90,7 +90,7 @@ class Listed(Reducer):
 
 
 def number_of(value: Any) -> int:
-    """The number that an object was filled with."""
+    """Return the number that `Refills.fill` stored in a container."""
     while not isinstance(value, int):
         value = value["all"] if isinstance(value, dict) else list(value)[-1]
     return value
@@ -111,27 +111,29 @@ def pairs_of(folder: Path, kind: str = "list", runner: Any = "inline", **parts: 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("mapper", [Refills, Returns, Emits, RefillsPairs, RefillsKeys])
-def test_a_reducer_gets_it(mapper: type, kind: str, tmp_path: Path) -> None:
+def test_mutation_after_emit_does_not_affect_reducer_input(
+    mapper: type, kind: str, tmp_path: Path
+) -> None:
     assert pairs_of(tmp_path, kind, mapper=mapper, reducer=Listed) == GROUPS
 
 
 @pytest.mark.parametrize("mapper", [Refills, RefillsPairs, Emits])
-def test_so_does_the_output(mapper: type, tmp_path: Path) -> None:
+def test_mutation_after_emit_does_not_affect_map_only_output(mapper: type, tmp_path: Path) -> None:
     given = [(name, number_of(value)) for name, value in pairs_of(tmp_path, mapper=mapper)]
     assert given == [("fig", 1), ("pear", 2), ("fig", 3), ("plum", 4)]
 
 
-def test_also_behind_values_that_can_not_change(tmp_path: Path) -> None:
+def test_mutable_value_is_copied_when_emitted_after_immutable_values(tmp_path: Path) -> None:
     assert pairs_of(tmp_path, mapper=RefillsLater, reducer=Listed) == GROUPS
 
 
 @pytest.mark.slow
-def test_so_it_is_in_other_processes(tmp_path: Path) -> None:
+def test_mutation_after_emit_does_not_affect_local_runner_result(tmp_path: Path) -> None:
     assert pairs_of(tmp_path, runner="local", mapper=RefillsKeys, reducer=Listed) == GROUPS
 
 
-class Same(Mapper):
-    """The same list for all pairs."""
+class SharedList(Mapper):
+    """A mapper that emits the same list object as the value of every pair."""
 
     def setup(self):
         self.one = [1]
@@ -140,8 +142,8 @@ class Same(Mapper):
         return [(word, self.one) for word in "abaa"]
 
 
-class Extended(Reducer):
-    """Adds to the first value, and refills one list for its results."""
+class ExtendsInPlace(Reducer):
+    """A reducer that extends its first value in place, and reuses one list for all results."""
 
     def setup(self):
         self.result = []
@@ -155,14 +157,20 @@ class Extended(Reducer):
 
 
 @pytest.mark.parametrize(
-    "combiner", [None, operator.iadd, operator.add, Extended], ids=["none", "iadd", "add", "class"]
+    "combiner",
+    [None, operator.iadd, operator.add, ExtendsInPlace],
+    ids=["none", "iadd", "add", "class"],
 )
-def test_values_that_are_added_to_are_no_others(combiner: Any, tmp_path: Path) -> None:
+def test_extending_a_value_in_place_does_not_change_other_values(
+    combiner: Any, tmp_path: Path
+) -> None:
     expected = [("a", [1] * 12), ("b", [1] * 4)]
-    assert pairs_of(tmp_path, mapper=Same, combiner=combiner, reducer=Extended) == expected
+    assert (
+        pairs_of(tmp_path, mapper=SharedList, combiner=combiner, reducer=ExtendsInPlace) == expected
+    )
 
 
-def test_a_named_output_gets_it_too(tmp_path: Path) -> None:
+def test_mutation_after_emit_does_not_affect_named_output(tmp_path: Path) -> None:
     class Named(Refills):
         def map(self, key, value):
             self.context.emit(key, self.fill(int(value.split()[1])), to="rows")

@@ -1,4 +1,4 @@
-"""Helper modules with state mean the same in every runner, by value and by import."""
+"""A user's stateful modules behave alike on every runner, whether sent by value or imported."""
 
 import contextlib
 import logging
@@ -43,7 +43,7 @@ def check_log_levels(notebook, capsys, caplog, **where):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_here(runner, notebook, capsys, caplog):
+def test_user_modules_and_log_levels_reach_tasks(runner, notebook, capsys, caplog):
     check_both_ways(notebook, capsys, runner=runner, processes=1)
     check_large_value(notebook, runner=runner, processes=1)
     check_log_levels(notebook, capsys, caplog, runner=runner, processes=1)
@@ -51,14 +51,14 @@ def test_here(runner, notebook, capsys, caplog):
 
 @pytest.mark.core_only
 @pytest.mark.slow
-def test_on_a_cluster(cluster, notebook, capsys, caplog):
+def test_user_modules_and_log_levels_reach_cluster_tasks(cluster, notebook, capsys, caplog):
     check_both_ways(notebook, capsys, cluster=cluster)
     check_large_value(notebook, cluster=cluster)
     check_log_levels(notebook, capsys, caplog, cluster=cluster)
 
 
 @pytest.mark.slow
-def test_objects_of_modules_by_value_can_be_persisted(notebook):
+def test_objects_from_modules_sent_by_value_can_be_persisted(notebook):
     notebook.write(notebook.home / "units.py", "class Gram(int):\n factor = 1")
     notebook.cell("import units; units.Gram.factor = 3")
     grams = Dataset.range(2).map(sys.modules["units"].Gram).persist(modules_by_value=True)
@@ -67,7 +67,7 @@ def test_objects_of_modules_by_value_can_be_persisted(notebook):
 
 
 @pytest.mark.slow
-def test_no_value_of_env_is_stored_with_the_code(cluster, notebook, monkeypatch):
+def test_env_values_are_not_stored_with_job_code(cluster, notebook, monkeypatch):
     monkeypatch.setenv("SHOP_TOKEN", token := "open sesame")
     notebook.write(
         notebook.home / "service.py",

@@ -1,5 +1,8 @@
-"""Random tables through an identity job: pyarrow and DuckDB read the output as they read the input,
-however many parts it has."""
+"""Random Parquet tables pass through an identity job unchanged.
+
+pyarrow and DuckDB must read the same table from the output as from the input, for any number of
+output files.
+"""
 
 import tempfile
 from decimal import Decimal
@@ -43,7 +46,7 @@ FLAT = [
     (pa.timestamp("ns", "Asia/Tokyo"), integers(60)),
     (pa.duration("ns"), integers(62)),
 ]
-"""Types, each with a strategy for its values."""
+"""Non-nested Arrow types, each with a Hypothesis strategy for its values."""
 NAMES = st.sampled_from(["a", "value", "é", "x y", 'q":,<', "a.b"])
 
 
@@ -115,7 +118,7 @@ def assert_same_table(found, wanted):
     cuts=st.lists(st.integers(0, 7), max_size=3),
     step=st.tuples(st.sampled_from([None, Rows]), st.integers(0, 5)) | st.just((Tables, 0)),
 )
-def test_a_table_keeps_its_values_and_types(table, cuts, step):
+def test_identity_job_keeps_parquet_values_and_types(table, cuts, step):
     mapper, reducers = step
     job = Job(
         "copy", mapper=mapper, reducer=Reducer, reducers=reducers, task_per_file=True,
@@ -144,7 +147,7 @@ SPARSE_ROWS = st.fixed_dictionaries(
 
 @lengths.fewer_examples
 @given(rows=st.lists(SPARSE_ROWS, min_size=1, max_size=6), reducers=st.integers(1, 7))
-def test_rows_without_types_become_the_table_that_pyarrow_makes_of_all(rows, reducers):
+def test_untyped_rows_are_written_with_types_that_pyarrow_infers(rows, reducers):
     rows = [{**row, "id": number} for number, row in enumerate(rows)]
 
     class Given(Mapper):
@@ -157,7 +160,7 @@ def test_rows_without_types_become_the_table_that_pyarrow_makes_of_all(rows, red
     with tempfile.TemporaryDirectory() as wanted, tempfile.TemporaryDirectory() as output:
         job.run("range:1", output=output, runner="inline")
         table = pa.Table.from_struct_array(pa.array(rows))
-        order = pq.read_table(output).column_names  # in which the fields first occur in the parts
+        order = pq.read_table(output).column_names  # columns are ordered by first occurrence
         pq.write_table(
             table.select(sorted(table.column_names, key=order.index)), f"{wanted}/a.parquet"
         )

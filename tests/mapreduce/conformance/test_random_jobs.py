@@ -1,4 +1,4 @@
-"""Jobs drawn at random give the bytes of a plain sequential evaluation."""
+"""Randomly generated jobs write the same bytes as the sequential reference implementation."""
 
 import operator
 import tempfile
@@ -19,11 +19,11 @@ from tests.mapreduce.conformance.jobs.spills import first_of
 from tests.support import lengths
 
 LONG = "x" * 60_000
-"""Some values of this length are more than a task may hold."""
+"""A string so long that several values of this size exceed a task's memory."""
 
 
 class Drawn(Mapper):
-    """A line is a key, as an index, and a value."""
+    """A mapper that parses each line as an index into `PLAIN_KEYS` and an integer value."""
 
     def map(self, key, value):
         index, _, number = value.partition(" ")
@@ -63,7 +63,7 @@ def negative(value):
 
 
 class Lengths(Mapper):
-    """Blank lines have the key None."""
+    """A mapper that emits each line and its byte length, with the key None for blank lines."""
 
     def map(self, key, value):
         yield value or None, len(value.encode())
@@ -85,12 +85,15 @@ REDUCERS = st.one_of(
         lambda combiner: {"reducer": Listed, "combiner": combiner}
     ),
 )
-COUNTED = (
+COMPARED_COUNTERS = (
     *("map_input_records", "map_output_records", "combine_input_records", "combine_output_records"),
     *("reduce_input_groups", "reduce_output_records", "output_bytes"),
 )
-"""Columns and pairs differ only in the sizes of their blocks, and without a combiner in the values
-that are folded."""
+"""The counters that must be equal for `map` and `map_table`.
+
+The other counters depend on block sizes, or on how many values are pre-aggregated without a
+combiner.
+"""
 
 ORDERS = st.fixed_dictionaries(
     {"reducers": st.integers(1, 3), "descending": st.booleans()},
@@ -145,7 +148,7 @@ LINES = st.lists(
     split_bytes=st.integers(5, 200),
 )
 @pytest.mark.slow
-def test_inline_is_sequential(
+def test_random_job_on_inline_runner_matches_sequential_evaluation(
     first: Step, second: Step | None, files: list[list[str]], split_bytes: int
 ) -> None:
     steps = [first] if second is None else [first, second]
@@ -179,7 +182,7 @@ def test_inline_is_sequential(
     step=st.fixed_dictionaries({"reducers": st.integers(1, 3), "total_order": st.booleans()}),
     split_bytes=st.integers(1, 200),
 )
-def test_map_table_gives_what_map_gives(
+def test_map_table_gives_same_output_and_counters_as_map(
     content: bytes, reducer: dict[str, Any], step: dict[str, Any], split_bytes: int
 ) -> None:
     with tempfile.TemporaryDirectory() as folder:
@@ -196,6 +199,8 @@ def test_map_table_gives_what_map_gives(
             )
             output = Path(folder, mapper.__name__)
             result = job.run(f"{folder}/in", output=output, runner="inline")
-            counters = {name: result.counters[name] for name in COUNTED if name in result.counters}
+            counters = {
+                name: result.counters[name] for name in COMPARED_COUNTERS if name in result.counters
+            }
             found.append((counters, [(output / name).read_bytes() for name in result.parts]))
     assert found[0] == found[1]

@@ -1,4 +1,4 @@
-"""Every runner writes the bytes of a plain sequential evaluation, and leaves nothing else."""
+"""Every runner writes the same bytes as the sequential reference, and leaves no other files."""
 
 import io
 import time
@@ -24,10 +24,7 @@ from tests.mapreduce.conformance.jobs.orders import TEXT, Swap, Unswap
 from tests.support.running import running
 from tests.support.waiting import wait_until
 
-# What was written --------------------------------------------------------------------------------
-
-
-# On this machine ---------------------------------------------------------------------------------
+# The inline and local runners --------------------------------------------------------------------
 
 
 @pytest.mark.guarantee("the runner inline")
@@ -40,7 +37,7 @@ from tests.support.waiting import wait_until
     ],
     ids=lambda case: case.name,
 )
-def test_inline_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
+def test_inline_runner_output_matches_sequential_evaluation(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "inline")
 
 
@@ -52,11 +49,11 @@ def test_inline_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
     [*ON_LOCAL[:1], *(pytest.param(case, marks=pytest.mark.slow) for case in ON_LOCAL[1:])],
     ids=lambda case: case.name,
 )
-def test_local_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
+def test_local_runner_output_matches_sequential_evaluation(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "local")
 
 
-# On a cluster ------------------------------------------------------------------------------------
+# The cluster runner ------------------------------------------------------------------------------
 
 INI = """
 [cluster]
@@ -102,7 +99,7 @@ def store(ini: Path) -> Iterator[Client]:
 @pytest.mark.max_cases(slow=10)
 @pytest.mark.slow
 @pytest.mark.parametrize("case", ON_CLUSTER, ids=lambda case: case.name)
-def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -> None:
+def test_cluster_output_matches_sequential_evaluation(case: Case, ini: Path, store: Client) -> None:
     folder = "/" + case.name.replace(" ", "-").replace(",", "")
     for path in case.files:
         store_files.write(store, f"{folder}/given/{path}", io.BytesIO(content(case, path)))
@@ -121,7 +118,7 @@ def test_a_cluster_writes_the_same_bytes(case: Case, ini: Path, store: Client) -
         found = set(store.list("")) - before
         return [key for key in found if not key.startswith("job:")]
 
-    # The master cleans up after it has told that the job has succeeded.
+    # The master reports the job's success before it deletes the temporary keys.
     wait_until(lambda: not left(), "the run's keys to go")
 
 
@@ -140,7 +137,9 @@ def test_pipelines_run_on_a_cluster(ini: Path, store: Client) -> None:
 
 @pytest.mark.core_only
 @pytest.mark.slow
-def test_overwriting_on_a_cluster(ini: Path, tmp_path: Path) -> None:
+def test_cluster_overwrite_replaces_only_job_output_and_only_on_success(
+    ini: Path, tmp_path: Path
+) -> None:
     with Cluster(ini) as cluster:
         first = cluster.submit(Dataset.range(2).to_job("first"), output="/again")
         first.results()
@@ -160,14 +159,14 @@ def test_overwriting_on_a_cluster(ini: Path, tmp_path: Path) -> None:
 
 @pytest.mark.core_only
 @pytest.mark.slow
-def test_each_task_finds_what_the_first_has_found_on_a_cluster(ini: Path, store: Client) -> None:
-    """As `test_task_isolation` does on this machine."""
+def test_cluster_tasks_do_not_see_state_changed_by_earlier_tasks(ini: Path, store: Client) -> None:
+    """`test_task_isolation.py` checks task isolation for the inline and local runners."""
     store_files.write(store, "/traces", io.BytesIO(traces.TEXT))
     traces.check(traces.job.run("/traces", runner="cluster", cluster=ini))
 
 
 @pytest.mark.slow
-def test_the_status_of_a_job_has_the_steps_that_run_at_once(ini: Path, tmp_path: Path) -> None:
+def test_job_status_lists_steps_that_run_in_parallel(ini: Path, tmp_path: Path) -> None:
     class Held(Mapper):
         def setup(self):
             while not (tmp_path / "go").exists():
@@ -185,8 +184,8 @@ def test_the_status_of_a_job_has_the_steps_that_run_at_once(ini: Path, tmp_path:
         assert list(handle.results()) == [(0, 0), (1, 2)]
 
 
-class Ends(Reducer):
-    """The first and the last key of a partition."""
+class FirstAndLastKey(Reducer):
+    """A reducer that emits the first and last key of its partition."""
 
     def setup(self):
         self.keys = []
@@ -199,7 +198,7 @@ class Ends(Reducer):
 
 
 @pytest.mark.slow
-def test_a_total_order_has_the_same_borders_in_every_runner(
+def test_total_order_has_same_partition_boundaries_on_every_runner(
     ini: Path, store: Client, tmp_path: Path
 ) -> None:
     lines = [f"{number * 7919 % 50_021:05d} {'x' * (number % 90)}" for number in range(50_000)]
@@ -207,7 +206,12 @@ def test_a_total_order_has_the_same_borders_in_every_runner(
     (tmp_path / "lines").write_bytes(content)
     store_files.write(store, "/ordered/lines", io.BytesIO(content))
     job = Job(
-        "ordered", mapper=Words, reducer=Ends, total_order=True, reducers=5, split_bytes=700_000
+        "ordered",
+        mapper=Words,
+        reducer=FirstAndLastKey,
+        total_order=True,
+        reducers=5,
+        split_bytes=700_000,
     )
     given = {"inline": tmp_path / "lines", "local": tmp_path / "lines", "cluster": "/ordered/lines"}
     results = [job.run(path, runner=runner, cluster=ini) for runner, path in given.items()]
@@ -219,7 +223,7 @@ def test_a_total_order_has_the_same_borders_in_every_runner(
     assert [heavy["key"] for heavy in told[0]] == ["'25000'"]
 
 
-# Chains ------------------------------------------------------------------------------------------
+# Using one job's result as the next job's input --------------------------------------------------
 
 COUNT = Job("count", mapper=Words, reducer=Sum, reducers=2, split_bytes=100)
 MOST = Job("most", mapper=Swap, reducer=Unswap, descending=True)
@@ -227,7 +231,7 @@ MOST = Job("most", mapper=Swap, reducer=Unswap, descending=True)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_what_a_job_gave_is_read_by_the_next(runner: Runner, tmp_path: Path) -> None:
+def test_job_result_can_be_input_of_next_job(runner: Runner, tmp_path: Path) -> None:
     given = tmp_path / "given"
     given.write_bytes(TEXT)
     check_chain(given, runner=runner)
@@ -235,7 +239,7 @@ def test_what_a_job_gave_is_read_by_the_next(runner: Runner, tmp_path: Path) -> 
 
 @pytest.mark.core_only
 @pytest.mark.slow
-def test_what_a_job_gave_is_read_by_the_next_on_a_cluster(ini: Path, store: Client) -> None:
+def test_job_result_can_be_input_of_next_job_on_a_cluster(ini: Path, store: Client) -> None:
     store_files.write(store, "/chained", io.BytesIO(TEXT))
     check_chain("/chained", runner="cluster", cluster=ini)
 

@@ -1,4 +1,4 @@
-"""Whatever user code is given to iterate over, a second pass over it fails the task."""
+"""A task fails or warns if user code iterates twice over its records, groups or values."""
 
 from pathlib import Path
 from typing import Any
@@ -56,7 +56,7 @@ TWICE: dict[str, dict[str, Any]] = {
 }
 
 
-def refused(folder: Path, runner: Any, **parts: Any) -> None:
+def assert_second_pass_fails(folder: Path, runner: Any, **parts: Any) -> None:
     many = 40_000 if "memory_bytes" in parts else 2
     (folder / "in.txt").write_text("to be or not to be\n" * many)
     job = Job("twice", max_attempts=1, **{"mapper": Words, "reducer": Sum, **parts})
@@ -65,13 +65,13 @@ def refused(folder: Path, runner: Any, **parts: Any) -> None:
 
 
 @pytest.mark.parametrize("parts", TWICE.values(), ids=TWICE.keys())
-def test_a_second_pass_fails(parts: dict[str, Any], tmp_path: Path) -> None:
-    refused(tmp_path, "inline", **parts)
+def test_iterating_twice_over_task_input_fails(parts: dict[str, Any], tmp_path: Path) -> None:
+    assert_second_pass_fails(tmp_path, "inline", **parts)
 
 
 @pytest.mark.long
-def test_it_fails_in_other_processes(tmp_path: Path) -> None:
-    refused(tmp_path, "local", reducer=Means)
+def test_iterating_twice_over_values_fails_on_local_runner(tmp_path: Path) -> None:
+    assert_second_pass_fails(tmp_path, "local", reducer=Means)
 
 
 class HadoopMeans(hadoop.Reducer):
@@ -81,7 +81,9 @@ class HadoopMeans(hadoop.Reducer):
 
 
 @pytest.mark.parametrize("part", ["reducer", "combiner"])
-def test_it_fails_in_hadoops_classes(part: str, tmp_path: Path) -> None:
+def test_iterating_twice_over_values_fails_in_hadoop_style_classes(
+    part: str, tmp_path: Path
+) -> None:
     (tmp_path / "book.txt").write_text(hadoop.LINES)
     job = hadoop.counting(tmp_path / "book.txt")
     getattr(job, f"set_{part}_class")(HadoopMeans)
@@ -95,7 +97,7 @@ class Labelled(Reducer):
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_a_second_pass_that_may_be_meant_warns_once_and_is_counted(runner, tmp_path, capsys):
+def test_possibly_intended_second_iteration_warns_once_and_is_counted(runner, tmp_path, capsys):
     (tmp_path / "in.txt").write_text("red green blue\n")
     job = Job("labels", mapper=Words, reducer=Labelled)
     result = job.run(tmp_path / "in.txt", runner=runner, processes=1)

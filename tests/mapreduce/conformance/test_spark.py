@@ -1,4 +1,4 @@
-"""Spark writes the bytes of a plain sequential evaluation, like the other runners."""
+"""The Spark runner writes the same bytes as the sequential reference, like the other runners."""
 
 import contextlib
 import os
@@ -30,7 +30,7 @@ pytestmark = [pytest.mark.slow, needs_spark]
 
 @pytest.fixture(scope="module", autouse=True)
 def spark() -> Iterator[None]:
-    """One context for all jobs, as in a notebook."""
+    """Share one Spark context between all jobs, as a notebook would."""
     from mapreduce.runners.spark import context as spark_context
 
     with spark_context.opened(spark_context.DEFAULTS, "local[2]", {"spark.speculation": "true"}):
@@ -45,7 +45,7 @@ def spark() -> Iterator[None]:
     [case if case in ON_SPARK else pytest.param(case, marks=pytest.mark.long) for case in BATTERY],
     ids=lambda case: case.name,
 )
-def test_spark_writes_the_same_bytes(case: Case, tmp_path: Path) -> None:
+def test_spark_output_matches_sequential_evaluation(case: Case, tmp_path: Path) -> None:
     check_here(case, tmp_path, "spark")
 
 
@@ -60,7 +60,7 @@ def given(tmp_path: Path) -> str:
 )
 def test_pipelines_run_on_spark(name: str, given: str, tmp_path: Path) -> None:
     [pipeline] = (pipeline for pipeline in pipelines.PIPELINES if pipeline.name == name)
-    # The shared context speculates, which async functions must allow.
+    # The shared Spark context has speculation enabled, so async functions need `backups=True`.
     pipelines.check(pipeline, given, f"{tmp_path}/out", runner="spark", backups=True)
 
 
@@ -69,12 +69,14 @@ def test_second_pass_of_shuffle_runs_on_spark() -> None:
 
 
 @pytest.mark.long
-def test_take_and_sample_on_spark(given: str) -> None:
+def test_take_sample_and_shuffle_are_reproducible_on_spark(given: str) -> None:
     pipelines.check_actions(given, runner="spark")
 
 
 @pytest.mark.long
-def test_cleaning_on_spark(given: str, tmp_path: Path) -> None:
+def test_cleaning_pipeline_writes_kept_rows_and_rejects_on_spark(
+    given: str, tmp_path: Path
+) -> None:
     pipelines.check_cleaning(given, f"{tmp_path}/out", runner="spark")
 
 
@@ -82,17 +84,17 @@ def test_cleaning_on_spark(given: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "case", lengths.first(dict.fromkeys([*reference.SAMPLE, *reference.CASES]), in_ci=1)
 )
-def test_spark_reads_our_tables_and_we_read_its(case: str, tmp_path: Path) -> None:
+def test_spark_and_mapreduce_read_each_others_tables(case: str, tmp_path: Path) -> None:
     reference.check(tools.Spark(), [case], tmp_path)
 
 
 @pytest.mark.long
-def test_spark_finds_its_moments_again(tmp_path: Path) -> None:
+def test_spark_timestamps_survive_round_trip_through_a_job(tmp_path: Path) -> None:
     reference.check_moments_return(tools.Spark(), tmp_path)
 
 
 @pytest.mark.long
-def test_own_modules_mean_the_same_on_spark(tmp_path, monkeypatch, capsys) -> None:
+def test_user_modules_reach_spark_tasks(tmp_path, monkeypatch, capsys) -> None:
     with contextlib.closing(Notebook(tmp_path, monkeypatch)) as notebook:
         check_both_ways(notebook, capsys, runner="spark")
         check_large_value(notebook, runner="spark")
@@ -109,7 +111,7 @@ TEXT = b"to be or not to be\nthat is the question\n" * 50
     ],
     ids=lambda job: job.name,
 )
-def test_programs_and_hadoops_classes_run_on_spark(job: Job, tmp_path: Path) -> None:
+def test_executables_and_hadoop_style_classes_run_on_spark(job: Job, tmp_path: Path) -> None:
     (tmp_path / "given").write_bytes(TEXT)
     job.run(tmp_path / "given", output=tmp_path / "expected", runner="inline")
     result = job.run(tmp_path / "given", output=tmp_path / "out", runner="spark")
@@ -135,7 +137,7 @@ def test_tasks_on_spark_are_measured_and_profiled(tmp_path: Path) -> None:
     assert result.summary["steps"][0]["map"]["usage"]["records"] == TEXT.count(b"\n")
 
 
-USED = r"\d+\.\d\d s of CPU time, and [1-9][\d,]* MiB of memory at its peak"
+USAGE_PATTERN = r"\d+\.\d\d s of CPU time, and [1-9][\d,]* MiB of memory at its peak"
 
 
 def test_attempts_that_fail_or_are_killed_are_retried(tmp_path: Path) -> None:
@@ -164,13 +166,15 @@ def test_a_job_whose_processes_are_killed_fails(tmp_path: Path) -> None:
     assert not (tmp_path / "out").exists()
 
 
-def test_the_error_of_a_job_has_the_usage_and_no_short_value() -> None:
+def test_job_error_shows_resource_usage_and_masks_short_env_value() -> None:
     job = Job("fails", mapper=lambda key, value: {}[value + 1], env={"DEBUG": "1"})
-    with pytest.raises(JobFailed, match=rf"(?s)KeyError: \*\*\*.*\nIt had used {USED}\.$"):
+    with pytest.raises(JobFailed, match=rf"(?s)KeyError: \*\*\*.*\nIt had used {USAGE_PATTERN}\.$"):
         job.run("range:1", runner="spark")
 
 
-def test_on_several_machines_tasks_name_their_libraries(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tasks_report_library_versions_when_spark_spans_machines(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def uses_click(key, value):
         import click
 
@@ -183,6 +187,6 @@ def test_on_several_machines_tasks_name_their_libraries(monkeypatch: pytest.Monk
     assert ("click" in results[0].libraries, results[0].worker) == (True, socket.gethostname())
 
 
-def test_each_run_makes_its_own_results_once_in_a_process() -> None:
+def test_per_process_results_are_not_shared_between_runs() -> None:
     one, two = (model_job.check(model_job.job.run("range:4", runner="spark")) for _ in range(2))
     assert one.isdisjoint(two)

@@ -1,4 +1,4 @@
-"""A StopIteration in any code of the user's fails the task; it never ends the data."""
+"""A StopIteration raised in user code fails the task instead of silently truncating the data."""
 
 import dataclasses
 import inspect
@@ -18,7 +18,7 @@ LINES = "to be\nor not\nto be\nthat is\n"
 
 
 def stop(*given: Any) -> int:
-    """What `next` raises for lack of a default, once the word "not" comes by."""
+    """Raise StopIteration if an argument contains the word "not", and otherwise return 1."""
     return next(iter(() if "not" in repr(given) else (1,)))
 
 
@@ -33,7 +33,7 @@ class Sum(Reducer):
 
 
 def with_method(base: type, name: str, also: Callable[..., Any] | None = None) -> type:
-    """A class that has a method which raises StopIteration; it is no generator."""
+    """Return a subclass of `base` whose non-generator method `name` raises StopIteration."""
 
     def method(self, *given: Any) -> Any:
         for each in given or ["not"]:
@@ -70,7 +70,7 @@ def one_by_one(key: Any, partitions: int) -> int:
 
 
 FIELDS: dict[str, list[tuple[dict[str, Any], str, str]]] = {
-    # For each part of a step: how it is given, what the error names, and at what.
+    # Each case contains the job options, and the function and item that the error must name.
     "mapper": [({"mapper": with_method(Mapper, "map")}, "Stops.map", "'or not'")],
     "reducer": [({"reducer": with_method(Reducer, "reduce")}, "Stops.reduce", "'not'")],
     "combiner": [
@@ -95,24 +95,25 @@ METHODS: dict[type, tuple[str, ...]] = {
 
 
 def callables_of(kind: type) -> set[str]:
-    """The fields that a user can give a function or a class."""
+    """Return the names of the dataclass fields that accept a user's function or class."""
     hints = typing.get_type_hints(kind)
     return {each.name for each in dataclasses.fields(kind) if "Callable" in str(hints[each.name])}
 
 
-def test_these_are_all_that_a_job_can_be_given() -> None:
-    """One that is new needs a case here."""
+def test_stopiteration_cases_cover_every_user_callback() -> None:
+    """A new callback option or method needs a case in `FIELDS` or `METHODS`."""
     assert callables_of(Step) == set(FIELDS)
     assert callables_of(Input) == {"mapper"}
     given = typing.get_type_hints(Job.__init__)
     assert {name for name, hint in given.items() if "Callable" in str(hint)} == set(FIELDS)
     for kind, names in METHODS.items():
         public = {name for name, _ in inspect.getmembers(kind, inspect.isfunction)}
-        public.discard("__annotate_func__")  # from Python 3.14
-        assert public - {"reduce_all"} <= set(names)  # the engine's own in a PartitionReducer
+        public.discard("__annotate_func__")  # Python 3.14 adds this function to classes
+        # `PartitionReducer.reduce_all` belongs to the engine, so it needs no case.
+        assert public - {"reduce_all"} <= set(names)
 
 
-def fails(job: Job, folder: Path, named: str, at: str, runner: Any = "inline") -> None:
+def assert_fails(job: Job, folder: Path, named: str, at: str, runner: Any = "inline") -> None:
     (folder / "in.txt").write_text(LINES)
     with pytest.raises((RuntimeError, JobFailed)) as caught:
         job.run(folder / "in.txt", output=folder / "out", runner=runner, processes=1)
@@ -132,33 +133,35 @@ STEPS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("given", "named", "at"), STEPS.values(), ids=STEPS.keys())
-def test_it_fails_the_task_and_names_function_and_key(
+def test_stopiteration_fails_task_and_error_names_function_and_key(
     given: dict[str, Any], named: str, at: str, tmp_path: Path
 ) -> None:
     parts = {"mapper": Words, "reducer": Sum, "reducers": 2, **given}
-    fails(Job("stops", **parts), tmp_path, named, at)
+    assert_fails(Job("stops", **parts), tmp_path, named, at)
 
 
-OF_CLASSES = [(kind, name) for kind, names in METHODS.items() for name in names]
+METHOD_CASES = [(kind, name) for kind, names in METHODS.items() for name in names]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "name"), OF_CLASSES, ids=str)
-def test_so_does_each_method(kind: type, name: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("kind", "name"), METHOD_CASES, ids=str)
+def test_stopiteration_in_any_mapper_or_reducer_method_fails_task(
+    kind: type, name: str, tmp_path: Path
+) -> None:
     base = CountedPieces if kind is PartitionReducer else kind
     parts = {"mapper": Words, "reducer": Sum, ("mapper" if kind is Mapper else "reducer"): None}
     parts["mapper" if kind is Mapper else "reducer"] = with_method(base, name)
-    fails(Job("stops", **parts), tmp_path, f"Stops.{name}", "")
+    assert_fails(Job("stops", **parts), tmp_path, f"Stops.{name}", "")
 
 
-class Cheap(Mapper):
-    """Its function is called by an iterator, which it returns."""
+class LazyMap(Mapper):
+    """A mapper that returns a lazy iterator, whose callback raises StopIteration."""
 
     def map(self, key, value):
         return zip(value.split(), map(stop, value.split()))
 
 
-class Kept(Mapper):
+class LazyFilter(Mapper):
     def map_all(self, records):
         return filter(stop, records)
 
@@ -174,7 +177,7 @@ class Yielded(Mapper):
 
 
 class Counting:
-    """An iterator of the user's own, which ends as iterators do."""
+    """A user-defined iterator that ends normally by raising StopIteration."""
 
     def __init__(self) -> None:
         self.left = 3
@@ -194,23 +197,23 @@ class Counts(Mapper):
         return map(operator.itemgetter(0, 1), Counting())
 
 
-@pytest.mark.parametrize("mapper", [Cheap, Kept, Emitted, Yielded])
-def test_so_does_a_function_that_an_iterator_calls(mapper: type, tmp_path: Path) -> None:
-    fails(
+@pytest.mark.parametrize("mapper", [LazyMap, LazyFilter, Emitted, Yielded])
+def test_stopiteration_while_mapper_produces_pairs_fails_task(mapper: type, tmp_path: Path) -> None:
+    assert_fails(
         Job("stops", mapper=mapper),
         tmp_path,
-        f"{mapper.__name__}.map{'_all' * (mapper is Kept)}",
+        f"{mapper.__name__}.map{'_all' * (mapper is LazyFilter)}",
         "'or not'",
     )
 
 
-def test_an_iterator_of_the_users_may_end(tmp_path: Path) -> None:
+def test_user_defined_iterator_may_end_with_stopiteration(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("one line\n")
     pairs = list(Job("ends", mapper=Counts).run(tmp_path / "in.txt", runner="inline"))
     assert pairs == [(2, 1), (1, 1), (0, 1)]
 
 
 @pytest.mark.slow
-def test_so_it_is_in_other_processes(tmp_path: Path) -> None:
+def test_stopiteration_fails_task_on_local_runner(tmp_path: Path) -> None:
     job = Job("stops", max_attempts=1, mapper=Words, reducer=Sum, sort_key=lengths)
-    fails(job, tmp_path, "lengths", "'not'", runner="local")
+    assert_fails(job, tmp_path, "lengths", "'not'", runner="local")

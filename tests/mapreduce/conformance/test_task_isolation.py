@@ -1,4 +1,4 @@
-"""What a task changes of its code and its process is not there for the next."""
+"""Changes that a task makes to its code's state or its process are invisible to later tasks."""
 
 import os
 import random
@@ -21,14 +21,14 @@ from tests.mapreduce.conformance import traces
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_each_task_finds_what_the_first_has_found(runner: Runner, tmp_path: Path) -> None:
+def test_tasks_do_not_see_state_changed_by_earlier_tasks(runner: Runner, tmp_path: Path) -> None:
     (tmp_path / "in").write_bytes(traces.TEXT)
     traces.check(traces.job.run(tmp_path / "in", runner=runner, processes=1))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("run", [inline.run, local.run])
-def test_so_it_does_in_a_source_file(run: Any, tmp_path: Path) -> None:
+def test_job_file_tasks_do_not_see_state_changed_by_earlier_tasks(run: Any, tmp_path: Path) -> None:
     (tmp_path / "in").write_bytes(traces.TEXT)
     spec, code = describe(
         "job", Path(traces.__file__), (str(tmp_path / "in"),), str(tmp_path / "out"),
@@ -38,7 +38,7 @@ def test_so_it_does_in_a_source_file(run: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_after_an_inline_run_program_and_process_are_as_before(tmp_path: Path) -> None:
+def test_inline_run_leaves_program_and_process_state_unchanged(tmp_path: Path) -> None:
     def state() -> list[Any]:
         held = (traces.number, traces.table, traces.words, traces.Traces.counts, traces.point)
         own = {name: value for name, value in vars(traces).items() if name != "__builtins__"}
@@ -70,7 +70,7 @@ class Counted(Mapper):
 
 
 @pytest.mark.slow
-def test_tries_that_look_for_a_bad_record_leave_nothing_to_each_other(tmp_path: Path) -> None:
+def test_attempts_that_search_for_a_bad_record_share_no_state(tmp_path: Path) -> None:
     (tmp_path / "in").write_text("a\nb\na\nbad\na\n")
     job = Job("counted", mapper=Counted, skip_bad_records=1, max_attempts=2)
     result = job.run(tmp_path / "in", processes=1)
@@ -91,7 +91,7 @@ class Refused(Exception):
     pass
 
 
-def test_a_mock_tells_what_inline_tasks_did_with_it(
+def test_mock_records_calls_made_by_inline_tasks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "in").write_text("a\nb\n")

@@ -1,4 +1,4 @@
-"""A fixture that makes the many inline runs of these tests cheaper."""
+"""A fixture that speeds up the many inline runs in the dataset tests."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,8 @@ from mapreduce.engine.usercode.isolation import installed
 def installed_objects_are_noted() -> Iterator[None]:
     """List the objects of all imported libraries once, as a template process does.
 
-    Each inline run would list them again, and pytest has imported the libraries of all tests.
+    Otherwise each inline run would list the objects again, which is slow because pytest has
+    imported the libraries of all tests.
     """
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(installed, "_noted_modules", set())

@@ -58,8 +58,10 @@ AWKWARD = [
 
 
 class Drawing:
-    """Draws a pipeline whose rows always have the keys `k` and `j`, and the number `v`. Unless it
-    `is_awkward` or `limits_batches`, nothing in it needs rows."""
+    """A generator of random pipelines whose rows have the keys `k` and `j` and the number `v`.
+
+    The pipeline runs entirely on Arrow tables, unless `is_awkward` or `limits_batches` is true.
+    """
 
     most_rows = 99
     condition = pc.field("k").is_valid() | pc.field("v").is_null()
@@ -76,7 +78,10 @@ class Drawing:
         return self.random.choice(choices)
 
     def source(self, pools) -> Dataset:
-        """Files, maybe with the batches of a function, which names the items of lists otherwise."""
+        """Return a dataset of random files, sometimes in a union with the output of `map_batches`.
+
+        The batch function names the element field of list columns differently from Parquet.
+        """
         files = self.files(pools)
         return files.union(self.batches(self.files(pools))) if self.pick(0, 0, 1) else files
 
@@ -161,7 +166,7 @@ class Drawing:
         )()
 
     def outcome(self, output: Path):
-        """What the user sees, and the notes about rows."""
+        """Run a random action, and return its result and any notes about falling back to rows."""
         options = {**INLINE, "task_per_file": self.pick(False, True)}
         data = self.pipeline()
         match self.pick("write", "write", "write", "collect", "frame", "batches", "arrow"):
@@ -195,6 +200,7 @@ def outcome(drawn: Drawing, output: str):
     try:
         return drawn.outcome(drawn.folder / output)
     except (JobError, JobFailed, TypeError, pa.ArrowException) as error:
-        print(output, error)  # shown if the test fails
-        # A column of mixed types fails a batch of rows, but tables only when they are written.
+        print(output, error)  # pytest shows this output if the test fails
+        # Treat both errors alike, because a mixed-type column fails when rows are batched, but only
+        # when tables are written.
         return "JobError" if isinstance(error, BadPair) else type(error).__name__, [str(error)]

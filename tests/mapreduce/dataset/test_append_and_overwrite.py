@@ -1,4 +1,4 @@
-"""`write` with `append` and `overwrite="partitions"`, against a dict of lists."""
+"""`write` updates a table correctly with `append=True` and `overwrite="partitions"`."""
 
 import datetime
 import random
@@ -42,7 +42,7 @@ def files_in(table):
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "jsonlines:compress=gzip", "csv:compress=gzip"])
-def test_a_table_has_the_rows_of_a_dict_of_lists(table, format):
+def test_random_appends_and_partition_overwrites_match_a_dict_model(table, format):
     chance, days = random.Random(format), {1: [{"note": "first", "day": 1}]}
     load(table, days[1], format=format)
     for turn in range(8):
@@ -64,7 +64,7 @@ def test_lines_are_appended_to_an_output_without_partitions(table):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("no", "yes"), [("", "1"), (None, "yes"), ("0", "True")])
-def test_overwrite_and_append_may_come_from_an_environment_variable(table, no, yes):
+def test_overwrite_and_append_accept_environment_variable_strings(table, no, yes):
     load(table, [{"day": 1, "n": 1}], overwrite=no)
     with pytest.raises(JobError, match="exists"):
         load(table, [{"day": 2, "n": 2}], overwrite=no, append=no)
@@ -73,7 +73,7 @@ def test_overwrite_and_append_may_come_from_an_environment_variable(table, no, y
     assert read(table) == [{"day": 3, "n": 3}, {"day": 4, "n": 4}]
 
 
-def test_only_the_innermost_partitions_are_replaced(table):
+def test_partition_overwrite_replaces_only_innermost_partitions(table):
     rows = [{"n": 0, "day": 1, "shop": shop} for shop in "ab"]
     load(table, rows, partition_by=["day", "shop"])
     load(table, [{**rows[1], "n": 1}], partition_by=["day", "shop"], **PARTITIONS)
@@ -81,7 +81,7 @@ def test_only_the_innermost_partitions_are_replaced(table):
 
 
 @pytest.mark.parametrize("first", [{}, {"append": True}], ids=["footer", "recorded"])
-def test_new_files_get_the_columns_and_types_of_the_table(table, first):
+def test_added_parquet_files_use_the_columns_and_types_of_the_table(table, first):
     load(table, [{"day": 1, "price": 0.5, "shop": "a", "tags": {"x": 0.5}}], **first)
     load(table, [{"day": 2, "new": True, "shop": None, "price": 2, "tags": {"y": 1}}], append=True)
     load(table, [{"day": 3, "shop": "c"}], **PARTITIONS)
@@ -90,7 +90,7 @@ def test_new_files_get_the_columns_and_types_of_the_table(table, first):
     assert [pyarrow.parquet.read_schema(file) for file in table.glob("day=[23]/*")] == [grown] * 2
 
 
-def test_new_files_get_the_header_of_the_table(table):
+def test_appended_csv_files_extend_the_header_of_the_table(table):
     load(table, [{"day": 1, "a": 1, "b": 2}], format="csv")
     load(table, [{"day": 2, "c": 3, "b": 4}], format="csv", append=True)
     assert [file.read_text().split() for file in table.glob("day=2/*")] == [["a,b,c", ",4,3"]]
@@ -110,7 +110,7 @@ def test_new_files_get_the_header_of_the_table(table):
         ({"sold": 1}, {"append": False, "partition_by": (), **PARTITIONS}, "name their columns"),
     ],
 )
-def test_what_does_not_fit_is_refused_and_changes_nothing(table, row, how, said):
+def test_incompatible_append_is_refused_and_changes_nothing(table, row, how, said):
     load(table, [{"day": 1, "sold": 1}])
     before = files_in(table)
     with pytest.raises((JobError, JobFailed), match=said):
@@ -118,7 +118,7 @@ def test_what_does_not_fit_is_refused_and_changes_nothing(table, row, how, said)
     assert files_in(table) == before
 
 
-def test_a_type_goes_with_the_last_files_that_have_it(table):
+def test_column_type_may_change_when_all_its_files_are_replaced(table):
     load(table, [{"day": 1, "sold": 1}], **PARTITIONS)
     load(table, [{"day": 2, "sold": 2, "late": "no"}], **PARTITIONS)
     load(table, [{"day": 2, "sold": 2, "late": False}], **PARTITIONS)
@@ -126,7 +126,7 @@ def test_a_type_goes_with_the_last_files_that_have_it(table):
 
 
 @pytest.mark.slow
-def test_reused_tasks_add_their_rows_like_others(table, tmp_path):
+def test_append_adds_the_rows_of_reused_tasks(table, tmp_path):
     load(tmp_path / "in", [{"sold": 1, "day": day} for day in (1, 2)])
     for day in (1, 2, 1):
         rows = Dataset.read(tmp_path / "in", partitions={"day": day})
@@ -145,7 +145,7 @@ def test_a_job_that_fails_leaves_the_table_as_it_was(table):
 
 
 @pytest.mark.slow
-def test_a_job_that_ends_leaves_the_unfinished_files_of_another(table):
+def test_finishing_job_keeps_uncommitted_files_of_concurrent_job(table):
     has_written, may_end = threading.Event(), threading.Event()
 
     def pause(status):
@@ -175,7 +175,7 @@ def test_overwrite_warns_of_the_partitions_that_it_drops(table, capsys):
 
 
 @pytest.mark.parametrize("how", [{}, PARTITIONS])
-def test_the_output_of_an_empty_day_is_an_empty_dataset(table, how):
+def test_partitioned_output_without_rows_reads_as_empty_dataset(table, how):
     assert read(load(table, [], **how)) == read(table) == []
     load(table, [{"sold": 1, "day": 1}], **PARTITIONS)
     assert Dataset.read(table).count(**INLINE) == 1
@@ -184,7 +184,7 @@ def test_the_output_of_an_empty_day_is_an_empty_dataset(table, how):
 @pytest.mark.parametrize(
     ("old", "new"), [(12, 12.0), (datetime.date(2024, 5, 1), datetime.datetime(2024, 5, 1))]
 )
-def test_a_partition_is_not_added_again_under_another_name(tmp_path, old, new):
+def test_equal_partition_value_with_different_folder_name_is_refused(tmp_path, old, new):
     options = {"partition_by": "key", "overwrite": "partitions", "runner": "inline"}
     Dataset.from_items([{"key": old, "sold": 1}]).write(tmp_path, **options)
     with pytest.raises(JobFailed, match=f"would not replace key={old} in"):
@@ -195,8 +195,8 @@ def test_a_partition_is_not_added_again_under_another_name(tmp_path, old, new):
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("name", ["csv", "tsv"])
 @pytest.mark.parametrize("is_update", [False, True])
-def test_files_without_a_header_are_not_added_to_files_with_one(name, is_update, tmp_path):
-    """With a single file, as in pandas, this would be the right way to append."""
+def test_headerless_append_to_table_with_headers_is_refused(name, is_update, tmp_path):
+    """Users may try `header=no` because that is how pandas appends to a single CSV file."""
     rows = [{"town": "Rome", "sold": "1"}, {"town": "Oslo", "sold": "2"}]
     dataset = Dataset.from_items(rows)
     dataset.write(tmp_path, format=name, append=is_update, runner="inline")
@@ -206,7 +206,7 @@ def test_files_without_a_header_are_not_added_to_files_with_one(name, is_update,
 
 
 @pytest.mark.parametrize("first", [[], ["Mon"]])
-def test_values_that_the_disk_confuses_fail_before_the_commit(table, first, monkeypatch):
+def test_partition_names_colliding_on_case_insensitive_disk_fail_the_job(table, first, monkeypatch):
     monkeypatch.setattr(FolderOutput, "_confuses", lambda *names: True)
     load(table, [{"day": day, "n": 1} for day in first])
     before, how = files_in(table), {"append": True} if first else {"overwrite": True}
@@ -215,12 +215,12 @@ def test_values_that_the_disk_confuses_fail_before_the_commit(table, first, monk
     assert files_in(table) == before
 
 
-def test_the_disk_is_asked_whether_it_confuses_names(tmp_path):
+def test_folder_output_detects_whether_disk_is_case_insensitive(tmp_path):
     (tmp_path / "a").touch()
     assert FolderOutput(tmp_path)._confuses("b", "B") == (tmp_path / "A").exists()
 
 
-def test_a_new_day_walks_the_table_twice(table, monkeypatch):
+def test_adding_a_partition_lists_existing_partitions_only_twice(table, monkeypatch):
     load(table, [{"day": 1, "n": 1}], append=True)
     listed, iterdir = [], Path.iterdir
     monkeypatch.setattr(Path, "iterdir", lambda path: listed.append(path.name) or iterdir(path))
@@ -229,7 +229,7 @@ def test_a_new_day_walks_the_table_twice(table, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_new_day_in_a_bucket_takes_no_request_for_each_old_one(monkeypatch):
+def test_s3_requests_for_new_partition_do_not_grow_with_partition_count(monkeypatch):
     table, requests, system = s3.new_folder(), [], type(s3.client())
     send = system._call_s3
     monkeypatch.setattr(system, "_call_s3", lambda *a, **k: requests.append(a) or send(*a, **k))

@@ -1,4 +1,4 @@
-"""Tables of a program as sources and results, and verbs that must keep them."""
+"""Arrow tables work as dataset inputs and results, and operations keep the data columnar."""
 
 import uuid
 from datetime import UTC, datetime, time, timedelta
@@ -35,25 +35,25 @@ def in_own_folder(tmp_path, monkeypatch):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("count", [0, 3])
-def test_a_table_comes_back_with_its_types(count):
+def test_arrow_round_trip_keeps_values_and_types(count):
     table = STAFF.append_column("seen", pa.array([1, 2, 3], pa.timestamp("ns")))[:count]
     assert Dataset.from_arrow(table, per_task=2).sort("id").to_arrow(**INLINE) == table
 
 
 @HAS_VIEWS
 @pytest.mark.parametrize("wrap", [pa.Table.to_reader, polars.from_arrow, duckdb.from_arrow])
-def test_any_stream_is_a_source(wrap):
+def test_from_arrow_accepts_pyarrow_polars_and_duckdb_streams(wrap):
     table = STAFF.append_column("team", pa.array(["x", "y", "x"]).dictionary_encode())
     assert Dataset.from_arrow(wrap(table)).collect(**INLINE) == table.to_pylist()
 
 
 @pytest.mark.parametrize("wrong", [[{"id": 1}], STAFF["id"], STAFF.select(["id", "id"])])
-def test_what_has_no_rows_of_named_fields_is_refused(wrong):
+def test_from_arrow_refuses_non_tables_and_duplicate_column_names(wrong):
     with pytest.raises(JobError, match=r"needs a table|its own name"):
         Dataset.from_arrow(wrong)
 
 
-def test_a_large_table_is_no_small_side():
+def test_large_arrow_table_is_not_broadcast_in_a_join():
     large = Dataset.from_arrow(pa.table({"id": numpy.arange(2_000_000)}))
     assert large.join(large, on="id").small_sides() == [None]
 
@@ -68,7 +68,7 @@ def test_a_large_table_is_no_small_side():
         (lambda staff: staff.join(staff.sort("id"), "anti", on={"id": "boss"}), [2, 3]),
     ],
 )
-def test_these_stay_in_tables(verbs, ids, monkeypatch):
+def test_limit_count_distinct_and_semi_joins_need_no_conversion_to_rows(verbs, ids, monkeypatch):
     monkeypatch.delattr(ParquetEncoder, "add")
     result = verbs(Dataset.from_arrow(STAFF)).write("out.parquet", **INLINE)
     assert [row["id"] for row in result] == ids
@@ -81,7 +81,7 @@ def test_explain_shows_rows_where_no_operation_gains_from_tables(capsys):
 
 
 @pytest.mark.slow
-def test_count_distinct_of_a_group_that_exceeds_the_memory():
+def test_count_distinct_is_exact_for_group_larger_than_memory():
     numbers = Dataset.from_arrow(pa.table({"n": numpy.arange(90_000) % 40_000}), per_task=30_000)
     counts = numbers.aggregate(None, kinds=("n", "count_distinct"), rows="count")
     result = counts.write("out.parquet", memory_bytes=1 << 20, **INLINE)
@@ -89,7 +89,7 @@ def test_count_distinct_of_a_group_that_exceeds_the_memory():
     assert "count_distinct" in str(result.notes)
 
 
-def test_a_key_keeps_its_left_name():
+def test_join_on_differently_named_keys_keeps_the_left_name():
     staff = Dataset.from_arrow(STAFF).select("id", "boss")
     floors = Dataset.from_items([{"id": 1, "floor": 5}, {"id": 8, "floor": 6}])
     assert staff.join(floors, "outer", on={"boss": "id"}).sort("id").take(3, **INLINE) == [
@@ -112,7 +112,7 @@ def test_a_key_keeps_its_left_name():
         (uuid.UUID(int=1), str(uuid.UUID(int=1))),
     ],
 )
-def test_a_join_warns_of_keys_that_only_look_alike(keys, broadcast, capsys):
+def test_join_warns_about_similar_key_types_that_never_match(keys, broadcast, capsys):
     left, right = (Dataset.from_items([{"at": key}]) for key in keys)
     assert not left.join(right, on="at", broadcast=broadcast).count(**INLINE)
     assert "never match" in capsys.readouterr().err
@@ -128,7 +128,7 @@ def test_a_join_warns_of_keys_that_only_look_alike(keys, broadcast, capsys):
         lambda data, key: data.sort("id").join(data.select(key), on=key, broadcast=False),
     ],
 )
-def test_nanoseconds_warn_only_in_a_key(verb, key, capsys):
+def test_nanosecond_column_warns_only_when_used_as_a_key(verb, key, capsys):
     data = Dataset.from_arrow(pa.table({"id": [1], "seen": pa.array([1], pa.timestamp("ns"))}))
     verb(data, key).collect(**INLINE)
     assert ('times="pandas"' in capsys.readouterr().err) == (key == "seen")
@@ -144,7 +144,7 @@ def test_nanoseconds_warn_only_in_a_key(verb, key, capsys):
         (lambda text: [("title", text)], pa.map_(pa.string(), pa.string())),
     ],
 )
-def test_a_join_measures_each_nested_value_that_it_may_repeat(wrap, kind):
+def test_row_width_estimate_includes_nested_values(wrap, kind):
     column = pa.array([wrap(""), wrap("x" * 5000), None, wrap("y")], kind)[1:]
     assert (vectors.widths_of([column], 3) // 100).tolist() == [50, 0, 0]
 
@@ -152,7 +152,7 @@ def test_a_join_measures_each_nested_value_that_it_may_repeat(wrap, kind):
 @pytest.mark.max_cases(quick=1)
 @HAS_VIEWS
 @pytest.mark.parametrize("through_batches", [False, True])
-def test_views_pass_the_sample_of_a_sort(through_batches):
+def test_sort_handles_string_view_and_binary_view_columns(through_batches):
     texts = [f"a text of some length {number}" for number in range(3000)]
     kinds = {"text": pa.string_view(), "raw": pa.binary_view(), "all": pa.list_(pa.string_view())}
     columns = {"text": texts, "raw": texts, "all": [[text] for text in texts]}

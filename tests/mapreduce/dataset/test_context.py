@@ -1,4 +1,4 @@
-"""`mapreduce.context()` in the functions of a pipeline."""
+"""A pipeline's functions reach their input file, counters and rejects via `mapreduce.context()`."""
 
 import json
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +17,7 @@ INLINE = {"runner": "inline"}
 
 @pytest.fixture
 def lines(tmp_path):
-    """One task reads both files."""
+    """Return a dataset of two files that are small enough for one task to read both."""
     (tmp_path / "in").mkdir()
     (tmp_path / "in/a").write_text("1\n2\n")
     (tmp_path / "in/b").write_text("3\n")
@@ -32,7 +32,7 @@ async def awaited_file_of(item):
     return file_of(item)
 
 
-def test_the_file_is_that_of_the_item(lines):
+def test_context_input_names_the_file_of_the_current_item(lines):
     assert lines.flat_map(list).map(file_of).collect(**INLINE) == ["a", "a", "b"]
     assert lines.map(file_of).map_batches(list).collect(**INLINE) == ["a", "a", "b"]
     assert lines.count_by(file_of).sort().collect(**INLINE) == [("a", 2), ("b", 1)]
@@ -54,12 +54,12 @@ UNKNOWN = {
 
 
 @pytest.mark.parametrize("place", UNKNOWN)
-def test_elsewhere_it_is_an_error_and_never_another_file(lines, place):
+def test_context_input_raises_where_the_source_file_is_unknown(lines, place):
     with pytest.raises(JobError, match="file is not known"):
         UNKNOWN[place](lines).collect(**INLINE)
 
 
-def test_side_files_parameters_and_counts_from_threads(lines, tmp_path):
+def test_context_provides_side_files_params_and_counting_from_threads(lines, tmp_path):
     (tmp_path / "rate.txt").write_text("30")
 
     def priced(line):
@@ -71,10 +71,10 @@ def test_side_files_parameters_and_counts_from_threads(lines, tmp_path):
     options = {"files": [tmp_path / "rate.txt"], "params": {"fee": 1}, **INLINE}
     result = lines.map(priced).sort(reducers=2).write(tmp_path / "out", **options)
     assert list(result) == ["31", "61", "91"]
-    assert result.counters["priced"] == 3  # not also in the sample for the sort
+    assert result.counters["priced"] == 3  # calls made while the sort samples keys don't count
 
 
-def test_a_function_of_a_job_has_it_too(lines, tmp_path):
+def test_context_is_available_in_mapper_function_of_a_job(lines, tmp_path):
     def mapper(_, line):
         yield file_of(line), line
 
@@ -82,7 +82,7 @@ def test_a_function_of_a_job_has_it_too(lines, tmp_path):
     assert list(result) == [("a", "1"), ("a", "2"), ("b", "3")]
 
 
-def test_there_is_none_outside_of_a_task():
+def test_context_raises_outside_a_task():
     with pytest.raises(JobError, match="only inside"):
         mapreduce.context()
 
@@ -91,7 +91,7 @@ def rejecting(item):
     return item == 1 or mapreduce.context().reject(item, type(item).__name__)
 
 
-def test_rejected_items_are_beside_the_output_and_not_in_it(tmp_path):
+def test_rejected_items_are_saved_separately_from_the_output(tmp_path):
     items = [1, {"a": 2}, "\ud800", {(1, 2): 3}, 2]
     result = Dataset.from_items(items).filter(rejecting).write(tmp_path, rejects=True, **INLINE)
     assert result.rejected == {"dict": 2, "int": 1, "str": 1}
@@ -101,7 +101,7 @@ def test_rejected_items_are_beside_the_output_and_not_in_it(tmp_path):
     assert rejected == [{"a": 2}, r"'\ud800'", "{(1, 2): 3}", 2]
 
 
-def test_other_actions_print_the_counts(capsys):
+def test_count_prints_reject_counts_and_refuses_rejects_option(capsys):
     assert Dataset.range(4).filter(rejecting).count(**INLINE) == 1
     assert capsys.readouterr().err == "rejected: int 3\n"
     with pytest.raises(JobError, match="option of write"):

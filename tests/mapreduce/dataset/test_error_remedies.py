@@ -1,4 +1,4 @@
-"""Errors name their remedies, and what is printed is safe."""
+"""Error messages suggest a fix, and `show` escapes control characters."""
 
 import importlib
 import sys
@@ -16,7 +16,7 @@ def broken(_): return open("missing")
 """
 
 
-def test_a_misspelled_option_gets_the_nearest():
+def test_misspelled_option_error_suggests_closest_name():
     with pytest.raises(JobError, match=r"did you mean time_limit_s\?"):
         Job("a", time_limit=1)
     with pytest.raises(JobError, match=r"did you mean processes\?"):
@@ -30,7 +30,7 @@ def test_show_escapes_names_and_values(capsys):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("function", ["by_resources", "by_pkgutil", "broken"])
-def test_data_that_was_not_sent_with_its_package_names_modules(function, tmp_path, monkeypatch):
+def test_missing_package_data_error_suggests_modules_option(function, tmp_path, monkeypatch):
     (tmp_path / "tariffs").mkdir()
     (tmp_path / "tariffs/__init__.py").write_text(PACKAGE)
     monkeypatch.syspath_prepend(tmp_path)

@@ -83,7 +83,7 @@ def test_an_error_in_a_group_names_the_key(use: Any) -> None:
         use(doubled(Dataset.from_items(["bad"]))).collect(runner="inline")
 
 
-def test_the_local_runner_reports_the_users_line() -> None:
+def test_local_runner_traceback_shows_failing_line_of_user_code() -> None:
     with pytest.raises(JobFailed) as raised:
         Dataset.from_items(["bad"]).map(picky).collect(max_attempts=1, processes=1)
     assert 'raise ValueError("my own")' in raised.value.traceback
@@ -121,13 +121,15 @@ def test_a_stop_iteration_does_not_end_the_items_silently(dataset: Dataset[Any])
         lambda ds: PAIRS.join(ds, broadcast=True),
     ],
 )
-def test_what_is_no_pair_is_not_taken_for_one(use: Any, is_first: bool, item: Any) -> None:
+def test_pair_operations_refuse_items_that_are_not_pairs(
+    use: Any, is_first: bool, item: Any
+) -> None:
     items = Dataset.from_items([item] if is_first else [(0, 0), item], per_task=2)
     with pytest.raises(JobError, match="needs pairs" if is_first else "pair"):
         use(items).collect(runner="inline")
 
 
-def test_a_key_that_cannot_be_hashed_names_the_operation() -> None:
+def test_unhashable_key_error_names_the_operation() -> None:
     with pytest.raises(JobError, match=r"(?s)hash.*in map\(lambda\) > distinct\(\)"):
         NUMBERS.map(lambda n: [n]).distinct().collect(runner="inline")
 
@@ -173,6 +175,6 @@ def test_a_key_that_cannot_be_hashed_names_the_operation() -> None:
         (lambda: PAIRS.join(PAIRS, "right", broadcast=True), "can't broadcast"),
     ],
 )
-def test_bad_arguments_are_refused(call: Any, message: str) -> None:
+def test_invalid_dataset_arguments_are_refused(call: Any, message: str) -> None:
     with pytest.raises((JobError, TypeError), match=message):
         call()

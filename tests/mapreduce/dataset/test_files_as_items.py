@@ -1,4 +1,4 @@
-"""The format "files": a file is an item of the input, and an item is a file of the output."""
+"""The "files" format reads each input file as an item, and writes each item as a file."""
 
 import gzip
 import json
@@ -41,7 +41,7 @@ def loaded(item):
     return item[0], item[1].read_bytes()
 
 
-def test_a_task_gets_unaltered_private_copies_that_end_with_it(scans):
+def test_task_receives_exact_temporary_copies_of_input_files(scans):
     def spoil(item):
         data = item[1].read_bytes()
         item[1].write_text("spoilt")
@@ -55,17 +55,17 @@ def test_a_task_gets_unaltered_private_copies_that_end_with_it(scans):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("given", "name"), [("scans/x/y/z", "z"), ("scans/x/*/z", "y/z")])
-def test_a_name_begins_at_the_first_wildcard(given, name):
+def test_file_item_name_begins_at_first_wildcard_of_input_path(given, name):
     assert Dataset.read(given, format="files").map(loaded).take(2, runner="inline") == [(name, b"")]
 
 
-def test_a_path_does_not_leave_its_task(scans):
+def test_passing_input_file_path_out_of_its_task_is_refused(scans):
     for leaving in scans, scans.repartition(1).map(loaded):
         with pytest.raises(JobError, match="read_bytes"):
             leaving.collect(runner="inline")
 
 
-def test_a_result_is_read_back_and_is_an_input(scans):
+def test_files_output_can_be_iterated_and_used_as_input(scans):
     result = write(scans)
     assert tree("out") == dict(iter(result)) == SCANS and len(result) == len(SCANS)
     assert dict(Dataset.read(result).map(loaded).collect(runner="inline")) == SCANS
@@ -73,7 +73,7 @@ def test_a_result_is_read_back_and_is_an_input(scans):
         Dataset.read(write([("_1.jpg", b""), ("2.jpg", b"")])).count(runner="inline")
 
 
-def test_a_yielded_file_is_read_before_the_function_goes_on():
+def test_yielded_file_is_read_before_the_generator_resumes():
     def pages(_):
         with tempfile.TemporaryDirectory() as folder:
             for name in "abc":
@@ -84,7 +84,7 @@ def test_a_yielded_file_is_read_before_the_function_goes_on():
     assert tree("out") == {"a": b"a", "b": b"b", "c": b"c"}
 
 
-def test_each_kind_of_output_replaces_the_other_and_hidden_files_stay():
+def test_files_and_part_outputs_overwrite_each_other_and_keep_hidden_files():
     write([("a/b", b"1"), ("c", b"2"), ("d/_e", b"")])
     put("out", mine := {"d/.notes": b"mine"})
     write([("a", b"3"), ("c/b", b"4")])
@@ -107,7 +107,7 @@ def test_each_kind_of_output_replaces_the_other_and_hidden_files_stay():
         *(([name], "can't name") for name in ("../a", "a//b", "_FILES", "_names", "x" * 256, 7)),
     ],
 )
-def test_a_bad_name_leaves_the_old_output(names, error):
+def test_invalid_output_file_name_fails_and_keeps_old_output(names, error):
     write([("old", b"old")])
     put("out", {".git/x": b"mine"})
     with pytest.raises((JobError, JobFailed), match=error):
@@ -115,7 +115,7 @@ def test_a_bad_name_leaves_the_old_output(names, error):
     assert tree("out") == {"old": b"old", ".git/x": b"mine"}
 
 
-def test_a_job_that_rewrites_its_input_does_not_undo_another():
+def test_rewriting_input_fails_if_another_job_replaced_it_meanwhile():
     def meanwhile(item):
         write([("a", b"newer")])
         return item
@@ -127,7 +127,7 @@ def test_a_job_that_rewrites_its_input_does_not_undo_another():
 
 
 @pytest.mark.parametrize("name", ["part-00000", "a/mine.png"])
-def test_a_file_that_is_not_listed_is_not_replaced(name):
+def test_overwrite_refuses_folder_with_file_that_no_job_wrote(name):
     write([("a/b", b"")])
     put("out", {name: b"mine"})
     with pytest.raises(JobError, match=name):
@@ -135,7 +135,7 @@ def test_a_file_that_is_not_listed_is_not_replaced(name):
     assert tree("out") == {"a/b": b"", name: b"mine"}
 
 
-def test_an_edited_list_deletes_nothing_outside():
+def test_edited_file_list_cannot_delete_files_outside_the_output():
     write([])
     Path("out/.link").symlink_to("../scans")
     Path("out/_FILES").write_text(json.dumps({"files of a job": ["../scans/b.gz", ".link/a.zip"]}))
@@ -155,23 +155,23 @@ def test_an_edited_list_deletes_nothing_outside():
         {"output": "memory://out"},
     ],
 )
-def test_what_does_not_fit_is_refused_before_any_task(options):
+def test_options_incompatible_with_files_format_are_refused_early(options):
     with pytest.raises(JobError, match="files"):
         write(Dataset.range(1).map(lambda number: 1 / number), **options)
 
 
-def test_an_executable_is_told_of_the_format_whole():
+def test_executable_with_files_format_fails_and_suggests_whole_format():
     with pytest.raises(JobError, match="use the format whole"):
         Job("cat", mapper=Executable("cat"), input_format="files", inputs="scans")
 
 
-def test_a_text_is_neither_content_nor_a_path():
+def test_string_as_file_content_is_refused():
     with pytest.raises(JobError, match=r"text\.encode\(\)"):
         write([("a", "scans/a.zip")])
 
 
 @pytest.mark.slow
-def test_reused_files_keep_their_names_and_times(scans):
+def test_reused_output_files_keep_their_names_and_modification_times(scans):
     write(scans, reuse=True, task_per_file=True)
     written = Path("out/b.gz").stat().st_mtime_ns
     put("scans", {"0": b"first", "a.zip": b"NO ZIP"})
@@ -183,21 +183,21 @@ def test_reused_files_keep_their_names_and_times(scans):
 
 
 @pytest.mark.slow
-def test_reuse_notices_a_change_of_a_returned_file():
+def test_change_to_file_returned_by_path_prevents_reuse():
     for data in b"old", b"new":
         Path("source").write_bytes(data)
         write([("copy", Path("source").absolute())], reuse=True)
         assert tree("out") == {"copy": data}
 
 
-# Hidden inputs -----------------------------------------------------------------------------------
+# Hidden input files and invalid paths ------------------------------------------------------------
 
 HIDDEN = ["_SUCCESS", "._b.raw", "_rejected-m-00000.jsonl", "_temporary/_a.raw", "x/_DSC1.raw"]
 
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("given", ["scans", "scans/**", "scans/*/*.raw", "file://scans"])
-def test_hidden_data_is_named_with_an_input_that_reads_it(given, capsys):
+def test_skipped_hidden_file_is_reported_with_a_pattern_that_reads_it(given, capsys):
     put("scans", dict.fromkeys(HIDDEN, b"1"))
     count = Dataset.read(given, format="files").count(runner="inline")
     warning = capsys.readouterr().err
@@ -208,7 +208,7 @@ def test_hidden_data_is_named_with_an_input_that_reads_it(given, capsys):
 
 
 @pytest.mark.slow
-def test_a_cluster_warns_of_hidden_data_in_uploads_and_in_its_store(common_cluster, caplog):
+def test_cluster_warns_about_skipped_hidden_files_in_uploads_and_store(common_cluster, caplog):
     put("scans", dict.fromkeys(HIDDEN, b"1"))
     copy = Job("copy", input_format="files", output_format="files", overwrite=True)
     with Cluster(common_cluster.path) as cluster:
@@ -218,12 +218,12 @@ def test_a_cluster_warns_of_hidden_data_in_uploads_and_in_its_store(common_clust
         assert "leaves out '_DSC1.raw'" in str(copy.run("/a", output="/b", cluster=cluster).notes)
 
 
-def test_a_name_that_is_not_utf8_is_refused_before_any_task(scans):
+def test_non_utf8_file_name_is_refused_before_any_task_runs(scans):
     put("scans", {"caf\udce9.txt": b""})
     with pytest.raises(JobError, match=r"caf.*not valid UTF-8.*rename"):
         write(scans, runner="local")
 
 
-def test_a_folder_is_no_content(scans):
+def test_folder_as_file_content_is_refused(scans):
     with pytest.raises(JobError, match=r"is a folder.*flat_map"):
         write(scans.map(lambda item: (item[0], item[1].parent)))

@@ -1,4 +1,4 @@
-"""What datasets read from files, and write to them."""
+"""Datasets read and write items in each file format."""
 
 import gzip
 import zipfile
@@ -23,7 +23,7 @@ def written(folder: Path) -> bytes:
     return b"".join(path.read_bytes() for path in sorted(folder.glob("part-*")))
 
 
-def test_each_file_is_read_in_the_format_of_its_ending(tmp_path: Path) -> None:
+def test_each_file_is_read_in_the_format_of_its_extension(tmp_path: Path) -> None:
     (tmp_path / "a.CSV").write_text("id,name\n1,ann\n")
     (tmp_path / "b.tsv.gz").write_bytes(gzip.compress(b"id\tname\n2\tbo\n"))
     (tmp_path / "c.jsonl").write_text('{"id": 3}\n')
@@ -57,7 +57,7 @@ def test_large_files_are_split_as_their_formats_allow(tmp_path: Path) -> None:
         ("fixed:size=2", [b"a\t", b"b\n"]),
     ],
 )
-def test_items_have_keys_only_where_these_are_data(name: str, items: Any, tmp_path: Path) -> None:
+def test_only_pair_formats_read_items_with_keys(name: str, items: Any, tmp_path: Path) -> None:
     (tmp_path / "given.csv").write_text("a\tb\n")
     assert Dataset.read(tmp_path, format=name).collect(**INLINE) == items
 
@@ -73,7 +73,7 @@ def test_a_union_of_a_file_with_itself_has_its_lines_twice(tmp_path: Path) -> No
     "name", ["o.csv", "o.tsv", "o.jsonl", "o.parquet", "o.csv.gz", "o.json.xz"]
 )
 def test_rows_are_read_back_as_they_were_written(name: str, tmp_path: Path) -> None:
-    rows = Dataset.from_items([{}, *ROWS], per_task=1).filter(bool)  # one part is empty
+    rows = Dataset.from_items([{}, *ROWS], per_task=1).filter(bool)  # one output file is empty
     result = rows.write(tmp_path / name, **INLINE)
     assert len(result) == 3
     assert Dataset.read(tmp_path / name).collect(**INLINE) == ROWS
@@ -113,12 +113,14 @@ class Town:
         ([b"a", b"b"], "raw", "ab"),
     ],
 )
-def test_items_are_written_as(items: Any, name: str, content: str, tmp_path: Path) -> None:
+def test_items_are_encoded_as_the_output_format_specifies(
+    items: Any, name: str, content: str, tmp_path: Path
+) -> None:
     Dataset.from_items(items, per_task=9).write(tmp_path / "out", format=name, **INLINE)
     assert written(tmp_path / "out").decode() == content
 
 
-def test_lines_are_counted_and_compressed(tmp_path: Path) -> None:
+def test_gzip_text_output_contains_and_counts_every_line(tmp_path: Path) -> None:
     numbers = Dataset.range(10_000, per_task=6000).sort(reducers=2)
     result = numbers.write(tmp_path / "out.gz", **INLINE)
     assert gzip.decompress(written(tmp_path / "out.gz")).split() == [
@@ -127,7 +129,7 @@ def test_lines_are_counted_and_compressed(tmp_path: Path) -> None:
     assert len(result) == result.counters["reduce_input_groups"] == 10_000
 
 
-def test_a_row_with_a_new_field_is_not_cut(tmp_path: Path) -> None:
+def test_csv_row_with_new_field_fails_instead_of_losing_the_field(tmp_path: Path) -> None:
     with pytest.raises(JobError, match="list every field that you want to keep"):
         Dataset.from_items([{"a": 1}, {"b": 2}], per_task=2).write(tmp_path / "o.csv", **INLINE)
     rows = Dataset.from_items([{"a": 1}, {"a": 2, "b": 3}], per_task=2)
@@ -149,13 +151,15 @@ def test_a_row_with_a_new_field_is_not_cut(tmp_path: Path) -> None:
         ([("a", 1)], "parquet:columns=k,v:types=string,double", [{"k": "a", "v": 1.0}]),
     ],
 )
-def test_the_columns_of_parquet(items: Any, name: str, rows: Any, tmp_path: Path) -> None:
+def test_non_dict_items_are_written_to_default_or_named_parquet_columns(
+    items: Any, name: str, rows: Any, tmp_path: Path
+) -> None:
     Dataset.from_items(items).write(tmp_path / "out", format=name, **INLINE)
     assert pyarrow.parquet.read_table(tmp_path / "out").to_pylist() == rows
 
 
 @pytest.mark.slow
-def test_pickles_keep_any_items_and_jobs_read_the_pairs(tmp_path: Path) -> None:
+def test_pickle_output_keeps_any_item_and_is_readable_by_jobs(tmp_path: Path) -> None:
     items = [("a", 1), (None, 2), Point(1, 2), [1, 2], None, Town("Rome"), (1, 2, 3)]
     Dataset.from_items(items).write(tmp_path / "out", format="pickle", **INLINE)
     again = Dataset.read(tmp_path / "out", format="pickle").collect(**INLINE)
@@ -166,7 +170,7 @@ def test_pickles_keep_any_items_and_jobs_read_the_pairs(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [None, "jsonlines", "csv"])
-def test_partition_columns_move_to_folders_and_come_back(name: Any, tmp_path: Path) -> None:
+def test_partition_columns_become_folders_and_are_read_back(name: Any, tmp_path: Path) -> None:
     rows = [{"town": "Oslo", "year": 2023}, {"town": "Rome", "year": 2024}]
     result = Dataset.from_items(rows).write(
         tmp_path / "o", format=name, partition_by="year", **INLINE
@@ -176,10 +180,10 @@ def test_partition_columns_move_to_folders_and_come_back(name: Any, tmp_path: Pa
     assert Dataset.read(result).collect(**INLINE) == rows
 
 
-# Tables ------------------------------------------------------------------------------------------
+# Reading and writing Arrow tables and data frames ------------------------------------------------
 
 
-def test_tables_keep_their_types_from_file_to_file(tmp_path: Path) -> None:
+def test_arrow_batches_keep_column_types_from_input_to_output(tmp_path: Path) -> None:
     table = pyarrow.table({"n": pyarrow.array(range(10), "int16"), "s": list("abcdefghij")})
     pyarrow.parquet.write_table(table, tmp_path / "in.parquet")
 
@@ -209,19 +213,19 @@ def test_a_matrix_becomes_a_column_of_vectors(before: Any, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize("name", [None, "jsonlines"])
-def test_json_values_that_are_no_objects_are_a_column(name: Any, tmp_path: Path) -> None:
+def test_non_object_json_values_become_a_value_column(name: Any, tmp_path: Path) -> None:
     (tmp_path / "in.jsonl").write_text("[1]\n[2, 3]\n")
     rows = Dataset.read(tmp_path, format=name).map_batches(lambda table: table, format="arrow")
     assert rows.collect(**INLINE) == [{"value": [1]}, {"value": [2, 3]}]
 
 
-def test_a_function_of_lists_may_return_a_table() -> None:
+def test_map_batches_over_lists_may_return_a_data_frame() -> None:
     framed = Dataset.range(2).map_batches(lambda numbers: pandas.DataFrame({"n": numbers}))
     assert framed.collect(**INLINE) == [{"n": 0}, {"n": 1}]
 
 
 @pytest.mark.slow
-def test_data_frames() -> None:
+def test_to_pandas_keeps_values_and_applies_column_names() -> None:
     frame = pandas.DataFrame({"id": [2**60 + 1, 2], "at": pandas.to_datetime(["2024", "2025"])})
     rows = Dataset.from_pandas(frame)
     assert rows.to_pandas(**INLINE).equals(frame)

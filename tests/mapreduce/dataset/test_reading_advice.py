@@ -1,4 +1,4 @@
-"""Ordinary files can be read, at once or by running the advice in the first error."""
+"""Common files can be read directly, or by following the advice in the first error message."""
 
 import re
 from pathlib import Path
@@ -49,14 +49,14 @@ def rows_of(path, **options):
         ("name:town\nann:Oslo\nbo:\n", {"sep": ":", "encoding": "latin-1"}),
     ],
 )
-def test_the_advised_format_reads_the_file(both_paths, text, options):
+def test_format_suggested_by_error_reads_the_file(both_paths, text, options):
     Path("in.csv").write_text(text)
     error = TypeError if "sep" in options else JobError
     advised = advice(lambda: rows_of("in.csv", **options), r'format="(.*?)"', error)
     assert rows_of("in.csv", format=advised) == ROWS
 
 
-def test_the_advised_format_keeps_partition_columns():
+def test_format_suggested_by_error_keeps_partition_columns():
     Path("in/year=2024").mkdir(parents=True)
     Path("in/year=2024/a.csv").write_text("name,town\nann,Oslo\nbo\n")
     advised = advice(lambda: rows_of("in"), r'format="(.*?)"')
@@ -67,7 +67,7 @@ def test_the_advised_format_keeps_partition_columns():
     ("path", "text", "item"),
     [("in.txt", "é", "é"), ("in.jsonl", '["é"]', ["é"]), ("in.tsv", "a\né", {"a": "é"})],
 )
-def test_the_advice_for_an_encoding_keeps_the_format(path, text, item):
+def test_suggested_encoding_option_keeps_the_file_format(path, text, item):
     Path(path).write_text(text, encoding="latin-1")
     advised = advice(lambda: Dataset.read(path, encoding="latin-1"), r'format="(.*?)"', TypeError)
     assert Dataset.read(path, format=advised).collect(**HERE) == [item]
@@ -75,39 +75,39 @@ def test_the_advice_for_an_encoding_keeps_the_format(path, text, item):
 
 @pytest.mark.parametrize("delimiter", ";|\t")
 @pytest.mark.parametrize("last_name", ["note", "price, EUR"])
-def test_padding_does_not_hide_the_delimiter(both_paths, delimiter, last_name):
+def test_wrong_delimiter_is_reported_despite_pad_option(both_paths, delimiter, last_name):
     Path("in.csv").write_text(f"id;name;{last_name}\n1;Ann;x\n2;Bo\n3\n".replace(";", delimiter))
     advised = advice(lambda: rows_of("in.csv", format="csv:pad=yes"), r'format="(.*?)"')
     assert [row["name"] for row in rows_of("in.csv", format=advised)] == ["Ann", "Bo", ""]
 
 
 @pytest.mark.parametrize("name", ["csv:delimiter=tab", "tsv"])
-def test_padding_trusts_a_chosen_delimiter(name):
+def test_pad_option_accepts_explicit_delimiter_without_checking(name):
     Path("in").write_text("1\t2\n3;4\n")
     assert rows_of("in", format=f"{name}:header=a,b:pad=yes")[1] == {"a": "3;4", "b": ""}
 
 
 @pytest.mark.parametrize("delimiter", ",;")
-def test_the_advice_for_a_missing_header_keeps_all_rows(delimiter):
+def test_format_suggested_for_missing_header_keeps_all_rows(delimiter):
     Path("in.csv").write_text("1,1\n2,3\n4,5\n".replace(",", delimiter))
     advised = advice(lambda: rows_of("in.csv"), r'format="(.*?)"')
     assert [row["c2"] for row in rows_of("in.csv", format=advised)] == ["1", "3", "5"]
 
 
-def test_padding_does_not_hide_long_rows():
+def test_row_with_extra_fields_fails_despite_pad_option():
     Path("in.csv").write_text("a,b\n1,2\n1,2,3\n")
     with pytest.raises(JobError, match="the row has 3"):
         rows_of("in.csv", format="csv:pad=yes")
 
 
 @pytest.mark.parametrize("name", ["csv:multiline=no:delimiter=tab", "tsv"])
-def test_given_names_apply_to_every_split(both_paths, name):
+def test_explicit_header_names_apply_to_every_split(both_paths, name):
     Path("in").write_text("\n" + "".join(f"{n}\tx\n" for n in range(30)))
     rows = Dataset.read("in", format=f"{name}:header=n,mark", infer_types=True)
     assert rows.to_arrow(split_bytes=50, **HERE)["n"].to_pylist() == list(range(30))
 
 
-def test_names_need_a_comma_and_must_differ():
+def test_header_option_needs_comma_and_distinct_non_empty_names():
     Path("in.csv").write_text("ann\n")
     assert rows_of("in.csv", format="csv:header=name,") == [{"name": "ann"}]
     for header, message in ("true", "yes, no.*with a comma"), ("a,a", "differ"), (",", "empty"):
@@ -115,7 +115,7 @@ def test_names_need_a_comma_and_must_differ():
             Dataset.read("in.csv", format=f"csv:header={header}")
 
 
-def test_the_advice_for_a_nested_field_gives_its_values():
+def test_with_columns_call_suggested_for_nested_field_works():
     events = Dataset.from_items([{"order": {"by": name}} for name in "aba"], per_task=3)
     for failing in events.count_by("order.by"), events.select("order.by"):
         call = advice(lambda rows=failing: rows.collect(**HERE), r"(with_columns\(.*?\))")
@@ -126,7 +126,7 @@ def test_the_advice_for_a_nested_field_gives_its_values():
     ("pattern", "program"),
     [(r"(columns=\[.*?\])", "Dataset.read('in.jsonl', {})"), (r"(map\(.*\}\))", "events.{}")],
 )
-def test_the_advice_for_optional_fields_writes_all_of_them(pattern, program):
+def test_fix_suggested_for_optional_fields_writes_every_field(pattern, program):
     Path("in.jsonl").write_text('{"a": "x"}\n{"b": "y"}\n{"c": "z"}\n')
     events = Dataset.read("in.jsonl")
     advised = advice(lambda: events.write("out.csv", **HERE), pattern)

@@ -1,5 +1,7 @@
-"""Pipelines that releases have pickled give the results that they gave there, also from the
-datasets that those releases have persisted. `stored/record.py` has their code.
+"""Pipelines pickled by earlier releases still give the results that those releases recorded.
+
+This includes pipelines that read datasets persisted by those releases. The pipelines are defined in
+`stored/record.py`.
 
 If a test fails because you have moved or renamed a class or function, add its old name to the
 tables in `mapreduce.engine.usercode.shipping.loading`. Never record a release again to make a test
@@ -35,10 +37,12 @@ STORED = {
 @pytest.mark.parametrize(
     ("commit", "action"), [(commit, one) for commit in STORED for one in STORED[commit]["jobs"]]
 )
-def test_a_stored_pipeline_gives_the_same_records(commit, action, tmp_path, monkeypatch):
+def test_pipeline_pickled_by_earlier_release_gives_recorded_results(
+    commit, action, tmp_path, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
-    program = ModuleType("__main__")  # loading sets names there
-    program.Point = int  # to read results
+    program = ModuleType("__main__")  # loading a job defines names in `__main__`
+    program.Point = int  # the pickled results refer to `__main__.Point`
     monkeypatch.setitem(sys.modules, "__main__", program)
     for name, data in STORED[commit]["files"].items():
         Path(name).parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""Nothing in a table changes or goes without a word, and a sound job prints nothing."""
+"""Reads and writes warn if table data may be changed or lost, and otherwise print nothing."""
 
 import datetime
 
@@ -24,7 +24,7 @@ def hours(*values):
 
 
 @pytest.mark.parametrize("format", ["jsonlines", "parquet"])
-def test_types_come_before_columns(format):
+def test_types_are_applied_before_columns_are_selected(format):
     rows = [{"a": "1", "b": "2"}, {"a": "x", "b": "3"}]
     Dataset.from_items(rows).write("in", format=format, **INLINE)
     types = dict.fromkeys("abc", int)
@@ -36,7 +36,7 @@ def test_types_come_before_columns(format):
 
 
 @pytest.mark.parametrize("types", [None, {"hour": int}])
-def test_inputs_that_disagree_on_a_partition_column_need_types(types, capsys):
+def test_conflicting_partition_column_types_warn_unless_declared(types, capsys):
     load("early", hours("08"))
     load("late", hours("20"))
     Dataset.read("early", "late", types=types).collect(**INLINE)
@@ -74,28 +74,30 @@ MANY = [{"hour": "07", "n": number} for number in range(3000)]
         ([{"hour": "08", "N": 1}], "'n', and have 'N' instead"),
     ],
 )
-def test_a_load_warns_only_if_it_does_not_suit_the_table(rows, warning, format, capsys):
+def test_partition_overwrite_warns_only_on_shrinkage_or_similar_names(
+    rows, warning, format, capsys
+):
     for loaded in MANY, rows:
         load("t", loaded, format=format, overwrite="partitions")
     said = capsys.readouterr().err
     assert warning in said if warning else not said
 
 
-def test_a_load_warns_if_it_rejects_all_rows(tmp_path, capsys):
+def test_append_warns_if_every_row_is_rejected(tmp_path, capsys):
     (tmp_path / "in.csv").write_text("n\none\ntwo\n")
     Dataset.read("in.csv", types={"n": int}, on_error="reject").write("t", append=True, **INLINE)
     assert "no row to t, and has rejected 2, mostly for 'n does" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(("hour", "warns"), [(7, True), ("07", False), (8, False)])
-def test_a_partition_that_is_spelled_otherwise_is_named(hour, warns, capsys):
+def test_partition_filter_warns_about_differently_spelled_folder(hour, warns, capsys):
     load("t", hours("07"))
     Dataset.read("t", partitions={"hour": hour}).collect(**INLINE)
     assert ("hour=07 is not read" in capsys.readouterr().err) == warns
 
 
 @pytest.mark.parametrize("format", ["parquet", "csv"])
-def test_a_file_with_the_partition_column_does_not_pass_it_on(format, capsys):
+def test_append_works_when_old_file_contains_the_partition_column(format, capsys):
     Dataset.from_items(hours(1)).write("table/hour=1", format=format, **INLINE)
     load("table", hours(2), format=format, append=True)
     rows = Dataset.read("table", infer_types=False).collect(**INLINE)
@@ -103,7 +105,7 @@ def test_a_file_with_the_partition_column_does_not_pass_it_on(format, capsys):
     assert not capsys.readouterr().err
 
 
-def test_an_old_partition_is_compacted_without_the_later_columns_in_silence(capsys):
+def test_rewriting_old_partition_without_newer_columns_does_not_warn(capsys):
     load("table", hours(1))
     load("table", [{"hour": 2, "n": 1, "later": 1}], append=True)
     load("table", hours(1), overwrite="partitions")

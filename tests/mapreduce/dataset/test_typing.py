@@ -1,4 +1,4 @@
-"""A type checker knows the items of each dataset, and finds functions that don't fit them."""
+"""A type checker infers each dataset's item type, and reports functions of the wrong type."""
 
 import inspect
 import subprocess
@@ -64,7 +64,7 @@ Job("words", maper=Mapper)  # type: ignore[arg-type]
 
 
 @pytest.mark.slow
-def test_mypy_follows_the_items_through_a_pipeline(tmp_path: Path) -> None:
+def test_mypy_infers_item_types_through_a_pipeline(tmp_path: Path) -> None:
     pytest.importorskip("mypy")
     (tmp_path / "program.py").write_text(PROGRAM)
     command = [sys.executable, "-m", "mypy", str(tmp_path / "program.py")]

@@ -1,10 +1,11 @@
-"""The battery: jobs that together use everything a job can say, each small enough to be evaluated
-by hand, and each cut so that it has several splits, several reducers and several runs to merge.
+"""Conformance cases: small jobs that together use every job option.
 
-`BATTERY` is all of them, which the inline runner runs. What differs in nothing that goes from
-process to process is left out of `ON_LOCAL`, and what tries nothing of the store or the master
-beyond the others, out of `ON_CLUSTER`; but each still has a case for every thing a job can say.
-Spark runs the same tasks, so `ON_SPARK` has a case for each way in which data goes between them.
+The jobs are sized to have several splits, several reducers and several sorted runs to merge.
+
+`BATTERY` lists all cases, and the inline runner runs them all. `ON_LOCAL` omits the cases that send
+nothing new between processes. `ON_CLUSTER` also omits the cases that exercise nothing new in the
+store or the master. Both lists still cover every job option. Spark runs the same task code, so
+`ON_SPARK` has one case for each way in which data moves between tasks.
 """
 
 from tests.mapreduce.conformance.jobs.flows import FLOWS
@@ -27,31 +28,31 @@ _SPARK = {
     "a diamond of tables",
 }
 _CLUSTER = {
-    # A combining class, setup and cleanup, emitted pairs, status, counters; a glob.
+    # Covers a combiner class, setup and cleanup, `emit`, task status, counters and a glob input.
     "words emitted with a combining class",
-    # Keys and objects of the user's classes.
+    # Covers keys that are instances of user-defined classes.
     "keys of all types",
-    # A group key, sorted values, descending; spills.
+    # Covers a group key, sorted values, descending order and spills.
     "spills, secondary sort",
     "a function as partitioner, ordered by length",
-    # Steps; a total order; one merged file.
+    # Covers several steps, a total order and a merged output file.
     "total order of what a step gave, the greatest first, in one file",
-    # A sort key, a folding combiner, side files, parameters, named outputs of maps.
+    # Covers a sort key, a combiner function, side files, parameters and a mapper's named outputs.
     "total order by a key of its own, with a combiner and another output",
-    # Steps without a mapper or a reducer, modules, named outputs of both sides and all steps.
+    # Covers steps without a mapper or reducer, shipped modules, and named outputs of both stages.
     "steps with named outputs, side files and modules",
-    # Inputs with a mapper and a format each.
+    # Covers inputs that each have their own mapper and format.
     "join of three inputs, each with a mapper and a format",
     "one map task for each file",
     "compressed inputs and outputs, and bytes that are not UTF-8",
-    # A PartitionReducer; what one map task gave in several runs.
+    # Covers a PartitionReducer, and map output that spills into several sorted runs.
     "spills, whole pieces",
     "nothing",
-    # All formats of input and output; `map_batch`.
+    # Covers all input and output formats, and `map_batch`.
     "rows in all formats",
-    # `map_table`.
+    # Covers mappers that define `map_table`.
     "words of tables",
-    # Steps that fork and join.
+    # Covers steps that fork and join.
     *(case.name for case in GRAPHS),
 }
 _LOCAL = _CLUSTER | {

@@ -1,4 +1,4 @@
-"""What jobs of several sections are made of."""
+"""Mappers, reducers and input files that several groups of conformance cases share."""
 
 import random
 import zlib
@@ -11,11 +11,11 @@ from tests.mapreduce.conformance.sequential import Content
 
 SIDE = Path(__file__).parents[1] / "side"
 SPILLING = 1 << 20
-"""The least memory that a task can be given."""
+"""The minimum `memory_bytes` of a task, which makes the test jobs spill to disk."""
 
 
 class Case(NamedTuple):
-    """A job with the files that it reads, by their paths below some folder."""
+    """A conformance case: a job and its input files, keyed by relative path."""
 
     name: str
     job: Job
@@ -36,14 +36,14 @@ class Sum(Reducer):
 
 
 class Listed(Reducer):
-    """Shows the order of values."""
+    """A reducer that returns each key's values as a list, so that the output shows their order."""
 
     def reduce(self, key, values):
         return [(key, list(values))]
 
 
 class Digest(Reducer):
-    """Shows the order of values where there are many."""
+    """A reducer that returns the count and an order-sensitive checksum of each key's values."""
 
     def reduce(self, key, values):
         count = checksum = 0

@@ -1,4 +1,4 @@
-"""Steps, inputs, outputs."""
+"""Conformance cases for jobs with several steps, several inputs or named outputs."""
 
 import bz2
 import gzip
@@ -36,7 +36,7 @@ class Weighed(Mapper):
 
 
 class Even(Mapper):
-    """A step without a reducer; what is odd goes to another output."""
+    """A mapper that keeps even values, and sends odd values to a named output."""
 
     def map(self, key, value):
         if value % 2 == 0:
@@ -72,7 +72,7 @@ class Join(Reducer):
 
 
 class Lengths(Mapper):
-    """The file of each task, and how many lines it has."""
+    """A mapper that emits the name and line count of its task's input file."""
 
     def setup(self):
         self.lines = 0

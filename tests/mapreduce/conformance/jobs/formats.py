@@ -1,4 +1,4 @@
-"""Formats of input and output."""
+"""Conformance cases for the input and output formats."""
 
 import json
 from pathlib import Path
@@ -10,7 +10,7 @@ from tests.mapreduce.conformance.jobs.common import Case, Sum
 
 
 class Rows(Mapper):
-    """Sums of rows, which are dicts; those without a number go elsewhere."""
+    """A mapper that emits each row's word and count, and sends invalid rows to the output "bad"."""
 
     def map(self, key, value):
         if value["count"].isdigit():
@@ -51,7 +51,7 @@ class Blocks(Mapper):
 
 
 class Quoted(Reducer):
-    """Values that need quotes in CSV."""
+    """A reducer whose values need quoting in a CSV file."""
 
     def reduce(self, key, values):
         total = sum(values)
@@ -59,7 +59,7 @@ class Quoted(Reducer):
 
 
 class QuotedInAll(Quoted):
-    """To another output in each of the other formats."""
+    """A reducer that also writes each key to TSV, pickle, Parquet and raw named outputs."""
 
     def reduce(self, key, values):
         [(key, value)] = super().reduce(key, values)

@@ -1,4 +1,4 @@
-"""Steps that fork and join, and tables between steps."""
+"""Conformance cases for steps that fork and join, and for Arrow tables between steps."""
 
 import pyarrow
 import pyarrow.compute as pc
@@ -34,7 +34,7 @@ class LineLengths(Mapper):
 
 
 class WordColumns(Mapper):
-    """Three columns, of types that Python's objects would lose."""
+    """A mapper that returns columns whose Arrow types would be lost in Python objects."""
 
     def map_table(self, table):
         words = pc.list_flatten(pc.utf8_split_whitespace(table["line"]))

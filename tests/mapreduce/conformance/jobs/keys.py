@@ -1,4 +1,4 @@
-"""Keys and values of all types."""
+"""Conformance cases for keys and values of all supported types."""
 
 import dataclasses
 import enum
@@ -41,7 +41,7 @@ class Pointed(NamedTuple):
 
 
 class Version:
-    """A class with an order of its own."""
+    """A user-defined key class with its own ordering."""
 
     def __init__(self, number):
         self.number = number
@@ -77,7 +77,7 @@ PLAIN_KEYS = [None, 0, 1, True, 1.0, 2, 0.5, "a", "b", b"a", (1, "a"), (1.0, "a"
 
 
 class ManyKeys(Mapper):
-    """Each line is a number: of one of the keys."""
+    """A mapper that uses the number on each input line to choose a key from `keys`."""
 
     keys = KEYS
 
@@ -91,7 +91,7 @@ class ManyPlainKeys(ManyKeys):
 
 
 def shown(value):
-    """`repr`, but the same in every process for sets of texts too."""
+    """Return a value's type and `repr`, with set members sorted so that all processes agree."""
     members = sorted(map(shown, value)) if isinstance(value, frozenset) else repr(value)
     return f"{type(value).__name__} {members}"
 
@@ -101,14 +101,14 @@ def mirrored(key):
 
 
 class ShownKeys(Reducer):
-    """Which of equal keys stands for all of them is seen too."""
+    """A reducer whose output shows which of several equal keys represents the group."""
 
     def reduce(self, key, values):
         yield shown(key), list(values)
 
 
 class SwappedKeys(Mapper):
-    """Keys of all types as values."""
+    """A mapper that emits the objects in `KEYS` as values instead of keys."""
 
     def map(self, key, value):
         number = int(value)

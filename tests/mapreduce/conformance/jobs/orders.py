@@ -1,4 +1,4 @@
-"""Partitions and orders."""
+"""Conformance cases for partitioners and sort orders."""
 
 import itertools
 import operator
@@ -23,7 +23,7 @@ class ByLetter:
 
 
 class Neighbours(Mapper):
-    """Each word with the one behind it."""
+    """A mapper that emits each pair of adjacent words as a key."""
 
     def map(self, key, value):
         words = value.split()
@@ -32,7 +32,7 @@ class Neighbours(Mapper):
 
 
 class First(Reducer):
-    """Of a group in order, the first values."""
+    """A reducer that keeps the first two values of each group."""
 
     def reduce(self, key, values):
         for value, _ in zip(values, range(2)):
@@ -51,7 +51,7 @@ class Unswap(Reducer):
 
 
 class Next(Mapper):
-    """(word, following), count -> ordered by word and count."""
+    """A mapper that moves each word pair's count into the key, to sort by word and then count."""
 
     def map(self, key, value):
         word, following = key
@@ -59,7 +59,7 @@ class Next(Mapper):
 
 
 class Parted(Mapper):
-    """Parts its records between outputs, in all of its methods."""
+    """A mapper that counts words, and sends stop words and long words to named outputs."""
 
     def setup(self):
         stop = self.context.file("stopwords.txt").read_text().split()

@@ -1,4 +1,4 @@
-"""Jobs that hold more than their memory."""
+"""Conformance cases whose map output exceeds the task's memory and spills to disk."""
 
 import itertools
 import random
@@ -12,7 +12,7 @@ from tests.mapreduce.conformance.jobs.keys import PLAIN_KEYS, mirrored, numbers
 
 
 class Expanded(Mapper):
-    """Few bytes of input, many of map output."""
+    """A mapper that turns each short input line into 1,500 pairs."""
 
     def map(self, key, value):
         chosen = random.Random(int(value))
@@ -35,8 +35,8 @@ class ExpandedTexts(Mapper):
             yield chosen.choice(PLAIN_KEYS), "x" * chosen.randrange(1000)
 
 
-class Told(PartitionReducer):
-    """Tells what each piece holds, and in which order."""
+class PieceDigests(PartitionReducer):
+    """A partition reducer that reports the size and checksum of each piece, in arrival order."""
 
     def setup(self):
         self.digests = []
@@ -57,7 +57,7 @@ class Told(PartitionReducer):
 
 @dataclass(frozen=True)
 class Tied:
-    """A key that ties with a fifth of all other keys."""
+    """A key that sorts neither before nor after a fifth of the other keys."""
 
     number: int
 
@@ -71,7 +71,7 @@ class TiedKeys(Expanded):
 
 
 class DigestsInThrees(Reducer):
-    """Takes several keys before it uses their values, and skips the last values of each."""
+    """A reducer that reads three keys ahead, and uses only the first 20 values of each key."""
 
     def reduce_all(self, groups):
         kept = ((key, list(itertools.islice(values, 20))) for key, values in groups)
@@ -105,9 +105,9 @@ SPILLS = [
         Job(
             "pieces",
             mapper=ExpandedTexts,
-            reducer=Told,
+            reducer=PieceDigests,
             reducers=3,
-            input_format="whole",  # each file is a map task
+            input_format="whole",  # one map task per file
             outputs={"sizes": "text"},
             split_bytes=1,
             memory_bytes=SPILLING,

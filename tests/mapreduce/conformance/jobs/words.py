@@ -1,4 +1,4 @@
-"""Words, by every kind of mapper and combiner."""
+"""Conformance cases that count words with every kind of mapper and combiner."""
 
 import operator
 
@@ -43,7 +43,7 @@ class AllWords(Mapper):
 
 
 class AllPlaces(Reducer):
-    """Leaves the values of one key, and knows of the key before."""
+    """A reducer that skips the key "bb", and prepends the previous key to each list of values."""
 
     def reduce_all(self, groups):
         before = None
@@ -57,7 +57,7 @@ class AllPlaces(Reducer):
 
 
 class EmittedWords(Mapper):
-    """Emits, and counts in itself until the end."""
+    """A mapper that counts five words in memory until `cleanup`, and emits other words at once."""
 
     def setup(self):
         self.seen = {}
@@ -81,7 +81,7 @@ class EmittedWords(Mapper):
 
 
 class SumInSetup(Reducer):
-    """Needs its setup, and counts what it gave at its end."""
+    """A summing reducer that starts a grand total in `setup` and outputs the total in `cleanup`."""
 
     def setup(self):
         self.total = 0

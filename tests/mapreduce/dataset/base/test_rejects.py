@@ -22,7 +22,7 @@ from tests.support.spark import needs_spark, stop_java
     ],
 )
 def runner(request):
-    """The options that select a runner, and make it run one task at a time."""
+    """Yield the options that select a runner and make it run one task at a time."""
     if request.param == "cluster":
         yield {"cluster": request.getfixturevalue("common_cluster").path, "max_running": 1}
     elif request.param == "spark":
@@ -46,27 +46,28 @@ def odd_numbers(count: int, per_task: int, calls: Path) -> Dataset[int]:
     return Dataset.range(count, per_task=per_task).map(check, on_error="reject")
 
 
-def test_limit_applies_to_the_total_of_all_steps(runner, tmp_path):
-    odd = odd_numbers(6, 3, tmp_path / "calls").sort(reducers=2)  # the sampling rejects them too
+def test_max_rejects_applies_to_the_total_of_all_steps(runner, tmp_path):
+    # The sort's sampling pass rejects the same items, which must not be counted twice.
+    odd = odd_numbers(6, 3, tmp_path / "calls").sort(reducers=2)
     names = odd.map(lambda number: {1: "one", 3: "three"}[number], on_error="reject")
     assert names.collect(max_rejects=4, **runner) == ["one", "three"]
     with pytest.raises(JobFailed, match=r"max_rejects=3 .* ZeroDivisionError 3, KeyError 1\."):
         names.collect(max_rejects=3, **runner)
 
 
-def test_task_above_the_limit_stops_and_is_not_retried(runner, tmp_path):
+def test_task_that_exceeds_max_rejects_stops_and_is_not_retried(runner, tmp_path):
     with pytest.raises(JobFailed, match="ZeroDivisionError 3"):
         odd_numbers(100, 100, tmp_path / "calls").distinct().collect(max_rejects=2, **runner)
     assert len((tmp_path / "calls").read_text()) == 5
 
 
-def test_finished_tasks_above_the_limit_stop_the_job(runner, tmp_path):
+def test_job_stops_early_once_finished_tasks_exceed_max_rejects(runner, tmp_path):
     with pytest.raises(JobFailed, match="max_rejects=1 "):
         odd_numbers(1000, 2, tmp_path / "calls").collect(max_rejects=1, **runner)
     assert len((tmp_path / "calls").read_text()) < 1000
 
 
-def test_old_output_is_kept(tmp_path):
+def test_exceeding_max_rejects_keeps_old_output(tmp_path):
     output = tmp_path / "out.jsonl"
     Dataset.range(4).write(output, runner="inline")
     odd = odd_numbers(4, 2, tmp_path / "calls")
@@ -75,7 +76,7 @@ def test_old_output_is_kept(tmp_path):
     assert Dataset.read(output).collect(runner="inline") == [0, 1, 2, 3]
 
 
-def test_exceeding_the_limit_inside_a_function_is_not_another_reject():
+def test_max_rejects_error_inside_a_function_is_not_counted_as_a_reject():
     dropped = Dataset.range(4, per_task=4).filter(
         lambda number: mapreduce.context().reject(number, "unwanted"), on_error="reject"
     )
@@ -93,7 +94,7 @@ def test_rejects_before_persist_are_counted_once(tmp_path):
 
 
 @pytest.mark.slow
-def test_skipped_records_are_counted():
+def test_skipped_records_count_towards_max_rejects():
     inverses = Dataset.range(2, per_task=2).map(lambda number: 1 / number)
     options: Any = {"skip_bad_records": 1, "max_attempts": 1, "processes": 1}
     assert inverses.collect(max_rejects=1, **options) == [1]
@@ -102,10 +103,10 @@ def test_skipped_records_are_counted():
 
 
 @pytest.mark.slow
-def test_reuse_repeats_tasks_with_rejects_and_the_tasks_that_read_them(monkeypatch, capsys):
+def test_reuse_with_max_rejects_reruns_tasks_that_rejected_items(monkeypatch, capsys):
     def fetch(number):
         print("call", number)
-        # Reuse does not see the state of a library, so that stands in for a service.
+        # An attribute on `json` simulates a service outage, because reuse ignores library state.
         if number == 2 and hasattr(json, "is_down"):
             raise ConnectionError
         return number
@@ -125,6 +126,6 @@ def test_reuse_repeats_tasks_with_rejects_and_the_tasks_that_read_them(monkeypat
 
 
 @pytest.mark.parametrize("limit", [-1, 0.05, "3"])
-def test_limit_must_be_a_count(limit):
+def test_max_rejects_must_be_a_non_negative_integer(limit):
     with pytest.raises(JobError, match="max_rejects"):
         Dataset.range(1).collect(max_rejects=limit, runner="inline")

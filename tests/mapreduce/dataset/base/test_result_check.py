@@ -1,4 +1,4 @@
-"""Results of `map_groups` and `map_batches` that warn, and similar ones that don't."""
+"""`map_groups` and `map_batches` warn about results that are probably mistakes, and no others."""
 
 import math
 from collections import UserDict
@@ -56,20 +56,20 @@ def run(capsys):
         (in_batches, lambda frame: {"sd": numpy.array([frame.sold.std()])}),
     ],
 )
-def test_nan_outside_of_a_frame_stays_and_warns(way, function, run):
+def test_nan_returned_outside_pandas_objects_is_kept_with_a_warning(way, function, run):
     assert math.isnan(run(way(function), "NaN for 'sd'")[1]["sd"])
 
 
 @pytest.mark.parametrize("way", [in_groups, in_batches])
 @pytest.mark.parametrize("kind", [dict, pandas.DataFrame])
-def test_nan_of_pandas_becomes_none(way, kind, run):
+def test_nan_returned_in_pandas_objects_becomes_none(way, kind, run):
     spreads = way(lambda frame: kind({"sd": pandas.Series([frame.sold.std()])}))
     assert run(spreads, "") == [{"sd": 0}, {"sd": None}]
 
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("way", [in_groups, in_batches, in_lists, in_pairs, awaited])
-def test_the_labels_of_describe_warn(way, run):
+def test_returning_describe_frame_warns_that_index_labels_are_lost(way, run):
     assert run(way(lambda frame: frame.describe()), "reset_index")[0] == {"sold": 2}
 
 
@@ -87,14 +87,14 @@ def test_the_labels_of_describe_warn(way, run):
         (lambda frame: frame.describe()[:0], ""),
     ],
 )
-def test_an_index_warns_only_if_data_is_lost(function, warning, run):
+def test_returned_frame_index_warns_only_if_data_is_lost(function, warning, run):
     run(in_groups(function), warning)
 
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("way", [in_groups, in_lists, in_pairs, awaited])
 @pytest.mark.parametrize("kind", [list, iter])
-def test_frames_among_items_stay_and_warn(way, kind, run):
+def test_data_frame_among_returned_items_is_one_item_and_warns(way, kind, run):
     items = run(way(lambda frame: kind([1, frame])), "counts as one item")
     assert list(map(type, items)) == [int, pandas.DataFrame] * 2
 

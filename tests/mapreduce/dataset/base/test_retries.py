@@ -1,4 +1,4 @@
-"""`retries` repeats single calls, and `on_error="reject"` costs only the bad items."""
+"""`retries` repeats individual calls, and `on_error="reject"` drops only the failing items."""
 
 import asyncio
 import contextlib
@@ -19,7 +19,7 @@ from mapreduce.engine.usercode.isolation.per_process import new_scope
 from mapreduce.errors import JobError, JobFailed
 from tests.support.waiting import DEADLINE_S
 
-both_kinds = pytest.mark.parametrize("is_async", [False, True], ids=["sync", "async"])
+sync_and_async = pytest.mark.parametrize("is_async", [False, True], ids=["sync", "async"])
 
 
 @pytest.fixture(autouse=True)
@@ -31,7 +31,7 @@ def numbers(count: int = 4) -> Dataset[int]:
     return Dataset.range(count, per_task=count)
 
 
-def of_kind(function: Any, is_async: bool) -> Any:
+def maybe_async(function: Any, is_async: bool) -> Any:
     async def awaited(argument):
         await asyncio.sleep(0)
         return function(argument)
@@ -58,8 +58,10 @@ def run(dataset: Dataset[Any], folder: Path, **options: Any) -> tuple[list[Any],
 
 
 @pytest.mark.max_cases(quick=1)
-@both_kinds
-def test_each_try_and_the_record_get_the_unmodified_item(is_async: bool, tmp_path: Path) -> None:
+@sync_and_async
+def test_retries_and_reject_record_receive_the_unmodified_item(
+    is_async: bool, tmp_path: Path
+) -> None:
     def invert(values):
         log(tmp_path / "calls", values)
         if not (value := values.pop()):
@@ -67,13 +69,13 @@ def test_each_try_and_the_record_get_the_unmodified_item(is_async: bool, tmp_pat
         return 1 / value
 
     pairs = Dataset.from_items([("a", [2]), ("b", [0])], per_task=2)
-    inverted = pairs.map_values(of_kind(invert, is_async), retries=2, on_error="reject")
+    inverted = pairs.map_values(maybe_async(invert, is_async), retries=2, on_error="reject")
     record = {"reason": "ValueError", "message": "zero \\udc80", "item": ["b", [0]]}
     assert run(inverted, tmp_path) == ([("a", 0.5)], [record])
     assert lines_of(tmp_path / "calls") == [[2], [0], [0], [0]]
 
 
-def test_delays_double_up_to_a_limit_and_use_no_random_numbers(
+def test_retry_delays_double_up_to_a_limit_and_leave_random_state_alone(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     delays: list[float] = []
@@ -89,15 +91,15 @@ def test_delays_double_up_to_a_limit_and_use_no_random_numbers(
         assert 0.75 * limit <= delay < limit
 
 
-@both_kinds
-def test_without_reject_the_last_error_fails_the_task(is_async: bool) -> None:
+@sync_and_async
+def test_exhausted_retries_fail_the_task_by_default(is_async: bool) -> None:
     with pytest.raises(ZeroDivisionError, match="at the item 0"):
-        numbers().map(of_kind(lambda n: 1 / n, is_async), retries=1).collect(runner="inline")
+        numbers().map(maybe_async(lambda n: 1 / n, is_async), retries=1).collect(runner="inline")
 
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("form", ["list", "async", "arrow", "numpy", "pandas"])
-def test_a_batch_is_retried_and_then_bisected(form: str, tmp_path: Path) -> None:
+def test_failing_batch_is_retried_and_then_bisected(form: str, tmp_path: Path) -> None:
     is_list = form in ("list", "async")
 
     def check(batch):
@@ -108,7 +110,7 @@ def test_a_batch_is_retried_and_then_bisected(form: str, tmp_path: Path) -> None
         return batch
 
     rows: Any = numbers().map(lambda n: {"n": n})
-    function = of_kind(check, form == "async")
+    function = maybe_async(check, form == "async")
     checked = rows.map_batches(
         function, format="list" if is_list else form, retries=1, on_error="reject"
     )
@@ -119,7 +121,7 @@ def test_a_batch_is_retried_and_then_bisected(form: str, tmp_path: Path) -> None
     assert lines_of(tmp_path / "calls") == [whole, whole, [0, 1], [2, 3], [2], [2], [3]]
 
 
-def test_what_a_failed_call_has_yielded_is_discarded() -> None:
+def test_items_yielded_by_a_failed_call_are_discarded() -> None:
     def refill(n):
         row = [n]
         yield row
@@ -130,7 +132,7 @@ def test_what_a_failed_call_has_yielded_is_discarded() -> None:
         for row in refill(n):
             yield row
 
-    for function in refill, refill_async, of_kind(refill, True):
+    for function in refill, refill_async, maybe_async(refill, True):
         rows = numbers(2).flat_map(function, on_error="reject")
         assert rows.collect(runner="inline") == [[1], [2]]
 
@@ -174,13 +176,13 @@ FATAL = {
 
 
 @pytest.mark.parametrize("name", FATAL)
-def test_other_errors_fail_the_task(name: str) -> None:
+def test_setup_and_unrelated_errors_fail_task_despite_on_error_reject(name: str) -> None:
     dataset, error = FATAL[name]
     with pytest.raises(error):
         dataset.collect(runner="inline")
 
 
-def test_bad_arguments_are_refused() -> None:
+def test_invalid_retries_and_on_error_arguments_are_refused() -> None:
     with pytest.raises(JobError, match="retries must be a whole number"):
         numbers().map(str, retries=-1)
     with pytest.raises(JobError, match="on_error must be one of fail, reject"):
@@ -189,16 +191,16 @@ def test_bad_arguments_are_refused() -> None:
         numbers().filter("value > 1", **REJECT)
 
 
-def test_an_operation_that_rejects_everything_leaves_the_old_output(tmp_path: Path) -> None:
+def test_operation_that_rejects_every_item_fails_and_keeps_old_output(tmp_path: Path) -> None:
     run(numbers(), tmp_path)
-    # One task has no items, and another operation with the same label succeeds.
+    # The job must fail even though one task has no items, and an earlier `map(lambda)` succeeds.
     some = Dataset.range(3).filter(bool).map(lambda n: n, **REJECT)
     with pytest.raises(JobFailed, match=r"map\(lambda\) #2 has rejected every item.*typo"):
         run(some.map(lambda n: n.typo, **REJECT).count_by().sort(), tmp_path)
     assert Dataset.read(tmp_path / "out", format="pickle").count(runner="inline") == 4
 
 
-def test_no_items_and_no_results_are_not_errors() -> None:
+def test_empty_input_or_output_does_not_count_as_rejecting_every_item() -> None:
     nothing = numbers().filter(lambda n: 1 / n < 0, **REJECT).map(lambda n: n.typo, **REJECT)
     assert nothing.collect(runner="inline") == []
 
@@ -211,7 +213,7 @@ def test_take_reads_past_the_rejected_items(per_task: int | None) -> None:
 
 
 @pytest.mark.slow
-def test_one_traceback_and_the_counts_are_shown_without_secrets(
+def test_rejects_print_one_traceback_and_counts_without_secrets(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     secret = "open-sesame"
@@ -233,7 +235,7 @@ def test_one_traceback_and_the_counts_are_shown_without_secrets(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("per_task", [None, 2])
-def test_reuse_repeats_only_the_tasks_that_met_an_outage(
+def test_reuse_reruns_only_tasks_that_rejected_every_item(
     per_task: int | None,
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
@@ -241,7 +243,7 @@ def test_reuse_repeats_only_the_tasks_that_met_an_outage(
 ) -> None:
     def fetch(n):
         print("call", n)
-        # Reuse does not see the state of a library, so that stands in for a service.
+        # An attribute on `json` simulates a service outage, because reuse ignores library state.
         if n == 0 or (n in (2, 3) and hasattr(json, "is_down")):
             raise ConnectionError
         return n
@@ -260,9 +262,9 @@ def test_reuse_repeats_only_the_tasks_that_met_an_outage(
     assert items_rejects_calls() == ([1, 2, 3, 4, 5], [0], [])
 
 
-@both_kinds
+@sync_and_async
 def test_retries_are_counted_and_shown(is_async, tmp_path, capsys):
-    inverses = numbers().map(of_kind(lambda n: 1 / (n % 2), is_async), retries=3, **REJECT)
+    inverses = numbers().map(maybe_async(lambda n: 1 / (n % 2), is_async), retries=3, **REJECT)
     assert inverses.write(tmp_path / "out", runner="inline").counters["retried_calls"] == 6
     assert "rejected: ZeroDivisionError 2\nretried calls: 6\n" in capsys.readouterr().err
 
@@ -289,7 +291,7 @@ def test_other_async_calls_continue_during_a_retry():
     assert numbers(100).map(ask, retries=1, concurrency=2).collect(runner="inline") == [*range(100)]
 
 
-def test_results_that_wait_for_a_retry_are_limited_in_bytes():
+def test_results_buffered_during_a_retry_are_limited_in_bytes():
     answer = bytes(awaiting.RETRY_BUFFER_BYTES // 50)
     is_full = threading.Event()
 
@@ -299,7 +301,7 @@ def test_results_that_wait_for_a_retry_are_limited_in_bytes():
         if number == 0:
             await awaiting.wait_to_retry(0)
             assert await asyncio.to_thread(is_full.wait, DEADLINE_S)
-            await awaiting.wait_to_retry(0.05)  # an unlimited buffer would grow meanwhile
+            await awaiting.wait_to_retry(0.05)  # gives an unbounded buffer time to grow
         return answer
 
     items = itertools.count()

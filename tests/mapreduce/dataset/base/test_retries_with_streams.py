@@ -1,4 +1,4 @@
-"""The spare copy for `retries` and `on_error` leaves the streams of an item alone."""
+"""Copying an item for `retries` or `on_error` does not consume the streams in the item."""
 
 import io
 import logging
@@ -14,7 +14,10 @@ from mapreduce.values.spare_copies import spare_copy
 
 
 class LazyNumber:
-    """Reads its stream when it is first used or pickled, and reports bad data only that once."""
+    """A number that is read from a stream when first used or pickled.
+
+    Invalid data raises an error only on that first read.
+    """
 
     def __init__(self, stream):
         self.stream = stream
@@ -45,7 +48,7 @@ def paths(tmp_path):
         (lambda lazy: SimpleNamespace(check=lambda: 1, lazy=lazy), lambda item: item.lazy),
     ],
 )
-def test_damaged_file_is_rejected(paths, wrap, unwrap, capsys):
+def test_item_that_lazily_reads_a_corrupt_file_is_rejected(paths, wrap, unwrap, capsys):
     opened = paths.map(lambda path: wrap(LazyNumber(path.open())))
     loaded = opened.map(lambda item: unwrap(item).load(), on_error="reject")
     assert loaded.collect(runner="inline") == [7]
@@ -66,7 +69,7 @@ def test_each_retry_reads_an_in_memory_stream_afresh(paths, capsys, monkeypatch)
     assert "warning" not in capsys.readouterr().err
 
 
-def test_damage_that_a_necessary_copy_finds_is_not_hidden(paths):
+def test_read_error_while_copying_an_item_is_raised(paths):
     async def load(lazy):
         return lazy.load()
 
@@ -75,12 +78,12 @@ def test_damage_that_a_necessary_copy_finds_is_not_hidden(paths):
 
 
 @pytest.mark.parametrize("other", [lambda: LazyNumber(io.StringIO("worse")), threading.Lock])
-def test_damage_is_not_hidden_by_a_second_error_in_the_item(other):
+def test_snapshot_raises_first_read_error_despite_second_error_in_item(other):
     with pytest.raises(ValueError, match="'bad'"):
         snapshot([LazyNumber(io.StringIO("bad")), other()])
 
 
-def test_object_that_always_refuses_a_copy_is_passed_on():
+def test_snapshot_returns_uncopyable_item_unchanged():
     class Handle:
         def __getstate__(self):
             raise RuntimeError("a handle can't be copied")
@@ -88,7 +91,7 @@ def test_object_that_always_refuses_a_copy_is_passed_on():
     assert snapshot(item := [Handle()]) is item
 
 
-def test_only_the_holder_of_a_socket_is_shared():
+def test_item_copy_shares_only_the_object_that_holds_a_socket():
     with socket.socket() as connection:
         item = [SimpleNamespace(connection=connection), SimpleNamespace(log=logging.getLogger())]
         spare, shares_stream = spare_copy(item)

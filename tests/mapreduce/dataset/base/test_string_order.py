@@ -1,4 +1,4 @@
-"""CSV fields without a type are strings, and two warnings say when that may be a mistake."""
+"""Untyped CSV fields are strings, so reading or ordering numeric-looking fields warns."""
 
 import re
 from datetime import timedelta
@@ -43,7 +43,7 @@ def warnings_of(capsys):
 
 
 @pytest.mark.max_cases(quick=1)
-def test_numbers_warn_once_per_program_and_input(path, warnings_of):
+def test_untyped_csv_numbers_warn_once_per_program_and_input(path, warnings_of):
     assert not warnings_of(Dataset.read(path).select("k", "zip"))
     [warning] = warnings_of(Dataset.read(path).sort("N"))
     assert re.search("in 'N', 'year' are .*infer_types=True", warning)
@@ -60,12 +60,12 @@ def test_nearly_numeric_field_warns_and_names_its_file(path, warnings_of, number
     assert ["'price'" in text and "in.csv" in text for text in warnings] == [True] * warns
 
 
-def test_take_warns_too(path, capsys):
+def test_take_warns_about_untyped_csv_numbers(path, capsys):
     Dataset.read(path).take(1, **HERE)
     assert capsys.readouterr().err.count("infer_types=True") == 1
 
 
-def test_inputs_with_the_same_fields_share_a_note(tmp_path):
+def test_inputs_with_same_fields_share_one_infer_types_note(tmp_path):
     paths = [tmp_path / f"{n}.csv" for n in range(3)]
     for path in paths:
         path.write_text("n\n1\n")
@@ -75,25 +75,25 @@ def test_inputs_with_the_same_fields_share_a_note(tmp_path):
 
 @pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("operation", ORDERINGS)
-def test_ordering_an_undeclared_field_warns(path, warnings_of, operation):
+def test_ordering_untyped_csv_numbers_warns(path, warnings_of, operation):
     [warning] = warnings_of(ORDERINGS[operation](Dataset.read(path, types={"k": str})))
     assert "orders the numbers in 'N' as strings" in warning
 
 
-def test_a_constant_can_show_the_wrong_order(path, warnings_of):
+def test_comparison_with_constant_warns_if_string_order_is_not_numeric(path, warnings_of):
     rows = Dataset.read(path, types={"k": str})
     assert not warnings_of(rows.filter("year >= '2010'").sort("zip"))
     assert len(warnings_of(rows.filter("year >= '999'"))) == 1
 
 
-def test_the_advice_orders_numbers(path, warnings_of):
+def test_suggested_read_arguments_make_field_order_numerically(path, warnings_of):
     [warning] = warnings_of(Dataset.read(path, types={}).sort("N"))
     arguments = re.search("add (.*) to read", warning)[1]
     assert eval(f"Dataset.read(path, {arguments})").max("N", **HERE) == 10
 
 
 @pytest.mark.max_cases(quick=1)
-def test_strings_that_the_user_has_chosen_do_not_warn(path, warnings_of):
+def test_ordering_fields_declared_as_strings_does_not_warn(path, warnings_of):
     pandas.read_csv(path, dtype=str).to_parquet(parquet := path.with_suffix(".parquet"))
     strings = Dataset.read(path, infer_types=False)
     for rows in (
@@ -107,20 +107,20 @@ def test_strings_that_the_user_has_chosen_do_not_warn(path, warnings_of):
         assert not warnings_of(rows.filter("n > '1' or k is null").sort("N"))
 
 
-def test_untyped_and_typed_texts_are_one_type(tmp_path):
+def test_union_of_untyped_and_declared_strings_has_string_type(tmp_path):
     (path := tmp_path / "in.csv").write_text("town\nOslo\n")
     both = Dataset.read(path).union(Dataset.read(path, types={"town": str})).sort("town")
     assert both.filter("town = 'Rome'").to_arrow(**HERE).schema.types == [pyarrow.string()]
 
 
-def test_a_mean_of_durations_names_its_remedy():
+def test_mean_of_durations_fails_and_suggests_epoch():
     laps = Dataset.from_arrow(pyarrow.table({"took": [timedelta(days=1), None, timedelta(0)]}))
     with pytest.raises(JobError, match=r"mean needs numbers.*epoch\(took\)"):
         laps.mean("took", **HERE)
     assert laps.with_columns({"seconds": "epoch(took)"}).mean("seconds", **HERE) == 43_200
 
 
-def test_nullif_of_a_typed_field_is_not_advised_to_try(tmp_path):
+def test_nullif_error_on_typed_field_says_nullif_is_unnecessary(tmp_path):
     (path := tmp_path / "in.csv").write_text("n\n3\n")
     with pytest.raises(JobError, match="a typed field needs no nullif"):
         Dataset.read(path, types={"n": float}).filter("nullif(n, '') > 2").count(**HERE)

@@ -25,7 +25,7 @@ def postgres_address():
 
 @pytest.fixture
 def connect_postgres(postgres_address):
-    """A function that connects to a PostgreSQL database, which is empty at first."""
+    """Yield a function that connects to an initially empty PostgreSQL database."""
     psycopg = pytest.importorskip("psycopg")
     with psycopg.connect(postgres_address) as connection:
         connection.execute("drop schema public cascade; create schema public")
@@ -37,12 +37,12 @@ def connect_postgres(postgres_address):
 
 @pytest.fixture
 def connect_sqlite(tmp_path):
-    """A function that connects to an SQLite file, with foreign keys enforced."""
+    """Yield a function that connects to an SQLite file, with foreign keys enforced."""
 
     def connect(autocommit=None, timeout=DEADLINE_S, **options):
         connection = sqlite3.connect(tmp_path / "test.db", timeout=timeout, **options)
         stack.callback(connection.close)
-        connection.execute("pragma foreign_keys = on")  # ignored within a transaction
+        connection.execute("pragma foreign_keys = on")  # SQLite ignores this in a transaction
         if autocommit is not None:
             connection.autocommit = autocommit
         return connection
@@ -60,20 +60,20 @@ def connect_sqlite(tmp_path):
 )
 def driver_mode(request):
     if request.param in POSTGRES_MODES:
-        # A server that started during a test would count as a process that the test has leaked.
+        # Start the server now, because a server started during a test is reported as a leak.
         request.getfixturevalue("postgres_address")
     return request.param
 
 
 @pytest.fixture
 def connect(request, driver_mode):
-    """A function that connects to either database, in each transaction mode of its driver."""
+    """Return a function that connects to SQLite or PostgreSQL, in each transaction mode."""
     connect = request.getfixturevalue(f"connect_{driver_mode.partition('-')[0]}")
     return lambda: connect(**(SQLITE_MODES | POSTGRES_MODES)[driver_mode])
 
 
 @pytest.fixture
 def staging_early(monkeypatch):
-    """Make a few hundred rows enough to be staged on disk."""
+    """Lower the memory thresholds, so that a few hundred query rows are staged on disk."""
     monkeypatch.setattr(staged_items, "MAX_HELD_BYTES", 20_000)
     monkeypatch.setattr(staged_items, "TASK_BYTES", 20_000)

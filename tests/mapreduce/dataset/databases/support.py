@@ -1,4 +1,4 @@
-"""Helpers that work with connections of both drivers."""
+"""Helpers that work with both sqlite3 and psycopg connections."""
 
 import sqlite3
 

@@ -1,4 +1,4 @@
-"""The values, locks and schemas that are specific to PostgreSQL."""
+"""Database reads and writes handle PostgreSQL's value types, locks and schemas."""
 
 import datetime
 from concurrent.futures import ThreadPoolExecutor
@@ -22,7 +22,7 @@ LITERALS = [
     "true",
     r"E'Malmö\t\\N\n'",
     r"'\x00ff5c'::bytea",
-    "'2026-10-25 02:30:00.000001+01'::timestamptz",  # in Oslo, the second 02:30 of that night
+    "'2026-10-25 02:30:00.000001+01'::timestamptz",  # 02:30 occurs twice in Oslo that night
     "'0001-01-01 00:00'::timestamp",
     "'12:00+05:30'::timetz",
     "'2026-03-01'::date",
@@ -47,7 +47,7 @@ def db(connect_postgres):
     return commit(connect_postgres(), "create table t (n int)", "insert into t values (0)")
 
 
-def test_values_come_back_exactly(db):
+def test_postgres_values_survive_read_and_write_unchanged(db):
     columns = ", ".join(f"{literal} as c{index}" for index, literal in enumerate(LITERALS))
     commit(
         db,
@@ -61,7 +61,7 @@ def test_values_come_back_exactly(db):
     assert target.fetchall() == source.fetchall()
 
 
-def test_floats_of_pandas_fill_integer_and_text_columns(db):
+def test_whole_floats_and_nan_can_be_written_to_integer_and_text_columns(db):
     commit(db, "create table mixed (n bigint, note text)")
     items = [{"n": 1.0, "note": numpy.nan}, {"n": numpy.nan, "note": "nan"}]
     Dataset.from_items(items).write_database(db, "mixed", **INLINE)
@@ -71,7 +71,7 @@ def test_floats_of_pandas_fill_integer_and_text_columns(db):
             rows(inexact).write_database(db, "mixed", append=True, **INLINE)
 
 
-def test_numpy_values_fill_array_and_json_columns(db):
+def test_numpy_values_can_be_written_to_array_and_json_columns(db):
     commit(db, "create table vectors (n int, vector real[], details jsonb)")
     row = {"n": numpy.int8(1), "vector": numpy.ones(2), "details": {"best": numpy.float32(0.5)}}
     Dataset.from_items([row]).write_database(db, "vectors", **INLINE)
@@ -87,7 +87,7 @@ def test_numpy_values_fill_array_and_json_columns(db):
         ("time", datetime.time(12, tzinfo=datetime.UTC)),
     ],
 )
-def test_time_zone_is_neither_dropped_nor_assumed(db, column, value):
+def test_time_zone_mismatch_between_value_and_column_is_refused(db, column, value):
     commit(db, f"create table times (n {column})")
     with pytest.raises(JobError, match="time zone, unlike the value"):
         rows(value).write_database(db, "times", **INLINE)
@@ -116,7 +116,7 @@ def test_overwrite_of_a_qualified_table_keeps_its_index_and_grants(db):
         "create table child (n int references part on delete cascade)",
     ],
 )
-def test_cascade_through_inheritance_or_a_partition_is_refused(db, definitions):
+def test_overwrite_cascading_through_inheritance_or_partition_is_refused(db, definitions):
     commit(db, definitions, "insert into parent values (0)")
     with pytest.raises(JobError, match="would cascade to child:"):
         rows(1).write_database(db, "parent", overwrite=True, **INLINE)
@@ -136,7 +136,7 @@ def test_overwrite_waits_for_another_writer_and_replaces_its_rows(db, connect_po
     assert numbers_in(db) == [1]
 
 
-def test_connection_that_is_lost_in_the_load_leaves_the_old_rows(db, connect_postgres):
+def test_connection_lost_during_overwrite_keeps_old_rows(db, connect_postgres):
     commit(db, "alter table t add check (n < 2 or pg_terminate_backend(pg_backend_pid()))")
     with pytest.raises(db.OperationalError):
         rows(1, 2).write_database(db, "t", overwrite=True, **INLINE)
@@ -183,7 +183,7 @@ def test_json_wrappers_of_psycopg_are_accepted(db):
     assert stored == [('{"a": 1}',), ("null",), (None,)]
 
 
-def test_failed_transaction_is_refused_and_can_be_rolled_back(db):
+def test_read_in_failed_transaction_is_refused_and_rollback_still_works(db):
     with pytest.raises(db.DataError):
         db.execute("select 1 / 0")
     with pytest.raises(JobError, match="rollback"):
@@ -192,7 +192,7 @@ def test_failed_transaction_is_refused_and_can_be_rolled_back(db):
     assert numbers_in(db) == [0]
 
 
-def test_row_factory_and_prepared_statements_do_no_harm(db, connect_postgres):
+def test_connection_with_row_factory_and_prepared_statements_works(db, connect_postgres):
     from psycopg.rows import dict_row
 
     custom = connect_postgres(row_factory=dict_row, prepare_threshold=0)

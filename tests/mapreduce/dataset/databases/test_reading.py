@@ -21,7 +21,7 @@ from tests.mapreduce.dataset.databases.support import (
 )
 
 
-def test_query_runs_once_at_the_call(connect):
+def test_from_database_runs_its_query_immediately_and_only_once(connect):
     db = commit(connect(), "create table t (n int)", "insert into t values (1), (2), (3)")
     placeholder = "?" if isinstance(db, sqlite3.Connection) else "%s"
     was_in_transaction = in_transaction(db)
@@ -67,7 +67,7 @@ def test_closed_connection_is_refused(connect):
 
 
 @pytest.mark.parametrize("method", [Dataset.from_database, rows(1).write_database])
-def test_url_is_refused_without_showing_its_password(method):
+def test_database_url_is_refused_without_showing_its_password(method):
     with pytest.raises(JobError, match="has the type str") as raised:
         method("postgresql://app:secret@localhost/shop", "t")
     assert "secret" not in str(raised.value)
@@ -87,7 +87,9 @@ def temporary(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("per_task", [None, 300])
-def test_staged_rows_live_as_long_as_their_dataset(connect, staging_early, temporary, per_task):
+def test_query_rows_staged_on_disk_are_deleted_with_their_dataset(
+    connect, staging_early, temporary, per_task
+):
     dataset = Dataset.from_database(connect(), counting_to(1000), per_task=per_task)
     assert len(list(temporary.iterdir())) == 1
     assert dataset.collect(**INLINE) == [{"n": n} for n in range(1, 1001)]
@@ -104,7 +106,7 @@ def test_query_that_fails_halfway_leaves_no_file(connect_sqlite, staging_early, 
     assert list(temporary.iterdir()) == []
 
 
-def test_equal_staged_results_can_be_joined(connect_sqlite, staging_early):
+def test_identical_query_results_staged_on_disk_can_be_joined(connect_sqlite, staging_early):
     left, right = (Dataset.from_database(connect_sqlite(), counting_to(500)) for _ in range(2))
     assert left.join(right, on="n").sum("n", **INLINE) == sum(range(501))
 
@@ -113,7 +115,7 @@ def test_equal_staged_results_can_be_joined(connect_sqlite, staging_early):
     ("progress", "is_terminal", "is_shown"),
     [(None, True, True), (True, False, True), (None, False, False), (False, True, False)],
 )
-def test_long_transfers_show_their_progress(
+def test_long_database_reads_and_writes_show_progress(
     connect_sqlite, monkeypatch, capsys, progress, is_terminal, is_shown
 ):
     monkeypatch.setattr(display, "BARS_AFTER_S", 0)

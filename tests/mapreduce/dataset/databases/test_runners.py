@@ -1,4 +1,4 @@
-"""Staged rows reach the tasks of every runner, and each result arrives exactly once."""
+"""Query rows staged on disk reach the tasks of every runner, and are written exactly once."""
 
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -16,7 +16,9 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("runner", ["local", pytest.param("spark", marks=pytest.mark.long)])
-def test_staged_rows_are_copied(connect_sqlite, staging_early, runner, request):
+def test_query_rows_staged_on_disk_reach_the_target_table(
+    connect_sqlite, staging_early, runner, request
+):
     if runner == "spark":
         pytest.importorskip("pyspark")
         request.addfinalizer(stop_java)
@@ -25,7 +27,7 @@ def test_staged_rows_are_copied(connect_sqlite, staging_early, runner, request):
     assert numbers_in(db) == list(range(1, 501))
 
 
-def test_reuse_notices_a_changed_row(connect_sqlite, staging_early):
+def test_changed_database_row_prevents_reuse(connect_sqlite, staging_early):
     db = commit(connect_sqlite(), f"create table t as {counting_to(500)}")
     for _ in range(2):
         dataset = Dataset.from_database(db, "select n from t")
@@ -34,7 +36,7 @@ def test_reuse_notices_a_changed_row(connect_sqlite, staging_early):
 
 
 @pytest.mark.parametrize("count", [2000, pytest.param(1_000_000, marks=pytest.mark.long)])
-def test_rows_arrive_once_although_a_worker_is_killed(
+def test_rows_are_written_exactly_once_when_a_worker_is_killed(
     connect_postgres, staging_early, tmp_path, count
 ):
     db = commit(

@@ -1,4 +1,4 @@
-"""The values, schemas and faults that are specific to SQLite."""
+"""Database reads and writes handle SQLite's value types, schemas and faults."""
 
 import datetime
 import decimal
@@ -24,14 +24,14 @@ def db(connect_sqlite):
     return commit(connect_sqlite(), "create table t (n)")
 
 
-def test_storage_types_come_back_exactly(db):
+def test_native_sqlite_values_survive_write_and_read_unchanged(db):
     values = [None, 2**63 - 1, 7.0, 1e-320, float("inf"), "7", "", "Malmö\0", b"", b"\xfe\0"]
     rows(*values).write_database(db, "t", **INLINE)
     copied = Dataset.from_database(db, "select n from t").collect(**INLINE)
     assert repr([row["n"] for row in copied]) == repr(values)
 
 
-def test_other_values_become_numbers_or_text(db):
+def test_non_native_values_are_converted_to_sqlite_types(db):
     pairs = [
         (numpy.int64(5), 5),
         (numpy.float32(0.5), 0.5),
@@ -56,7 +56,7 @@ def test_other_values_become_numbers_or_text(db):
     assert db.execute("select n from t").fetchall() == [(stored,) for _, stored in pairs]
 
 
-def test_row_and_text_factories_of_the_connection_do_no_harm(db):
+def test_connection_with_custom_row_and_text_factories_works(db):
     db.row_factory = lambda cursor, row: "the user's own row"
     db.text_factory = bytes
     for number in 1, 2:
@@ -65,7 +65,7 @@ def test_row_and_text_factories_of_the_connection_do_no_harm(db):
 
 
 @pytest.mark.parametrize("name", ["other.parent", "parent"])
-def test_cascade_is_found_in_an_attached_database(db, name):
+def test_cascading_overwrite_in_attached_database_is_refused(db, name):
     commit(
         db,
         "attach ':memory:' as other",

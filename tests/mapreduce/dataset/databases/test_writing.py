@@ -1,4 +1,4 @@
-"""`Dataset.write_database` loads a table completely or not at all, in either database."""
+"""`Dataset.write_database` loads an SQLite or PostgreSQL table completely or not at all."""
 
 import pytest
 
@@ -18,7 +18,7 @@ MUST_NOT_RUN = Dataset.range(1).map(lambda n: 1 / n)
 
 @pytest.fixture
 def db(connect):
-    """A connection to a table `t` that contains the number 0, and an empty table `log`."""
+    """Return a connection to a database with the row 0 in table `t`, and an empty table `log`."""
     return commit(
         connect(),
         "create table log (n int primary key)",
@@ -29,7 +29,7 @@ def db(connect):
 
 
 @pytest.mark.parametrize(("mode", "expected"), [("append", [0, 1, 2]), ("overwrite", [1, 2])])
-def test_success_commits_rows_and_pending_statements(db, connect, mode, expected):
+def test_successful_write_commits_rows_and_pending_statements(db, connect, mode, expected):
     begin(db, "insert into log values (7)")
     assert rows(1, 2).write_database(db, "t", **{mode: True}, **INLINE) == 2
     other = connect()
@@ -37,7 +37,7 @@ def test_success_commits_rows_and_pending_statements(db, connect, mode, expected
     assert numbers_in(other, "log") == [7]
 
 
-def test_empty_dataset_overwrites_with_no_rows(db, connect):
+def test_overwrite_with_empty_dataset_empties_the_table(db, connect):
     assert rows().write_database(db, "t", overwrite=True, **INLINE) == 0
     assert numbers_in(connect()) == []
 
@@ -53,7 +53,9 @@ def test_empty_dataset_overwrites_with_no_rows(db, connect):
         ("t", {"overwrite": True, "append": True}, "not both"),
     ],
 )
-def test_refusal_precedes_the_job_and_keeps_pending_statements(db, table, options, message):
+def test_invalid_write_fails_before_job_runs_and_keeps_pending_statements(
+    db, table, options, message
+):
     begin(db, "insert into log values (7)")
     with pytest.raises(JobError, match=message):
         MUST_NOT_RUN.write_database(db, table, **options, **INLINE)
@@ -71,7 +73,7 @@ def test_refusal_precedes_the_job_and_keeps_pending_statements(db, table, option
         ([{"n": 1, "note": object()}], "type 'object'"),
     ],
 )
-def test_failed_load_undoes_only_itself(db, connect, items, message, is_pending):
+def test_failed_write_rolls_back_only_its_own_changes(db, connect, items, message, is_pending):
     if is_pending:
         begin(db, "insert into log values (7)")
     was_in_transaction = in_transaction(db)

@@ -1,4 +1,4 @@
-"""Results without rows have their columns, and unused columns are not read."""
+"""Empty results keep their columns, and unused columns are not read."""
 
 import json
 import os
@@ -40,7 +40,7 @@ def written_types(data, **options):
     return [(one.name, str(one.type)) for one in schema]
 
 
-# Without rows ------------------------------------------------------------------------------------
+# Columns of empty results ------------------------------------------------------------------------
 
 
 def trips(source, count):
@@ -70,25 +70,25 @@ def seen_columns(data):
         lambda data: data.aggregate("line", km=("km", "sum"), mid=("stops", "median"), reducers=3),
     ],
 )
-def test_all_ends_show_the_same_columns_without_rows(source, verbs, capsys):
+def test_every_output_has_same_columns_for_empty_and_non_empty_input(source, verbs, capsys):
     assert seen_columns(verbs(trips(source, 0))) == seen_columns(verbs(trips(source, 2)))
     assert not capsys.readouterr().err
 
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("ending", ["parquet", "csv"])
-def test_the_schema_of_a_file_without_rows(ending):
+def test_schema_of_file_without_rows_lists_all_columns(ending):
     trips(ending, 0)
     assert Dataset.read("trips").schema(**INLINE).names == ["line", "stops", "km", "year"]
 
 
-def test_an_empty_frame_tells_the_zone_of_its_times():
+def test_empty_data_frame_keeps_its_time_zone():
     frame = pandas.DataFrame({"at": pandas.Series(dtype="datetime64[us, Europe/Rome]")})
     assert written_types(Dataset.from_pandas(frame)) == [("at", "timestamp[us, tz=Europe/Rome]")]
 
 
 @pytest.mark.parametrize("told", [(), ("columns",), ("columns", "types")])
-def test_an_empty_side_warns_unless_its_columns_are_known(told, capsys):
+def test_empty_join_side_warns_unless_its_column_types_are_known(told, capsys):
     Path("fines.jsonl").touch()
     options = {"columns": ["book", "cents"], "types": {"book": int, "cents": int}}
     fines = Dataset.read("fines.jsonl", **{name: options[name] for name in told})
@@ -96,7 +96,7 @@ def test_an_empty_side_warns_unless_its_columns_are_known(told, capsys):
     assert ("a side of a join has no rows" in capsys.readouterr().err) == ("types" not in told)
 
 
-def test_a_limit_of_0_shows_the_columns():
+def test_limit_zero_keeps_column_names_and_types():
     data = trips("parquet", 2)
     assert written_types(data.limit(0)) == written_types(data)
 
@@ -104,7 +104,7 @@ def test_a_limit_of_0_shows_the_columns():
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("how", ["left", "outer"])
 @pytest.mark.parametrize("by_rows", [False, True])
-def test_an_empty_side_adds_the_fields_that_the_other_lacks(how, by_rows):
+def test_empty_join_side_still_adds_its_columns(how, by_rows):
     loans = stored("loans", book=[4], day=[date(2025, 1, 2)])
     fines = stored("fines", book=[4], day=[date.min], cents=pa.array([5], "int16")).limit(0)
     joined = (loans.map(dict) if by_rows else loans).join(fines, how, on="book")
@@ -121,16 +121,16 @@ def test_an_empty_side_adds_the_fields_that_the_other_lacks(how, by_rows):
         lambda data: data.aggregate("id", last=("note", "max")).drop("last"),
     ],
 )
-def test_a_column_that_is_gone_influences_no_type(without):
+def test_dropped_column_does_not_affect_types_after_join(without):
     ours = stored("a", id=[1], fee=[Decimal("1.5")], note=["x"])
     theirs = stored("b", id=[1], fee=[Decimal("0.001")], note=pa.array(["y"], "large_string"))
     assert written_types(ours.join(without(theirs), on="id")) == written_types(ours)
 
 
-def test_an_empty_output_of_unknown_types_shows_the_format_that_sets_them(capsys):
+def test_empty_output_with_unknown_types_suggests_explicit_format(capsys):
     rows = Dataset.from_items([{"line": "U1"}, {"line": ""}], per_task=1)
     written_types(rows.filter(lambda row: row["line"]))
-    assert not capsys.readouterr().err  # one part has rows
+    assert not capsys.readouterr().err  # no warning, because one output file has rows
     counts = rows.limit(0).aggregate("line", n="count")
     assert written_types(counts) == [("line", "null"), ("n", "int64")]
     assert 'format="parquet:columns=line,n:types=TYPE,int64"' in capsys.readouterr().err
@@ -140,7 +140,7 @@ def test_an_empty_output_of_unknown_types_shows_the_format_that_sets_them(capsys
     assert "could tell its columns" in capsys.readouterr().err
 
 
-# Unused columns ----------------------------------------------------------------------------------
+# Pruning unused columns --------------------------------------------------------------------------
 
 
 def scans(is_delta=False):
@@ -189,7 +189,7 @@ def test_an_unused_column_is_not_read():
         (lambda data: Dataset.read("scans.parquet", types={"box": date}), "field 'box' is 1"),
     ],
 )
-def test_mistakes_about_unused_columns_keep_their_errors(verbs, message):
+def test_errors_about_unused_columns_are_still_raised(verbs, message):
     with pytest.raises(JobError, match=message):
         verbs(scans()).select("id").collect(**INLINE)
 
@@ -205,14 +205,14 @@ def test_mistakes_about_unused_columns_keep_their_errors(verbs, message):
         lambda data: data.write("out.jsonl", **INLINE),
     ],
 )
-def test_a_mistake_in_pruning_fails_before_anything_gets_a_blank(use, monkeypatch):
+def test_wrongly_pruned_column_raises_instead_of_giving_nulls(use, monkeypatch):
     monkeypatch.setattr(groups.AllValues, "wanted", lambda self, following: ONLY_NAMES)
     with pytest.raises(JobError, match="needs the column 'box', which was taken for unused"):
         use(scans().sort("id"))
 
 
 @pytest.mark.slow
-def test_with_reuse_another_last_select_keeps_the_map_tasks(tmp_path, monkeypatch):
+def test_map_tasks_are_reused_when_only_final_select_changes(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     firsts = scans().distinct("box", reducers=1)
     os.utime("scans.parquet", (1, 1))
@@ -221,14 +221,14 @@ def test_with_reuse_another_last_select_keeps_the_map_tasks(tmp_path, monkeypatc
         assert [row[name] for row in result] == values
     maps = result.summary["steps"][0]["map"]
     assert maps["reused"] == maps["tasks"]
-    for name, values in {"box": [1, 2], "id": [0, 1]}.items():  # these jobs are pruned already
+    for name, values in {"box": [1, 2], "id": [0, 1]}.items():  # `to_job` prunes unused columns
         result = firsts.select(name).to_job().run(reuse=True, processes=1)
         assert [row[name] for row in result] == values
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("ending", ["", ".to_job(format='parquet')"])
-def test_reuse_of_a_job_file_never_brings_back_blanks(ending, tmp_path, monkeypatch):
+def test_reuse_of_job_file_never_returns_nulls_for_pruned_columns(ending, tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     scans()
     for name, values in {"box": [1, 2], "id": [0, 1]}.items():
@@ -238,4 +238,4 @@ def test_reuse_of_a_job_file_never_brings_back_blanks(ending, tmp_path, monkeypa
         assert ran.exit_code == 0, ran.output
         assert pq.read_table(f"{name}.parquet").to_pydict() == {name: values}
     maps = json.loads(Path("id.parquet/_SUCCESS").read_text())["steps"][0]["map"]
-    assert bool(maps.get("reused")) == (not ending)  # a job is pruned before it hears of reuse
+    assert bool(maps.get("reused")) == (not ending)  # `to_job` prunes before --reuse applies

@@ -1,4 +1,4 @@
-"""What a pipeline runs, reads and keeps in memory: its results alone would not show that."""
+"""Compiled pipelines avoid needless steps, reads and memory use, which results alone don't show."""
 
 import asyncio
 import gc
@@ -32,13 +32,13 @@ def test_nothing_runs_before_an_action() -> None:
     function.assert_not_called()
 
 
-def test_a_step_for_each_shuffle_and_none_for_other_operations() -> None:
+def test_only_shuffles_add_steps_to_a_pipeline() -> None:
     counts = Dataset.range(9).map(str).filter(bool).count_by(len).map_values(float).filter(bool)
     assert len(counts.to_job().steps) == 1
     assert len(counts.sort().map(str).to_job().steps) == 2
 
 
-def test_a_function_with_needs_does_not_make_a_shuffle_reserve_them() -> None:
+def test_shuffle_step_does_not_reserve_cpus_or_gpus_of_adjacent_functions() -> None:
     dataset = Dataset.range(9).map(str).map(len, gpus=1).filter(bool).distinct().map(abs, cpus=2)
     steps = dataset.to_job().steps
     assert [(step.gpus, step.cpus, step.reducer is None) for step in steps] == [
@@ -46,7 +46,7 @@ def test_a_function_with_needs_does_not_make_a_shuffle_reserve_them() -> None:
     ]
 
 
-def test_inputs_with_equal_needs_share_a_step() -> None:
+def test_inputs_with_equal_resource_requests_share_a_step() -> None:
     lines = Dataset.read("a", "b", "c").map(str.lower, cpus=1).map(len, gpus=1)
     assert [len(step.inputs) for step in lines.to_job().steps] == [3, 1]
 
@@ -84,18 +84,20 @@ def test_compiling_twice_gives_the_same_specification() -> None:
     assert specification() == specification()
 
 
-def test_a_long_loop_without_persist_compiles() -> None:
+def test_pipeline_of_600_shuffles_compiles_without_persist() -> None:
     numbers = Dataset.range(3)
     for _ in range(600):
         numbers = numbers.map(abs).distinct()
     assert len(numbers.to_job().steps) == 600
 
 
-# take, sample and persist ------------------------------------------------------------------------
+# The work done by `take`, `sample` and `persist` -------------------------------------------------
 
 
 @pytest.mark.parametrize(("wanted", "most_calls"), [(range(3), 3), ([150, 420], 900)])
-def test_take_reads_only_the_beginning(wanted: Any, most_calls: int, tmp_path: Path) -> None:
+def test_take_reads_only_the_beginning_of_the_input(
+    wanted: Any, most_calls: int, tmp_path: Path
+) -> None:
     (tmp_path / "in").write_text("".join(f"{n:09}\n" for n in range(10_000)))
     parse = Mock(side_effect=int)
     numbers = Dataset.read(tmp_path / "in").map(parse).filter(lambda n: n in wanted)
@@ -104,7 +106,7 @@ def test_take_reads_only_the_beginning(wanted: Any, most_calls: int, tmp_path: P
 
 
 @pytest.mark.long
-def test_take_stops_operations_with_needs_of_their_own_too() -> None:
+def test_take_stops_early_in_operations_with_resource_requests() -> None:
     async def fetch(number: int) -> int:
         assert number < 200
         return -number
@@ -117,12 +119,12 @@ def test_take_stops_operations_with_needs_of_their_own_too() -> None:
     assert sample.take(5, **INLINE) == sample.collect(**INLINE)[:5]
 
 
-def test_take_from_more_numbers_than_could_be_read() -> None:
+def test_take_from_huge_range_returns_first_items() -> None:
     assert Dataset.range(10**15).take(2, **INLINE) == [0, 1]
 
 
 @pytest.mark.parametrize("tasks", [1, 7, 8, 9])
-def test_take_ends_if_there_are_too_few(tasks: int) -> None:
+def test_take_returns_all_items_if_fewer_exist_than_requested(tasks: int) -> None:
     last = Dataset.range(tasks, per_task=1).filter(lambda n: n == tasks - 1)
     assert last.take(2, **INLINE) == [tasks - 1]
 
@@ -137,7 +139,7 @@ def test_a_sample_depends_on_its_seed_but_not_on_the_action() -> None:
     assert len({n % 1000 for n in chosen}) > 900, "each task has numbers of its own"
 
 
-def test_a_sample_of_a_sample_is_independent_of_it() -> None:
+def test_consecutive_samples_are_independent() -> None:
     assert 30 < Dataset.range(200, per_task=1).sample(0.5).sample(0.5).count(**INLINE) < 70
 
 
@@ -158,10 +160,10 @@ def test_persisted_items_are_computed_once_and_deleted_with_their_datasets(
     assert not list(tmp_path.iterdir())
 
 
-# Joins -------------------------------------------------------------------------------------------
+# Broadcast joins and shuffled joins --------------------------------------------------------------
 
 
-def test_a_side_is_sent_to_the_tasks_if_its_files_are_small(tmp_path: Path, capsys: Any) -> None:
+def test_join_side_with_small_files_is_broadcast(tmp_path: Path, capsys: Any) -> None:
     (tmp_path / "small").write_text("a\t1\n")
     with (tmp_path / "large").open("wb") as file:
         file.truncate(sizes.SMALL_BYTES + 1)
@@ -174,7 +176,7 @@ def test_a_side_is_sent_to_the_tasks_if_its_files_are_small(tmp_path: Path, caps
     assert "shuffle" not in plan(sent[0], capsys)
 
 
-def test_what_a_task_changes_in_the_small_side_reaches_no_other() -> None:
+def test_mutation_of_broadcast_side_is_invisible_to_other_tasks() -> None:
     def marked(pair):
         _, (number, seen) = pair
         seen.append(number)
@@ -186,7 +188,9 @@ def test_what_a_task_changes_in_the_small_side_reaches_no_other() -> None:
 
 
 @pytest.mark.parametrize("how", ["inner", "left", "outer"])
-def test_keys_with_more_values_than_a_block(how: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_join_is_correct_when_values_of_a_key_span_several_blocks(
+    how: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(joins, "BLOCK_VALUES", 2)
     keys = list(itertools.product([0, 1, 2, 3, 4, 7], repeat=2))
     left, right = ([(key, n) for key in keys for n in range(key[side])] for side in (0, 1))
@@ -202,8 +206,8 @@ def test_keys_with_more_values_than_a_block(how: Any, monkeypatch: pytest.Monkey
 
 @pytest.mark.long
 @pytest.mark.parametrize("hot_side", [0, 1])
-def test_a_hot_key_need_not_fit_into_memory(hot_side: int) -> None:
-    """400 MB of one key, in a task that may use 150."""
+def test_hot_join_key_need_not_fit_into_memory(hot_side: int) -> None:
+    """One key has 400 MB of values, and the task's memory limit is 150 MiB."""
     hot = Dataset.range(100_000).map(lambda n: ("hot", f"{n:4000}"))
     sides = [Dataset.from_items([("hot", 1), ("hot", 2)])] * 2
     sides[hot_side] = hot
@@ -212,7 +216,7 @@ def test_a_hot_key_need_not_fit_into_memory(hot_side: int) -> None:
     assert joined.count(processes=1, **limits) == 200_000
 
 
-# async -------------------------------------------------------------------------------------------
+# Async functions in pipelines --------------------------------------------------------------------
 
 
 def test_async_functions_run_at_the_same_time_and_keep_the_order() -> None:

@@ -1,4 +1,4 @@
-"""Where rows take a quicker path, they give what plain Python gives, also for unfriendly items."""
+"""Optimised code paths for rows give the same results as plain Python, even for unusual items."""
 
 import csv
 import json
@@ -26,7 +26,7 @@ INLINE = {"runner": "inline"}
 
 
 class Folded(str):
-    """Equals texts that are not the same."""
+    """A string that compares and hashes case-insensitively."""
 
     def __eq__(self, other):
         return self.lower() == other.lower()
@@ -49,7 +49,7 @@ def written(dataset, format, folder):
 @pytest.mark.slow
 @pytest.mark.parametrize("format", ["parquet", "jsonlines"])
 @pytest.mark.parametrize("is_nested", [False, True])
-def test_a_dict_that_is_changed_and_yielded_again_is_written_as_it_was(format, is_nested, tmp_path):
+def test_reused_dict_is_written_with_its_content_at_each_yield(format, is_nested, tmp_path):
     def rows(count):
         row = {"n": 0, "seen": [0] if is_nested else None}
         for n in range(count):
@@ -76,7 +76,7 @@ def test_a_dict_that_is_changed_and_yielded_again_is_written_as_it_was(format, i
     ],
     ids=repr,
 )
-def test_parquet_takes_fields_by_name_whatever_the_first_row_has(other, tmp_path):
+def test_parquet_writer_matches_fields_by_name_when_rows_differ(other, tmp_path):
     rows = [{"a": 1, "b": "x"}, other, {"a": 3, "b": "z"}]
     names = list({name: None for row in rows for name in row})
     found = written(Dataset.from_items(rows, per_task=3), "parquet", tmp_path)
@@ -97,8 +97,8 @@ def test_times_with_and_without_a_zone_are_not_mixed_in_a_column():
 
 @pytest.mark.parametrize("zone", [None, "UTC", "Europe/Rome", "-03:30"])
 @pytest.mark.parametrize(("unit", "each_s"), [("s", 1), ("ms", 10**3), ("us", 10**6)])
-def test_timestamps_become_what_pyarrow_makes_of_them(unit, each_s, zone):
-    summer_ends_s = 1_729_990_800  # in Rome, the hour before it and the one after have one name
+def test_timestamp_conversion_matches_pyarrow(unit, each_s, zone):
+    summer_ends_s = 1_729_990_800  # Rome's clocks go back, so one local hour occurs twice
     seconds = [0, -62_135_000_000, 253_402_000_000, summer_ends_s - 1800, summer_ends_s + 1800]
     counts = [7, -1, None, 1, *(one * each_s for one in seconds)]
     column = pyarrow.array(counts, pyarrow.timestamp(unit, zone)).slice(1)
@@ -107,38 +107,38 @@ def test_timestamps_become_what_pyarrow_makes_of_them(unit, each_s, zone):
 
 
 @pytest.mark.parametrize("count", [253_402_300_800 * 10**6, -(2**63)])
-def test_a_timestamp_that_python_lacks_becomes_no_number_and_no_null(count):
+def test_timestamp_outside_python_range_raises_overflow_error(count):
     with pytest.raises(OverflowError):
         columns.values(pyarrow.array([0, None, count], pyarrow.timestamp("us")))
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 17, 256, 257])
-def test_dicts_have_any_names_in_their_order(count):
+def test_dicts_of_keeps_arbitrary_field_names_in_order(count):
     names = [*["", "'}", "rows", "value0", None], *map(str, range(count))][:count]
     rows = [list(range(count)), [None] * count]
     assert repr(list(dicts_of(names, rows))) == repr([dict(zip(names, row)) for row in rows])
 
 
-def test_rows_of_csv_are_those_of_the_csv_module(tmp_path):
+def test_csv_rows_match_csv_dictreader(tmp_path):
     path = tmp_path / "rows.csv"
     path.write_text('a,b\n1,\n\n"x\ny","q""r"\n' + "é,2\n" * 5000, encoding="utf-8")
     with path.open(newline="", encoding="utf-8") as file:
         assert Dataset.read(path).collect(**INLINE) == list(csv.DictReader(file))
 
 
-def test_an_error_names_the_position_of_a_line_of_json(tmp_path):
+def test_invalid_json_line_error_names_byte_position(tmp_path):
     path = tmp_path / "rows.jsonl"
     path.write_bytes(b'{"a": 1}\r\n\n[1]\n{"a": \n')
     with pytest.raises(DynamoError, match=r"byte 15: not a JSON value.* at byte 21"):
         Dataset.read(path).collect(**INLINE)
 
 
-# Sorting, adding and copying ---------------------------------------------------------------------
+# Sorting, summing, copying and compressing values ------------------------------------------------
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("reverse", [False, True])
-def test_lines_are_sorted_with_all_their_repeats(reverse, tmp_path):
+def test_sort_keeps_duplicate_lines(reverse, tmp_path):
     lines = random.Random(1).choices(["", "a", "A", "é", "None", *map(str, range(300))], k=2000)
     path = tmp_path / "lines.txt"
     path.write_text("\n".join([*lines, ""]), encoding="utf-8")
@@ -148,7 +148,7 @@ def test_lines_are_sorted_with_all_their_repeats(reverse, tmp_path):
     assert ordered.limit(5).collect(**INLINE) == ordered.take(5, **INLINE) == expected[:5]
 
 
-def test_equal_values_of_a_file_keep_their_types_in_a_sort(tmp_path):
+def test_sort_keeps_types_of_equal_json_values(tmp_path):
     path = tmp_path / "values.jsonl"
     path.write_text("1.0\nnull\ntrue\n0\n1\nnull\nfalse\n")
     values = [1.0, None, True, 0, 1, None, False]
@@ -157,7 +157,7 @@ def test_equal_values_of_a_file_keep_their_types_in_a_sort(tmp_path):
     assert repr([one for one in found if one is not None]) == "[0, False, 1.0, True, 1]"
 
 
-def test_a_text_that_equals_an_object_of_the_user_stays_itself_in_a_sort(tmp_path):
+def test_sort_keeps_string_distinct_from_equal_subclass_instance(tmp_path):
     path = tmp_path / "lines.txt"
     path.write_text("A\na\n")
     mixed = Dataset.read(path).map(lambda line: Folded(line) if line == "A" else line)
@@ -165,7 +165,7 @@ def test_a_text_that_equals_an_object_of_the_user_stays_itself_in_a_sort(tmp_pat
     assert sorted(found) == [("Folded", "A"), ("str", "a")]
 
 
-def test_keys_that_refuse_to_be_compared_are_sorted():
+def test_sort_accepts_pandas_na_as_a_key():
     rows = [{"key": key} for key in (2, pandas.NA, 1)]
     found = Dataset.from_items(rows).sort("key").collect(**INLINE)
     assert [row["key"] for row in found if row["key"] is not pandas.NA] == [1, 2]
@@ -173,7 +173,7 @@ def test_keys_that_refuse_to_be_compared_are_sorted():
 
 
 @pytest.mark.parametrize("count", [1, 2, 255, 256, 257, 258, 1000])
-def test_floats_are_added_in_their_order(count):
+def test_floats_are_summed_in_input_order(count):
     floats = [random.Random(n).uniform(-1, 1) * 10 ** (n % 17) for n in range(count)]
     assert aggregates.total(Once(floats)) == sum(floats)
     assert aggregates.total(Once([*floats, None, 10**17, True])) == 10**17 + 1 + sum(floats)
@@ -181,7 +181,7 @@ def test_floats_are_added_in_their_order(count):
     assert math.isnan(aggregates.total(Once([*floats, math.nan])))
 
 
-def test_a_snapshot_of_nested_pairs_keeps_what_they_held():
+def test_snapshot_of_nested_pairs_is_unaffected_by_later_mutation():
     left, right, fixed = [1], {"a": [2]}, ("key", (1, (2.0, None)))
     kept = snapshot((left, ("key", right)))
     left.clear()
@@ -190,7 +190,7 @@ def test_a_snapshot_of_nested_pairs_keeps_what_they_held():
     assert snapshot(fixed) is fixed
 
 
-def test_only_blocks_for_one_machine_are_compressed_in_a_hurry():
+def test_only_single_machine_shuffle_blocks_use_fast_compression():
     columns = [], None, [str(n * n) for n in range(30_000)]
     usual = blocks.encoded_content(blocks.pickled(columns), 2, None)
     with blocks.for_one_machine():
@@ -200,7 +200,7 @@ def test_only_blocks_for_one_machine_are_compressed_in_a_hurry():
     assert blocks.encoded_content(blocks.pickled(columns), 2, None) == usual
 
 
-def test_only_the_allowed_bytes_stay_uncompressed():
+def test_blocks_are_compressed_once_uncompressed_budget_is_spent():
     content = bytes(random.Random(1).choices(b"ab", k=200_000))
     with blocks.for_one_machine(uncompressed_bytes=500_000):
         frames = [blocks.encoded_content(content, 2, None).data[4:] for _ in range(4)]
@@ -210,7 +210,7 @@ def test_only_the_allowed_bytes_stay_uncompressed():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", [1, 2])
-def test_the_maps_of_each_step_share_the_bytes_that_stay_uncompressed(tmp_path, monkeypatch, step):
+def test_map_tasks_of_a_step_share_the_uncompressed_byte_budget(tmp_path, monkeypatch, step):
     draw = random.Random(1)
     words = [draw.randbytes(20).hex() for _ in range(300)]
     lines = ["".join(draw.choices(words, k=5000)) for _ in range(2)]
@@ -218,7 +218,7 @@ def test_the_maps_of_each_step_share_the_bytes_that_stay_uncompressed(tmp_path, 
     numbers = numbers if step == 1 else numbers.distinct()
     distinct = numbers.map(lambda number: lines[number]).distinct(reducers=1)
     stored_bytes = []
-    for allowed_bytes in (300_000, 5_000_000):  # a line has 200,000, more than half of the first
+    for allowed_bytes in (300_000, 5_000_000):  # each of the two tasks shuffles 200,000 bytes
         monkeypatch.setattr("mapreduce.engine.runs.run.UNCOMPRESSED_BYTES", allowed_bytes)
         result = distinct.write(tmp_path / f"out{allowed_bytes}", **INLINE)
         [part] = tmp_path.glob(f"out{allowed_bytes}/part-*")

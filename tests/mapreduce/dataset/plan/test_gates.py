@@ -57,7 +57,7 @@ PIPELINES = {
 
 
 @pytest.mark.parametrize("name", lengths.first(list(PIPELINES), quick=0, in_ci=4))
-def test_only_the_bad_items_are_skipped_and_named(name: str, tmp_path: Path) -> None:
+def test_only_bad_items_are_skipped_and_listed_in_summary(name: str, tmp_path: Path) -> None:
     result = PIPELINES[name]().write(output := tmp_path / "out.jsonl", **SKIP)
     assert sorted(row["n"] for row in Dataset.read(output).collect(runner="inline")) == GOOD
     named = sorted(entry["item"] for entry in result.summary["skipped"])
@@ -65,7 +65,7 @@ def test_only_the_bad_items_are_skipped_and_named(name: str, tmp_path: Path) -> 
     assert result.counters["skipped_records"] == 2
 
 
-def test_an_item_without_a_key_has_no_position(tmp_path: Path) -> None:
+def test_skipped_item_without_a_key_is_reported_without_position(tmp_path: Path) -> None:
     async def invert(number):
         return 1 / number
 
@@ -74,24 +74,24 @@ def test_an_item_without_a_key_has_no_position(tmp_path: Path) -> None:
     assert (skipped["item"], skipped["position"]) == ("0", "")
 
 
-def test_a_stored_table_loses_single_rows() -> None:
+def test_only_bad_rows_of_persisted_table_are_skipped() -> None:
     stored = table().select("n").persist(runner="inline")
     kept = stored.map(check).collect(runner="local", **SKIP | {"skip_bad_records": 2})
     assert [row["n"] for row in kept] == GOOD
 
 
-def test_an_item_that_cannot_be_written_does_not_cost_its_file(tmp_path: Path) -> None:
+def test_unwritable_item_is_skipped_without_losing_rest_of_file(tmp_path: Path) -> None:
     items = Dataset.from_items([{"n": 0}, {"n": object()}, {"n": 2}], per_task=3)
     items.write(output := tmp_path / "out.jsonl", file_size="1MB", **SKIP)
     assert Dataset.read(output).collect(runner="inline") == [{"n": 0}, {"n": 2}]
 
 
-def test_items_of_different_keys_count_separately() -> None:
+def test_bad_items_of_different_keys_each_count_towards_skip_limit() -> None:
     with pytest.raises(JobFailed, match="more bad records than the 1 "):
         rows().sort("n", reducers=1).map(check).collect(**SKIP)
 
 
-def test_all_items_of_one_key_count_once(tmp_path: Path) -> None:
+def test_bad_items_of_one_key_count_once_towards_skip_limit(tmp_path: Path) -> None:
     result = rows().sort("k").map(lambda row: row["missing"]).write(tmp_path / "out", **SKIP)
     assert result.counters["skipped_records"] == len(ROWS)
 

@@ -1,4 +1,4 @@
-"""Joins whose sides are larger than their files, and unions of many datasets."""
+"""Joins handle sides that are larger than their files, and unions scale to many datasets."""
 
 import gzip
 import zipfile
@@ -29,7 +29,9 @@ def write(path, rows):
 
 @pytest.mark.parametrize("name", ["side.parquet", "side.txt.gz", "side.zip"])
 @pytest.mark.parametrize(("rows", "small_side"), [(90, 1), (110, None)])
-def test_the_content_of_a_file_decides_a_broadcast(name, rows, small_side, tmp_path, monkeypatch):
+def test_uncompressed_size_decides_whether_join_side_is_broadcast(
+    name, rows, small_side, tmp_path, monkeypatch
+):
     monkeypatch.setattr(sizes, "SMALL_BYTES", 100_000)
     write(tmp_path / name, rows)
     assert (tmp_path / name).stat().st_size < 10_000
@@ -39,7 +41,7 @@ def test_the_content_of_a_file_decides_a_broadcast(name, rows, small_side, tmp_p
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("chosen", "kind"), [(None, "SpilledTable"), (True, "Table")])
-def test_a_side_that_functions_have_made_large_is_kept_on_the_disk(chosen, kind, monkeypatch):
+def test_automatically_broadcast_side_spills_to_disk_if_it_grows_large(chosen, kind, monkeypatch):
     monkeypatch.setattr(joins, "BROADCAST_BYTES", 1000)
     tables, table = [], broadcast.table
     monkeypatch.setattr(broadcast, "table", lambda *all: tables.append(table(*all)) or tables[-1])
@@ -51,7 +53,7 @@ def test_a_side_that_functions_have_made_large_is_kept_on_the_disk(chosen, kind,
     assert {type(one).__name__ for one in tables} == {kind}
 
 
-def united(count, function_for):
+def union_of(count, function_for):
     dataset = Dataset.range(0)
     for number in range(count):
         dataset = dataset.union(Dataset.range(2, per_task=1).map(function_for(number)))
@@ -59,7 +61,7 @@ def united(count, function_for):
 
 
 @pytest.mark.slow
-def test_a_task_of_a_union_compares_only_its_own_code(monkeypatch):
+def test_cost_of_restoring_task_state_grows_linearly_with_union_size(monkeypatch):
     compared, restore = [], CodeState.restore
     monkeypatch.setattr(
         CodeState, "restore", lambda self: compared.append(self.size_bytes) or restore(self)
@@ -67,7 +69,7 @@ def test_a_task_of_a_union_compares_only_its_own_code(monkeypatch):
 
     def work(count):
         compared.clear()
-        found = united(count, lambda number: lambda _: number).collect(**INLINE)
+        found = union_of(count, lambda number: lambda _: number).collect(**INLINE)
         assert found == sorted([*range(count)] * 2)
         return sum(compared)
 
@@ -75,7 +77,7 @@ def test_a_task_of_a_union_compares_only_its_own_code(monkeypatch):
 
 
 @pytest.mark.slow
-def test_the_tasks_of_a_large_union_see_nothing_of_each_other():
+def test_tasks_of_large_union_share_no_closure_state():
     shared, calls = [], 0
 
     def function_for(number):
@@ -91,5 +93,5 @@ def test_the_tasks_of_a_large_union_see_nothing_of_each_other():
 
         return seen
 
-    assert set(united(24, function_for).collect(**INLINE)) == {(0, 0, 0)}
+    assert set(union_of(24, function_for).collect(**INLINE)) == {(0, 0, 0)}
     assert (shared, calls) == ([], 0)

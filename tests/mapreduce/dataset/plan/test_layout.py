@@ -1,4 +1,4 @@
-"""The number and the size of tasks and files, and outputs that replace others."""
+"""Datasets control the number and size of tasks and files, and overwrite outputs safely."""
 
 import functools
 import random
@@ -21,14 +21,14 @@ def sizes_of(dataset, **needs):
 
 
 @pytest.mark.parametrize("needs", [{}, {"cpus": 1}])
-def test_repartition_gives_each_task_equally_many(needs):
+def test_repartition_spreads_items_evenly_over_tasks(needs):
     uneven = Dataset.range(1000).filter(lambda n: n < 10)
     assert sizes_of(uneven.repartition(4), **needs) == [3, 2, 3, 2]
     assert sizes_of(Dataset.range(100).repartition(1), **needs) == [100]
 
 
 @pytest.mark.parametrize(("count", "files"), [(100, 1), (100, 4), (2, 3), (0, 2)])
-def test_so_many_files_with_the_items_in_order(count, files, tmp_path):
+def test_files_option_writes_that_many_files_with_items_in_order(count, files, tmp_path):
     Dataset.range(count).sort(reverse=True).write(tmp_path, format="parquet", files=files, **INLINE)
     parts = [pyarrow.parquet.read_table(path) for path in sorted(tmp_path.glob("part-*"))]
     assert len(parts) == files
@@ -38,8 +38,8 @@ def test_so_many_files_with_the_items_in_order(count, files, tmp_path):
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("format", ["parquet", "csv", "jsonlines:compress=gzip", "pickle"])
-def test_files_have_about_the_size(format, tmp_path):
-    def row(n):  # later ones are larger
+def test_output_files_are_close_to_requested_file_size(format, tmp_path):
+    def row(n):  # the row size grows with n
         return {"id": str(n), "text": random.Random(n).randbytes(20 + n // 10).hex()}
 
     result = (
@@ -52,7 +52,7 @@ def test_files_have_about_the_size(format, tmp_path):
 
 @pytest.mark.parametrize("kept", [0, 3])
 @pytest.mark.parametrize("layout", [{"files": 2}, {"file_size": "1MB"}])
-def test_columns_keep_their_types(layout, kept, tmp_path):
+def test_files_and_file_size_options_keep_column_types(layout, kept, tmp_path):
     table = pyarrow.table({"id": pyarrow.array([1, 2, 3], "int16")})
     pyarrow.parquet.write_table(table, tmp_path / "in.parquet")
     rows = Dataset.read(tmp_path / "in.parquet").filter(lambda row: row["id"] <= kept)
@@ -69,14 +69,14 @@ def test_columns_keep_their_types(layout, kept, tmp_path):
         {"file_size": "1MB", "partition_by": "value"},
     ],
 )
-def test_wrong_layouts_are_refused(options, tmp_path):
+def test_invalid_files_and_file_size_options_are_refused(options, tmp_path):
     with pytest.raises(JobError, match="file"):
         Dataset.range(3).write(tmp_path, **options)
 
 
 @pytest.fixture(params=["folder", "url"])
 def output(request, tmp_path):
-    """An output with two files, the lines 0 to 3."""
+    """Return the path or URL of an existing output with the lines 0 to 3 in two files."""
     name = str(tmp_path / "out") if request.param == "folder" else f"local://{tmp_path}/out"
     Dataset.range(4).write(name, files=2, **INLINE)
     return name
@@ -86,7 +86,7 @@ def names_in(tmp_path):
     return sorted(path.name for path in (tmp_path / "out").iterdir())
 
 
-def test_an_output_is_replaced_again_and_again_also_by_its_reader(output, tmp_path):
+def test_pipeline_can_repeatedly_overwrite_its_own_input(output, tmp_path):
     with pytest.raises(OutputExists):
         Dataset.range(1).write(output, **INLINE)
     for name in "pipeline", "pipeline", "another":
@@ -96,7 +96,7 @@ def test_an_output_is_replaced_again_and_again_also_by_its_reader(output, tmp_pa
     assert Dataset.read(output).collect(**INLINE) == ["0!!!", "1!!!", "2!!!", "3!!!"]
 
 
-def test_it_stays_if_the_job_fails(output, tmp_path):
+def test_old_output_is_kept_if_overwriting_job_fails(output, tmp_path):
     with pytest.raises(ZeroDivisionError):
         Dataset.range(3).map(lambda n: 1 / (2 - n)).write(output, overwrite=True, **INLINE)
     assert names_in(tmp_path) == ["_SUCCESS", "part-00000", "part-00001"]
@@ -104,7 +104,9 @@ def test_it_stays_if_the_job_fails(output, tmp_path):
 
 @pytest.mark.parametrize("error", [OSError, KeyboardInterrupt])
 @pytest.mark.parametrize("failing", range(7))
-def test_it_is_back_if_any_move_of_the_commit_fails(failing, error, tmp_path, monkeypatch):
+def test_old_output_is_restored_if_any_move_of_the_commit_fails(
+    failing, error, tmp_path, monkeypatch
+):
     out = tmp_path / "out"
     Dataset.range(4).write(out, files=2, **INLINE)
     move, moves = FolderOutput.move, iter(range(100))
@@ -122,7 +124,7 @@ def test_it_is_back_if_any_move_of_the_commit_fails(failing, error, tmp_path, mo
 
 
 @pytest.mark.parametrize("other", ["notes.txt", "photos/a.jpg"])
-def test_files_of_people_are_never_replaced(output, other, tmp_path):
+def test_overwrite_refuses_to_replace_user_files(output, other, tmp_path):
     (tmp_path / "out" / other).parent.mkdir(exist_ok=True)
     (tmp_path / "out" / other).write_text("mine")
     for name in output, f"{output}/{other}":
@@ -130,6 +132,6 @@ def test_files_of_people_are_never_replaced(output, other, tmp_path):
             Dataset.range(1).write(name, overwrite=True, **INLINE)
 
 
-def test_an_output_in_the_store_is_not_replaced_through_a_url():
+def test_overwrite_of_dynamo_url_is_refused():
     with pytest.raises(JobError, match="with the output /out"):
         Dataset.range(1).to_job(overwrite=True).run(output="dynamo://127.0.0.1:1/out")

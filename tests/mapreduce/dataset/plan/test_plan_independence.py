@@ -1,4 +1,4 @@
-"""Items and the types of their columns are the same under every plan."""
+"""Items and column types do not depend on which execution plan a pipeline uses."""
 
 from collections import namedtuple
 from dataclasses import dataclass, field
@@ -44,7 +44,7 @@ PLANS = {
 
 @pytest.mark.parametrize("plan", PLANS)
 @pytest.mark.parametrize("kept", [0, 2])
-def test_columns_keep_their_types(plan, kept, tmp_path):
+def test_columns_keep_their_types_under_every_plan(plan, kept, tmp_path):
     pyarrow.parquet.write_table(TABLE, tmp_path / "in.parquet")
     rows = Dataset.read(tmp_path / "in.parquet").filter(lambda row: row["id"] <= kept)
     PLANS[plan](rows).write(tmp_path / "out.parquet", **INLINE)
@@ -52,7 +52,7 @@ def test_columns_keep_their_types(plan, kept, tmp_path):
 
 
 @pytest.mark.parametrize("format", ["list", "arrow"])
-def test_arrays_of_batches_keep_their_shape_and_type(format, tmp_path):
+def test_arrays_returned_by_map_batches_keep_shape_and_type(format, tmp_path):
     def pictures(batch):
         return {"pixels": numpy.full((len(batch), 3, 2), 0.1, "float32")}
 
@@ -63,7 +63,7 @@ def test_arrays_of_batches_keep_their_shape_and_type(format, tmp_path):
 
 
 @pytest.mark.parametrize("plan", PLANS)
-def test_a_row_counts_as_it_is_when_it_is_yielded(plan):
+def test_mutation_after_yield_does_not_change_earlier_rows(plan):
     def numbered(row):
         for row["id"] in 1, 2:
             yield row
@@ -78,7 +78,7 @@ def test_a_row_counts_as_it_is_when_it_is_yielded(plan):
 
 
 @pytest.mark.parametrize("broadcast", [False, True])
-def test_each_match_of_a_join_has_its_own_values(broadcast):
+def test_each_join_match_receives_its_own_copy_of_the_values(broadcast):
     sides = Dataset.from_items([(7, ["own"]), (7, ["own"])])
     popped = sides.join(sides, broadcast=broadcast).map(lambda pair: [s.pop() for s in pair[1]])
     assert popped.collect(**INLINE) == [["own", "own"]] * 4
@@ -93,7 +93,7 @@ def test_a_sample_has_the_same_items_in_any_plan(per_task):
     assert 35 < len(matches) < 85
 
 
-def test_equal_items_are_sampled_one_by_one():
+def test_equal_items_are_sampled_independently():
     assert 400 < Dataset.from_items(["a"] * 1000).sample(0.5).count(**INLINE) < 600
 
 
@@ -113,12 +113,12 @@ class Struct(msgspec.Struct):
 
 @pytest.mark.parametrize("kind", [Named, Data, Struct])
 @pytest.mark.parametrize("format", ["csv:header=a,b", "jsonlines", "parquet:columns=a,b"])
-def test_records_are_written_by_name(kind, format, tmp_path):
+def test_fields_of_record_classes_are_written_by_name(kind, format, tmp_path):
     Dataset.range(1).map(lambda _: kind("B", "A")).write(tmp_path / "o", format=format, **INLINE)
     assert Dataset.read(tmp_path / "o").collect(**INLINE) == [{"a": "A", "b": "B"}]
 
 
-def test_a_data_frame_gives_its_rows_everywhere():
+def test_data_frame_becomes_rows_as_source_or_function_result():
     frame = pandas.DataFrame({"id": [1, 2], "town": ["Oslo", numpy.nan]}).set_index("id")
     one = Dataset.from_items([(0, 0)])
     for rows in (
@@ -130,7 +130,7 @@ def test_a_data_frame_gives_its_rows_everywhere():
         one.map_groups(lambda *_: {"id": 1}).collect(**INLINE)
 
 
-def test_a_cluster_is_not_ignored_without_a_runner():
+def test_cluster_option_is_refused_for_locally_persisted_dataset():
     persisted = Dataset.range(1).persist(**INLINE)
     with pytest.raises(JobError, match="runner cluster"):
         persisted.collect(cluster="cluster.ini")
@@ -179,14 +179,14 @@ class Noted:
         [(1, 2), Named(1, 2), (1.0, 2), (True, numpy.int8(2))],
     ],
 )
-def test_equal_items_are_in_one_part_of_a_split(equal):
+def test_split_puts_equal_items_in_the_same_part(equal):
     for seed in range(3):
         half, _ = Dataset.from_items(equal, per_task=9).split([0.5, 0.5], seed=seed)
         assert half.count(**INLINE) in (0, len(equal))
 
 
 @pytest.mark.parametrize("format", ["csv", "tsv:compress=gzip"])
-def test_all_files_have_one_header(format, tmp_path):
+def test_all_csv_output_files_have_the_same_header(format, tmp_path):
     rows = [{"a": "1"}, {"b": "x,\ty", "a": "2"}, {"a": "3", "b": "4"}]
     result = Dataset.from_items(rows, per_task=1).write(tmp_path, format=format, **INLINE)
     assert [list(row) for row in result] == [["a", "b"]] * 3
@@ -205,7 +205,7 @@ def test_nan_matches_nothing_in_any_join(nan, broadcast):
     assert matches("anti") == {repr((nan, "a"))}
 
 
-def test_times_that_have_become_texts_are_not_compared_without_a_warning(tmp_path, capsys):
+def test_comparing_times_implicitly_read_as_strings_warns(tmp_path, capsys):
     pyarrow.parquet.write_table(TABLE, tmp_path / "in.parquet")
     Dataset.read(tmp_path, format="parquet:times=text").sort("at").collect(**INLINE)
     Dataset.read(tmp_path).collect(**INLINE)
@@ -214,7 +214,7 @@ def test_times_that_have_become_texts_are_not_compared_without_a_warning(tmp_pat
     assert capsys.readouterr().err.count("warning: the column 'at'") == 1
 
 
-def test_several_fields_are_a_key_and_aggregates_print_nothing(capsys):
+def test_count_by_several_fields_and_sum_work_without_printing(capsys):
     rows = Dataset.from_items([{"a": 1, "b": 2}, {"a": 1, "b": 1}, {"a": 1, "b": 2}])
     assert rows.count_by(["a", "b"]).sort().collect(**INLINE) == [((1, 1), 1), ((1, 2), 2)]
     assert rows.sum("b", **INLINE) == 5

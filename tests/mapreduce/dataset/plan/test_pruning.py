@@ -1,6 +1,6 @@
-"""Only the named columns and partitions are read, and the results are those of whole rows.
+"""Only the columns and partitions in use are read, and pruning does not change the results.
 
-To show that something is not read, it is damaged.
+To prove that some data is not read, the tests corrupt that data.
 """
 
 import datetime
@@ -37,7 +37,7 @@ def damage(path, column):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("format", [None, "parquet"])
-def test_columns_that_no_verb_names_are_not_read(tmp_path, format):
+def test_columns_that_no_operation_uses_are_not_read(tmp_path, format):
     path = stored(tmp_path / "day=1/a.parquet", {"a": [1, 1], "b": [0.5, 2.0], "c": ["x", "y"]})
     damage(path, 2)
     rows = Dataset.read(tmp_path, format=format)
@@ -55,20 +55,20 @@ def test_columns_that_no_verb_names_are_not_read(tmp_path, format):
     assert rows.aggregate(None, n="count").collect(**INLINE) == [{"n": 2}]
 
 
-def test_the_count_has_each_row_group_once_and_files_of_other_formats(tmp_path):
+def test_count_is_exact_for_split_parquet_file_and_text_file(tmp_path):
     stored(tmp_path / "a.parquet", {"n": range(1000)}, row_group_size=70)
     (tmp_path / "b.txt").write_text("one\ntwo\n")
     assert Dataset.read(tmp_path).count(split_bytes=1000, **INLINE) == 1002
 
 
-def test_a_wrong_name_is_shown_beside_all_columns(tmp_path):
+def test_unknown_column_error_lists_all_columns(tmp_path):
     rows = Dataset.read(stored(tmp_path / "a.parquet", {"a": [1], "b": [2]}))
     for wrong in (rows.select("a", "x"), rows.aggregate("a", x=("x", "sum"))):
         with pytest.raises(JobError, match=r"only \['a', 'b'\]"):
             wrong.collect(**INLINE)
 
 
-def test_a_column_that_older_files_lack_is_none_and_one_that_all_lack_is_reported(tmp_path, capsys):
+def test_missing_column_is_none_and_warns_only_if_every_file_lacks_it(tmp_path, capsys):
     stored(tmp_path / "1.parquet", {"a": [1]})
     stored(tmp_path / "2.parquet", {"new": ["x"], "a": [2], "b,c": [3]})
     (tmp_path / "3.jsonl").write_text('{"a": 3}\n')
@@ -92,7 +92,8 @@ def test_only_the_chosen_partitions_are_opened(tmp_path):
             row["shop"] for row in Dataset.read(tmp_path, partitions=partitions).collect(**INLINE)
         ]
 
-    assert shops(day=datetime.date(2024, 5, 2)) == ["1", "2"]  # strings, as in the whole table
+    # The shops are strings, because an unselected partition has the shop "a b".
+    assert shops(day=datetime.date(2024, 5, 2)) == ["1", "2"]
     assert shops(day={"2024-05-01", "2024-05-02"}, shop=range(2)) == ["1", "1"]
     assert shops(day="2024-06-01") == shops(day=[]) == []
     with pytest.raises(BadRecord):
@@ -114,7 +115,7 @@ def test_false_in_a_folder_name_stays_a_string_with_a_warning(tmp_path, capsys, 
     assert "types={'is_bot': bool}" in capsys.readouterr().err
 
 
-# aggregate in Arrow ------------------------------------------------------------------------------
+# Aggregating Arrow columns without converting them to rows ---------------------------------------
 
 COLUMNS = {
     "small": ([-128, 127, 5, None], "int8"),
@@ -153,7 +154,7 @@ def table(tmp_path_factory):
         ("flag", [("small", "median")], False),
     ],
 )
-def test_aggregate_of_columns_is_that_of_rows(table, monkeypatch, key, results, is_in_arrow):
+def test_columnar_aggregate_matches_row_aggregate(table, monkeypatch, key, results, is_in_arrow):
     asked = {"n": "count", **{f"r{at}": one for at, one in enumerate(results)}}
     rows = Dataset.read(table)
     expected = repr(rows.map(dict).aggregate(key, **asked).collect(**INLINE))
@@ -164,12 +165,12 @@ def test_aggregate_of_columns_is_that_of_rows(table, monkeypatch, key, results, 
         assert repr(source.aggregate(key, **asked).collect(**INLINE)) == expected
 
 
-def test_a_key_keeps_its_type_and_a_sum_does_not(table):
+def test_aggregate_keeps_key_type_and_widens_sum_type(table):
     sums = Dataset.read(table).aggregate("small", none=("small", "sum"))
     assert sums.schema(**INLINE) == pyarrow.schema({"small": "int8", "none": "int64"})
 
 
-def test_aggregate_joins_columns_and_rows_of_other_files(tmp_path):
+def test_aggregate_combines_parquet_and_json_files(tmp_path):
     stored(tmp_path / "a.parquet", {"key": [1, 2], "n": [1, 2]})
     (tmp_path / "b.jsonl").write_text(json.dumps({"key": 1, "n": 0.5}))
     stored(tmp_path / "c.parquet", {"n": pyarrow.array([4], "int8"), "key": [2]})
@@ -180,7 +181,7 @@ def test_aggregate_joins_columns_and_rows_of_other_files(tmp_path):
 
 
 @pytest.mark.parametrize("as_tables", [True, False])
-def test_rows_without_columns_come_in_full_batches(tmp_path, as_tables):
+def test_reading_no_parquet_columns_still_gives_full_batches(tmp_path, as_tables):
     with pyarrow.parquet.ParquetFile(stored(tmp_path / "in.parquet", {"n": range(2500)})) as file:
         batches = RowGroups(file, [], as_tables=as_tables).batches(0, 1000)
         assert list(map(len, batches)) == [1000, 1000, 500]
@@ -188,7 +189,7 @@ def test_rows_without_columns_come_in_full_batches(tmp_path, as_tables):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("verb", ["", ".with_columns({'key': 'key + 1'})"])
-def test_folding_columns_does_not_import_pandas(tmp_path, verb):
+def test_columnar_aggregate_does_not_import_pandas(tmp_path, verb):
     pyarrow.parquet.write_table(pyarrow.table({"key": [1, 1, 2]}), tmp_path / "in.parquet")
     program = (
         "import sys; from mapreduce import Dataset; "

@@ -1,5 +1,8 @@
-"""The table path: its sources and ends, its memory, and what users see of it.
-`test_random_tables` compares its verbs with those on rows."""
+"""Pipelines keep data in Arrow tables from input to output, within the task's memory.
+
+These tests also cover how users learn whether tables or rows were used. `test_random_tables.py`
+compares operations on tables with the same operations on rows.
+"""
 
 import subprocess
 import sys
@@ -46,10 +49,10 @@ def sales(in_own_folder):
     return stored("sales", pa.Table.from_pylist(SALES))
 
 
-# Sources and ends --------------------------------------------------------------------------------
+# Inputs and outputs that use Arrow tables directly -----------------------------------------------
 
 
-def test_partition_columns_stay_in_tables_with_their_types(sales, without_rows):
+def test_typed_partition_columns_are_processed_without_conversion_to_rows(sales, without_rows):
     sales.write("days", partition_by="day", **INLINE)
     first = Dataset.read("days", types={"day": date}, partitions={"day": date(2024, 5, 1)})
     first.aggregate("day", total=("price", "sum")).write("out.parquet", **INLINE)
@@ -57,7 +60,7 @@ def test_partition_columns_stay_in_tables_with_their_types(sales, without_rows):
 
 
 @pytest.mark.slow
-def test_a_delta_table_stays_in_tables(without_rows):
+def test_delta_table_is_processed_without_conversion_to_rows(without_rows):
     deltalake = pytest.importorskip("deltalake")
     deltalake.write_deltalake("lake", pa.Table.from_pylist(SALES), partition_by="town")
     Dataset.read("lake").sort("town").write("out.parquet", **INLINE)
@@ -65,7 +68,7 @@ def test_a_delta_table_stays_in_tables(without_rows):
 
 
 @pytest.mark.parametrize("values", [[0.0, -0.0, None], [True, None, True], ["a/b", "", "é"]])
-def test_partition_by_writes_the_files_that_rows_give(values):
+def test_partition_by_writes_same_files_from_tables_as_from_rows(values):
     rows = stored("in", {"v": values, "n": pa.array([1, None, 3], "int8")})
 
     def files(dataset, output):
@@ -75,7 +78,7 @@ def test_partition_by_writes_the_files_that_rows_give(values):
     assert files(rows, "tables") == files(rows.map(dict), "rows")
 
 
-def test_ends_make_no_rows(sales, without_rows, monkeypatch):
+def test_actions_do_not_convert_tables_to_rows(sales, without_rows, monkeypatch):
     kept = sales.sort("price").persist(**INLINE)
     assert (kept.max("day"), kept.mean("price"), kept.count()) == (date(2024, 5, 2), 5.25, 3)
     monkeypatch.delattr(ItemTable, "portions")
@@ -83,7 +86,7 @@ def test_ends_make_no_rows(sales, without_rows, monkeypatch):
     assert [len(table) for table in kept.iter_batches(2, format="arrow")] == [2, 1]
 
 
-def test_a_function_may_fill_the_same_array_again():
+def test_batch_function_may_reuse_its_output_array():
     def into_buffer(batch, buffer=np.zeros(2)):  # noqa: B008
         buffer[:] = batch["value"]
         return {"value": buffer}
@@ -99,7 +102,7 @@ def test_the_sum_of_one_boolean_is_a_number():
         assert repr([row["n"] for row in sums]) == "[1, 2]"
 
 
-def test_only_columns_that_repeat_get_a_dictionary():
+def test_only_columns_with_repeated_values_are_dictionary_encoded():
     numbers = np.arange(20_000)
     stored("in", {"id": numbers, "sensor": numbers % 2000}).write("out.parquet", **INLINE)
     group = pq.read_metadata("out.parquet/part-00000.parquet").row_group(0)
@@ -107,7 +110,7 @@ def test_only_columns_that_repeat_get_a_dictionary():
 
 
 @pytest.mark.slow
-def test_pyarrow_alone_works_by_rows(sales):
+def test_pipeline_falls_back_to_rows_without_numpy(sales):
     program = """if True:
         import sys
         sys.modules["numpy"] = sys.modules["pandas"] = None
@@ -123,7 +126,7 @@ def test_pyarrow_alone_works_by_rows(sales):
     assert said.startswith("[None, 10.5, 10.5] 3") and "numpy is not installed" in said
 
 
-# Expressions -------------------------------------------------------------------------------------
+# Filtering with pyarrow expressions --------------------------------------------------------------
 
 
 @pytest.mark.max_cases(quick=1)
@@ -137,7 +140,7 @@ def test_pyarrow_alone_works_by_rows(sales):
     ],
     ids=range(4),
 )
-def test_an_expression_has_the_meaning_of_pyarrow(sales, condition):
+def test_filter_expression_gives_same_rows_as_pyarrow(sales, condition):
     expected = pa.Table.from_pylist(SALES).filter(condition)
     for rows in sales, sales.map(dict), Dataset.from_items(SALES, per_task=1):
         assert rows.filter(condition).collect(**INLINE) == expected.to_pylist()
@@ -151,7 +154,7 @@ def test_a_field_keeps_its_type_through_a_batch_of_nulls():
     assert kept.collect(**INLINE) == items[:1]
 
 
-def test_an_expression_leaves_other_fields_alone():
+def test_filter_expression_leaves_unreferenced_fields_unchanged():
     items = [{"n": 1, "other": {1}}, {"other": "x"}, {"n": 2, "other": 1j}]
     kept = Dataset.from_items(items, per_task=3).filter(field("n") > 0)
     assert kept.collect(**INLINE) == items[::2]
@@ -168,16 +171,16 @@ def test_an_expression_leaves_other_fields_alone():
     ],
     ids=range(4),
 )
-def test_a_wrong_expression_is_explained(sales, condition, message):
+def test_invalid_filter_expression_error_names_the_cause(sales, condition, message):
     for rows in sales, sales.map(dict):
         with pytest.raises(JobError, match=message):
             rows.filter(condition).count(**INLINE)
 
 
-# Seeing the path ---------------------------------------------------------------------------------
+# Reporting whether a pipeline uses tables or rows ------------------------------------------------
 
 
-def test_explain_marks_where_tables_and_rows_begin(sales, capsys):
+def test_explain_marks_switches_between_tables_and_rows(sales, capsys):
     sales.filter(field("price") > 3).sort("day").map(dict).explain()
     sales.map(dict).map_batches(dict, format="numpy").count_by("town").explain()
     assert [line for line in capsys.readouterr().out.splitlines() if "[" in line] == [
@@ -196,14 +199,14 @@ def test_explain_marks_where_tables_and_rows_begin(sales, capsys):
         (pa.array([0.5]), "tables disagree on the column 'v': double and int64"),
     ],
 )
-def test_the_notes_name_the_column_that_needed_rows(other, reason):
+def test_notes_name_the_column_that_forced_fallback_to_rows(other, reason):
     both = stored("a", {"k": [2], "v": [1]}).union(stored("b", {"k": [1], "v": other}))
     result = both.sort("k").map(dict).select("k").write("out.parquet", **INLINE)
     assert list(result) == [{"k": 1}, {"k": 2}]
     assert any(reason in str(note) for note in result.notes)
 
 
-# Memory ------------------------------------------------------------------------------------------
+# Memory use of Arrow tables ----------------------------------------------------------------------
 
 
 @pytest.mark.slow
@@ -217,7 +220,7 @@ def test_no_table_outgrows_the_memory_of_its_task(verb, without_rows, monkeypatc
 
     ids = np.random.default_rng(1).permutation(size)
     rows = stored("in", {"id": ids, "same": np.zeros(size), "x": ids / 2}, row_group_size=10_000)
-    if verb == "join":  # one key, whose right side alone has 1.5 MB
+    if verb == "join":  # all rows share one join key, with 1.5 MB on the right side
         other = stored("other", {"same": np.zeros(size), "y": ["y" * 20] * size})
         rows = rows.top(40, "id").join(other.union(*[other] * 29), on="same", broadcast=False)
         rows, expected = rows.count_by("id").select("value"), [30 * size] * 40

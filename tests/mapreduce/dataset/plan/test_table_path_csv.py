@@ -1,5 +1,7 @@
-"""CSV as a source and an end of tables: when it is one, and what users see of it.
-`test_random_csv` compares its results with those of rows."""
+"""Large CSV files are read and written as Arrow tables, and fallbacks to rows are reported.
+
+`test_random_csv.py` compares the results with row-by-row processing.
+"""
 
 import subprocess
 import sys
@@ -24,7 +26,7 @@ def in_own_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
-def export(first="", rows=ROWS, **options):
+def sales_csv(first="", rows=ROWS, **options):
     lines = (f'{n},{n % 3},1.50,"two\nlines"\n' for n in range(rows))
     Path("sales.csv").write_text("id,shop,price,note\n" + first + "".join(lines))
     return Dataset.read("sales.csv", **options)
@@ -34,8 +36,8 @@ def written(folder):
     return "".join(path.read_text() for path in sorted(Path(folder).rglob("part-*")))
 
 
-def watch(patch, module, name):
-    """The third argument of each call."""
+def record_third_argument(patch, module, name):
+    """Patch a function, and return a list that collects the third argument of each call."""
     calls, function = [], getattr(module, name)
     patch.setattr(
         module, name, lambda *given, **named: calls.append(given[2]) or function(*given, **named)
@@ -43,38 +45,40 @@ def watch(patch, module, name):
     return calls
 
 
-def test_only_used_and_typed_columns_are_converted(monkeypatch):
-    chosen = watch(monkeypatch, csv_blocks, "parse")
-    shops = export(types={"price": float}).rename({"note": "remark"}).count_by("shop")
+def test_only_used_or_typed_csv_columns_are_parsed(monkeypatch):
+    chosen = record_third_argument(monkeypatch, csv_blocks, "parse")
+    shops = sales_csv(types={"price": float}).rename({"note": "remark"}).count_by("shop")
     assert len(shops.collect(**INLINE)) == 3
     assert chosen == [["shop", "price"]]
 
 
-def test_an_odd_row_costs_python_only_its_block(monkeypatch):
+def test_irregular_csv_row_sends_only_its_block_to_python_parser(monkeypatch):
     monkeypatch.setattr(reader, "BLOCK_BYTES", 1000)
-    by_python = watch(monkeypatch, tables, "table_of_rows")
-    assert export("0,0,0,lone\rCR\n").count(**INLINE) == ROWS + 1
+    by_python = record_third_argument(monkeypatch, tables, "table_of_rows")
+    assert sales_csv("0,0,0,lone\rCR\n").count(**INLINE) == ROWS + 1
     assert 0 < sum(map(len, by_python)) < 100
 
 
-def test_a_field_that_is_too_long_fails_also_if_it_is_unused():
+def test_oversized_csv_field_fails_even_if_unused():
     with pytest.raises(BadRecord, match="field larger"):
-        export('0,0,0,"' + "x\n" * 70_000 + '"\n').count(**INLINE)
+        sales_csv('0,0,0,"' + "x\n" * 70_000 + '"\n').count(**INLINE)
 
 
 @pytest.mark.parametrize(("rows", "has_tables"), [(ROWS, True), (10, False)])
-def test_explain_knows_that_small_files_are_rows(rows, has_tables, capsys, monkeypatch):
-    parsed = watch(monkeypatch, csv_blocks, "parse")
-    shops = export(rows=rows).count_by("shop")
+def test_explain_shows_that_only_large_csv_files_are_read_as_tables(
+    rows, has_tables, capsys, monkeypatch
+):
+    parsed = record_third_argument(monkeypatch, csv_blocks, "parse")
+    shops = sales_csv(rows=rows).count_by("shop")
     shops.explain()
     shops.collect(**INLINE)
     assert ("[tables]" in capsys.readouterr().out) == bool(parsed) == has_tables
 
 
-def test_a_join_with_a_small_file_stays_in_tables(monkeypatch):
+def test_join_with_small_csv_file_needs_no_conversion_to_rows(monkeypatch):
     Path("shops.csv").write_text("shop,town\n1,Rome\n2,Oslo\n,Nowhere\n1,Roma\n")
     sales, shops = (
-        export("0,,,\n", types={"shop": int}),
+        sales_csv("0,,,\n", types={"shop": int}),
         Dataset.read("shops.csv", types={"shop": int}),
     )
     sales.map(dict).join(shops, "left", on="shop").write("rows.csv", **INLINE)
@@ -84,10 +88,10 @@ def test_a_join_with_a_small_file_stays_in_tables(monkeypatch):
 
 
 @pytest.mark.parametrize("options", [{}, {"partition_by": "shop"}])
-def test_the_tables_of_a_function_are_written_by_columns(options, monkeypatch):
-    export().map(dict).write("rows.csv", **options, **INLINE)
+def test_tables_from_map_batches_are_written_to_csv_without_row_writer(options, monkeypatch):
+    sales_csv().map(dict).write("rows.csv", **options, **INLINE)
     monkeypatch.setattr(WriteRows, "write", None)
-    export().map_batches(lambda table: table, format="arrow").write(
+    sales_csv().map_batches(lambda table: table, format="arrow").write(
         "tables.csv", **options, **INLINE
     )
     assert written("tables.csv") == written("rows.csv")
@@ -97,20 +101,22 @@ def test_the_tables_of_a_function_are_written_by_columns(options, monkeypatch):
     ("first", "says"),
     [("0,0,1.5,\n", "'price': its decimals differ"), ("0,0\n", "more or fewer fields")],
 )
-def test_a_note_tells_why_rows_were_needed(first, says):
-    result = export(first, types={"price": Decimal}, on_error="reject").write("out.csv", **INLINE)
+def test_note_explains_why_csv_fell_back_to_rows(first, says):
+    result = sales_csv(first, types={"price": Decimal}, on_error="reject").write(
+        "out.csv", **INLINE
+    )
     assert any(says in str(note) for note in result.notes)
 
 
-def test_rows_beyond_a_limit_are_not_rejected():
-    sales = export("0,0,1,\n" * 5 + "0,0,?,\n", types={"price": float}, on_error="reject")
+def test_bad_rows_after_limit_is_reached_are_not_rejected():
+    sales = sales_csv("0,0,1,\n" * 5 + "0,0,?,\n", types={"price": float}, on_error="reject")
     assert not sales.limit(2).write("out.csv", **INLINE).rejected
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("rows", "missing"), [(ROWS, "pyarrow"), (ROWS, "numpy"), (10, "nothing")])
-def test_pyarrow_is_loaded_only_if_it_helps(rows, missing):
-    export(rows=rows)
+def test_csv_job_avoids_pyarrow_for_small_files_or_missing_libraries(rows, missing):
+    sales_csv(rows=rows)
     program = (
         f"import sys; sys.modules[{missing!r}] = None; from mapreduce import Dataset\n"
         "Dataset.read('sales.csv').sort('id').write('out.csv', runner='inline')\n"
@@ -120,7 +126,7 @@ def test_pyarrow_is_loaded_only_if_it_helps(rows, missing):
     assert written("out.csv").count("two") == rows
 
 
-# Errors ------------------------------------------------------------------------------------------
+# Error messages for CSV headers and values -------------------------------------------------------
 
 
 @pytest.mark.max_cases(quick=1)
@@ -133,7 +139,7 @@ def test_pyarrow_is_loaded_only_if_it_helps(rows, missing):
     ],
 )
 @pytest.mark.parametrize("rows", [1, 30_000])
-def test_a_header_that_nearly_fits_is_named(name, says, rows):
+def test_error_points_out_header_differing_only_in_case_or_spaces(name, says, rows):
     Path("a.csv").write_text(f"id,{name}\n" + "1,2\n" * rows)
     plain = Dataset.read("a.csv")
     for wrong in (
@@ -152,6 +158,6 @@ def test_a_header_that_nearly_fits_is_named(name, says, rows):
 @pytest.mark.parametrize(
     ("text", "kind"), [("19,99", float), ("1.019,99", Decimal), ("01.03.2024", datetime)]
 )
-def test_regional_spellings_point_to_the_recipe(text, kind):
+def test_error_for_regional_number_or_date_format_links_to_manual(text, kind):
     with pytest.raises(JobError, match=r"with_columns: see .*methods\.md#spreadsheet-exports"):
-        export(f'0,0,"{text}",\n', types={"price": kind}).count(**INLINE)
+        sales_csv(f'0,0,"{text}",\n', types={"price": kind}).count(**INLINE)

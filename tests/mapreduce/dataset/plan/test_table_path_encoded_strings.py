@@ -1,4 +1,4 @@
-"""Strings that are read as dictionaries give the same results as in DuckDB."""
+"""Dictionary-encoded Parquet strings give the same results as in DuckDB."""
 
 import random
 from collections import Counter
@@ -19,7 +19,7 @@ TOWNS = ["Oslo", "", "Århus", "a\0", "Rome", None, None, "Llanfair" * 9]
 LAYOUTS = [
     {},
     {"row_group_size": 70},
-    {"dictionary_pagesize_limit": 1, "write_batch_size": 2},  # later pages are plain
+    {"dictionary_pagesize_limit": 1, "write_batch_size": 2},  # only the first page is encoded
     {"use_dictionary": False},
     {"use_dictionary": False, "column_encoding": {"Town": "DELTA_BYTE_ARRAY"}},
 ]
@@ -40,7 +40,7 @@ def write_random_files(folder, draw):
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(100), quick=1, in_ci=10))
-def test_random_files_agree_with_duckdb(seed, tmp_path, monkeypatch):
+def test_aggregates_of_encoded_strings_agree_with_duckdb(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(encoded_strings, "MIN_ROWS", 1)
     monkeypatch.setattr(encoded_strings, "MAX_ROW_BYTES", 1000)
     draw = random.Random(seed)
@@ -61,7 +61,7 @@ def test_random_files_agree_with_duckdb(seed, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(("town", "stays_encoded"), [("Oslo", True), ("Oslo" * 9, False)])
-def test_only_short_keys_stay_encoded(town, stays_encoded, tmp_path, monkeypatch):
+def test_only_short_string_keys_stay_dictionary_encoded(town, stays_encoded, tmp_path, monkeypatch):
     towns = pa.array([town, "Rome"] * 5000, "large_string")
     pq.write_table(pa.table({"town": towns}), tmp_path / "a.parquet")
     by_hashing = groups._by_hashing

@@ -1,4 +1,4 @@
-"""Map tasks that only run kernels on tables receive larger splits."""
+"""Map tasks that run only built-in columnar operations receive larger splits."""
 
 import json
 
@@ -30,7 +30,7 @@ def map_tasks(tmp_path):
     return count
 
 
-def test_only_kernels_receive_larger_splits(rows, map_tasks):
+def test_only_built_in_columnar_operations_receive_larger_splits(rows, map_tasks):
     assert map_tasks(rows.filter("shop > 0"), runner="inline") == 1
     assert map_tasks(rows.map(dict), runner="inline") > 1
     assert map_tasks(rows.map_batches(lambda table: table, format="arrow"), runner="inline") > 1
@@ -40,5 +40,5 @@ def test_only_kernels_receive_larger_splits(rows, map_tasks):
 @pytest.mark.parametrize(
     "options", [{"split_bytes": 200_000}, {"least_split_bytes": 1}, {"memory_limit_bytes": 4 << 30}]
 )
-def test_split_options_and_limits_keep_small_splits(options, rows, map_tasks):
+def test_explicit_split_size_or_memory_limit_keeps_splits_small(options, rows, map_tasks):
     assert map_tasks(rows, processes=1, **options) > 1

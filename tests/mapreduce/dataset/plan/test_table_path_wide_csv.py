@@ -1,4 +1,4 @@
-"""CSV with thousands of columns is read by rows, unless few of them are used."""
+"""A very wide CSV file is read row by row, unless only a few columns are used."""
 
 import pytest
 
@@ -12,7 +12,9 @@ HERE = {"runner": "inline"}
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("width", "typed"), [(700, 700), (2100, 1)])
-def test_only_few_columns_become_tables(width, typed, tmp_path, monkeypatch):
+def test_wide_csv_is_read_as_tables_only_if_few_columns_are_used(
+    width, typed, tmp_path, monkeypatch
+):
     names, path = [f"gene{at}" for at in range(width)], tmp_path / "genes.csv"
     path.write_text(",".join(names) + "\n" + (",".join(map(str, range(width))) + "\n") * 40)
     widths, parse = [], csv_blocks.parse
@@ -31,7 +33,7 @@ def test_only_few_columns_become_tables(width, typed, tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_an_endless_header_is_refused_with_the_limit(tmp_path):
+def test_header_with_too_many_fields_is_refused_and_error_names_limit(tmp_path):
     (tmp_path / "a.csv").write_text("a" + "," * rows.MAX_NAMES + "\n")
     with pytest.raises(BadRecord, match="5,000,001 fields, and the limit is 5,000,000"):
         Dataset.read(tmp_path / "a.csv").count(**HERE)

@@ -1,4 +1,4 @@
-"""Random CSV and TSV files give the same values, files, rejects and errors in tables as by rows."""
+"""Random CSV and TSV files give the same output, rejects and errors as tables and as rows."""
 
 import csv
 import gzip
@@ -22,7 +22,7 @@ from tests.mapreduce.data.columnar.odd_texts import IN_NO_COLUMN, ODD, STRINGS, 
 from tests.support import lengths
 
 DAMAGE = [b"1,2\n", b"  \n", b'"a"b', b'"', b"\xff", b"\r", b"\0", b"\xef\xbb\xbf", b"x" * 140_000]
-VERBS = [
+OPERATIONS = [
     lambda rows: rows,
     lambda rows: rows.select("b", "town"),
     lambda rows: rows.drop("a").rename({"note": "remark"}),
@@ -40,13 +40,13 @@ OUTPUTS = [
 ]
 
 
-class Export:
-    """Some files, and a pipeline that reads them."""
+class RandomCsv:
+    """Random CSV or TSV files, and a random pipeline that reads them."""
 
     def __init__(self, seed: int, folder: Path) -> None:
         self.draw = draw = random.Random(seed)
         self.is_awkward = draw.random() < 0.3
-        """True if it may need Python's parser, or rows."""
+        """Whether the files may force a fallback to Python's CSV parser or to rows."""
         self.forms = dict(zip("ab", draw.sample(list(USUAL), 2)))
         self.rejects = draw.random() < 0.6
         self.nulls = draw.choice([[], ["NA", "-"]])
@@ -64,12 +64,13 @@ class Export:
             columns=draw.choice([None, None, ["b", "a", "note", "town"]]),
             **({"on_error": "reject"} if self.rejects else {}),
         )
-        self.pipeline = draw.choice(VERBS)(rows)
+        self.pipeline = draw.choice(OPERATIONS)(rows)
         self.options = {"format": draw.choice(OUTPUTS), "split_bytes": draw.choice([900, 10**6])}
 
     def _text(self, form: str) -> str:
         odd = ["", *self.nulls]
-        # An awkward file is damaged too, and either of two faults may be reported.
+        # An `is_awkward` file is corrupted later. Add no second fatal error to such a file, because
+        # either error could be reported first.
         if self.rejects or (self.draw.random() < 0.03 and not self.is_awkward):
             odd += ODD[form] + (IN_NO_COLUMN.get(form, []) if self.is_awkward else [])
         return self.draw.choice(odd) if self.draw.random() < 0.2 else USUAL[form][1](self.draw)
@@ -93,7 +94,8 @@ class Export:
         draw = self.draw
         mark, title = draw.choice(["", "\ufeff"]), draw.choice(["", "Sales\n\n"])
         lines = self._lines()
-        is_ambiguous = self.delimiter == ";" and lines.count("\n") == 1  # see test_headers.py
+        # With semicolons and no data rows, a title line would make the header ambiguous.
+        is_ambiguous = self.delimiter == ";" and lines.count("\n") == 1
         data = (mark + ("" if is_ambiguous else title) + lines).encode()
         if self.is_awkward:
             at = data.find(b"\n", draw.randrange(len(data))) + 1
@@ -109,8 +111,9 @@ class Export:
             result = self.pipeline.write(
                 output, rejects=True, runner="inline", max_attempts=1, **self.options
             )
-        except (JobError, JobFailed, TypeError) as error:  # `max` of naive and zoned times
-            print(output, error)  # shown if the test fails
+        # `max` raises TypeError for a mix of naive and time-zone-aware times.
+        except (JobError, JobFailed, TypeError) as error:
+            print(output, error)  # pytest shows this output if the test fails
             return type(error)
         paths = sorted([*output.glob("part-*"), *output.glob("_rejected*")])
         return result.rejected, {path.name: content_of(path) for path in paths}
@@ -130,9 +133,9 @@ def refuse_rows(writer, items):
 
 @pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=60))
-def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
+def test_random_csv_gives_same_result_as_tables_and_as_rows(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
-    export = Export(seed, tmp_path / "in")
+    export = RandomCsv(seed, tmp_path / "in")
     if seed % 2:
         monkeypatch.setattr(reader, "BLOCK_BYTES", 200)
         monkeypatch.setattr(row_borders, "CELL_BYTES", 500)
@@ -155,7 +158,7 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
         ("tsv:header=n,town,n", ["n\ttown\tn", "1\tRome\t1", "x\tOslo\tx"]),
     ],
 )
-def test_a_header_chooses_the_fields_of_tables_that_become_rows(form, lines, tmp_path):
+def test_header_option_selects_fields_after_fallback_to_rows(form, lines, tmp_path):
     batches = [pa.table({"town": ["Rome"], "n": [1]}), pa.table({"town": ["Oslo"], "n": ["x"]})]
     (tmp_path / "in").mkdir()
     for number, table in enumerate(batches):

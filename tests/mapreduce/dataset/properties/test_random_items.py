@@ -1,5 +1,8 @@
-"""Random pipelines over every kind of item, with functions that change their items, equal the same
-operations on lists of copies. Each runs under all plans that can be forced."""
+"""Random pipelines whose functions mutate their items match the same operations on lists.
+
+The pipelines use every kind of item, and run under every plan that can be forced. The reference
+lists are deep-copied after each operation.
+"""
 
 import copy
 import dataclasses
@@ -60,7 +63,7 @@ def field(item, name):
 
 
 def content(item):
-    """All of an item, as a value that can be compared and sorted."""
+    """Return an item's fields and type as a value that can be compared and sorted."""
     pixels = item.get("pixels") if isinstance(item, dict) else None
     array = () if pixels is None else (pixels.dtype.name, pixels.shape, *pixels.flat)
     return field(item, "id"), tuple(field(item, "marks")), type(item).__name__, array
@@ -139,7 +142,7 @@ OPERATIONS = [
     (by_groups, lambda items: sorted(map(marked, items), key=content)),
     (join, joined),
 ]  # fmt: skip
-"""Each on a dataset under a plan, and on a list."""
+"""Pairs of equivalent functions: the first takes a dataset and a plan, the second a list."""
 
 
 def source(kind, plan, folder):
@@ -156,7 +159,7 @@ def source(kind, plan, folder):
 
 @pytest.mark.max_cases(slow=3)
 @pytest.mark.parametrize("seed", lengths.first(range(3 * len(KINDS)), in_ci=len(KINDS)))
-def test_every_plan_gives_what_lists_give(seed, tmp_path):
+def test_mutating_pipeline_matches_list_operations_under_every_plan(seed, tmp_path):
     kind, operations = KINDS[seed % len(KINDS)], random.Random(seed).sample(OPERATIONS, 4)
     for number, plan in enumerate(PLANS):
         dataset, items = source(kind, plan, tmp_path / f"in{number}")
@@ -196,7 +199,7 @@ class OwnKey:
 
 @pytest.mark.slow
 @lengths.each(kind=[AttrsKey, StructKey, ModelKey, OwnKey], per_task=[1, 99])
-def test_keys_need_no_order(kind, per_task):
+def test_count_by_accepts_keys_without_an_ordering(kind, per_task):
     names = ["bx", b"x", None, 1, 1.0, (1, "a"), "bx", None]
     keys = Dataset.from_items(names, per_task=per_task).map(lambda name: kind(name=name))
     counts = keys.count_by(reducers=2).collect(**INLINE)
@@ -216,6 +219,6 @@ class Size(pydantic.BaseModel, frozen=True):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("keys", [[Name("a", 1), Name("A", 2)], [Size(), Size(unit="m")]])
-def test_keys_are_one_if_their_class_says_so(keys):
+def test_keys_are_grouped_by_the_equality_of_their_class(keys):
     counts = Dataset.from_items(keys, per_task=1).count_by(reducers=7).collect(**INLINE)
     assert counts == list(Counter(keys).items())

@@ -1,4 +1,4 @@
-"""Random pipelines, with forks and joins, give what the same operations give on Python's lists."""
+"""Random pipelines with forks and joins match the same operations on Python lists."""
 
 import functools
 import itertools
@@ -18,11 +18,11 @@ from mapreduce.dataset.base import retries
 from tests.mapreduce.odd_keys import Book, Product, Version
 from tests.support import lengths
 
-MOST_ITEMS = 400
+MAX_ITEMS = 400
 
 
 class Both(NamedTuple):
-    """A dataset of numbers, and the list that it must equal: in this order if `is_ordered`."""
+    """A dataset of numbers and its expected items, whose order matters only if `is_ordered`."""
 
     dataset: Dataset[int]
     numbers: list[int]
@@ -33,7 +33,7 @@ class Both(NamedTuple):
 
 
 def number_of(item: Any) -> int:
-    """A small number that depends on all parts of an item, their types and their order."""
+    """Hash an item to a small number that depends on its parts, their types and their order."""
     return int.from_bytes(repr(item).encode()) % 1009
 
 
@@ -66,7 +66,7 @@ def source(draw: random.Random, folder: Path) -> Both:
     )
 
 
-# Each operation gets the random generator and two earlier results --------------------------------
+# Random operations, which each receive the random generator and two earlier results --------------
 
 
 def item_by_item(draw: random.Random, one: Both, _: Both) -> Both:
@@ -213,7 +213,7 @@ def pipeline(draw: random.Random, folder: Path, operations: Operations) -> Both:
     made = [source(draw, folder), source(draw, folder)]
     for _ in range(draw.randint(1, 7)):
         result = draw.choice(operations)(draw, made[-1], draw.choice(made))
-        if len(result.numbers) <= MOST_ITEMS:
+        if len(result.numbers) <= MAX_ITEMS:
             made.append(result)
     return made[-1]
 
@@ -223,7 +223,7 @@ def pipeline(draw: random.Random, folder: Path, operations: Operations) -> Both:
 def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
     dataset, numbers, is_ordered = pipeline(draw, tmp_path, OPERATIONS)
-    dataset.explain()  # shown if the test fails
+    dataset.explain()  # pytest shows the plan if the test fails
     options: dict[str, Any] = {"runner": "inline", "split_bytes": draw.choice([None, 60])}
     arranged = functools.partial(sorted, key=(lambda _: 0) if is_ordered else None)
     collected = dataset.collect(**options)
@@ -235,8 +235,8 @@ def test_a_pipeline_equals_the_same_operations_on_lists(seed: int, tmp_path: Pat
         assert dataset.take(count, **options) == collected[:count]
 
 
-def by_borders(draw: random.Random, one: Both, _: Both) -> Both:
-    """Operations that no list can predict, as their results depend on where tasks begin and end."""
+def boundary_dependent(draw: random.Random, one: Both, _: Both) -> Both:
+    """Apply an operation whose result depends on task boundaries, so no list can predict it."""
     size, needs = draw.randint(2, 9), draw.choice([{}, {"cpus": 1}, {"memory": 1 << 20}])
 
     def summed(numbers):
@@ -248,9 +248,9 @@ def by_borders(draw: random.Random, one: Both, _: Both) -> Both:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", lengths.first(range(60), quick=1, in_ci=8))
-def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
+def test_take_returns_a_prefix_of_collect(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
-    operations = [*[by_borders] * 6, *[item_by_item, union] * 2, sort, join]
+    operations = [*[boundary_dependent] * 6, *[item_by_item, union] * 2, sort, join]
     dataset = pipeline(draw, tmp_path, operations).dataset
     dataset.explain()
     options: dict[str, Any] = {"runner": "inline", "split_bytes": draw.choice([None, 60, 200])}
@@ -259,7 +259,7 @@ def test_take_is_the_beginning_of_collect(seed: int, tmp_path: Path) -> None:
         assert dataset.take(count, **options) == collected[:count]
 
 
-# Spills and join methods -------------------------------------------------------------------------
+# Results are independent of spills and of the join method ----------------------------------------
 
 ODD_KEYS: list[Callable[[int], Any]] = [
     lambda n: Product(n % 11, n % 11 % 2),
@@ -267,7 +267,7 @@ ODD_KEYS: list[Callable[[int], Any]] = [
     lambda n: (float if n % 2 else int)(n % 11),
     lambda n: (Version._make if n % 2 else tuple)([n % 5, n % 3]),
 ]
-"""Functions that make keys which tie, or which are equal although their types differ."""
+"""Functions that make keys which tie in sort order, or are equal although their types differ."""
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(16), quick=0, in_ci=4))
@@ -294,11 +294,11 @@ def test_results_do_not_depend_on_spills_or_the_join_method(seed: int, tmp_path:
             assert sorted(map(repr, rows)) == sorted(map(repr, matches))
 
 
-# Functions that fail -----------------------------------------------------------------------------
+# Pipelines with failing user functions -----------------------------------------------------------
 
 
 def with_failures(draw: random.Random, both: Both, bad: set[int], **options: Any) -> Both:
-    """Apply a function that always fails for `bad`, and for others up to `retries` times."""
+    """Apply a function that always fails for `bad`, and up to `retries` times for other numbers."""
     flakiness = {n: draw.randint(0, options.get("retries", 0)) for n in sorted(set(both.numbers))}
     tries: Counter[int] = Counter()
 
@@ -359,10 +359,11 @@ def test_retries_and_rejects_lose_only_the_bad_items(
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(30), quick=0, in_ci=2))
-def test_skipping_loses_only_the_bad_items(seed: int, tmp_path: Path) -> None:
+def test_skip_bad_records_drops_only_the_bad_items(seed: int, tmp_path: Path) -> None:
     draw = random.Random(seed)
-    # The `flat_map` of `item_by_item` would make several numbers of the item that is skipped.
+    # Exclude `item_by_item`, because its `flat_map` would turn one skipped item into several lost
+    # numbers.
     operations = [operation for operation in OPERATIONS if operation is not item_by_item]
     both = pipeline(draw, tmp_path, operations)
     both = with_failures(draw, both, some_but_not_all(draw, both.numbers))
-    assert_equal(both, runner="local", processes=2, skip_bad_records=MOST_ITEMS, max_attempts=1)
+    assert_equal(both, runner="local", processes=2, skip_bad_records=MAX_ITEMS, max_attempts=1)

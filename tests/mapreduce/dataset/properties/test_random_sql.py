@@ -1,4 +1,4 @@
-"""Random expressions give the same on tables, on rows, and in DuckDB on the whole table."""
+"""Random SQL expressions give the same results on Arrow tables, on rows and in DuckDB."""
 
 import contextlib
 import random
@@ -43,7 +43,7 @@ GRAMMAR = {
     "DAY > '2000-01-01'; BOOL or not BOOL; TEXT is null",
     "NESTED": "who; stock; {'a': MONEY, 'b': [DAY]}",
 }
-"""Each kind of expression, with its forms."""
+"""The SQL templates for each result type. Upper-case words stand for subexpressions."""
 KIND = re.compile("|".join(GRAMMAR))
 SEEDS = [*range(6), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(6, 60))]
 pytestmark = pytest.mark.slow
@@ -59,7 +59,7 @@ def contents(table):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_tables_and_rows_give_the_values_and_types_of_duckdb(seed, tmp_path, monkeypatch):
+def test_sql_on_tables_and_rows_matches_duckdb_values_and_types(seed, tmp_path, monkeypatch):
     generator = random.Random(seed)
     whole = pyarrow.table(
         {
@@ -67,7 +67,8 @@ def test_tables_and_rows_give_the_values_and_types_of_duckdb(seed, tmp_path, mon
             for name, (kind, values) in COLUMNS.items()
         }
     )
-    for number, part in enumerate([whole[:1], whole[1:]]):  # the first has columns of only nulls
+    # The first file has a single row, so some of its columns contain only nulls.
+    for number, part in enumerate([whole[:1], whole[1:]]):
         pyarrow.parquet.write_table(part, tmp_path / f"{number}.parquet")
     condition = expression(generator, "BOOL") if seed else "false"
     columns = {f"a_{kind}": expression(generator, kind) for kind in GRAMMAR}
@@ -103,7 +104,7 @@ def any_value(generator, depth=2):
 
 
 @pytest.mark.parametrize("seed", SEEDS[3:20])
-def test_a_row_without_known_types_gives_the_same_beside_any_others(seed):
+def test_sql_result_for_untyped_row_does_not_depend_on_other_rows(seed):
     generator = random.Random(seed)
     rows = [{generator.choice("xxXy"): any_value(generator)} for _ in range(50)]
     shown = sql.parsing.parse("{'type': typeof(x), 'text': x::text, 'value': x}", {})
@@ -111,22 +112,22 @@ def test_a_row_without_known_types_gives_the_same_beside_any_others(seed):
     assert repr(sql.by_rows.evaluate(shown, rows, [])) == repr(alone)
 
 
-WITH_GAPS = (
+NULLABLE_FORMS = (
     "X + X; X * X; X / X; -X; X > X; X = 1; X in (1, X); X between 0 and X; X is null; not X; "
     "X or X; X is distinct from X; X::text; try_cast(X as double); coalesce(X, 0); coalesce(X, X); "
     "coalesce(X, 0.5); coalesce(X, '1'); coalesce(X, true); typeof(X); if(X, X, X); concat(X, X)"
 )
 
 
-def with_gaps(generator, depth):
+def nullable_expression(generator, depth):
     if not depth or generator.random() < 0.2:
         return generator.choice(["a", "b", "c", "who.a", "who.b", "who is null", "who::text"])
-    form = generator.choice(WITH_GAPS.split("; "))
-    return re.sub("X", lambda _: f"({with_gaps(generator, depth - 1)})", form)
+    form = generator.choice(NULLABLE_FORMS.split("; "))
+    return re.sub("X", lambda _: f"({nullable_expression(generator, depth - 1)})", form)
 
 
 @pytest.mark.parametrize("seed", SEEDS[3:])
-def test_a_null_that_shares_a_query_gives_the_same_as_alone(seed):
+def test_rows_with_nulls_give_same_sql_result_batched_as_alone(seed):
     generator = random.Random(seed)
 
     def fields():
@@ -134,7 +135,7 @@ def test_a_null_that_shares_a_query_gives_the_same_as_alone(seed):
         return {name: generator.choice(values) for name in generator.sample("abc", 2)}
 
     for _ in range(12):
-        parsed = sql.parsing.parse(with_gaps(generator, generator.randint(1, 3)), {})
+        parsed = sql.parsing.parse(nullable_expression(generator, generator.randint(1, 3)), {})
         rows, alone = [], []
         for _ in range(12):
             row = fields() | {"who": generator.choice([None, fields(), fields()])}

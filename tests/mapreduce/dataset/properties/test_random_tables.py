@@ -1,5 +1,7 @@
-"""Random chains of verbs on random tables give what the same chains give on rows, with all
-columns read. Without rows, they give the same columns."""
+"""Random pipelines give the same results on Arrow tables as on rows with no column pruned.
+
+With an empty input, the pipelines must still give the same columns.
+"""
 
 from pathlib import Path
 
@@ -20,7 +22,10 @@ from tests.support import lengths
 
 
 class Growing(Drawing):
-    """A table whose rows repeat, and that gains a column: a task goes back to rows midway."""
+    """A random pipeline over repeated rows, whose last input file has an extra column.
+
+    The extra column makes a task fall back from tables to rows midway.
+    """
 
     def __init__(self, seed: int, folder: Path) -> None:
         super().__init__(seed, folder)
@@ -51,8 +56,11 @@ def outcome_by_rows(drawn: Drawing, output: str):
 
 
 def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
-    """A few rows fill each buffer. The buffers keep their ratios: a task that goes back to rows
-    has tables in its later buffers."""
+    """Shrink the task's buffers, so that a few rows fill each buffer.
+
+    The size ratios are kept, so a task that falls back to rows still has tables in its later
+    buffers.
+    """
     for module, name in [
         *((operations, "FOLD_SHARE"), (item_collector, "RUN_SHARE")),
         *((key_ranges, name) for name in ("HELD_SHARE", "MERGE_SHARE", "PORTION_SHARE")),
@@ -64,7 +72,7 @@ def make_memory_tiny(patch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.max_cases(quick=2, slow=30)
 @pytest.mark.parametrize("seed", lengths.first(range(1000), quick=10, in_ci=70))
-def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
+def test_random_pipeline_gives_same_result_on_tables_as_on_rows(seed, tmp_path, monkeypatch):
     monkeypatch.setattr(joins, "BLOCK_VALUES", 3)
     expected, failed = outcome_by_rows(drawn := drawing(seed, tmp_path), "by rows")
     if seed % 2:
@@ -75,7 +83,8 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
         monkeypatch.delattr(ParquetEncoder, "add")
     found, notes = outcome(drawing(seed, tmp_path), "by tables")
     if found != expected and any("take the batches as lists" in error for error in failed):
-        # A batch of rows has mixed the types of two files. A function needs no batches.
+        # The reference run failed because a filter batch mixed the column types of two files.
+        # Repeat the run with a Python predicate, which needs no batches.
         drawn = drawing(seed, tmp_path)
         drawn.condition = lambda row: row["k"] is not None or row["v"] is None
         expected, _ = outcome_by_rows(drawn, "by a function")
@@ -84,14 +93,14 @@ def test_tables_give_what_rows_give(seed, tmp_path, monkeypatch):
 
 
 class ByNames(Drawing):
-    """Only verbs that name fields, on files of one schema."""
+    """A random pipeline without user functions, over files that share one schema."""
 
     def __init__(self, seed: int, folder: Path, most_rows: int) -> None:
         super().__init__(seed, folder)
         self.is_awkward, self.most_rows = False, most_rows
 
     def pick(self, *choices):
-        """Only values tell whether the largest numbers need more than the usual types."""
+        """Pick a choice other than the largest numbers, whose result types depend on the values."""
         largest = NUMBERS[-1], *KEYS[-2:]
         return super().pick(*(one for one in choices if not any(one is x for x in largest)))
 
@@ -104,7 +113,7 @@ class ByNames(Drawing):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("seed", lengths.first(range(300), quick=4, in_ci=25))
-def test_an_emptied_input_gives_the_same_columns(seed, tmp_path):
+def test_empty_input_gives_same_output_schema_as_full_input(seed, tmp_path):
     def schema(most_rows):
         output = tmp_path / f"{most_rows}.parquet"
         result = ByNames(seed, tmp_path, most_rows).pipeline().write(output, **INLINE)

@@ -1,4 +1,4 @@
-"""A training loop reads a dataset: parts, a random order, and batches with their types."""
+"""Datasets support training loops with iteration, shards, shuffling and typed batches."""
 
 import threading
 
@@ -18,7 +18,7 @@ def numbers_in(batch):
     return batch if isinstance(batch, list) else numpy.asarray(batch["value"]).tolist()
 
 
-def test_a_loop_gets_the_items(monkeypatch):
+def test_iterating_over_a_dataset_yields_its_items(monkeypatch):
     assert list(Dataset.range(5).map(str)) == list("01234")
     persisted = Dataset.from_items([("a", 1), 2]).persist(**INLINE)
     monkeypatch.setattr("mapreduce.dataset.running.actions.compute", None)
@@ -28,7 +28,7 @@ def test_a_loop_gets_the_items(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "arrow", "numpy", "pandas"])
-def test_batches_are_full_across_tasks(batch_format):
+def test_iter_batches_fills_batches_across_task_boundaries(batch_format):
     batches = Dataset.range(23, per_task=7).iter_batches(5, format=batch_format, **INLINE)
     assert list(map(numbers_in, batches)) == [
         list(range(23)[at : at + 5]) for at in range(0, 23, 5)
@@ -39,7 +39,7 @@ def test_batches_are_full_across_tasks(batch_format):
 @pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "numpy"])
 @pytest.mark.parametrize("seed", [None, 0])
-def test_each_item_is_in_one_shard(batch_format, seed, monkeypatch):
+def test_each_item_is_in_exactly_one_shard(batch_format, seed, monkeypatch):
     monkeypatch.setattr(iteration, "SHUFFLED_ITEMS", 30)
     dataset = Dataset.range(100, per_task=33).persist(**INLINE)
 
@@ -54,7 +54,7 @@ def test_each_item_is_in_one_shard(batch_format, seed, monkeypatch):
     assert [list(map(len, shard)) for shard in shards(drop_last=True)] == [[4] * 8] * 3
 
 
-def test_a_loop_that_ends_early_leaves_no_thread():
+def test_closing_iter_batches_early_leaves_no_thread():
     batches = Dataset.range(100).iter_batches(1, **INLINE)
     assert next(batches) == [0]
     batches.close()
@@ -62,7 +62,7 @@ def test_a_loop_that_ends_early_leaves_no_thread():
 
 
 @pytest.mark.slow
-def test_vectors_come_as_matrices_of_their_type(tmp_path):
+def test_vector_column_becomes_numpy_matrix_of_same_dtype(tmp_path):
     def embed(batch):
         vectors = numpy.outer(batch["value"], [1, 0.1]).astype("float32")
         return {"id": batch["value"].astype("int32"), "vector": vectors}
@@ -78,7 +78,7 @@ def test_vectors_come_as_matrices_of_their_type(tmp_path):
         assert dataset.schema(**INLINE).field("id").type == pyarrow.int32()
 
 
-def test_other_columns_come_as_objects():
+def test_numpy_batches_keep_strings_ragged_lists_and_dicts():
     rows = [
         {"text": "a", "tags": [1], "map": {"x": 1}},
         {"text": None, "tags": [1, 2], "map": None},
@@ -89,7 +89,7 @@ def test_other_columns_come_as_objects():
     assert batch["map"].tolist() == [{"x": 1}, None]
 
 
-def test_a_function_may_change_its_data_frame():
+def test_batch_function_may_mutate_its_data_frame():
     def doubled(frame):
         frame.loc[:, "value"] *= 2
         return frame
@@ -99,7 +99,7 @@ def test_a_function_may_change_its_data_frame():
 
 
 @pytest.mark.slow
-def test_the_parts_of_a_split_share_no_value_whatever_the_tasks():
+def test_split_parts_are_disjoint_regardless_of_task_size():
     items = [number // 2 for number in range(2000)]
     train = Dataset.from_items(items, per_task=333).split([0.8, 0.2])[0].collect(**INLINE)
     test = Dataset.from_items(items, per_task=2000).split([0.8, 0.2])[1]
@@ -109,7 +109,7 @@ def test_the_parts_of_a_split_share_no_value_whatever_the_tasks():
 
 
 @pytest.mark.slow
-def test_a_shuffle_follows_from_its_seed():
+def test_shuffle_order_depends_only_on_the_seed():
     def shuffled(seed, per_task, reducers):
         numbers = Dataset.range(300, per_task=per_task)
         return numbers.shuffle(seed, reducers=reducers).collect(**INLINE)
@@ -120,13 +120,13 @@ def test_a_shuffle_follows_from_its_seed():
     assert abs(numpy.corrcoef(order, range(300))[0, 1]) < 0.2
 
 
-def test_show_and_schema_of_nothing(capsys):
+def test_empty_dataset_shows_no_items_and_has_no_schema(capsys):
     Dataset.range(0).show(**INLINE)
     assert capsys.readouterr().out == "no items\n"
     assert Dataset.range(0).schema(**INLINE) is None
 
 
-def test_a_column_of_maps_stays_one_column():
+def test_map_and_tensor_columns_survive_conversion_to_numpy():
     maps = pyarrow.array([[("a", 1)], [("b", 2)]], pyarrow.map_(pyarrow.string(), pyarrow.int8()))
     pictures = numpy.arange(24, dtype="uint8").reshape(2, 3, 4)
     arrays = row_tables.arrays_of(row_tables.as_table({"map": maps, "picture": pictures}))

@@ -1,4 +1,4 @@
-"""Actions return items, however their job was run, and hide nothing that it has said."""
+"""Actions return the dataset's items on any runner, and print the job's warnings and profile."""
 
 import functools
 import subprocess
@@ -16,7 +16,7 @@ ROWS = [{"word": "be", "count": "2"}, {"word": "or", "count": "1"}]
 
 
 @pytest.mark.parametrize("format", ["pickle", "parquet", "jsonlines", "csv", "tsv:compress=gzip"])
-def test_the_result_of_write_has_the_items(tmp_path, format):
+def test_result_of_write_contains_the_written_items(tmp_path, format):
     result = Dataset.from_items(ROWS).write(tmp_path / "out", format=format, **INLINE)
     assert (list(result), len(result), result[-1]) == (ROWS, 2, ROWS[-1])
     assert repr(result).splitlines()[1:] == list(map(repr, ROWS))
@@ -26,18 +26,18 @@ def test_the_result_of_write_has_the_items(tmp_path, format):
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
 @pytest.mark.parametrize("format", [None, "csv", "pickle"])
-def test_the_job_of_a_pipeline_without_an_output_has_the_items(runner, format):
+def test_pipeline_job_without_output_path_returns_its_items(runner, format):
     items = [("a", 1), "text", {"n": 1}, (1, 2, 3), None]
     job = Dataset.from_items(items, per_task=5).to_job(format=format)
     assert list(job.run(runner=runner, processes=1)) == items
 
 
-def test_partition_folders_of_csv_need_no_header_option(tmp_path):
+def test_partitioned_csv_is_read_back_without_header_option(tmp_path):
     Dataset.from_items(ROWS).write(tmp_path / "out", format="csv:header=count", partition_by="word")
     assert Dataset.read(tmp_path / "out", format="csv:hive=yes").collect(**INLINE) == ROWS
 
 
-def test_persist_does_not_show_in_samples():
+def test_persist_does_not_change_which_items_are_sampled():
     half = Dataset.range(400, per_task=400).sample(0.5)
     quarter = half.sample(0.5).collect(**INLINE)
     assert 70 < len(quarter) < 130
@@ -54,11 +54,11 @@ def test_skipped_records_are_reported(action, capsys):
 class Steps:
     @staticmethod
     def slow(number):
-        """It computes, because a busy machine may take no sample of a short wait."""
+        """Burn CPU time, because the profiler may miss a short sleep on a busy machine."""
         return sum(range(10**7))
 
 
-def test_a_profile_is_shown_and_else_nothing(capsys):
+def test_action_prints_profile_only_when_requested(capsys):
     slow = Steps.slow
     Dataset.range(1).map(slow).collect(processes=1)
     assert capsys.readouterr().err == ""
@@ -66,7 +66,7 @@ def test_a_profile_is_shown_and_else_nothing(capsys):
     assert "slow" in capsys.readouterr().err
 
 
-def test_opening_a_side_file_by_its_name_says_how_to_find_it(tmp_path):
+def test_error_for_opening_side_file_by_bare_name_adds_a_hint(tmp_path):
     (tmp_path / "rate.txt").write_text("30")
     with pytest.raises(FileNotFoundError) as failure:
         Dataset.from_items(["rate.txt"]).map(open).collect(files=[tmp_path / "rate.txt"], **INLINE)
@@ -98,7 +98,7 @@ class YieldingModel(Model):
     ("kind", "runner"),
     [(Model, "local"), *((kind, "inline") for kind in (Model, AsyncModel, YieldingModel))],
 )
-def test_each_process_makes_one_object_of_a_class_for_batches(kind, runner, tmp_path):
+def test_map_batches_class_is_instantiated_once_per_process(kind, runner, tmp_path):
     negated = Dataset.range(9, per_task=3).map_batches(functools.partial(kind, tmp_path / "log"))
     assert negated.collect(runner=runner, processes=1) == [-n for n in range(9)]
     assert (tmp_path / "log").read_text() == "made\n"
@@ -119,7 +119,7 @@ assert Dataset.read("points", format="pickle").collect(processes=1) == [Point(0)
 """
 
 
-def test_stored_objects_of_a_script_are_read_again(tmp_path):
+def test_stored_instances_of_class_defined_in_script_can_be_read_back(tmp_path):
     (tmp_path / "program.py").write_text(PROGRAM)
     done = subprocess.run(
         [sys.executable, "program.py"], cwd=tmp_path, capture_output=True, text=True, check=False

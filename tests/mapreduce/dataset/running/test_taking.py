@@ -1,4 +1,4 @@
-"""`take` returns the beginning of `collect`, and reads little more input than that needs."""
+"""`take` returns a prefix of `collect`, and reads little more input than that prefix needs."""
 
 import io
 import os
@@ -28,7 +28,7 @@ def sized(batch: list[str]) -> list[tuple[str, int]]:
     return [(text, len(batch)) for text in batch]
 
 
-async def sized_later(batch: list[str]) -> list[tuple[str, int]]:
+async def sized_async(batch: list[str]) -> list[tuple[str, int]]:
     return sized(batch)
 
 
@@ -36,8 +36,8 @@ def sized_table(table: Any) -> Any:
     return table.append_column("size", [[len(table)] * len(table)])
 
 
-def apart(texts: Texts) -> Texts:
-    """The texts after a step of their own, in a step that can take more operations."""
+def in_new_step(texts: Texts) -> Texts:
+    """Add two operations with different resource requests, so that the second starts a new step."""
     return texts.map(str.lower, cpus=1).map(str.upper, memory=1 << 20)
 
 
@@ -51,15 +51,15 @@ def twice(texts: Texts) -> Dataset[Any]:
     return shared.sample(0.5).union(shared)
 
 
-TAILS: dict[str, Callable[[Texts], Dataset[Any]]] = {
-    "steps": lambda texts: apart(apart(texts)),
-    "filter": lambda texts: apart(texts).filter(lambda text: int(text) % 7 == 0),
-    "sample": lambda texts: apart(texts).sample(0.3),
-    "lists": lambda texts: apart(texts).map_batches(sized, size=30),
-    "tables": lambda texts: apart(texts).map_batches(sized_table, size=30, format="arrow"),
-    "async": lambda texts: apart(texts).map_batches(sized_later, size=9, concurrency=1),
-    "union": lambda texts: apart(texts).union(Dataset.from_items(["end"])).sample(0.5),
-    "file first": lambda texts: texts.sample(0.5).union(apart(texts)),
+PIPELINES: dict[str, Callable[[Texts], Dataset[Any]]] = {
+    "steps": lambda texts: in_new_step(in_new_step(texts)),
+    "filter": lambda texts: in_new_step(texts).filter(lambda text: int(text) % 7 == 0),
+    "sample": lambda texts: in_new_step(texts).sample(0.3),
+    "lists": lambda texts: in_new_step(texts).map_batches(sized, size=30),
+    "tables": lambda texts: in_new_step(texts).map_batches(sized_table, size=30, format="arrow"),
+    "async": lambda texts: in_new_step(texts).map_batches(sized_async, size=9, concurrency=1),
+    "union": lambda texts: in_new_step(texts).union(Dataset.from_items(["end"])).sample(0.5),
+    "file first": lambda texts: texts.sample(0.5).union(in_new_step(texts)),
     "used twice": twice,
     "large side": joined,
 }
@@ -73,32 +73,32 @@ def path(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.parametrize("name", TAILS)
-def test_take_is_the_beginning_of_collect(name: str, path: Path, monkeypatch: Any) -> None:
-    # As in a large input, the size of splits depends on that of all files.
+@pytest.mark.parametrize("name", PIPELINES)
+def test_take_returns_a_prefix_of_collect(name: str, path: Path, monkeypatch: Any) -> None:
+    # Make the split size depend on the total size of the files, as it does for large inputs.
     monkeypatch.setattr(split_sizes, "FREE_BYTES", 0)
-    dataset = TAILS[name](Dataset.read(path))
+    dataset = PIPELINES[name](Dataset.read(path))
     every = dataset.collect(**INLINE)
     for count in 3, 1000:
         assert dataset.take(count, **INLINE) == every[:count]
 
 
-@pytest.mark.parametrize("name", TAILS)
-def test_no_step_reads_far_beyond_the_items(name: str, path: Path) -> None:
+@pytest.mark.parametrize("name", PIPELINES)
+def test_take_reads_little_more_input_than_it_returns(name: str, path: Path) -> None:
     read = Mock(side_effect=str)
     texts = Dataset.read(path).map(read)
-    assert len(TAILS[name](texts).take(3, **INLINE)) == 3
+    assert len(PIPELINES[name](texts).take(3, **INLINE)) == 3
     assert read.call_count < 100
 
 
-@pytest.mark.parametrize("name", TAILS)
-def test_only_samples_and_batches_get_stable_splits(name: str) -> None:
-    steps = TAILS[name](Dataset.read("lines")).to_job().steps
+@pytest.mark.parametrize("name", PIPELINES)
+def test_only_steps_that_sample_or_batch_use_stable_splits(name: str) -> None:
+    steps = PIPELINES[name](Dataset.read("lines")).to_job().steps
     expected = name not in ("steps", "filter", "large side")
     assert any(step.stable_splits for step in steps) == expected
 
 
-def test_no_split_moves_if_a_stable_input_ends_earlier(tmp_path: Path) -> None:
+def test_stable_splits_keep_their_boundaries_when_input_is_truncated(tmp_path: Path) -> None:
     def starts(*part_bytes: int) -> list[str]:
         for number, size in enumerate(part_bytes):
             os.truncate(tmp_path / "parts" / str(number), size)
@@ -116,26 +116,26 @@ def test_no_split_moves_if_a_stable_input_ends_earlier(tmp_path: Path) -> None:
         assert first == every[: len(first)]
 
 
-def test_the_local_runner_stops_too(path: Path) -> None:
+def test_take_stops_early_on_local_runner(path: Path) -> None:
     def checked(text: str) -> str:
         assert int(text) < 100
         return text
 
-    batches = TAILS["lists"](Dataset.read(path).map(checked))
+    batches = PIPELINES["lists"](Dataset.read(path).map(checked))
     assert batches.take(2, processes=2) == [(f"{number:099}", 30) for number in range(2)]
 
 
-def test_a_step_stops_within_a_split() -> None:
+def test_take_stops_in_the_middle_of_a_split() -> None:
     numbers = Dataset.range(10**15).map(abs, cpus=1).map(float, memory=1 << 20)
     assert numbers.filter(lambda n: n > 50).take(2, **INLINE) == [51, 52]
 
 
-def test_a_union_goes_on_with_the_second_dataset_only_at_the_end_of_the_first() -> None:
+def test_take_from_union_exhausts_first_dataset_before_second() -> None:
     first = Dataset.range(20, per_task=1).filter(lambda n: n in (0, 19)).map(str, cpus=1)
     assert first.union(Dataset.range(9)).take(3, **INLINE) == ["0", "19", 0]
 
 
-def test_operations_after_a_shuffle_stop_too() -> None:
+def test_take_stops_early_in_operations_after_a_shuffle() -> None:
     in_reducer, in_mapper = Mock(side_effect=abs), Mock(side_effect=str)
     ordered = Dataset.range(5000).sort(reverse=True).map(in_reducer).map(in_mapper, cpus=1)
     assert ordered.take(2, **INLINE) == ["4999", "4998"]
@@ -143,14 +143,14 @@ def test_operations_after_a_shuffle_stop_too() -> None:
 
 
 @pytest.mark.parametrize("broadcast", [False, True])
-def test_a_dataset_is_complete_if_a_join_needs_it_too(broadcast: bool) -> None:
+def test_take_does_not_truncate_dataset_that_a_join_also_reads(broadcast: bool) -> None:
     pairs = Dataset.range(100).map(lambda n: (n, n))
     mirrored = pairs.map(lambda pair: (99 - pair[0], None), cpus=1)
     matches = mirrored.join(pairs, broadcast=broadcast).union(pairs)
     assert matches.take(100, **INLINE) == matches.collect(**INLINE)[:100]
 
 
-def test_take_with_reuse_after_a_file_was_added(tmp_path: Path) -> None:
+def test_take_with_reuse_is_correct_after_a_file_is_added(tmp_path: Path) -> None:
     def first_lines() -> list[str]:
         lines = Dataset.read(tmp_path / "in").filter(bool)
         return lines.take(1, **INLINE, reuse=True, task_per_file=True)
@@ -163,7 +163,7 @@ def test_take_with_reuse_after_a_file_was_added(tmp_path: Path) -> None:
     assert first_lines() == ["last"]
 
 
-def test_take_with_reuse_after_a_later_file_has_moved_the_splits(tmp_path: Path) -> None:
+def test_take_with_reuse_is_correct_after_split_boundaries_move(tmp_path: Path) -> None:
     def batches() -> Dataset[Any]:
         return Dataset.read(tmp_path / "in").map_batches(sized, size=LINES)
 
@@ -175,7 +175,7 @@ def test_take_with_reuse_after_a_later_file_has_moved_the_splits(tmp_path: Path)
     assert batches().take(1, **INLINE, reuse=True) == batches().take(1, **INLINE) != before
 
 
-def test_a_later_part_of_a_union_is_shuffled_only_if_it_is_needed() -> None:
+def test_take_shuffles_later_part_of_union_only_if_needed() -> None:
     shuffled = Mock(side_effect=abs)
     both = Dataset.range(3, per_task=3).union(Dataset.range(50).map(shuffled).sort(reverse=True))
     assert both.take(3, **INLINE) == [0, 1, 2]
@@ -183,7 +183,7 @@ def test_a_later_part_of_a_union_is_shuffled_only_if_it_is_needed() -> None:
     assert both.take(5, **INLINE) == [0, 1, 2, 49, 48]
 
 
-def test_of_a_zip_archive_at_a_url_only_the_index_and_the_beginning_are_read(
+def test_take_reads_only_index_and_beginning_of_remote_zip(
     monkeypatch: Any,
 ) -> None:
     files, read_bytes = fsspec.filesystem("memory"), []

@@ -1,4 +1,4 @@
-"""How many bytes `take` fetches of files with an index, and that `collect` fetches each once."""
+"""`take` fetches little of a remote zip or Parquet file, and `collect` fetches each byte once."""
 
 import io
 import random
@@ -26,7 +26,7 @@ BLOCK_BYTES = 16 << 10
 
 
 class Remote:
-    """One file at a URL, and the size of each read from it."""
+    """An in-memory file at a URL, with a record of the size of each read."""
 
     def __init__(self) -> None:
         self.reads: list[int] = []
@@ -38,12 +38,12 @@ class Remote:
         return Dataset.read(self.url, format=format)
 
     def share(self) -> float:
-        """The fraction of the file that was fetched since the last call."""
+        """Return the fraction of the file that was fetched since the last call."""
         reads, self.reads = self.reads, []
         return sum(reads) / self.size_bytes
 
     def share_of_pages(self) -> float:
-        """The same without the last 64 KiB, in which pyarrow looks for the index."""
+        """Return the fetched fraction, less the 64 KiB that pyarrow reads to find the footer."""
         return self.share() - min(1, (64 << 10) / self.size_bytes)
 
 
@@ -57,7 +57,7 @@ def remote(monkeypatch: pytest.MonkeyPatch) -> Iterator[Remote]:
         return data
 
     monkeypatch.setattr(MemoryFile, "read", read, raising=False)
-    # With small blocks a file of 2 MB behaves like one of 500 MB.
+    # Shrink the read blocks, so that a 2 MB file behaves like a 500 MB file.
     for name in "url.RANGE", "seekable.CACHED", "archives.COPIED":
         monkeypatch.setattr(f"mapreduce.data.inputs.{name}_BYTES", BLOCK_BYTES)
     for name in "reader.BLOCK", "archives.BLOCK", "seekable.SKIP":
@@ -66,7 +66,7 @@ def remote(monkeypatch: pytest.MonkeyPatch) -> Iterator[Remote]:
     fsspec.filesystem("memory").rm("/fetched", recursive=True)
 
 
-# Zip archives ------------------------------------------------------------------------------------
+# Bytes fetched from zip archives -----------------------------------------------------------------
 
 Order = Callable[[list[Any]], list[Any]]
 ORDERS: dict[str, Order] = {
@@ -85,8 +85,8 @@ def zipped(files: dict[str, bytes], order: Order = list, method: int = zipfile.Z
     return file.getvalue()
 
 
-def texts(count: int, size_bytes: int) -> dict[str, bytes]:
-    """Files of one line each."""
+def random_files(count: int, size_bytes: int) -> dict[str, bytes]:
+    """Return the names and contents of `count` files with one random line each."""
     draw = random.Random(count).randbytes
     return {f"{number}.txt": draw(size_bytes // 2).hex().encode() for number in range(count)}
 
@@ -97,10 +97,10 @@ def lines(files: dict[str, bytes], order: Order = list) -> list[str]:
 
 @pytest.mark.parametrize("order", ORDERS.values(), ids=ORDERS)
 @pytest.mark.parametrize(("count", "size_bytes"), [(1000, 2000), (50, 40_000)])
-def test_a_zip_archive_in_any_order(
+def test_zip_is_fetched_without_waste_in_any_member_order(
     order: Order, count: int, size_bytes: int, remote: Remote
 ) -> None:
-    files = texts(count, size_bytes)
+    files = random_files(count, size_bytes)
     dataset = remote.put("all.zip", zipped(files, order))
     assert dataset.take(2, **INLINE) == lines(files, order)[:2]
     assert remote.share() < 0.1
@@ -110,8 +110,10 @@ def test_a_zip_archive_in_any_order(
 
 
 @lengths.each(depth=[1, 2], order=ORDERS)
-def test_a_stored_zip_archive_in_another(order: Order, depth: int, remote: Remote) -> None:
-    files = texts(500, 4000)
+def test_take_fetches_little_of_uncompressed_nested_zip(
+    order: Order, depth: int, remote: Remote
+) -> None:
+    files = random_files(500, 4000)
     content = zipped(files, order, zipfile.ZIP_DEFLATED)
     for _ in range(depth):
         content = zipped({"a.txt": b"first", "inner.zip": content, "z.txt": b"last"})
@@ -120,50 +122,51 @@ def test_a_stored_zip_archive_in_another(order: Order, depth: int, remote: Remot
     assert dataset.take(4, **INLINE) == every[:4]
     assert remote.share() < 0.2
     assert dataset.collect(**INLINE) == every
-    # The checksum of the inner archive needs its bytes in order.
+    # An inner archive that is read out of order is fetched again to verify its checksum.
     assert remote.share() < (1.1 if order is list else 2.1)
 
 
-def test_many_zip_archives_in_another_are_fetched_once(remote: Remote) -> None:
-    parts = [texts(count, 2000) for count in range(1, 40)]
+def test_many_nested_zip_archives_are_fetched_once(remote: Remote) -> None:
+    parts = [random_files(count, 2000) for count in range(1, 40)]
     inner = {f"{number}.zip": zipped(files) for number, files in enumerate(parts)}
     dataset = remote.put("all.zip", zipped(inner))
     assert dataset.collect(**INLINE) == [line for files in parts for line in lines(files)]
     assert remote.share() < 1.1
 
 
-def test_of_compressed_zip_archives_in_another_only_the_first_is_fetched(remote: Remote) -> None:
-    files = texts(100, 2000)
+def test_take_fetches_only_first_of_compressed_nested_zips(remote: Remote) -> None:
+    files = random_files(100, 2000)
     inner = {f"{number}.zip": zipped(files) for number in range(10)}
     dataset = remote.put("all.zip", zipped(inner, method=zipfile.ZIP_DEFLATED))
     assert dataset.take(2, **INLINE) == lines(files)[:2]
     assert remote.share() < 0.15
 
 
-def test_a_corrupt_member_of_an_inner_archive_is_found(remote: Remote) -> None:
-    files = texts(50, 2000)
+def test_corrupt_member_of_nested_archive_is_reported(remote: Remote) -> None:
+    files = random_files(50, 2000)
     content = zipped({"inner.zip": zipped(files)}).replace(files["0.txt"], b"x" * 2000)
     with pytest.raises(BadRecord, match=r"all\.zip/inner\.zip/0\.txt' can't be unpacked: Bad CRC"):
         remote.put("all.zip", content).take(1, **INLINE)
 
 
-def test_a_corrupt_index_of_an_inner_archive_is_found(remote: Remote) -> None:
-    before, _, after = zipped({"inner.zip": zipped(texts(50, 2000))}).rpartition(b"49.txt")
+def test_corrupt_index_of_nested_archive_is_reported(remote: Remote) -> None:
+    before, _, after = zipped({"inner.zip": zipped(random_files(50, 2000))}).rpartition(b"49.txt")
     with pytest.raises(BadRecord, match=r"Bad CRC-32 for file 'inner\.zip'"):
-        remote.put("all.zip", before + b"_9.txt" + after).collect(**INLINE)  # a hidden name
+        # The corrupted name starts with an underscore, so the member is skipped as hidden.
+        remote.put("all.zip", before + b"_9.txt" + after).collect(**INLINE)
 
 
 def test_a_hidden_inner_archive_is_not_fetched(remote: Remote) -> None:
-    content = zipped({"_old.zip": zipped(texts(500, 2000)), "a.txt": b"line"})
+    content = zipped({"_old.zip": zipped(random_files(500, 2000)), "a.txt": b"line"})
     assert remote.put("all.zip", content).collect(**INLINE) == ["line"]
     assert remote.share() < 0.1
 
 
-# Parquet files -----------------------------------------------------------------------------------
+# Bytes fetched from Parquet files ----------------------------------------------------------------
 
 GROUPS, ROWS = 40, 50
 MICROS = [number * 1000 for number in range(GROUPS * ROWS)]
-"""As nanoseconds, these are whole microseconds."""
+"""Nanosecond timestamps that are all whole microseconds."""
 INT96 = {"use_deprecated_int96_timestamps": True}
 
 
@@ -171,12 +174,12 @@ def nanos(changed: dict[int, int]) -> Any:
     return counts("timestamp[ns]", *(changed.get(at, count) for at, count in enumerate(MICROS)))
 
 
-def usual(changed: dict[int, int]) -> Any:
+def micros(changed: dict[int, int]) -> Any:
     return nanos(changed).view(pyarrow.timestamp("us"))
 
 
 def nested(column: Any) -> Any:
-    """Structs with a number, and with a map that has the time."""
+    """Wrap each timestamp in a map, inside a struct that also contains a number."""
     maps = pyarrow.MapArray.from_arrays(range(len(column) + 1), ["at"] * len(column), column)
     return pyarrow.StructArray.from_arrays([pyarrow.array(MICROS), maps], ["number", "map"])
 
@@ -195,10 +198,10 @@ def kind_of(value: Any) -> type:
 
 LAST, FAR = len(MICROS) - 1, 2**62
 SETTLED: dict[str, tuple[Callable[[], Any], type, dict[str, Any]]] = {
-    "microseconds": (lambda: usual({}), datetime, {}),
-    "nested microseconds": (lambda: nested(usual({})), datetime, {}),
-    "the year 9999": (lambda: usual({LAST: 253_402_300_799_000_000}), datetime, {}),
-    "a later year at the end": (lambda: usual({LAST: FAR}), str, {}),
+    "microseconds": (lambda: micros({}), datetime, {}),
+    "nested microseconds": (lambda: nested(micros({})), datetime, {}),
+    "the year 9999": (lambda: micros({LAST: 253_402_300_799_000_000}), datetime, {}),
+    "a later year at the end": (lambda: micros({LAST: FAR}), str, {}),
     "nanoseconds in the last maximum": (lambda: nanos({LAST: FAR + 1}), str, {}),
     "nanoseconds in the last minimum": (lambda: nested(nanos({LAST: 1})), str, {}),
     "nanoseconds in the second group": (lambda: nanos({ROWS + 5: MICROS[ROWS] + 1}), str, {}),
@@ -213,7 +216,7 @@ SETTLED: dict[str, tuple[Callable[[], Any], type, dict[str, Any]]] = {
 
 @pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("name", SETTLED)
-def test_times_are_not_scanned_once_their_type_is_settled(name: str, remote: Remote) -> None:
+def test_timestamp_scan_stops_once_python_type_is_known(name: str, remote: Remote) -> None:
     column, kind, options = SETTLED[name]
     dataset = remote.put("a.parquet", parquet({"time": column()}, **options))
     first = dataset.take(2, **INLINE)
@@ -225,7 +228,7 @@ def test_times_are_not_scanned_once_their_type_is_settled(name: str, remote: Rem
 @pytest.mark.parametrize("options", [{}, INT96])
 @pytest.mark.parametrize("is_nested", [False, True])
 @pytest.mark.parametrize(("odd", "kind"), [(0, datetime), (1, str)])
-def test_only_the_pages_of_undecided_times_are_scanned(
+def test_scan_for_nanoseconds_fetches_only_the_timestamp_column(
     odd: int, kind: type, is_nested: bool, options: dict[str, Any], remote: Remote
 ) -> None:
     times = nanos({LAST - 1: MICROS[LAST - 1] + odd})
@@ -236,7 +239,9 @@ def test_only_the_pages_of_undecided_times_are_scanned(
 
 
 @pytest.mark.parametrize("options", [{}, INT96])
-def test_times_that_are_not_chosen_are_not_scanned(options: dict[str, Any], remote: Remote) -> None:
+def test_unselected_timestamp_column_is_not_scanned(
+    options: dict[str, Any], remote: Remote
+) -> None:
     content = parquet({"number": MICROS, "time": nanos({})}, **options)
     assert remote.put("a", content, "parquet:columns=number").take(1, **INLINE) == [{"number": 0}]
     assert remote.share_of_pages() < 0.1
@@ -249,12 +254,15 @@ def test_row_groups_with_nulls_only_are_not_scanned(remote: Remote) -> None:
     assert remote.share_of_pages() < 0.1
 
 
-def test_of_a_large_row_group_only_the_first_pages_are_fetched(
+def test_take_fetches_only_first_pages_of_large_row_group(
     remote: Remote, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(reading, "BUFFER_BYTES", BLOCK_BYTES)
     monkeypatch.setattr(reading, "BATCH_ROWS", 10)
-    rows, sink = [{"a": text, "b": text[::-1]} for text in lines(texts(2000, 500))], io.BytesIO()
+    rows, sink = (
+        [{"a": text, "b": text[::-1]} for text in lines(random_files(2000, 500))],
+        io.BytesIO(),
+    )
     pages = {"use_dictionary": False, "data_page_size": 4096, "write_batch_size": 10}
     pyarrow.parquet.write_table(pyarrow.Table.from_pylist(rows), sink, **pages)
     dataset = remote.put("a.parquet", sink.getvalue())

@@ -1,4 +1,4 @@
-"""`aggregate` and the actions that give one value equal pandas and Python, under any plan."""
+"""`aggregate` and actions such as `sum` match pandas and Python under any plan."""
 
 import dataclasses
 import math
@@ -29,7 +29,7 @@ PRICES = [row["price"] for row in ORDERS if row["price"] is not None]
 
 
 @pytest.mark.parametrize("per_task", [17, 300])
-def test_results_for_several_fields_are_those_of_pandas(per_task, monkeypatch):
+def test_aggregate_by_several_fields_matches_pandas(per_task, monkeypatch):
     monkeypatch.setattr(aggregation, "BLOCK_ITEMS", 7)
     wanted = {name: ("price", name) for name in ("count", "sum", "mean", "min", "max")}
     rows = Dataset.from_items(ORDERS, per_task=per_task).aggregate(
@@ -42,7 +42,7 @@ def test_results_for_several_fields_are_those_of_pandas(per_task, monkeypatch):
 
 
 @pytest.mark.parametrize("per_task", [17, 100, 300])
-def test_sums_of_floats_do_not_depend_on_the_tasks(per_task):
+def test_float_sums_do_not_depend_on_task_size(per_task):
     orders = Dataset.from_items(ORDERS, per_task=per_task)
     assert orders.sum("price", **INLINE) == math.fsum(PRICES)
     assert orders.mean(lambda row: row["price"], **INLINE) == math.fsum(PRICES) / len(PRICES)
@@ -61,16 +61,16 @@ def test_sums_of_floats_do_not_depend_on_the_tasks(per_task):
         ([math.inf, 1.5, -math.inf], math.nan),
     ],
 )
-def test_a_sum_keeps_the_kind_of_its_numbers(items, expected):
+def test_sum_keeps_the_numeric_type_of_its_items(items, expected):
     assert repr(Dataset.from_items(items, per_task=1).sum(**INLINE)) == repr(expected)
 
 
-def test_vectors_can_be_added():
+def test_sum_adds_numpy_vectors_elementwise():
     vectors = Dataset.range(4, per_task=3).map(lambda n: numpy.array([n, 1.0]))
     assert vectors.sum(**INLINE).tolist() == [6.0, 4.0]
 
 
-def test_a_count_leaves_out_only_what_is_missing():
+def test_count_omits_only_missing_values():
     rows = Dataset.from_items([{"tags": ["a"]}, {"tags": {}}, {"tags": 0}, {"tags": None}])
     assert rows.aggregate(None, n=("tags", "count")).collect(**INLINE) == [{"n": 3}]
 
@@ -81,7 +81,7 @@ class Word:
     size: int
 
 
-def test_the_name_of_a_field_is_a_key_everywhere():
+def test_keyed_operations_accept_a_field_name_as_key():
     be, to, question = words = Word("be", 2), Word("to", 2), Word("question", 8)
     dataset = Dataset.from_items(words, per_task=1)
     assert dataset.sort("text").collect(**INLINE) == [be, question, to]
@@ -95,6 +95,6 @@ def test_the_name_of_a_field_is_a_key_everywhere():
     assert "count_by('size')" in repr(dataset.count_by("size"))
 
 
-def test_reduce_folds_in_order_and_may_change_its_arguments():
+def test_reduce_keeps_item_order_and_its_function_may_mutate_arguments():
     lists = Dataset.range(10, per_task=3).filter(lambda n: n not in (3, 4, 5)).map(lambda n: [n])
     assert lists.reduce(operator.iadd, **INLINE) == [0, 1, 2, 6, 7, 8, 9]

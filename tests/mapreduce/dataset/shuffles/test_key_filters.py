@@ -41,7 +41,7 @@ STRINGS = [pa.array(WORDS), pa.array(WORDS, "large_string"), pa.array(WORDS).dic
 
 @pytest.fixture(autouse=True)
 def shuffled_joins(monkeypatch, tmp_path):
-    """Make even tiny joins shuffle, and qualify for a filter."""
+    """Make even tiny joins shuffle, and qualify for a key filter."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sizes, "SMALL_BYTES", -1)
     monkeypatch.setattr(filtered_joins, "MIN_LARGE_BYTES", 0)
@@ -78,7 +78,7 @@ def keys(data, **options):
 
 
 class RandomJoins:
-    """Draws a pipeline of joins together with its SQL. Each file chooses its own key types."""
+    """A random pipeline of joins and its equivalent SQL. Key types vary from file to file."""
 
     def __init__(self, seed):
         self.random = random.Random(seed)
@@ -146,7 +146,7 @@ def test_random_joins_agree_with_duckdb_on_a_cluster(seed, forced, common_cluste
 
 @pytest.mark.slow
 @pytest.mark.parametrize("key_of", [int, str, lambda number: number << 32])
-def test_only_matching_rows_are_shuffled(key_of):
+def test_key_filter_shuffles_only_matching_rows(key_of):
     large = stored("large", k=list(map(key_of, range(5000))))
     small = stored("small", k=list(map(key_of, [1, 2, 3])), w=[0, 1, 1]).filter("w > 0")
     for joined in large.join(small, on="k"), small.join(large, on="k"):
@@ -156,11 +156,11 @@ def test_only_matching_rows_are_shuffled(key_of):
 
 
 @pytest.mark.parametrize("how", JOINS)
-def test_side_whose_unmatched_rows_are_kept_is_not_filtered(how, large, small):
+def test_join_side_whose_unmatched_rows_are_kept_is_not_filtered(how, large, small):
     assert is_filtered(large.join(small, how, on="k")) == (how in ("inner", "right", "semi"))
 
 
-def test_filter_is_left_out_where_it_would_not_pay(large, small):
+def test_key_filter_is_omitted_where_it_would_not_save_work(large, small):
     Path("rows.jsonl").write_text('{"k": 1}\n')
     assert not is_filtered(large.join(Dataset.read("rows.jsonl").filter("k > 0"), on="k"))
     assert not is_filtered(large.join(Dataset.read("small"), on="k"))
@@ -169,7 +169,7 @@ def test_filter_is_left_out_where_it_would_not_pay(large, small):
     assert not is_filtered(large.join(small, on="k", broadcast=False))
 
 
-def test_side_that_may_differ_or_reject_is_read_once(large, small, forced):
+def test_key_filter_is_omitted_if_small_side_may_vary_or_reject_rows(large, small, forced):
     for side in (
         small.map(dict),
         small.map_batches(lambda table: table, format="arrow"),
@@ -183,11 +183,11 @@ def test_side_that_may_differ_or_reject_is_read_once(large, small, forced):
 
 
 @pytest.mark.parametrize("path", ["-", "keys:a", "scan:a", "http://127.0.0.1/a", JOB_INPUTS])
-def test_input_that_can_change_unnoticed_is_read_once(path):
+def test_input_that_can_change_undetected_is_not_read_twice(path):
     assert not filtered_joins.can_read_twice(Input(path), ())
 
 
-def test_function_before_a_shuffle_runs_once(large, small):
+def test_key_filter_does_not_rerun_function_before_a_shuffle(large, small):
     def counted(table):
         context().count("rows", len(table))
         return table
@@ -207,20 +207,20 @@ def write_between_the_reads(monkeypatch, name):
     monkeypatch.setattr(key_filters.UniteBitmaps, "apply", write_and_unite)
 
 
-def test_file_changed_between_the_reads_fails_the_job(large, small, monkeypatch):
+def test_file_changed_between_key_scan_and_join_fails_the_job(large, small, monkeypatch):
     write_between_the_reads(monkeypatch, "0")
     with pytest.raises(InputChanged):
         keys(large.join(small, on="k"))
 
 
-def test_file_added_between_the_reads_is_ignored(large, small, monkeypatch):
+def test_file_added_between_key_scan_and_join_is_ignored(large, small, monkeypatch):
     write_between_the_reads(monkeypatch, "1")
     assert keys(small.join(large, "left", on="k")) == [2, 3]
     assert Path("small/1.parquet").exists()
 
 
 @pytest.mark.slow
-def test_reuse_notices_new_keys_of_the_small_side(large, small):
+def test_filtered_join_with_reuse_sees_new_keys_of_small_side(large, small):
     joined = large.join(small, on="k")
     assert is_filtered(joined, reuse=True)
     assert keys(joined, reuse=True) == [2, 3]
@@ -232,7 +232,7 @@ def test_reuse_notices_new_keys_of_the_small_side(large, small):
 
 
 @pytest.mark.parametrize("has_matches", [False, True])
-def test_mismatched_key_types_are_still_reported(has_matches, small, capsys):
+def test_filtered_join_reports_mismatched_key_types(has_matches, small, capsys):
     large = stored("large", k=list(map(str, range(500))))
     if has_matches:
         stored("large", "1", k=range(500))
@@ -242,7 +242,7 @@ def test_mismatched_key_types_are_still_reported(has_matches, small, capsys):
     assert "keys of the type number on one side and str on the other" in capsys.readouterr().err
 
 
-def test_warning_about_the_small_side_is_shown_once(large, small, capsys):
+def test_filtered_join_shows_small_side_warning_once(large, small, capsys):
     joined = large.join(Dataset.read("small", columns=["k", "town"]).filter("k > 1"), on="k")
     assert is_filtered(joined)
     assert keys(joined) == [2, 3]
@@ -250,7 +250,7 @@ def test_warning_about_the_small_side_is_shown_once(large, small, capsys):
 
 
 @pytest.mark.slow
-def test_filter_changes_no_random_numbers(large, monkeypatch):
+def test_key_filter_does_not_change_random_numbers(large, monkeypatch):
     def draw(row):
         return {**row, f"drawn {len(row)}": random.random()}
 
@@ -263,7 +263,7 @@ def test_filter_changes_no_random_numbers(large, monkeypatch):
     assert data.collect(**INLINE) == filtered
 
 
-def test_take_sees_all_keys(large, small):
+def test_take_builds_key_filter_from_all_keys(large, small):
     stored("small", "1", k=[0], w=[1])
     rows = large.join(small, on="k").take(3, task_per_file=True, **INLINE)
     assert sorted(row["k"] for row in rows) == [0, 2, 3]
@@ -271,7 +271,9 @@ def test_take_sees_all_keys(large, small):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_recorded", [True, False])
-def test_job_file_is_filtered_only_if_that_was_recorded(is_recorded, large, small, monkeypatch):
+def test_job_file_uses_key_filter_only_if_recorded_at_submission(
+    is_recorded, large, small, monkeypatch
+):
     Path("job.py").write_text(
         "from mapreduce import Dataset\n"
         'job = Dataset.read().join(Dataset.read("small").filter("w > 0"), on="k").select("v")\n'
@@ -279,7 +281,7 @@ def test_job_file_is_filtered_only_if_that_was_recorded(is_recorded, large, smal
     monkeypatch.setattr(filtered_joins, "_pays", lambda *arguments: is_recorded)
     spec, code = describe("joined", Path("job.py"), ("large",), "out.parquet")
     assert len(spec.steps) == 1 + is_recorded
-    if not is_recorded:  # as stored by release 0.6.0
+    if not is_recorded:  # release 0.6.0 stored no plan version
         pipeline = {k: v for k, v in spec.code.pipeline.items() if k != plan_version.KEY}
         old_code = msgspec.structs.replace(spec.code, pipeline=pipeline)
         spec = msgspec.structs.replace(spec, code=old_code)

@@ -91,7 +91,7 @@ def test_shuffles_warn_if_inputs_disagree_on_a_key_type(first, second, warns, pa
         ["a", True, date(2024, 1, 1), None],
     ],
 )
-def test_frames_of_groups_do_not_change_each_other(values, parquet):
+def test_frames_returned_by_map_groups_do_not_coerce_each_others_types(values, parquet):
     values = values * 8
 
     def frame_for(key, _):

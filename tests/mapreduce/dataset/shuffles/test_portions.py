@@ -1,4 +1,4 @@
-"""`per_task`: each task of an operation gets at most so many items."""
+"""`per_task` limits how many items each task of an operation receives (its *portion*)."""
 
 import itertools
 import os
@@ -31,7 +31,7 @@ def folder(tmp_path, monkeypatch):
 
 
 def lines(values, name="m") -> Dataset:
-    """Append to a file of the folder, and read the folder."""
+    """Append lines to a file in the input folder, and return a dataset of the whole folder."""
     with Path("in", name).open("a") as file:
         file.writelines(f"{value}\n" for value in values)
     return Dataset.read("in")
@@ -69,7 +69,7 @@ CALLS = {
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("call", CALLS)
-def test_each_operation_gets_portions_and_gives_the_same_items_in_one_file(call):
+def test_per_task_limits_task_size_without_changing_the_output(call):
     data = lines(range(10))
     result = CALLS[call](data, per_task=4).write("out", format="pickle", **INLINE)
     assert task_sizes(result) == [2, 4, 4]
@@ -89,20 +89,20 @@ ORIGINS = {
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("origin", ORIGINS)
-def test_only_the_last_portion_of_each_earlier_task_is_shorter(origin):
+def test_per_task_leaves_at_most_one_short_task_per_upstream_task(origin):
     data = ORIGINS[origin]()
     result = data.map(counted, per_task=3).write("out", format="pickle", **INLINE)
     assert list(result) == data.collect(**INLINE)
     assert set(task_sizes(result)[2:]) == {3}
 
 
-def test_batches_that_follow_span_portions():
+def test_batches_after_per_task_operation_span_its_tasks():
     sizes = lines(range(20)).map(int, per_task=2).map_batches(lambda batch: [len(batch)], size=15)
     assert sizes.collect(**INLINE) == [15, 5]
 
 
 @pytest.mark.slow
-def test_take_has_the_batches_of_collect_where_the_results_are_several_splits():
+def test_take_matches_full_run_when_per_task_output_has_several_splits():
     large = lines(range(60)).map(lambda line: line.ljust(20_000), per_task=2)
     sizes = large.map_batches(lambda batch: [len(batch)] * len(batch), size=7)
     assert 1 < len((result := sizes.write("out", format="pickle", **INLINE)).parts) < 10
@@ -114,14 +114,14 @@ def test_take_calls_the_function_only_for_the_first_items():
     assert data.take(3, **INLINE) == [2, 3, 6]
 
 
-def test_equal_portions_get_different_random_numbers():
+def test_per_task_tasks_with_equal_items_draw_different_random_numbers():
     lines("xxxx", "a")
     drawn = lines("xxxx").map(lambda _: random.random(), per_task=2)
     assert len(set(drawn.collect(task_per_file=True, **INLINE))) == 8
 
 
 @pytest.mark.slow
-def test_tasks_that_are_killed_midway_lose_and_repeat_no_item(tmp_path):
+def test_killed_tasks_neither_lose_nor_duplicate_items(tmp_path):
     def dies_once(line):
         if line == "5" and not (mark := tmp_path / f"died in {context()._task.step}").exists():
             mark.touch()
@@ -133,25 +133,25 @@ def test_tasks_that_are_killed_midway_lose_and_repeat_no_item(tmp_path):
     assert len(list(tmp_path.glob("died in *"))) == 2
 
 
-def test_explain_shows_the_step(capsys):
+def test_explain_shows_per_task_as_a_separate_step(capsys):
     lines("x").map(str.upper, per_task=5, cpus=1).explain()
     assert (
         "step 2 (cpus=1, per_task=5)\n  map     step 1: map(str.upper)" in capsys.readouterr().out
     )
 
 
-def test_rejected_items_pass_through():
+def test_items_rejected_in_per_task_operation_are_counted_and_saved():
     digits = lines("1a2b").filter(lambda one: one < "a" or context().reject(one, "bad"), per_task=2)
     result = digits.write("out", format="pickle", rejects=True, **INLINE)
     assert (list(result), result.rejected) == (["1", "2"], {"bad": 2})
     assert sum(one.read_text().count("\n") for one in Path("out").glob("_rejected*")) == 2
 
 
-# Column types ------------------------------------------------------------------------------------
+# Column types with `per_task` --------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("rows", [0, 4])
-def test_columns_keep_their_types_also_without_rows(rows):
+def test_per_task_keeps_column_types_even_without_rows(rows):
     table = pa.table({"n": pa.array(range(rows), "int8"), "x": pa.nulls(rows, pa.float32())})
     pq.write_table(table, "in/a.parquet")
     Dataset.read("in").filter(bool, per_task=2).write("out.parquet", **INLINE)
@@ -159,7 +159,7 @@ def test_columns_keep_their_types_also_without_rows(rows):
 
 
 class WithFunction(Drawing):
-    """A chain of verbs, and then a function."""
+    """A random pipeline that ends with a user function, called with the given `per_task`."""
 
     def __init__(self, seed: int, folder: Path, per_task: int | None) -> None:
         super().__init__(seed, folder)
@@ -181,24 +181,24 @@ class WithFunction(Drawing):
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(200), quick=1, in_ci=15))
-def test_random_tables_are_as_without_it(seed, tmp_path):
+def test_per_task_does_not_change_results_of_random_pipelines(seed, tmp_path):
     expected, _ = outcome(WithFunction(seed, tmp_path, None), "without")
     assert outcome(WithFunction(seed, tmp_path, 3), "with")[0] == expected
 
 
-# Reuse -------------------------------------------------------------------------------------------
+# Reusing results with `per_task` -----------------------------------------------------------------
 
 
 def with_reuse(data, output="out", **options) -> tuple[list, list[int]]:
-    """The items, and how many map tasks of each step have run."""
+    """Run with reuse, and return the items and the number of map tasks that ran in each step."""
     result = data.write(output, format="pickle", overwrite=True, reuse=True, **INLINE | options)
-    print(*result.notes, sep="\n")  # shown if the test fails
+    print(*result.notes, sep="\n")  # pytest shows the notes if the test fails
     stages = (step["map"] for step in result.summary["steps"])
     return list(result), [stage["tasks"] - stage["reused"] for stage in stages]
 
 
 @pytest.mark.slow
-def test_appended_lines_and_a_new_first_file_cost_their_own_portions():
+def test_per_task_with_reuse_runs_only_tasks_with_new_lines():
     drawn = lines(range(22)).map(lambda line: (line, random.random()), per_task=5)
     old, _ = with_reuse(drawn, task_per_file=True)
     lines(range(22, 30))
@@ -211,7 +211,7 @@ def test_appended_lines_and_a_new_first_file_cost_their_own_portions():
 
 
 @pytest.mark.slow
-def test_a_cluster_reuses_portions_after_a_new_first_file(common_cluster):
+def test_cluster_reuses_per_task_results_after_a_file_is_prepended(common_cluster):
     drawn = lines(range(6)).map(lambda line: (line, random.random()), per_task=2)
     there = {"runner": "cluster", "cluster": common_cluster.path, "task_per_file": True}
     with_reuse(drawn, "/per-task", **there)
@@ -221,7 +221,7 @@ def test_a_cluster_reuses_portions_after_a_new_first_file(common_cluster):
 
 
 @pytest.mark.slow
-def test_a_new_first_file_keeps_most_portions_of_a_second_function():
+def test_second_per_task_operation_is_mostly_reused_after_file_is_prepended():
     data = lines(range(120)).map(lambda one: one.ljust(10_000), per_task=2).map(len, per_task=2)
     with_reuse(data, task_per_file=True)
     lines("abc", "a")
@@ -230,7 +230,7 @@ def test_a_new_first_file_keeps_most_portions_of_a_second_function():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("had_reuse", [True, False])
-def test_a_job_that_was_cut_off_repeats_only_unfinished_portions(monkeypatch, had_reuse):
+def test_interrupted_per_task_job_reruns_only_unfinished_tasks(monkeypatch, had_reuse):
     monkeypatch.setattr(reuser, "WORTH_KEEPING_S", 0.0)
     write = attempt_output.AttemptOutput.write
     attempts = itertools.count()
@@ -247,10 +247,10 @@ def test_a_job_that_was_cut_off_repeats_only_unfinished_portions(monkeypatch, ha
     assert with_reuse(rows) == ([{"n": n} for n in range(10)], [0, 2, 1])
 
 
-# The format files --------------------------------------------------------------------------------
+# `per_task` with the "files" format --------------------------------------------------------------
 
 
-def test_paths_of_an_input_are_refused_but_their_contents_pass():
+def test_per_task_refuses_input_file_paths_but_accepts_their_contents():
     lines("x")
     files = Dataset.read("in", format="files")
     for paths in files, files.map(list):
@@ -260,7 +260,7 @@ def test_paths_of_an_input_are_refused_but_their_contents_pass():
     assert sizes.collect(**INLINE) == [("m", 2)]
 
 
-def test_paths_for_the_output_are_read_in_the_task_that_made_them():
+def test_output_file_paths_are_read_by_the_task_that_created_them():
     def convert(name):
         (path := context().scratch / "same").write_text(counted(name))
         return name, path
@@ -271,7 +271,7 @@ def test_paths_for_the_output_are_read_in_the_task_that_made_them():
     assert task_sizes(result) == [1, 2]
 
 
-# Errors ------------------------------------------------------------------------------------------
+# Errors for invalid uses of `per_task` -----------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -286,14 +286,14 @@ def test_paths_for_the_output_are_read_in_the_task_that_made_them():
         lambda data: data.map(lambda _: context().input, per_task=1),
     ],
 )
-def test_errors_name_it(wrong):
+def test_errors_caused_by_per_task_mention_the_option(wrong):
     with pytest.raises((JobError, BadPair)) as raised:
         wrong(lines("x")).collect(**INLINE)
     assert re.search(r"\bper_task", str(raised.value))
 
 
 @pytest.mark.parametrize(("tasks", "items"), [(1, "60"), (6, "about 60")])
-def test_too_many_portions_are_refused_early_with_a_number_that_works(monkeypatch, tasks, items):
+def test_too_many_tasks_error_suggests_a_per_task_value_that_works(monkeypatch, tasks, items):
     for module in portion_limit, attempt_output:
         monkeypatch.setattr(module, "SPLITS_LIMIT", 12)
     data = Dataset.range(60, per_task=60 // tasks)
@@ -304,5 +304,5 @@ def test_too_many_portions_are_refused_early_with_a_number_that_works(monkeypatc
 
 
 @pytest.mark.long
-def test_more_than_ten_thousand_portions_of_a_task_stay_in_order():
+def test_per_task_keeps_item_order_across_more_than_ten_thousand_tasks():
     assert lines(range(10_010)).map(int, per_task=1).collect(**INLINE) == list(range(10_010))

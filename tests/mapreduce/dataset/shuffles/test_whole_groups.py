@@ -1,4 +1,4 @@
-"""`map_groups(by=)` gives what `groupby` of pandas gives."""
+"""`map_groups(by=...)` gives the same results as pandas' `groupby`."""
 
 from datetime import datetime
 
@@ -29,7 +29,7 @@ SOURCES = pytest.mark.parametrize("source", [Dataset.from_arrow, Dataset.from_pa
         ("list", lambda rows: pandas.DataFrame(rows).eval("mm = mm.cumsum()")),
     ],
 )
-def test_running_totals(source, batch_format, running):
+def test_running_totals_per_group_match_pandas(source, batch_format, running):
     totals = source(RAIN, per_task=4).map_groups(
         lambda town, group: running(group), by="town", sort="day", format=batch_format, reducers=2
     )
@@ -38,7 +38,7 @@ def test_running_totals(source, batch_format, running):
 
 
 @pytest.mark.slow
-def test_a_group_is_whole_although_it_exceeds_memory_bytes():
+def test_group_larger_than_memory_bytes_is_passed_whole():
     frame = pandas.DataFrame({"n": numpy.arange(200_000)[::-1]}).eval("k = n % 50 * (n % 3 == 0)")
     ends = Dataset.from_arrow(frame).map_groups(
         lambda k, group: {"k": k, "size": len(group), "min": group.n[0]},
@@ -50,7 +50,7 @@ def test_a_group_is_whole_although_it_exceeds_memory_bytes():
     assert ends.sort("k").collect(memory_bytes=1 << 20, **INLINE) == expected
 
 
-def test_each_group_may_return_another_kind_of_result():
+def test_each_group_may_return_a_different_kind_of_result():
     def summarize(key, frame):
         return {("a",): {"mm": frame.mm.sum(), "model": len}, ("b",): frame[["mm"]]}.get(key)
 
@@ -59,14 +59,14 @@ def test_each_group_may_return_another_kind_of_result():
 
 
 @SOURCES
-def test_the_dtypes_of_a_group_do_not_depend_on_its_neighbours(source):
+def test_dtypes_of_a_group_do_not_depend_on_other_groups(source):
     rows = source(pandas.DataFrame({"k": [1, 2, 2], "n": pandas.array([5, None, 6], "Int64")}))
     dtypes = rows.map_groups(lambda k, frame: [frame.n.dtype.name], by="k", format="pandas")
     assert dtypes.collect(**INLINE) == ["int64", "Int64"]
 
 
-def with_gaps(seed):
-    """Twenty groups of three rows, with integers that a float would round."""
+def with_missing_values(seed):
+    """Return 20 three-row groups with missing values, and integers that a float would round."""
     draw, n = numpy.random.default_rng(seed), numpy.arange(60)
     columns = {
         "large": n + 2**62,
@@ -82,11 +82,11 @@ def with_gaps(seed):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("seed", range(3))
-def test_groups_with_gaps_are_converted_together_as_each_would_be_alone(seed):
+def test_groups_with_missing_values_convert_to_pandas_as_if_alone(seed):
     def function(k, frame):
         return frame.assign(ratio=frame.small / 4, late=frame.small > 9, zero=frame.small * 0 / 0)
 
-    table, expected = with_gaps(seed), []
+    table, expected = with_missing_values(seed), []
     for k, frame in enumerate(group_frames.frames_of(table, [3] * 20, in_pandas=False)):
         alone = row_tables.frame_of(table.slice(3 * k, 3))
         pandas.testing.assert_frame_equal(frame, alone, check_exact=True)
@@ -96,8 +96,8 @@ def test_groups_with_gaps_are_converted_together_as_each_would_be_alone(seed):
     assert results.to_arrow(**INLINE).schema.types[:6] == table.schema.types[:6]
 
 
-def test_gaps_do_not_keep_frames_from_being_converted_back_together():
-    frames = group_frames.frames_of(with_gaps(0), [3] * 20, in_pandas=False)
+def test_missing_values_do_not_prevent_batched_conversion_of_frames():
+    frames = group_frames.frames_of(with_missing_values(0), [3] * 20, in_pandas=False)
     first, *others = map(group_frames.kind_of, frames)
     assert others == [first] * 19
 
@@ -105,7 +105,7 @@ def test_gaps_do_not_keep_frames_from_being_converted_back_together():
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("offset", ["", "+02:00"])
 @pytest.mark.parametrize("reducers", [1, 4])
-def test_a_group_without_times_has_their_dtype_and_fits_the_others(offset, reducers, tmp_path):
+def test_group_with_only_missing_times_keeps_datetime_dtype(offset, reducers, tmp_path):
     moment = f"2024-03-01 10:00{offset}"
     (tmp_path / "a.csv").write_text(f"k,seen\na,\nb,{moment}\nc,\nd,\n")
     hours = Dataset.read(tmp_path / "a.csv", types={"seen": datetime}).map_groups(
@@ -127,7 +127,7 @@ class Sizes:
         yield town, len(rows)
 
 
-def test_a_class_with_needs_runs_in_the_reduce_tasks():
+def test_map_groups_class_with_memory_request_needs_no_extra_step():
     sizes = Dataset.from_arrow(RAIN).map_groups(Sizes, by="town", memory="100M")
     [step] = sizes.to_job().steps
     assert step.memory
@@ -144,7 +144,7 @@ def test_a_class_with_needs_runs_in_the_reduce_tasks():
         (lambda frame: frame.assign(mm=[1, "x"]).astype(object), "values of 'mm' don't fit"),
     ],
 )
-def test_errors_name_the_key(wrong, message):
+def test_map_groups_errors_name_the_group_key(wrong, message):
     def function(town, frame):
         return wrong(frame) if town == "c" else frame.astype(object)
 
@@ -156,6 +156,6 @@ def test_errors_name_the_key(wrong, message):
     "options",
     [{"by": []}, {"by": "a", "sort": True}, {"by": "a", "format": "csv"}, {"format": "pandas"}],
 )
-def test_bad_arguments_are_refused_at_the_call(options):
+def test_invalid_map_groups_arguments_are_refused_immediately(options):
     with pytest.raises(JobError, match=list(options)[-1]):
         Dataset.range(1).map_groups(max, **options)

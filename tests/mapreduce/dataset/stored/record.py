@@ -29,8 +29,8 @@ import mapreduce
 from mapreduce import Dataset
 from mapreduce.runners.local import inline
 
-# Each group is for the releases that have this method, or this version or a later one.
-# A line that is no action is collected.
+# Each key is the `Dataset` method or the minimum version that its pipelines require.
+# A line that evaluates to a dataset is run with `collect`.
 ACTIONS = {
     "map": """
         lines.flat_map(str.split).filter(lambda word: word != "or").map(str.upper).count_by()
@@ -132,7 +132,7 @@ ACTIONS = {
     """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
-"""Operations that remain only for stored jobs."""
+"""Operations that exist only so that jobs stored by earlier releases still load."""
 HERE = {"runner": "inline"}
 FRAME = pandas.DataFrame({"shop": list("abab"), "cents": [5, 7, 11, 2]})
 
@@ -199,18 +199,21 @@ def text(data):
 
 
 def item_of(record):
-    """The results of the first release with datasets show the key that stands for none."""
+    """Strip the placeholder key that the first release with datasets left in its results."""
     return record[1] if type(record) is tuple and record[0] == b"\0mapreduce item" else record
 
 
 def without_paths(code):
-    """Tracebacks would show the package's folder. A text of equal length keeps the pickle valid."""
+    """Mask the package's folder in pickled code, so that tracebacks don't show the folder.
+
+    The replacement has the same length, which keeps the pickle valid.
+    """
     folder = bytes(Path(mapreduce.__file__).parents[1])
     return code.replace(folder, b"_" * len(folder))
 
 
 class Recorder:
-    """Notes each job that the runner "inline" gets, and the files that exist by then."""
+    """A recorder of each job that the inline runner receives, and of the files at that time."""
 
     def __init__(self):
         self.files, self.jobs, self.names = {}, {}, set()
@@ -226,7 +229,7 @@ class Recorder:
                 result.collect(**HERE)
 
     def folder(self, *args, **options):
-        """Temporary results get relative paths, which hold on any machine."""
+        """Replace `mkdtemp`, giving temporary results relative paths that work on any machine."""
         if options.get("prefix") != "mapreduce-out-":
             return self._mkdtemp(*args, **options)
         Path(name := f"result-{next(self._numbers)}").mkdir()
@@ -243,7 +246,7 @@ class Recorder:
 
 
 def unrecorded(kind, names):
-    """The names of `kind` and its subclasses that no pickle has, but for base classes."""
+    """Return the names of the leaf classes under `kind` that appear in no recorded pickle."""
     if subclasses := kind.__subclasses__():
         return {name for one in subclasses for name in unrecorded(one, names)}
     return {kind.__name__} - names

@@ -1,7 +1,7 @@
-"""Between rows and batches: a known type never changes a value.
+"""Converting between rows and batches never silently changes a column's values.
 
-The reference is the column as pandas or pyarrow made it. After each way that changes nothing, a
-batch has the same values, or an error or a warning names the column.
+The reference is the original pandas or pyarrow column. After each pass-through operation, a batch
+must contain the same values, or an error or warning must name the column.
 """
 
 import datetime
@@ -31,7 +31,7 @@ def through_a_file(rows, folder):
     return Dataset.read(folder / "between.parquet")
 
 
-WAYS = {
+PASS_THROUGHS = {
     "filter": lambda rows, _: rows.filter(bool),
     "map": lambda rows, _: rows.map(dict),
     "persist": lambda rows, _: rows.persist(**INLINE),
@@ -41,7 +41,7 @@ WAYS = {
 }
 
 
-def made(table):
+def dataset_of(table):
     return Dataset.range(1).map_batches(lambda _: table, format="arrow")
 
 
@@ -51,15 +51,19 @@ def batch_of(rows, format):
 
 
 def check(kinds, way, format, seen, folder, capsys):
-    """`kinds` are tables by the name of their column; `seen` says what counts of a column. Returns
-    the names that a message has. Columns share a job until a message names one of them."""
+    """Check that each column survives `way` unchanged, or is named in an error or warning.
+
+    `kinds` maps column names to single-column tables, and `seen` extracts what to compare from a
+    column. All columns share one job, which is repeated without any column that causes an error.
+    Return the names of the columns that failed or changed.
+    """
     join = {"pandas": lambda tables: pandas.concat(tables, axis=1), "arrow": side_by_side}[format]
     ids = {"pandas": pandas.DataFrame, "arrow": pa.table}[format]({"id": [0, 1, 2]})
     left, named = dict(kinds), set()
     while True:
         (here := folder / str(len(left))).mkdir()
         try:
-            found = batch_of(way(made(join([ids, *left.values()])), here), format)
+            found = batch_of(way(dataset_of(join([ids, *left.values()])), here), format)
             break
         except JobError as error:
             first_line = str(error).splitlines()[0]
@@ -76,7 +80,7 @@ def side_by_side(tables):
     return pa.table({table.column_names[0]: table.column(0) for table in tables})
 
 
-# pandas ------------------------------------------------------------------------------------------
+# Round trips of pandas dtypes and indexes --------------------------------------------------------
 
 MOMENTS = pandas.to_datetime(["2024-03-10 06:59:59", None, "2024-03-10 07:00:00"])
 NANOSECONDS = pandas.to_datetime([1_710_053_999_000_000_001, None, 1_710_054_000_000_000_000])
@@ -121,143 +125,157 @@ INDEXES = {
 }
 
 
-def in_pandas(column):
-    """The values with their offsets, and the order of categories."""
+def pandas_content(column):
+    """Return a pandas column's values, their local hours and its category order."""
     values = [None if pandas.isna(value) else value for value in column.astype(object)]
     order = list(column.cat.categories) if getattr(column.dtype, "ordered", False) else None
     return values, [getattr(value, "hour", None) for value in values], order
 
 
 @pytest.mark.max_cases(slow=1)
-@pytest.mark.parametrize("way", WAYS)
-def test_each_dtype_of_pandas_has_the_same_values_or_is_named(way, tmp_path, capsys):
+@pytest.mark.parametrize("way", PASS_THROUGHS)
+def test_each_pandas_dtype_keeps_its_values_or_is_reported(way, tmp_path, capsys):
     kinds = {
         name: pandas.Series(one, dtype=dtype, name=name) for name, (one, dtype) in DTYPES.items()
     }
     frames = {name: column.to_frame() for name, column in kinds.items()}
-    named = check(frames, WAYS[way], "pandas", in_pandas, tmp_path, capsys)
+    named = check(frames, PASS_THROUGHS[way], "pandas", pandas_content, tmp_path, capsys)
     assert named == {"complex", "sparse", "cut", "period", "interval"}
 
 
 @pytest.mark.max_cases(slow=3)
-@pytest.mark.parametrize("way", WAYS)
-def test_each_kind_of_named_index_is_a_column_or_is_named(way, tmp_path, capsys):
+@pytest.mark.parametrize("way", PASS_THROUGHS)
+def test_each_named_index_level_becomes_a_column_or_warns(way, tmp_path, capsys):
     levels = pandas.MultiIndex.from_arrays(list(INDEXES.values()), names=list(INDEXES))
     frame = pandas.DataFrame({"id": [0, 1, 2]}, levels)
-    found = batch_of(WAYS[way](made(frame), tmp_path), "pandas")
+    found = batch_of(PASS_THROUGHS[way](dataset_of(frame), tmp_path), "pandas")
     warnings = capsys.readouterr().err
     for name, index in INDEXES.items():
         if name in ("period index", "interval index"):
             assert f"the column {name!r} has the type pandas." in warnings
         else:
-            assert in_pandas(found[name]) == in_pandas(index.to_series()), name
+            assert pandas_content(found[name]) == pandas_content(index.to_series()), name
 
 
 @pytest.mark.parametrize("name", INDEXES)
-def test_so_is_the_one_index_of_a_file_of_pandas(name, tmp_path, capsys):
+def test_pandas_index_in_parquet_file_becomes_a_column_or_warns(name, tmp_path, capsys):
     index = INDEXES[name].rename(name)
     pandas.DataFrame({"id": [0, 1, 2]}, index).to_parquet(tmp_path / "a.parquet")
     found = batch_of(Dataset.read(tmp_path).filter(bool), "pandas")
     if name in ("range index", "period index", "interval index"):
         assert f"warning: the column {name!r}" in capsys.readouterr().err
     else:
-        assert in_pandas(found[name]) == in_pandas(index.to_series())
+        assert pandas_content(found[name]) == pandas_content(index.to_series())
 
 
-def test_an_index_without_a_name_is_no_column():
-    rows = made(pandas.DataFrame({"id": [1, 2]}, ["a", "b"])).filter(bool)
+def test_unnamed_index_does_not_become_a_column():
+    rows = dataset_of(pandas.DataFrame({"id": [1, 2]}, ["a", "b"])).filter(bool)
     assert rows.collect(**INLINE) == [{"id": 1}, {"id": 2}]
 
 
-# Arrow -------------------------------------------------------------------------------------------
+# Round trips of Arrow types ----------------------------------------------------------------------
 
 
-def counted(kind, *counts):
+def temporal_array(kind, *counts):
     return pa.array([*counts, None, 0][:3], f"int{kind.bit_width}").view(kind)
 
 
-def of(value, kind):
+def array_with_null(value, kind):
     return pa.array([value, None, value], kind)
 
 
 def arrow_types():
-    """All types of Arrow's format that this pyarrow has."""
+    """Return a sample column for each Arrow type that the installed pyarrow supports."""
     zoned, numbers = pa.timestamp("ns", "America/New_York"), pa.array([1, 2, 3])
     plain = ["int8", "int16", "int32", "int64", "uint8", "uint16", "uint32", "uint64"]
     columns = [
         pa.nulls(3),
-        of(True, pa.bool_()),
-        *(of(127, name) for name in plain),
+        array_with_null(True, pa.bool_()),
+        *(array_with_null(127, name) for name in plain),
         pa.array(numpy.array([0.1, 1, 2], "float16")),
-        *(of(0.1, name) for name in ("float32", "float64")),
-        *(of("é", kind) for kind in (pa.string(), pa.large_string(), pa.string_view())),
-        *(of(b"\xff", kind) for kind in (pa.binary(), pa.large_binary(), pa.binary_view())),
-        of(b"ab", pa.binary(2)),
+        *(array_with_null(0.1, name) for name in ("float32", "float64")),
         *(
-            of(Decimal("1.50"), getattr(pa, name)(7, 2))
+            array_with_null("é", kind)
+            for kind in (pa.string(), pa.large_string(), pa.string_view())
+        ),
+        *(
+            array_with_null(b"\xff", kind)
+            for kind in (pa.binary(), pa.large_binary(), pa.binary_view())
+        ),
+        array_with_null(b"ab", pa.binary(2)),
+        *(
+            array_with_null(Decimal("1.50"), getattr(pa, name)(7, 2))
             for name in ("decimal32", "decimal64", "decimal128", "decimal256")
             if hasattr(pa, name)
         ),
-        counted(pa.date32(), 3_000_000),
-        counted(pa.date64(), 86_400_000),
-        *(counted(pa.time32(unit), 1) for unit in ("s", "ms")),
-        *(counted(pa.time64(unit), 1) for unit in ("us", "ns")),
-        *(counted(pa.timestamp(unit), 1) for unit in ("s", "ms", "us", "ns")),
-        *(counted(pa.timestamp("us", zone), 1) for zone in ("UTC", "+00:00", "+05:30")),
-        counted(zoned, 1),
-        *(counted(pa.duration(unit), -1) for unit in ("s", "ms", "us", "ns")),
+        temporal_array(pa.date32(), 3_000_000),
+        temporal_array(pa.date64(), 86_400_000),
+        *(temporal_array(pa.time32(unit), 1) for unit in ("s", "ms")),
+        *(temporal_array(pa.time64(unit), 1) for unit in ("us", "ns")),
+        *(temporal_array(pa.timestamp(unit), 1) for unit in ("s", "ms", "us", "ns")),
+        *(temporal_array(pa.timestamp("us", zone), 1) for zone in ("UTC", "+00:00", "+05:30")),
+        temporal_array(zoned, 1),
+        *(temporal_array(pa.duration(unit), -1) for unit in ("s", "ms", "us", "ns")),
         *(
-            of([1, None], kind(pa.int8()))
+            array_with_null([1, None], kind(pa.int8()))
             for kind in (pa.list_, pa.large_list, pa.list_view, pa.large_list_view)
         ),
-        of([0.1, 2], pa.list_(pa.float32(), 2)),
-        of([1, 1000], pa.list_(zoned)),
-        of({"n": 1, "at": 1}, pa.struct({"n": pa.int8(), "at": zoned})),
-        of([("k", 1)], pa.map_(pa.string(), zoned)),
-        of("a", pa.dictionary(pa.int8(), pa.string())),
+        array_with_null([0.1, 2], pa.list_(pa.float32(), 2)),
+        array_with_null([1, 1000], pa.list_(zoned)),
+        array_with_null({"n": 1, "at": 1}, pa.struct({"n": pa.int8(), "at": zoned})),
+        array_with_null([("k", 1)], pa.map_(pa.string(), zoned)),
+        array_with_null("a", pa.dictionary(pa.int8(), pa.string())),
         pa.DictionaryArray.from_arrays([1, None, 0], ["z", "a"], ordered=True),
         pa.RunEndEncodedArray.from_arrays([2, 3], ["a", "b"]),
-        pa.UnionArray.from_sparse(pa.array([0, 1, 0], "int8"), [numbers, of("a", "string")]),
+        pa.UnionArray.from_sparse(
+            pa.array([0, 1, 0], "int8"), [numbers, array_with_null("a", "string")]
+        ),
         pa.UnionArray.from_dense(
-            pa.array([0, 1, 0], "int8"), pa.array([0, 0, 1], "int32"), [numbers, of("a", "string")]
+            pa.array([0, 1, 0], "int8"),
+            pa.array([0, 0, 1], "int32"),
+            [numbers, array_with_null("a", "string")],
         ),
         pa.FixedShapeTensorArray.from_numpy_ndarray(numpy.ones((3, 2, 2), "float32")),
     ]
     if hasattr(pa, "bool8"):
-        columns += [of(uuid.uuid4().bytes, pa.uuid()), of("{}", pa.json_())]
-        columns += [pa.ExtensionArray.from_storage(pa.bool8(), of(1, "int8"))]
+        columns += [
+            array_with_null(uuid.uuid4().bytes, pa.uuid()),
+            array_with_null("{}", pa.json_()),
+        ]
+        columns += [pa.ExtensionArray.from_storage(pa.bool8(), array_with_null(1, "int8"))]
     return {str(column.type): column for column in columns}
 
 
-def in_arrow(column):
+def arrow_content(column):
     if pa.types.is_date(column.type) or pa.types.is_time64(column.type):
-        return column.cast(pa.string()).to_pylist()  # Python has no such year, and no nanoseconds
+        # Compare strings, because Python supports neither years above 9999 nor nanoseconds.
+        return column.cast(pa.string()).to_pylist()
     order = getattr(column.type, "ordered", False) and column.chunk(0).dictionary.to_pylist()
     values = column.to_pylist()
     return values, [getattr(value, "hour", None) for value in values], order
 
 
 @pytest.mark.max_cases(slow=2)
-@pytest.mark.parametrize("way", WAYS)
-def test_each_type_of_arrow_has_the_same_values_or_is_named(way, tmp_path, capsys):
+@pytest.mark.parametrize("way", PASS_THROUGHS)
+def test_each_arrow_type_keeps_its_values_or_is_reported(way, tmp_path, capsys):
     tables = {name: pa.table({name: column}) for name, column in arrow_types().items()}
-    named = check(tables, WAYS[way], "arrow", in_arrow, tmp_path, capsys)
+    named = check(tables, PASS_THROUGHS[way], "arrow", arrow_content, tmp_path, capsys)
     assert all("_union<" in name for name in named)
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_so_it_is_with_intervals_of_months(way, tmp_path):
-    """pyarrow's objects for them can't be pickled, and Parquet has no such type."""
-    spans = of(pa.MonthDayNano([1, 2, 3]), pa.month_day_nano_interval())
-    rows = made(pa.table({"id": [0, 1, 2], "span": spans}))
+@pytest.mark.parametrize("way", PASS_THROUGHS)
+def test_month_interval_column_keeps_its_values_or_is_reported(way, tmp_path):
+    """pyarrow's `MonthDayNano` objects can't be pickled, and Parquet has no such type."""
+    spans = array_with_null(pa.MonthDayNano([1, 2, 3]), pa.month_day_nano_interval())
+    rows = dataset_of(pa.table({"id": [0, 1, 2], "span": spans}))
     if way in ("filter", "map"):
-        assert batch_of(WAYS[way](rows, tmp_path), "arrow")["span"].chunk(0) == spans
+        assert batch_of(PASS_THROUGHS[way](rows, tmp_path), "arrow")["span"].chunk(0) == spans
     else:
         with pytest.raises(JobError, match="'span'"):
-            batch_of(WAYS[way](rows, tmp_path), "arrow")
+            batch_of(PASS_THROUGHS[way](rows, tmp_path), "arrow")
 
 
-# The rule ----------------------------------------------------------------------------------------
+# An input column's type never changes a computed value -------------------------------------------
 
 
 def stored(folder, **columns):
@@ -271,7 +289,7 @@ CHANGES = {
     "zone": (pa.array([MOMENT], pa.timestamp("ms", "UTC")), LOCAL),
     "zone in a list": (pa.array([[MOMENT]]), [LOCAL]),
     "zone in a dict": (pa.array([{"at": MOMENT}]), {"at": LOCAL}),
-    "day of a string": (counted(pa.timestamp("ns"), 1)[:1], "1970-01-01"),
+    "day of a string": (temporal_array(pa.timestamp("ns"), 1)[:1], "1970-01-01"),
     "string in a list": (pa.array([[MOMENT]]), ["2024-03-01T02:00:00.000000+00:00"]),
     "list for a dict": (pa.array([{"x": 1, "y": 2}]), [1, 2]),
     "integer for a decimal": (pa.array([Decimal("1.5")]), 2),
@@ -280,21 +298,21 @@ CHANGES = {
 
 
 @pytest.mark.parametrize("way", ["filter", "file"])
-def test_a_batch_has_the_values_that_a_function_has_put_under_old_names(way, tmp_path):
+def test_replaced_field_values_are_not_coerced_to_old_column_types(way, tmp_path):
     changed = {name: value for name, (_, value) in CHANGES.items()}
     rows = stored(tmp_path, **{name: column for name, (column, _) in CHANGES.items()})
-    table = batch_of(WAYS[way](rows.map(lambda _: changed), tmp_path), "arrow")
+    table = batch_of(PASS_THROUGHS[way](rows.map(lambda _: changed), tmp_path), "arrow")
     assert repr(table.to_pylist()) == repr([changed])
     assert table["zone"].type.unit == "ms"
 
 
 @pytest.mark.parametrize("reducers", [0, 2])
-def test_strings_of_a_job_become_times_only_if_they_were_times(reducers, tmp_path):
+def test_job_writes_strings_as_timestamps_only_if_read_from_timestamps(reducers, tmp_path):
     class Days(Mapper):
         def map(self, key, row):
             yield key, {**row, "day": row["day"].date().isoformat()}
 
-    exact = counted(pa.timestamp("ns"), 1)[:1]
+    exact = temporal_array(pa.timestamp("ns"), 1)[:1]
     stored(tmp_path, day=pa.array([datetime.datetime(2024, 3, 1, 2)]), exact=exact)
     job = Job(
         "days", mapper=Days, reducer=Reducer, reducers=reducers,
@@ -304,7 +322,7 @@ def test_strings_of_a_job_become_times_only_if_they_were_times(reducers, tmp_pat
     assert pq.read_table(tmp_path / "out") == pa.table({"day": ["2024-03-01"], "exact": exact})
 
 
-def named_again(pair):
+def pair_to_row(pair):
     return {"shop": pair[0], "n": pair[1]}
 
 
@@ -312,15 +330,15 @@ SUMS = {
     "sum": lambda rows: rows.aggregate("shop", n=("n", "sum")),
     "count": lambda rows: rows.aggregate("shop", n="count"),
     "mean": lambda rows: rows.aggregate("shop", n=("x", "mean")).map(lambda r: {**r, "x": r["n"]}),
-    "count_by": lambda rows: rows.count_by("shop").map(named_again),
+    "count_by": lambda rows: rows.count_by("shop").map(pair_to_row),
     "by key": lambda rows: (
-        rows.map(lambda r: (r["shop"], r["n"])).reduce_by_key("sum").map(named_again)
+        rows.map(lambda r: (r["shop"], r["n"])).reduce_by_key("sum").map(pair_to_row)
     ),
 }
 
 
 @pytest.mark.parametrize("name", SUMS)
-def test_sums_counts_and_means_inherit_no_type(name, tmp_path):
+def test_sums_counts_and_means_do_not_inherit_narrow_input_types(name, tmp_path):
     small = {"shop": pa.array([7, 7], "int16"), "n": pa.array([50, 60], "int8")}
     rows = stored(tmp_path, **small, x=pa.array([1, 2], "float32"))
     types = {one.name: str(one.type) for one in SUMS[name](rows).schema(**INLINE)}
@@ -328,19 +346,19 @@ def test_sums_counts_and_means_inherit_no_type(name, tmp_path):
     assert set(types.values()) == {"double" if name == "mean" else "int64"}
 
 
-def test_the_least_and_the_greatest_keep_their_type(tmp_path):
+def test_max_keeps_the_column_type(tmp_path):
     rows = stored(tmp_path, n=pa.array([50, 60], "int8")).aggregate(None, n=("n", "max"))
     assert rows.schema(**INLINE).types == [pa.int8()]
 
 
-# Categories --------------------------------------------------------------------------------------
+# Categorical columns -----------------------------------------------------------------------------
 
 
 def loans(*risks, dtype=RISK):
     return pandas.DataFrame({"risk": pandas.Series(risks, dtype=dtype)})
 
 
-def test_data_frames_and_files_of_pandas_keep_their_order_of_categories(tmp_path):
+def test_category_order_of_pandas_frames_and_files_is_kept(tmp_path):
     loans("high", "low").to_parquet(tmp_path / "a.parquet")
     one = Dataset.from_items([(0, 0)])
     for rows in (
@@ -352,7 +370,7 @@ def test_data_frames_and_files_of_pandas_keep_their_order_of_categories(tmp_path
         assert batch_of(rows, "pandas")["risk"].dtype == RISK
 
 
-def test_files_have_plain_values_and_an_order_also_if_parts_are_written_again(tmp_path):
+def test_rewritten_parquet_parts_store_strings_and_keep_category_order(tmp_path):
     rows = Dataset.from_pandas(loans("high", "low"), per_task=1)
     rows = rows.map(lambda row: {**row, "n": 1 if row["risk"] == "low" else 0.5})
     back = through_a_file(rows, tmp_path)
@@ -361,11 +379,11 @@ def test_files_have_plain_values_and_an_order_also_if_parts_are_written_again(tm
     assert risky.collect(**INLINE) == [{"is": True}, {"is": False}]
 
 
-def test_categories_are_plain_values_without_one_order_that_has_them_all():
+def test_categories_become_plain_values_without_a_common_order():
     backwards = pandas.CategoricalDtype(RISK.categories[::-1], ordered=True)
-    one, other = made(loans("high", "low")), made(loans("low", dtype=backwards))
+    one, other = dataset_of(loans("high", "low")), dataset_of(loans("low", dtype=backwards))
     for rows, values in [
-        (made(loans("high", dtype="category")).filter(bool), ["high"]),
+        (dataset_of(loans("high", dtype="category")).filter(bool), ["high"]),
         (one.map(lambda row: {"risk": row["risk"].upper()}), ["HIGH", "LOW"]),
         (one.union(other).repartition(1), ["high", "low", "low"]),
         (one.filter(bool).union(other.filter(bool)), ["high", "low", "low"]),
@@ -374,21 +392,21 @@ def test_categories_are_plain_values_without_one_order_that_has_them_all():
         assert (pa.types.is_dictionary(column.type), column.to_pylist()) == (False, values)
 
 
-# Nanoseconds -------------------------------------------------------------------------------------
+# Timestamps with nanoseconds ---------------------------------------------------------------------
 
 
 def times(*counts):
     return pa.table({"at": pa.array(counts, pa.timestamp("ns", "UTC")), "count": counts})
 
 
-def test_one_nanosecond_makes_strings_of_the_whole_column_of_a_batch():
-    rows = made(times(*range(0, 5_000_000, 1000), 1)).collect(**INLINE)
+def test_one_nanosecond_timestamp_turns_whole_batch_column_into_strings():
+    rows = dataset_of(times(*range(0, 5_000_000, 1000), 1)).collect(**INLINE)
     assert {type(row["at"]) for row in rows} == {str}
-    assert type(made(times(1000)).collect(**INLINE)[0]["at"]) is datetime.datetime
+    assert type(dataset_of(times(1000)).collect(**INLINE)[0]["at"]) is datetime.datetime
 
 
 @lengths.each(source=["files", "named format", "batches", "lists", "persisted"])
-def test_a_sort_of_both_forms_names_the_option_that_gives_one_type(source, tmp_path, capsys):
+def test_sorting_mixed_precision_timestamps_suggests_times_pandas(source, tmp_path, capsys):
     tables = times(3001, 1001), times(4000, 2000)
     for number, table in enumerate(tables):
         pq.write_table(table, tmp_path / f"{number}.parquet")
@@ -398,7 +416,7 @@ def test_a_sort_of_both_forms_names_the_option_that_gives_one_type(source, tmp_p
             return Dataset.read(tmp_path, format=None if source == "files" else "parquet")
         if source == "lists":
             return Dataset.range(2).map_batches(lambda batch: tables[batch[0]])
-        both = made(tables[0]).union(made(tables[1]))
+        both = dataset_of(tables[0]).union(dataset_of(tables[1]))
         return both.persist(**INLINE, **options) if source == "persisted" else both
 
     rows().sort("at").collect(**INLINE)
@@ -413,41 +431,41 @@ def test_a_sort_of_both_forms_names_the_option_that_gives_one_type(source, tmp_p
     assert capsys.readouterr().err == ""
 
 
-def test_so_does_the_error_of_a_comparison():
+def test_error_comparing_mixed_precision_timestamps_suggests_times_pandas():
     with pytest.raises(TypeError, match='times="pandas"'):
-        made(times(1)).union(made(times(1000))).max("at", **INLINE)
+        dataset_of(times(1)).union(dataset_of(times(1000))).max("at", **INLINE)
 
 
-def test_the_exact_times_can_be_written_as_json(tmp_path):
+def test_nanosecond_times_are_written_exactly_as_json(tmp_path):
     table = times(1).append_column("took", pa.array([1], pa.duration("ns")))
-    [row] = made(table).write(tmp_path / "out.jsonl", times="pandas", **INLINE)
+    [row] = dataset_of(table).write(tmp_path / "out.jsonl", times="pandas", **INLINE)
     assert pandas.Timestamp(row["at"]).value == pandas.Timedelta(row["took"]).value == 1
 
 
-def test_the_option_holds_for_objects_in_arrays_and_has_few_values():
-    [batch] = made(times(1)).iter_batches(format="numpy", times="pandas", **INLINE)
+def test_times_option_applies_to_numpy_batches_and_refuses_unknown_value():
+    [batch] = dataset_of(times(1)).iter_batches(format="numpy", times="pandas", **INLINE)
     assert list(batch["at"]) == [pandas.Timestamp(1, tz="UTC")]
     with pytest.raises(JobError, match="pandas"):
-        made(times(1)).collect(times="numpy", **INLINE)
+        dataset_of(times(1)).collect(times="numpy", **INLINE)
 
 
-# Others ------------------------------------------------------------------------------------------
+# Empty dicts, and data frames passed as items ----------------------------------------------------
 
 
 @pytest.mark.parametrize("wrap", [lambda one: one, lambda one: [one], lambda one: {"in": one}])
-def test_empty_dicts_get_the_fields_of_other_parts(wrap, tmp_path):
+def test_empty_dicts_receive_struct_fields_of_other_output_files(wrap, tmp_path):
     rows = [{"notes": wrap({})}, {"notes": wrap({"url": "a"})}]
     found = through_a_file(Dataset.from_items(rows, per_task=1), tmp_path).collect(**INLINE)
     assert found == [{"notes": wrap({"url": None})}, rows[1]]
 
 
 @pytest.mark.parametrize("count", [1, 2])
-def test_a_column_of_only_empty_dicts_is_named(count, tmp_path):
+def test_column_of_only_empty_dicts_fails_with_its_name(count, tmp_path):
     with pytest.raises(JobFailed, match="'notes', whose dicts are all empty"):
         through_a_file(Dataset.from_items([{"notes": {}}] * count, per_task=1), tmp_path)
     assert not list(tmp_path.rglob("part-*"))
 
 
-def test_from_items_warns_that_a_data_frame_gives_names(capsys):
+def test_from_items_warns_that_a_data_frame_yields_column_names(capsys):
     assert Dataset.from_items(loans("low")).collect(**INLINE) == ["risk"]
     assert "from_pandas" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""Arrays with an empty dimension, as from a detector that has found nothing."""
+"""A batch function may return arrays with an empty dimension, such as zero detected objects."""
 
 import numpy
 import pytest
@@ -8,7 +8,7 @@ from mapreduce import Dataset
 
 @pytest.mark.parametrize("per_task", [1, 3])
 @pytest.mark.parametrize("axis", [0, 1, 2])
-def test_an_empty_dimension_becomes_empty_lists(axis, per_task, tmp_path):
+def test_empty_array_dimension_becomes_empty_lists(axis, per_task, tmp_path):
     def boxes(count):
         shape = [2, 3, 4]
         shape[axis] = count

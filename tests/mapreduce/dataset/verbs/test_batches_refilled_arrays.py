@@ -1,4 +1,4 @@
-"""A function may fill one array again for each batch, as models do."""
+"""A batch function may reuse one output array for every batch, as ML models often do."""
 
 import numpy
 import pandas
@@ -36,7 +36,7 @@ def refilled(wrapper="dict", batch_format="numpy"):
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
 @pytest.mark.parametrize("batch_format", ["numpy", "list"])
-def test_each_kind_of_table_is_copied(wrapper, batch_format):
+def test_reused_array_is_copied_from_each_kind_of_returned_table(wrapper, batch_format):
     assert list(refilled(wrapper, batch_format).write("out.parquet", **INLINE)) == ROWS
 
 
@@ -59,7 +59,7 @@ def test_each_kind_of_table_is_copied(wrapper, batch_format):
         lambda data: data.persist(**INLINE),
     ],
 )
-def test_before_each_verb(verb):
+def test_reused_array_is_copied_before_each_operation(verb):
     assert list(verb(refilled()).write("out.parquet", **INLINE)) == ROWS
 
 
@@ -76,13 +76,13 @@ def test_before_each_verb(verb):
         lambda data: data.write("out", format="parquet:columns=n:types=int64", **INLINE),
     ],
 )
-def test_before_each_output(rows_of):
+def test_reused_array_is_copied_before_each_output(rows_of):
     assert [{"n": int(row["n"])} for row in rows_of(refilled())] == ROWS
 
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("wrapper", WRAPPERS)
-def test_in_map_groups(wrapper):
+def test_array_reused_by_map_groups_function_is_copied(wrapper):
     array, wrap = numpy.zeros(3, "int64"), WRAPPERS[wrapper]
 
     def refill(key, group):
@@ -103,7 +103,7 @@ class Refills(Mapper):
 
 
 @pytest.mark.parametrize("reducer", [None, "sum", "list"])
-def test_in_the_mapper_of_a_job(reducer):
+def test_array_reused_by_map_table_is_copied(reducer):
     pq.write_table(pa.Table.from_pylist(ROWS), "in.parquet", row_group_size=3)
     formats = {"input_format": "parquet", "output_format": "parquet"}
     job = Job("refills", mapper=Refills, reducer=reducer, **formats)

@@ -78,7 +78,7 @@ def cyclic(number):
         cyclic,
     ],
 )
-def test_deep_items_draw_numbers_by_their_content(make):
+def test_random_draw_for_nested_item_depends_on_its_content(make):
     draw = Draws("seed", "").of_value
     items = list(map(make, range(20)))
     numbers = list(map(draw, items))
@@ -86,7 +86,7 @@ def test_deep_items_draw_numbers_by_their_content(make):
     assert list(map(draw, pickle.loads(pickle.dumps(items)))) == numbers
 
 
-def test_equal_frames_draw_the_same_number_whatever_their_layout():
+def test_random_draw_for_data_frame_ignores_memory_layout():
     draw = Draws("seed", "").of_value
     at_once = pandas.DataFrame({"a": [1], "b": [2]})
     assert draw(at_once) == draw(pandas.DataFrame({"a": [1]}).assign(b=2))
@@ -94,7 +94,7 @@ def test_equal_frames_draw_the_same_number_whatever_their_layout():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("reducers", ["auto", 1, 3])
-def test_shuffle_spreads_copies_from_different_tasks(reducers):
+def test_shuffle_separates_equal_items_from_different_tasks(reducers):
     copies = Dataset.range(600, per_task=300).map(lambda n: n % 300)
     items = copies.shuffle(reducers=reducers).collect(runner="inline")
     assert sorted(items) == sorted([*range(300)] * 2)

@@ -1,4 +1,4 @@
-"""`Dataset.read(types=)`."""
+"""`Dataset.read(types=...)` converts fields, and fails on or rejects rows that don't convert."""
 
 from datetime import date, datetime
 from decimal import Decimal
@@ -18,7 +18,7 @@ def read(tmp_path, text, types, **options):
 
 
 @pytest.mark.slow
-def test_the_values_are_those_that_pyarrow_reads(tmp_path):
+def test_typed_csv_values_match_pyarrow(tmp_path):
     text = (
         "id,price,paid,day,at,note\n"
         "9007199254740993,1e-3,TRUE,2024-02-29,2024-02-29 10:00:01,x\n"
@@ -32,7 +32,7 @@ def test_the_values_are_those_that_pyarrow_reads(tmp_path):
     assert rows.map_batches(lambda table: table, format="arrow").collect(**INLINE) == expected
 
 
-def test_a_function_reads_other_texts_and_an_index_names_a_field_without_a_header(tmp_path):
+def test_types_accepts_parser_functions_and_column_indexes(tmp_path):
     types = {0: Decimal, 1: lambda text: float(text.replace(",", "."))}
     rows = read(tmp_path, '0.10,"1,5",007\n', types, format="csv:header=no")
     assert rows.collect(**INLINE) == [[Decimal("0.10"), 1.5, "007"]]
@@ -40,26 +40,26 @@ def test_a_function_reads_other_texts_and_an_index_names_a_field_without_a_heade
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("kind", "text"), [(int, "1.5"), (bool, "maybe"), (Decimal, "NA")])
-def test_an_error_names_the_field_the_text_and_the_file(tmp_path, kind, text):
+def test_conversion_error_names_the_field_value_and_file(tmp_path, kind, text):
     rows = read(tmp_path, f"id,n\na,1\nb,{text}\n", {"n": kind})
     with pytest.raises(JobError, match=rf"'n' is '{text}' .*in\.csv"):
         rows.collect(**INLINE)
     assert rows.collect(skip_bad_records=1, processes=1) == [{"id": "a", "n": 1}]
 
 
-def test_wrong_types_are_refused(tmp_path):
+def test_types_with_unknown_field_or_invalid_type_is_refused(tmp_path):
     with pytest.raises(JobError, match="'prize'"):
         read(tmp_path, "price\n1\n", {"prize": int}).collect(**INLINE)
     with pytest.raises(JobError, match="a type or a function"):
         read(tmp_path, "", {"price": "int32"})
 
 
-def test_an_integer_may_have_zeros_after_its_point(tmp_path):
+def test_integer_field_accepts_zeros_after_decimal_point(tmp_path):
     rows = read(tmp_path, "n\n3.0\n-9007199254740993.00\n4.\n", {"n": int}).collect(**INLINE)
     assert repr([row["n"] for row in rows]) == "[3, -9007199254740993, 4]"
 
 
-def test_nulls_are_none_in_the_fields_that_have_a_type(tmp_path):
+def test_nulls_option_applies_only_to_typed_fields(tmp_path):
     types = {"n": int, "name": str}
     rows = read(tmp_path, "n,name,land\nNA,-,NA\n,,-\n", types, nulls=["NA", "-"])
     assert rows.collect(**INLINE) == [
@@ -76,7 +76,7 @@ def test_nulls_are_none_in_the_fields_that_have_a_type(tmp_path):
         ({"on_error": "skip"}, "reject"),
     ],
 )
-def test_wrong_nulls_and_on_error_are_refused(options, says):
+def test_invalid_nulls_and_on_error_options_are_refused(options, says):
     with pytest.raises(JobError, match=says):
         Dataset.read("in.csv", **options)
 
@@ -85,7 +85,7 @@ def rejected(folder):
     return Dataset.read(folder / "_rejected-*").collect(**INLINE)
 
 
-def test_a_row_that_does_not_fit_is_rejected_as_it_was(tmp_path):
+def test_row_that_fails_conversion_is_rejected_with_original_values(tmp_path):
     rows = read(tmp_path, "a,b\n1,x\n2,3\n", {"a": int, "b": int}, on_error="reject")
     result = rows.write(tmp_path / "out.jsonl", rejects=True, **INLINE)
     assert (list(result), result.rejected) == ([{"a": 2, "b": 3}], {"b does not fit its type": 1})
@@ -130,12 +130,12 @@ def test_a_source_that_is_used_twice_rejects_each_bad_record_once(tmp_path):
     assert (list(result), result.rejected) == ([{"n": 1}] * 2, {"n does not fit its type": 1})
 
 
-def test_bytes_of_other_formats_are_not_rejected(tmp_path):
+def test_on_error_reject_keeps_text_lines_read_as_bytes(tmp_path):
     rows = read(tmp_path, "a\n", None, format="text:bytes=yes", on_error="reject")
     assert rows.collect(**INLINE) == [b"a"]
 
 
-def test_rejects_go_with_chosen_columns(tmp_path):
+def test_on_error_reject_works_with_columns_option(tmp_path):
     (tmp_path / "in.jsonl").write_text('{"n": "1", "x": 2}\n{\n{"n": "a"}\n')
     rows = Dataset.read(tmp_path, columns=["n"], types={"n": int}, on_error="reject")
     assert (rows.collect(**INLINE), rows.count(**INLINE)) == ([{"n": 1}], 1)
@@ -153,7 +153,7 @@ def test_rows_with_too_few_or_too_many_fields_are_rejected(tmp_path, format):
     assert [one["item"] for one in rejected] == ["2", '3,"y,z",extra']
 
 
-def test_ragged_rows_of_tsv_are_rejected_before_batches(tmp_path):
+def test_ragged_tsv_rows_are_rejected_before_map_batches(tmp_path):
     (tmp_path / "in.tsv").write_text("a\tb\n1\tx\n2\n")
     rows = Dataset.read(tmp_path / "in.tsv", on_error="reject")
     batches = rows.map_batches(lambda table: table, format="arrow")

@@ -1,4 +1,4 @@
-"""`Dataset.read(infer_types=True)`, for rows and for tables."""
+"""`Dataset.read(infer_types=True)` infers the same CSV types when reading rows or tables."""
 
 import datetime
 import gzip
@@ -61,7 +61,7 @@ def write_pairs(pairs, delimiter=","):
     write("in.csv", "".join(delimiter.join(line) + "\n" for line in lines))
 
 
-def test_types_and_missing_values(both_paths):
+def test_numbers_booleans_dates_and_missing_values_are_inferred(both_paths):
     expected = {
         ("0", " -7 "): [0, -7],
         ("9223372036854775807", "NA"): [2**63 - 1, None],
@@ -78,7 +78,7 @@ def test_types_and_missing_values(both_paths):
     assert repr(list(columns(read("in.csv")).values())) == repr(list(expected.values()))
 
 
-def test_doubtful_fields_stay_strings(both_paths):
+def test_ambiguous_fields_are_inferred_as_strings(both_paths):
     odd = ["01234", "+49", "1_000", "0x1F", "٣", "01.5", "1e999", "1e-999", "true"]
     pairs = [["1", text] for text in odd] + [
         ["1", str(2**63)],
@@ -93,17 +93,17 @@ def test_doubtful_fields_stay_strings(both_paths):
     assert list(columns(read("in.csv")).values()) == pairs
 
 
-def test_a_point_may_separate_thousands_in_a_file_with_semicolons(both_paths):
+def test_possible_thousands_separator_in_semicolon_csv_stays_a_string(both_paths):
     write_pairs([("950", "12.000"), ("0.125", "12.5")], ";")
     assert columns(read("in.csv")) == {"c0": ["950", "12.000"], "c1": [0.125, 12.5]}
 
 
-def test_times_may_have_different_offsets(both_paths):
+def test_times_with_different_utc_offsets_are_inferred_as_timestamps(both_paths):
     write_pairs([("2024-02-29T12:00Z", "2024-02-29T13:00+01:00")])
     assert columns(read("in.csv")) == {"c0": [NOON.replace(tzinfo=datetime.UTC)] * 2}
 
 
-def test_an_ordinary_file_is_read_as_by_duckdb_and_pandas(both_paths):
+def test_inferred_types_of_ordinary_csv_match_duckdb_and_pandas(both_paths):
     write("in.csv", 'n,x,ok,day,note\n1,2.5,True,2024-01-02,"a,\nb"\n-4,,False,,\n')
     table = read("in.csv").to_arrow(**HERE)
     assert table == pyarrow.table(duckdb.sql("from 'in.csv'"))
@@ -113,7 +113,7 @@ def test_an_ordinary_file_is_read_as_by_duckdb_and_pandas(both_paths):
     assert table.drop(["day"]).to_pylist() == of_pandas.to_pylist()
 
 
-def test_explicit_types_and_nulls(both_paths):
+def test_explicit_types_and_nulls_override_inference(both_paths):
     write("in.csv", "a,b,c,d\n1,2,3,x\nNA,NA,-,-\n,,,\n")
     typed = columns(read("in.csv", types={"a": float, "b": str}))
     assert repr([typed["a"], typed["b"]]) == repr([[1.0, None, None], ["2", "NA", None]])
@@ -126,7 +126,7 @@ def test_explicit_types_and_nulls(both_paths):
     assert columns(read("in.csv", nulls=[]))["a"] == ["1", "NA", None]
 
 
-def test_all_csv_files_share_the_types_and_other_formats_keep_their_values(both_paths):
+def test_inferred_types_apply_to_all_csv_files_but_not_other_formats(both_paths):
     write("in/a.csv", "n,new\n1,5\n")
     write("in/b.tsv", "n\n2\n")
     Path("in/c.csv.gz").write_bytes(gzip.compress(b"n\n3\n"))
@@ -138,7 +138,7 @@ def test_all_csv_files_share_the_types_and_other_formats_keep_their_values(both_
     assert repr(values) == repr([1.0, 2.0, 3.0, 4.5, "05", ""])
 
 
-def test_partition_columns_have_the_types_of_all_folders(both_paths, capsys):
+def test_partition_column_types_are_inferred_from_all_folders(both_paths, capsys):
     write("in/day=2024-02-29/paid=false/month=10/shop=7/a.csv", "n\n1\n")
     write("in/day=2024-03-01/paid=true/month=09/shop=8/a.csv", "n\n2\n")
     table = read("in", partitions={"shop": 7}).to_arrow(**HERE)
@@ -147,7 +147,7 @@ def test_partition_columns_have_the_types_of_all_folders(both_paths, capsys):
     assert not capsys.readouterr().err
 
 
-def test_rows_without_names():
+def test_types_are_inferred_for_csv_without_header():
     write("in.csv", "1,2\n3,4.5,6\n")
     rows = read("in.csv", format="csv:header=no", types={-1: str}).collect(**HERE)
     assert rows == [[1, "2"], [3, 4.5, "6"]]
@@ -169,7 +169,9 @@ def test_ragged_rows_are_rejected_and_not_sampled(both_paths):
         ("2024-01-01", "2024-02-29 12:00", NOON),
     ],
 )
-def test_a_contradiction_fails_with_advice_that_works(both_paths, monkeypatch, usual, late, fixed):
+def test_value_contradicting_inferred_type_fails_with_working_advice(
+    both_paths, monkeypatch, usual, late, fixed
+):
     monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 100)
     write("in.csv", "id;it\n1;NA\n" + f"1;{usual}\n" * 50 + f"1;{late}\n")
     with pytest.raises(JobError, match=rf"field 'it' is '{late}' in 'in.csv'") as failure:
@@ -180,7 +182,7 @@ def test_a_contradiction_fails_with_advice_that_works(both_paths, monkeypatch, u
 
 
 @pytest.mark.parametrize(("missing", "options"), [("NA", {}), ("-", {"nulls": ["-"]})])
-def test_the_advised_nulls_include_the_earlier_ones(monkeypatch, missing, options):
+def test_suggested_nulls_option_includes_current_null_markers(monkeypatch, missing, options):
     monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 100)
     write("in.csv", f"it\n{missing}\n" + "1.5\n" * 50 + "nan\n")
     with pytest.raises(JobError) as failure:
@@ -189,7 +191,7 @@ def test_the_advised_nulls_include_the_earlier_ones(monkeypatch, missing, option
     assert columns(read("in.csv", nulls=nulls))["it"] == [None, *[1.5] * 50, None]
 
 
-def test_the_sample_is_spread_over_the_files_and_limited(both_paths, monkeypatch):
+def test_inference_sample_is_limited_and_spread_over_files(both_paths, monkeypatch):
     monkeypatch.setattr(csv_sample, "MAX_FILES", 3)
     for n in range(5):
         write(f"in/{n}.csv", f"f{n},late\n" + "1,\n" * 100 + "1,1\n")
@@ -203,7 +205,7 @@ def test_the_sample_is_spread_over_the_files_and_limited(both_paths, monkeypatch
     assert integer_fields() == ["f0", "f2", "f4"]
 
 
-def test_inputs_that_the_client_cannot_sample_are_refused():
+def test_infer_types_refuses_inputs_that_the_client_cannot_sample():
     os.mkfifo("pipe.csv")
     for pipe in "-", "pipe.csv":
         with pytest.raises(JobError, match=r"a pipe can be read only once.*types="):
@@ -215,7 +217,7 @@ def test_inputs_that_the_client_cannot_sample_are_refused():
 
 
 @pytest.mark.slow
-def test_a_new_file_repeats_other_tasks_only_if_it_changes_the_types(tmp_path, monkeypatch):
+def test_new_file_prevents_reuse_only_if_it_changes_inferred_types(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     options = {"reuse": True, "task_per_file": True, "overwrite": True, "processes": 1}
     for name, text, reused in ("b", "m,n\n1,1", 0), ("a", "n,m,s\n2,2,x", 1), ("c", "n\n.5", 0):
@@ -226,7 +228,7 @@ def test_a_new_file_repeats_other_tasks_only_if_it_changes_the_types(tmp_path, m
 
 
 @pytest.mark.slow
-def test_a_cluster_job_samples_stored_and_local_files(common_cluster):
+def test_cluster_job_infers_types_from_stored_and_local_files(common_cluster):
     write("here.csv", "a,b\n1,0.5\n")
     with Cluster(common_cluster.path) as cluster:
         files.write(cluster.store, "/there.csv", io.BytesIO(b"a,b\n0.5,1\n"))
@@ -236,7 +238,7 @@ def test_a_cluster_job_samples_stored_and_local_files(common_cluster):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("kind", strict_types.BY_NAME.values(), ids=strict_types.BY_NAME)
-def test_arrow_accepts_and_converts_exactly_what_python_does(kind):
+def test_arrow_and_python_field_parsers_agree(kind):
     rng = random.Random(1)
     seeds = ["10", "-1.25", "12.0", "1e10", "900719925474099", "922337203685477580", "true"]
     seeds += ["2024-02-29", "2024-02-29 23:59:59.123456", "2024-12-31T10:00+01:00"]
@@ -251,14 +253,16 @@ def test_arrow_accepts_and_converts_exactly_what_python_does(kind):
         try:
             column, refused = columnar.parsing.parse("it", array, kind.parse, kind.grammar)
         except NeedsRows:
-            assert kind is strict_types.ZONED  # the offsets differ
+            assert kind is strict_types.ZONED  # only mixed UTC offsets force a fallback to rows
             continue
         expected = (kind.parse(text), []) if kind.accepts(text) else (None, [1])
         assert (column[1].as_py(), refused) == expected
 
 
 @pytest.mark.parametrize(("numbers", "odd"), [(9, ["#N/A"]), (27, ["-", "?", "nan"]), (99, ["-"])])
-def test_nearly_numeric_field_warns_with_nulls_that_work(both_paths, capsys, numbers, odd):
+def test_nearly_numeric_field_warns_and_suggests_working_nulls_option(
+    both_paths, capsys, numbers, odd
+):
     write("in.csv", "\n".join(["price", "NA", *map(str, range(numbers)), *odd, *odd]))
     assert columns(read("in.csv"))["price"][1] == "0"
     [warning] = capsys.readouterr().err.splitlines()
@@ -270,7 +274,7 @@ def test_nearly_numeric_field_warns_with_nulls_that_work(both_paths, capsys, num
 
 
 @pytest.mark.parametrize(("numbers", "odd"), [(8, "a"), (26, "abc"), (99, "abcd")])
-def test_field_with_more_words_does_not_warn(both_paths, capsys, numbers, odd):
+def test_field_with_many_non_numeric_values_does_not_warn(both_paths, capsys, numbers, odd):
     write("in.csv", "\n".join(["code", *[*map(str, range(numbers)), *odd] * 2]))
     columns(read("in.csv"))
     assert not capsys.readouterr().err
@@ -298,7 +302,7 @@ def test_file_may_lack_a_declared_field_that_the_sample_has(both_paths, task_per
         columns(read("in", types={"fees": float}))
 
 
-def test_schema_as_types_gives_the_inferred_rows(both_paths):
+def test_passing_inferred_schema_as_types_gives_same_rows(both_paths):
     values = "1,2.5,true,2024-02-29,2024-02-29 12:00,2024-02-29T12:00+01:00,007,"
     write("in.csv", f"a,b,c,d,e,f,g,h\n{values}\n{'NA,' * 7}\n{',' * 7}\n")
     schema = read("in.csv").schema(**HERE)

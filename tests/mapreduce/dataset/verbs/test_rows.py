@@ -1,4 +1,4 @@
-"""The verbs that name fields, against Python's lists, `statistics`, numpy and DuckDB."""
+"""Operations on named fields match Python lists, `statistics`, numpy and DuckDB."""
 
 import math
 import random
@@ -19,23 +19,25 @@ INLINE = {"runner": "inline"}
 ROWS = [{"id": 1, "name": "ann", "age": 30}, {"id": 2, "name": "bo", "age": None}]
 
 
-def of(rows):
+def dataset_of(rows):
     return Dataset.from_items(rows, per_task=7)
 
 
 def fields(dataset):
-    """With their order."""
+    """Collect each row as a list of (name, value) pairs, so that field order is compared too."""
     return [list(row.items()) for row in dataset.collect(**INLINE)]
 
 
 def test_fields_are_selected_dropped_and_renamed():
-    rows = of(ROWS[:1])
+    rows = dataset_of(ROWS[:1])
     assert fields(rows.select("age", "id")) == fields(rows.select(["age", "id"]))
     assert fields(rows.select("age", "id")) == [[("age", 30), ("id", 1)]]
     assert fields(rows.drop("name")) == [[("id", 1), ("age", 30)]]
     swapped = rows.rename({"id": "age", "age": "id"})
     assert fields(swapped) == [[("age", 1), ("name", "ann"), ("id", 30)]]
-    assert fields(of([("be", 2)]).rename({"key": "word"})) == [[("word", "be"), ("value", 2)]]
+    assert fields(dataset_of([("be", 2)]).rename({"key": "word"})) == [
+        [("word", "be"), ("value", 2)]
+    ]
 
 
 def test_a_renamed_column_keeps_its_type(tmp_path):
@@ -68,9 +70,9 @@ def test_a_renamed_column_keeps_its_type(tmp_path):
         (lambda rows: rows.aggregate(None, n="count_distinct"), "can't be a key"),
     ],
 )
-def test_a_wrong_use_is_explained(make, said):
+def test_invalid_field_operation_error_names_the_cause(make, said):
     with pytest.raises(JobError, match=said):
-        make(of(ROWS)).collect(**INLINE)
+        make(dataset_of(ROWS)).collect(**INLINE)
 
 
 def random_rows(seed, count, **choices):
@@ -92,7 +94,7 @@ def random_rows(seed, count, **choices):
         ("anti", None),
     ],
 )
-def test_joined_rows_are_those_of_duckdb(how, broadcast):
+def test_joined_rows_match_duckdb(how, broadcast):
     left = random_rows(1, 12, x=range(99), a=range(4), b="pq")
     right = random_rows(2, 9, b="qr", a=range(4), y=range(99))
     with duckdb.connect() as database:
@@ -101,45 +103,46 @@ def test_joined_rows_are_those_of_duckdb(how, broadcast):
         found = database.execute(f"from l {how.replace('outer', 'full')} join r using (a, b)")
         names = [column[0] for column in found.description]
         expected = Counter(tuple(zip(names, row)) for row in found.fetchall())
-    joined = of(left).join(of(right), how, on=["a", "b"], broadcast=broadcast)
+    joined = dataset_of(left).join(dataset_of(right), how, on=["a", "b"], broadcast=broadcast)
     assert Counter(map(tuple, fields(joined))) == expected
     assert len(expected) > 1
 
 
-def test_rows_without_a_match_get_every_field_of_the_other_side():
+def test_unmatched_left_join_rows_have_none_for_every_right_field():
     others = Dataset.from_items([{"id": 7, "x": 1}, {"id": 8, "y": 2}], per_task=1)
-    assert of(ROWS[:1]).join(others, "left", on="id").collect(**INLINE) == [
+    assert dataset_of(ROWS[:1]).join(others, "left", on="id").collect(**INLINE) == [
         {**ROWS[0], "x": None, "y": None}
     ]
-    assert of(ROWS).join(of([]), "left", on="id").collect(**INLINE) == ROWS
+    assert dataset_of(ROWS).join(dataset_of([]), "left", on="id").collect(**INLINE) == ROWS
 
 
 def test_distinct_keeps_the_first_of_equal_dicts():
     rows = random_rows(3, 60, a=[1, 1.0, None, "1"], b=[[1], (1,), {"c": [1]}, {1}])
     rows = [dict(reversed(row.items())) if at % 2 else row for at, row in enumerate(rows)]
     expected = [row for at, row in enumerate(rows) if row not in rows[:at]] + ["a", ("a", 1)]
-    found = of([*rows, "a", ("a", 1), "a"]).distinct(reducers=3).collect(**INLINE)
+    found = dataset_of([*rows, "a", ("a", 1), "a"]).distinct(reducers=3).collect(**INLINE)
     assert sorted(map(repr, found)) == sorted(map(repr, expected))
 
 
 @pytest.mark.parametrize("reverse", [[False, True], [True, False], [True, True]])
-def test_each_field_is_sorted_in_its_direction(reverse):
+def test_sort_applies_a_separate_direction_to_each_field(reverse):
     rows = random_rows(4, 80, shop=["a", "ab", "b", None], sold=[1, 2.5, 10, None], n=range(999))
     expected = rows
     for name, down in reversed(list(zip(["shop", "sold"], reverse))):
         ranked = [((row[name] is not None, row[name] or 0), row) for row in expected]
         expected = [row for _, row in sorted(ranked, key=lambda pair: pair[0], reverse=down)]
     assert (
-        of(rows).sort(["shop", "sold"], reverse=reverse, reducers=3).collect(**INLINE) == expected
+        dataset_of(rows).sort(["shop", "sold"], reverse=reverse, reducers=3).collect(**INLINE)
+        == expected
     )
 
 
 @pytest.mark.parametrize("numbers", [range(9), [1e9 + n / 7 for n in range(99)]])
-def test_the_spread_of_each_group_is_exact(numbers):
+def test_std_count_distinct_and_quantiles_are_exact_per_group(numbers):
     rows = random_rows(5, 150, key="abc", x=[*numbers, None])
     results = {"std": ("x", "std"), "different": ("x", "count_distinct"), "median": ("x", "median")}
     results |= {f"q{share}": ("x", "quantile", share) for share in (0, 0.9, 1)}
-    found = of(rows).aggregate("key", **results).collect(**INLINE)
+    found = dataset_of(rows).aggregate("key", **results).collect(**INLINE)
     assert len(found) == 3
     for group in found:
         own = [row["x"] for row in rows if row["key"] == group["key"] and row["x"] is not None]
@@ -158,6 +161,6 @@ def test_the_spread_of_each_group_is_exact(numbers):
         ([1, math.inf], [math.nan, 2, math.inf]),
     ],
 )
-def test_the_spread_of_few_or_unusual_numbers(values, expected):
-    spread = of(values).aggregate(None, a="std", b="count_distinct", c="median")
+def test_std_count_distinct_and_median_handle_few_or_unusual_numbers(values, expected):
+    spread = dataset_of(values).aggregate(None, a="std", b="count_distinct", c="median")
     assert repr(list(spread.collect(**INLINE)[0].values())) == repr(expected)

@@ -1,4 +1,4 @@
-"""`filter` and `with_columns` with SQL: types, missing fields, misspelt names, pruning, reuse."""
+"""SQL in `filter` and `with_columns` handles types, missing fields, typos, pruning and reuse."""
 
 import itertools
 import re
@@ -40,7 +40,7 @@ def computed(dataset, text, **values):
     return [row["it"] for row in dataset.with_columns({"it": text}, values=values).collect(**HERE)]
 
 
-# Types -------------------------------------------------------------------------------------------
+# Types of SQL operands and results ---------------------------------------------------------------
 
 
 @pytest.mark.max_cases(quick=1)
@@ -58,7 +58,7 @@ def computed(dataset, text, **values):
         ("[gap, gap]", [None, None]),
     ],
 )
-def test_the_type_of_a_result(text, expected):
+def test_sql_result_has_the_expected_python_type(text, expected):
     one = table(n=[1], price=PRICES[:1], gap=[None])
     for source in (one, one.map(dict)):
         assert repr(computed(source, text, rate=Decimal("0.5"), most=19.99)) == repr([expected])
@@ -83,20 +83,20 @@ def test_the_type_of_a_result(text, expected):
         ("len(mixed)", "'mixed' has no type in SQL"),
     ],
 )
-def test_an_error_of_a_task_names_its_cause(text, message):
+def test_sql_evaluation_error_names_its_cause(text, message):
     row = {"gap": None, "day": date.min, "word": "x", "n": 2, "a": 1, "A": 2, "mixed": [1, "a"]}
     with pytest.raises(JobError, match=re.escape(message)):
         computed(rows(row | {"who": {"b": 1, "B": 2}}), text)
 
 
-def test_a_condition_is_true_false_or_null():
+def test_sql_filter_condition_must_be_boolean_or_null():
     numbers = table(n=[0, 2], gap=[None, None])
     assert numbers.filter("gap > 1").count(**HERE) == 0
     with pytest.raises(JobError, match="gives 0, not true or false"):
         numbers.filter("n").count(**HERE)
 
 
-def test_types_and_casts_give_nulls_a_type():
+def test_declared_types_and_casts_apply_to_null_values():
     Path("a.jsonl").write_text('{"day": null, "seen": null, "cost": null, "raw": null}\n')
     typed = Dataset.read("a.jsonl", types={"day": date, "seen": datetime, "cost": Decimal})
     text = "coalesce(year(day), hour(seen), month(raw), cost, 0.5)"
@@ -119,7 +119,7 @@ def test_a_missing_time_keeps_its_type_through_a_join():
         ("n = '20' and raw = $most and raw::double < n", 0),
     ],
 )
-def test_a_text_that_is_compared_with_a_number_warns(text, warnings, capsys):
+def test_comparing_a_string_with_a_number_warns(text, warnings, capsys):
     one = table(raw=["19.99"], n=[20])
     for source in (one, one.map(dict)):
         assert computed(source, text, most="19.99") == [True]
@@ -153,7 +153,7 @@ def test_a_default_for_a_missing_field_can_be_added_to_a_date():
 
 
 @pytest.mark.slow
-def test_a_difference_has_the_same_parts_in_a_column_as_in_duckdb():
+def test_timestamp_difference_keeps_same_days_and_hours_as_in_duckdb():
     ends = [None, datetime(2024, 2, 15, 3, 0, 0, 7), datetime(2023, 12, 29, 23), datetime(1, 1, 1)]
     trips = table(a=[datetime(2024, 1, 1)] * 4, b=ends)
     listed = duckdb.sql(
@@ -169,7 +169,7 @@ def test_a_difference_has_the_same_parts_in_a_column_as_in_duckdb():
 
 
 @pytest.mark.parametrize("unit", ["s", "ms", "ns"])
-def test_durations_of_any_unit_have_days(unit):
+def test_sql_extracts_days_and_hours_from_durations_of_any_unit(unit):
     took = pyarrow.array([timedelta(hours=49)], pyarrow.duration(unit))
     assert computed(table(took=took), "[day(took), hour(took)]") == [[2, 1]]
 
@@ -179,7 +179,7 @@ def test_intervals_with_months_stay_intervals():
     assert terms.map(lambda row: row["term"].months).collect(**HERE) == [2]
 
 
-def test_zoned_nanoseconds_are_subtracted_unless_that_would_round():
+def test_zoned_nanosecond_times_can_be_subtracted_only_without_rounding():
     kind = pyarrow.timestamp("ns", "Asia/Tokyo")
     one = table(**{name: pyarrow.array([ns], kind) for name, ns in zip("abc", [0, 5000, 5001])})
     assert (
@@ -192,26 +192,26 @@ def test_zoned_nanoseconds_are_subtracted_unless_that_would_round():
         computed(one, "c - a")
 
 
-def test_decimals_without_a_known_type_leave_room_for_more_places():
+def test_decimals_of_unknown_scale_are_not_rounded_by_sql():
     table(cost=["19.99", f"{10**20}.00"])
     costs = Dataset.read("a.parquet", types={"cost": Decimal})
     for source in (costs, costs.filter("cost < 20"), costs.map(dict)):
         assert computed(source, "if(cost > 5, cost * 0.9, cost)")[0] == Decimal("17.991")
 
 
-def test_each_file_has_its_own_types():
+def test_sql_uses_the_column_types_of_each_file():
     table("a", x=pyarrow.array([0.1], "float32")), table("b", x=[3]), table("c", other=[1])
     assert computed(Dataset.read("*.parquet"), "x::text") == ["0.1", "3", None]
 
 
-def test_times_with_nanoseconds_are_times():
+def test_sql_treats_nanosecond_timestamps_as_timestamps():
     moments = table(seen=pyarrow.array([1], pyarrow.timestamp("ns")))
     assert computed(moments, "epoch_ns(seen)") == [1]
     [row] = moments.with_columns({"copy": "seen"}).collect(times="pandas", **HERE)
     assert row["copy"] == pandas.Timestamp(1)
 
 
-def test_expressions_see_the_row_as_it_came_and_leave_the_rest():
+def test_with_columns_reads_original_row_and_keeps_other_fields():
     moment = datetime(2024, 3, 1, 23, tzinfo=UTC)
     seen = pyarrow.array([moment], pyarrow.timestamp("us", "Asia/Tokyo"))
     one = table(a=[1], b=["x"], seen=seen)
@@ -221,19 +221,19 @@ def test_expressions_see_the_row_as_it_came_and_leave_the_rest():
         assert row["seen"].day == 2
 
 
-def test_other_items_count_as_rows():
+def test_sql_sees_scalars_and_pairs_as_key_and_value_fields():
     even = list(range(0, 3000, 2))
     assert Dataset.range(3000, per_task=3000).filter("value % 2 = 0").collect(**HERE) == even
     assert computed(rows(("a", 2)), "repeat(key, value)") == ["aa"]
 
 
-def test_neither_values_nor_names_become_sql():
+def test_values_and_field_names_cannot_inject_sql():
     odd = "x\" double), error('ran'); --"
     made = table(who=[{odd: 1}]).with_columns({odd: "[(who, 0.5, $odd)]"}, values={"odd": odd})
     assert list(made.collect(**HERE)[0][odd][0].values()) == [{odd: 1}, 0.5, odd]
 
 
-def test_bad_arguments_are_refused_at_the_call():
+def test_invalid_sql_operation_arguments_are_refused_immediately():
     for columns in ({}, "a + 1", {"a": 1}, {"a": len}):
         with pytest.raises(JobError, match="an SQL string for each field"):
             rows().with_columns(columns)
@@ -243,10 +243,10 @@ def test_bad_arguments_are_refused_at_the_call():
         rows().filter(bool, values={})
 
 
-# Fields that rows lack ---------------------------------------------------------------------------
+# Missing and misspelled fields in SQL ------------------------------------------------------------
 
 
-def test_what_a_row_lacks_is_null(capsys):
+def test_missing_field_is_null_in_sql(capsys):
     events = rows(
         {"User": {"Name": "a", "junk": [1, "x"]}, "items": [{"sku": "b"}, {}]},
         {"user": {}, "items": [{"n": 1}]},
@@ -270,21 +270,21 @@ def test_what_a_row_lacks_is_null(capsys):
         (lambda a: a.filter("id > 0").union(a.drop("id").filter("id > 0")), "the field 'id'"),
     ],
 )
-def test_a_name_that_no_exact_input_has_fails_before_the_commit(pipeline, message):
+def test_field_missing_from_every_input_schema_fails_before_commit(pipeline, message):
     with pytest.raises(JobFailed, match=message):
         pipeline(table(id=[1], Price=[2], who=[{"name": "Ann"}])).write("out.jsonl", **HERE)
     assert not list(Path().glob("out.jsonl/*"))
 
 
-def test_a_name_that_no_row_had_warns_once(capsys):
+def test_field_missing_from_every_row_warns_once(capsys):
     both = table(price=[2]).union(Dataset.from_items([{"price": 1}] * 2, per_task=1))
     assert both.filter("prise > 0").count(**HERE) == 0
     assert capsys.readouterr().err.count("did you mean 'price'?") == 1
 
 
-def test_one_input_with_the_field_is_enough(capsys):
+def test_sql_field_need_only_exist_in_one_input(capsys):
     old, new = table("old", id=[1]), table("new", id=[2], tip=[3])
-    for first in (old, old.sort("id")):  # the second has its filter in a step of its own
+    for first in (old, old.sort("id")):  # after a sort, the filter runs in a separate step
         tipped = first.union(new).filter("tip > 0")
         assert tipped.collect(**HERE) == tipped.take(1, **HERE) == [{"id": 2, "tip": 3}]
     assert "warning" not in capsys.readouterr().err
@@ -293,7 +293,10 @@ def test_one_input_with_the_field_is_enough(capsys):
 
 
 def survey(answer=2):
-    """Each pattern of gaps in seven answers: as None in the row, and left out in `who`."""
+    """Return a row for each combination of missing values among seven answers.
+
+    A missing answer is None in the row, and is omitted from the nested dict `who`.
+    """
     each = (dict(zip("abcdefg", one)) for one in itertools.product([None, answer], repeat=7))
     items = [row | {"who": {name: answer for name in row if row[name]}} for row in each]
     return Dataset.from_items(items, per_task=len(items))
@@ -311,7 +314,9 @@ def survey(answer=2):
         ("(X is null)::int", [1, "a"], 448),
     ],
 )
-def test_nulls_whose_type_cannot_matter_share_one_query(term, answer, total, monkeypatch):
+def test_rows_share_one_query_when_types_of_their_nulls_cannot_matter(
+    term, answer, total, monkeypatch
+):
     sizes, table_of = [], evaluation.table_of
     monkeypatch.setattr(
         evaluation, "table_of", lambda named, size: sizes.append(size) or table_of(named, size)
@@ -321,7 +326,7 @@ def test_nulls_whose_type_cannot_matter_share_one_query(term, answer, total, mon
     assert list(filter(None, sizes)) == [128]
 
 
-def test_a_null_does_not_take_a_type_that_would_change_its_result():
+def test_null_does_not_borrow_a_type_from_other_rows_if_result_would_change():
     both = rows({"a": None, "b": 1}, {"a": 0.5, "b": 1})
     for text in ("coalesce(a, b)::text", "coalesce(a, 1)::text", "coalesce(a + 0, b)::text"):
         assert computed(both, text) == ["1", "0.5"]
@@ -329,17 +334,17 @@ def test_a_null_does_not_take_a_type_that_would_change_its_result():
 
 
 @pytest.mark.slow
-def test_many_patterns_of_nulls_warn_of_their_cost(capsys):
+def test_many_combinations_of_null_fields_warn_about_slowness(capsys):
     assert computed(survey(), "coalesce(a, b, c, d, e, f, g)") == [None] + [2] * 127
     assert capsys.readouterr().err.count("with read(types=...), or use a function") == 1
 
 
-# Limits ------------------------------------------------------------------------------------------
+# Size limits of SQL expressions ------------------------------------------------------------------
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [365, pytest.param(990, marks=pytest.mark.long)])
-def test_a_long_sum(count):
+def test_sql_can_sum_hundreds_of_columns(count):
     days = {f'day "{number}", [\\': [number] for number in range(count)}
     text = " + ".join('"' + name.replace('"', '""') + '"' for name in days)
     assert computed(table(**days), text) == [sum(range(count))]
@@ -350,16 +355,16 @@ def test_a_long_sum(count):
     ("term", "count", "message"),
     [("n + ", 1100, r"fewer than 1,000 levels.*c\]\)$"), ("1, ", 20_000, "the limit is 25,000")],
 )
-def test_too_large_an_expression_is_refused_with_the_limit(term, count, message, monkeypatch):
+def test_oversized_expression_is_refused_and_error_names_limit(term, count, message, monkeypatch):
     monkeypatch.setattr(parsing, "MAX_TOKENS", parsing.MAX_TOKENS // 100)
     with pytest.raises(JobError, match=message):
         rows().filter(f"n in ({term * count} 1)")
 
 
-# Plans -------------------------------------------------------------------------------------------
+# Column pruning and reuse with SQL ---------------------------------------------------------------
 
 
-def test_tables_stay_tables_and_unused_columns_unread(monkeypatch):
+def test_sql_operations_stay_columnar_and_skip_unused_columns(monkeypatch):
     monkeypatch.delattr(ReadParquet, "_records")
     needs_rows = pyarrow.array([1, 2, 3], pyarrow.timestamp("ns"))
     sales = table(shop=[1, 1, 1], Price=PRICES, net=needs_rows, seen=needs_rows)
@@ -369,7 +374,7 @@ def test_tables_stay_tables_and_unused_columns_unread(monkeypatch):
 
 
 @pytest.mark.slow
-def test_reuse_notices_another_text_value_or_version(monkeypatch):
+def test_changed_sql_parameter_or_duckdb_version_prevents_reuse(monkeypatch):
     numbers = table(n=[1, 2, 3])
 
     def run(text, least):
@@ -381,15 +386,15 @@ def test_reuse_notices_another_text_value_or_version(monkeypatch):
     assert [run("n > $least", 2), run("n >= $least", 1)] == [(1, 0), (3, 0)]
     monkeypatch.setattr(parsing, "VERSION", "2.99")
     assert run("n > $least", 1) == (2, 0)
-    for _ in range(2):  # also from the cache
+    for _ in range(2):  # the second run reuses cached results, and must fail too
         with pytest.raises(JobFailed, match="the field 'm'"):
             run("m > $least", 1)
 
 
-# The expressions of pyarrow ----------------------------------------------------------------------
+# Filtering with pyarrow expressions --------------------------------------------------------------
 
 
-def test_pyarrow_warns_of_divisions_and_decimals(capsys):
+def test_pyarrow_filter_warns_about_integer_division_and_decimals(capsys):
     sales = table(n=[1, 2, 3], price=PRICES)
     for source in (sales, sales.map(dict)):
         assert source.filter(field("n") > 1).count(**HERE) == 2
@@ -401,7 +406,7 @@ def test_pyarrow_warns_of_divisions_and_decimals(capsys):
         sales.filter(field("n") > "a").count(**HERE)
 
 
-def test_pyarrow_gets_only_the_fields_that_it_names():
+def test_pyarrow_filter_converts_only_the_fields_it_references():
     odd = 'it\'s "ä"\n' * 20
     events = rows(*({odd: "note", "note": one, "utf8_lower": one} for one in (1, "a")))
     assert events.filter(pyarrow.compute.utf8_lower(field(odd)) == "note").count(**HERE) == 2

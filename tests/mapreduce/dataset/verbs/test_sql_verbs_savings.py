@@ -1,4 +1,4 @@
-"""SQL operations blank the columns that they have used last, and prepare each query once."""
+"""SQL operations discard a column's values after their last use, and prepare each query once."""
 
 import random
 
@@ -41,7 +41,7 @@ def test_column_is_kept_for_later_sql_and_for_other_consumers(notes):
     assert [row["id"] for row in rows] == [*range(100)] * 2
 
 
-def test_blank_column_still_collides_in_a_join(notes):
+def test_pruned_column_still_causes_name_collision_in_a_join(notes):
     with pytest.raises(JobError, match="both sides of the join have the field 'Note'"):
         notes.filter("note <> ''").join(notes, on="id").count(**INLINE)
 
@@ -52,7 +52,7 @@ def computed(text, values=(), **columns):
     return evaluate(parse(text, dict(values)), arrays, size).to_pylist()
 
 
-def test_kept_relation_reads_each_new_batch_even_after_an_error():
+def test_cached_query_reads_each_new_batch_even_after_an_error():
     assert computed("a::int + 1", a=["1"]) == [2]
     prepared = database._database().relation.cache_info().misses
     with pytest.raises(JobError, match="Could not convert"):
@@ -61,13 +61,13 @@ def test_kept_relation_reads_each_new_batch_even_after_an_error():
     assert database._database().relation.cache_info().misses == prepared
 
 
-def test_parameters_apply_to_each_new_batch():
+def test_sql_parameters_apply_to_each_new_batch():
     for a, b in (1, 1), (2, 1), (2, 5):
         assert computed("a + $b", {"b": b}, a=[a]) == [a + b]
 
 
 @pytest.mark.slow
-def test_replaced_view_does_not_serve_its_old_relation():
+def test_query_is_correct_after_its_cached_view_is_evicted():
     for number in [*range(database.MAX_KEPT + 3)] * 2:
         column = [{f"field {number}": number}]
         assert computed("a", a=column) == column
