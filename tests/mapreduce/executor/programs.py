@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def program(folder: Path, text: str, **variables: str) -> str:
-    """What a program prints that has imported nothing else."""
+    """Run `text` as a script in a fresh Python process, and return its standard output."""
     head = "import os, sys\nfrom mapreduce import Dataset, Job\n"
     head += "def in_task(f, **how): return Dataset.range(1).map(lambda _: f()).collect(**how)[0]\n"
     (folder / "program.py").write_text(head + textwrap.dedent(text))

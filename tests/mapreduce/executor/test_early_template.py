@@ -68,7 +68,7 @@ def test_no_template_is_started_that_the_job_could_not_use(tmp_path):
     assert run_program(tmp_path, program) == ["[]"]
 
 
-def test_thread_counts_share_a_template_until_it_imports_a_library(tmp_path):
+def test_jobs_with_different_thread_counts_share_a_template_until_numpy_loads(tmp_path):
     program = """
         def show(threads):
             probe = lambda: (os.getppid(), os.environ["OMP_NUM_THREADS"])

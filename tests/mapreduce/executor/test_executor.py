@@ -1,4 +1,4 @@
-"""Tasks in processes: what they print, how they fail, and that they and theirs can be killed."""
+"""Tests of running tasks in child processes: their output, their failures, and killing them."""
 
 import os
 import signal
@@ -19,7 +19,7 @@ from tests.mapreduce.task_specs import map_order
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-def test_a_task_s_result_comes_back_and_its_process_is_used_again(bench: Bench) -> None:
+def test_executor_returns_the_task_result_and_reuses_the_process(bench: Bench) -> None:
     lines = bench.folder / "lines"
     lines.write_text("a\nbb\na\n")
     phase, order = bench.order("print('pid', os.getpid())")
@@ -42,13 +42,13 @@ def test_a_task_s_result_comes_back_and_its_process_is_used_again(bench: Bench) 
 
 
 @pytest.mark.spawns
-def test_a_text_has_the_same_hash_in_every_process(bench: Bench) -> None:
+def test_string_hash_is_the_same_in_every_task_process(bench: Bench) -> None:
     hashed = [sys.executable, "-c", "print(hash('whale'))"]
     expected = subprocess.check_output(hashed, env={"PYTHONHASHSEED": "0"}, text=True)
     assert bench.run("print(hash('whale'))").output == expected
 
 
-def test_an_error_shows_the_user_s_own_traceback(bench: Bench) -> None:
+def test_task_error_shows_the_traceback_of_user_code(bench: Bench) -> None:
     outcome = bench.run("print('before')\nint('three')")
     assert outcome.result is None
     lines = outcome.error.splitlines()
@@ -60,7 +60,7 @@ def test_an_error_shows_the_user_s_own_traceback(bench: Bench) -> None:
     assert outcome.output == "before\n"
 
 
-def test_an_error_of_a_generator_has_no_frame_of_ours(bench: Bench) -> None:
+def test_traceback_of_generator_mapper_omits_engine_frames(bench: Bench) -> None:
     (bench.folder / "lines").write_text("a\n")
     source = (
         "from mapreduce import Mapper\n"
@@ -78,18 +78,20 @@ def test_an_error_of_a_generator_has_no_frame_of_ours(bench: Bench) -> None:
 @pytest.mark.parametrize(
     "statement", ["sys.exit(3)", "raise KeyboardInterrupt", "raise SystemExit"]
 )
-def test_user_code_can_not_end_the_process_that_way(bench: Bench, statement: str) -> None:
+def test_system_exit_and_keyboard_interrupt_are_reported_as_task_errors(
+    bench: Bench, statement: str
+) -> None:
     outcome = bench.run(statement)
     assert outcome.result is None
     assert "job.py" in outcome.error
 
 
-def test_an_error_of_the_source_itself_is_told(bench: Bench) -> None:
+def test_error_while_loading_the_job_file_is_reported(bench: Bench) -> None:
     bench.executor.start(*map_order(bench.store, "class MyMapper: ...\nclass MyReducer: ...\n1/0"))
     assert "ZeroDivisionError" in bench.done.get(timeout=DEADLINE_S).error
 
 
-def test_a_missing_input_of_a_task_is_one_line(bench: Bench) -> None:
+def test_missing_input_is_named_in_the_last_line_of_the_error(bench: Bench) -> None:
     gone = (Slice(str(bench.folder / "gone"), 0, 2, source="local"),)
     source = "from mapreduce import Mapper\nclass MyMapper(Mapper): ...\n"
     output = str(bench.folder / "out")
@@ -107,7 +109,9 @@ def test_a_missing_input_of_a_task_is_one_line(bench: Bench) -> None:
         ("os.kill(os.getpid(), signal.SIGKILL)", "was killed by SIGKILL"),
     ],
 )
-def test_a_crash_is_told_and_the_slot_goes_on(bench: Bench, statement: str, manner: str) -> None:
+def test_crash_is_reported_and_the_slot_stays_usable(
+    bench: Bench, statement: str, manner: str
+) -> None:
     outcome = bench.run(f"print('last words')\n{statement}")
     assert outcome.result is None
     assert manner in outcome.error
@@ -124,13 +128,13 @@ def test_a_crash_is_told_and_the_slot_goes_on(bench: Bench, statement: str, mann
     [Dataset.range(6, per_task=2), Dataset.from_items(range(6), per_task=2)],
     ids=["range", "items"],
 )
-def test_a_crash_names_the_records_of_an_input_without_bytes(numbers) -> None:
+def test_crash_error_names_the_record_range_of_a_non_file_input(numbers) -> None:
     crashing = numbers.map(lambda number: os._exit(7) if number == 3 else number)
     with pytest.raises(JobFailed, match=r"the records in range\(2, 4\)"):
         crashing.collect(max_attempts=1)
 
 
-def test_a_crash_is_noticed_though_a_grandchild_holds_everything_open(bench: Bench) -> None:
+def test_crash_is_detected_although_a_grandchild_keeps_the_pipes_open(bench: Bench) -> None:
     statement = f"if os.fork() == 0:\n    time.sleep(600)\n{bench.tell('pid', 'os.getpid()')}\n"
     outcome = bench.run(statement + "os._exit(1)")
     assert "exit code 1" in outcome.error
@@ -138,7 +142,7 @@ def test_a_crash_is_noticed_though_a_grandchild_holds_everything_open(bench: Ben
     wait_until(lambda: not alive(pid), "the end of the child")
 
 
-def test_all_that_is_printed_is_kept_from_c_code_and_processes_too(bench: Bench) -> None:
+def test_task_output_is_captured_from_python_c_and_subprocesses(bench: Bench) -> None:
     outcome = bench.run(
         "print('from print')\n"
         "sys.stderr.write('from stderr\\n')\n"
@@ -157,7 +161,7 @@ def test_all_that_is_printed_is_kept_from_c_code_and_processes_too(bench: Bench)
 
 
 @pytest.mark.long
-def test_of_much_output_the_end_is_kept(bench: Bench) -> None:
+def test_long_task_output_is_truncated_to_its_tail(bench: Bench) -> None:
     outcome = bench.run("for n in range(100000): print('line', n)")
     assert outcome.error == ""
     assert len(outcome.output) <= 64 << 10
@@ -165,7 +169,7 @@ def test_of_much_output_the_end_is_kept(bench: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_kill_ends_an_endless_loop_and_nothing_more_is_heard_of_it(bench: Bench) -> None:
+def test_kill_ends_an_endless_loop_without_reporting_an_outcome(bench: Bench) -> None:
     phase, order = bench.order(f"{bench.tell('pid', 'os.getpid()')}\nwhile True: pass")
     bench.executor.start(phase, order)
     pid = int(bench.told("pid"))
@@ -205,7 +209,7 @@ def test_an_attempt_that_waits_for_a_slot_can_be_killed(bench: Bench) -> None:
     assert bench.run("print('third')", number=3).output == "third\n"
 
 
-def test_another_job_s_code_is_loaded_afresh(bench: Bench) -> None:
+def test_each_job_runs_its_own_code_in_a_shared_slot(bench: Bench) -> None:
     assert bench.run("print('one')", job="one").output == "one\n"
     assert bench.run("print('two')", job="two").output == "two\n"
     assert bench.run("print('one')", job="one").output == "one\n"
@@ -227,7 +231,7 @@ def test_slots_run_at_the_same_time(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_close_ends_what_runs(tmp_path: Path) -> None:
+def test_closing_the_executor_kills_running_tasks(tmp_path: Path) -> None:
     bench = Bench(tmp_path)
     with bench.executor:
         bench.executor.start(*bench.order(f"{bench.tell('pid', 'os.getpid()')}\ntime.sleep(600)"))
@@ -254,7 +258,7 @@ time.sleep(600)
 
 @pytest.mark.slow
 @pytest.mark.parametrize("are_stopped", [False, True], ids=["running", "being ended"])
-def test_children_grandchildren_and_their_folders_go_with_their_parent(
+def test_killed_executor_leaves_no_descendants_or_scratch_folders(
     tmp_path: Path, are_stopped: bool
 ) -> None:
     temporary = tmp_path / "temporary"
@@ -268,7 +272,8 @@ def test_children_grandchildren_and_their_folders_go_with_their_parent(
         wait_until(lambda: path.exists() and path.read_text().endswith("\n"), "pids")
         assert list(temporary.glob("mapreduce-scratch-*"))
         pids = [int(pid) for pid in path.read_text().split()]
-        for pid in pids if are_stopped else ():  # so does who ends a process and all it has started
+        # Simulate a parent that dies while killing a process tree, which begins with SIGSTOP.
+        for pid in pids if are_stopped else ():
             os.kill(pid, signal.SIGSTOP)
     finally:
         parent.kill()
@@ -278,7 +283,7 @@ def test_children_grandchildren_and_their_folders_go_with_their_parent(
 
 
 @pytest.mark.parametrize("quarter", ["0.25", "Fraction(1, 4)"])
-def test_a_running_attempt_tells_how_far_it_is(bench: Bench, quarter: str) -> None:
+def test_running_attempt_reports_its_status_and_progress(bench: Bench, quarter: str) -> None:
     (bench.folder / "go on").unlink(missing_ok=True)
     bench.executor.start(
         *bench.order(
@@ -296,7 +301,7 @@ def test_a_running_attempt_tells_how_far_it_is(bench: Bench, quarter: str) -> No
     assert bench.executor.progress == ()
 
 
-def test_short_tasks_share_a_warm_child(bench: Bench) -> None:
+def test_consecutive_short_tasks_reuse_one_process(bench: Bench) -> None:
     pids = {int(bench.run("print(os.getpid())", number=number).output) for number in range(1, 21)}
     assert len(pids) == 1
 

@@ -1,4 +1,4 @@
-"""A local run with more processes than the limit on open files has room for."""
+"""Tests of local runs that request more processes than the open file limit allows."""
 
 import pytest
 
@@ -24,16 +24,16 @@ RUN = """
 """
 
 
-def test_the_soft_limit_is_raised(tmp_path):
+def test_low_soft_limit_on_open_files_is_raised(tmp_path):
     printed = program(tmp_path, RUN.format(soft=128, hard=256, at_once=24))
     assert "24 processes; limit 256" in printed and "warning" not in printed
 
 
-def test_a_limit_that_suffices_stays(tmp_path):
+def test_sufficient_open_file_limit_is_unchanged(tmp_path):
     assert "24 processes; limit 700" in program(tmp_path, RUN.format(soft=700, hard=0, at_once=24))
 
 
-def test_under_a_low_hard_limit_fewer_processes_run(tmp_path):
+def test_low_hard_limit_on_open_files_reduces_the_process_count(tmp_path):
     printed = program(tmp_path, RUN.format(soft=128, hard=128, at_once=8))
     assert "using 8 of 24 processes" in printed and "(`ulimit -Hn`) to 256" in printed
     assert "8 processes; limit 128" in printed

@@ -39,7 +39,9 @@ print(process.memory_info().rss - before >> 20)
         pytest.param(WorkerLimits(), {}, 40, False, id="the local runner"),
     ],
 )
-def test_freed_buffers_are_kept_within_bounds(tmp_path, allowance, options, freed_mib, is_kept):
+def test_freed_buffers_are_retained_up_to_a_cap_only_on_unlimited_workers(
+    tmp_path, allowance, options, freed_mib, is_kept
+):
     bench = Bench(tmp_path, allowance=allowance)
     try:
         outcome = bench.run(PRINT_KEPT_MIB.format(freed_mib), **options)

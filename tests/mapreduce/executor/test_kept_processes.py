@@ -1,4 +1,4 @@
-"""A worker keeps a process for its run, gives it to no other, and ends it with the run."""
+"""Tests that a worker dedicates each task process to one run, and ends it with that run."""
 
 import pytest
 
@@ -15,7 +15,7 @@ WITH_MODEL = (
 
 
 def used(bench: Bench, job: str, setup: str = WITH_MODEL) -> tuple[int, str]:
-    """The process of a task, and its model."""
+    """Run a task, and return its process id and its `per_process` result."""
     outcome = bench.run(setup, job=job)
     assert outcome.result, outcome.error
     process, _, model = outcome.output.partition(" ")
@@ -46,7 +46,7 @@ def test_a_slot_keeps_only_the_latest_processes(bench: Bench) -> None:
     assert [alive(process) for process in processes] == [False] + [True] * (PARKED + 1)
 
 
-def test_processes_without_results_make_room_first(bench: Bench) -> None:
+def test_processes_without_per_process_results_are_evicted_first(bench: Bench) -> None:
     with_model = used(bench, "model")
     others = {used(bench, f"job{number}", PLAIN) for number in range(PARKED + 2)}
     assert len(others) == PARKED + 2
@@ -54,7 +54,7 @@ def test_processes_without_results_make_room_first(bench: Bench) -> None:
 
 
 def test_a_run_is_not_forgotten_while_it_has_an_attempt(bench: Bench) -> None:
-    """The master knows nothing of the run of a preview, and reports it as ended."""
+    """The master does not know about preview runs, so it reports them as ended while they run."""
     gate = bench.folder / "gate"
     wait = f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)"
     bench.executor.start(*bench.order(f"{bench.tell('begun', '1')}\n{wait}"))

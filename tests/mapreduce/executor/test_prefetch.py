@@ -1,4 +1,4 @@
-"""What waits in a worker's queue: short tasks only, and it can be taken back."""
+"""Tests that a worker prefetches only short tasks, and can return them to the master."""
 
 from mapreduce.engine.scheduling.events import (
     AttemptId,
@@ -14,18 +14,18 @@ from tests.mapreduce.bench import Bench
 from tests.support.waiting import wait_until
 
 
-def given(actions: list) -> list[str]:
+def assignments(actions: list) -> list[str]:
     return [f"{a.worker}: {a.attempt}" for a in actions if isinstance(a, RunAttempt)]
 
 
-def test_a_worker_gets_as_many_more_as_it_says() -> None:
+def test_worker_receives_as_many_extra_tasks_as_it_asks_to_prefetch() -> None:
     scheduler = Scheduler()
     scheduler.handle(WorkerReported("w1", "", slots=1, prefetch=2), 0.0)
     actions = scheduler.handle(JobStarted("job", ((),) * 5, ()), 0.0)
-    assert given(actions) == ["w1: map-00000.1", "w1: map-00001.1", "w1: map-00002.1"]
+    assert assignments(actions) == ["w1: map-00000.1", "w1: map-00001.1", "w1: map-00002.1"]
 
 
-def test_what_a_worker_gives_back_runs_elsewhere_and_counts_as_nothing() -> None:
+def test_returned_attempt_runs_elsewhere_and_is_neither_failed_nor_lost() -> None:
     scheduler = Scheduler()
     scheduler.handle(WorkerReported("w1", "", slots=1, prefetch=1), 0.0)
     scheduler.handle(JobStarted("job", ((),) * 2, (), 1), 0.0)
@@ -33,13 +33,14 @@ def test_what_a_worker_gives_back_runs_elsewhere_and_counts_as_nothing() -> None
     running, waiting = (AttemptId(TaskId("job", "map", index), 1) for index in range(2))
     scheduler.handle(WorkerReported("w1", "", 1, (running, waiting), prefetch=0), 0.3)
     actions = scheduler.handle(AttemptReturned(waiting, "w1"), 0.3)
-    assert given(actions) == ["w2: map-00001.2"]
-    assert scheduler.handle(AttemptReturned(waiting, "w1"), 0.4) == []  # told twice
+    assert assignments(actions) == ["w2: map-00001.2"]
+    # A duplicate report of the returned attempt is ignored.
+    assert scheduler.handle(AttemptReturned(waiting, "w1"), 0.4) == []
     status = scheduler.status("job").map
     assert (status.failed_attempts, status.lost_attempts) == (0, 0)
 
 
-def test_one_long_task_among_short_ones_ends_the_queue_for_a_while() -> None:
+def test_single_long_task_suspends_prefetching_temporarily() -> None:
     window = PrefetchWindow()
     for _ in range(100):
         window.add(0.0001)
@@ -51,7 +52,7 @@ def test_one_long_task_among_short_ones_ends_the_queue_for_a_while() -> None:
     assert window.size(slots=1) == PREFETCH_LIMIT
 
 
-def test_what_waits_behind_a_long_task_is_given_back(bench: Bench) -> None:
+def test_task_prefetched_behind_a_long_task_is_returned(bench: Bench) -> None:
     phase, long = bench.order(f"{bench.tell('runs', '1')}\ntime.sleep(600)")
     _, waiting = bench.order("pass", index=1)
     assert bench.executor.return_prefetched() == ()
@@ -66,7 +67,7 @@ def test_what_waits_behind_a_long_task_is_given_back(bench: Bench) -> None:
     assert bench.executor.running == (long.attempt,)
 
 
-def test_short_tasks_make_a_queue_and_a_long_one_that_runs_none(bench: Bench) -> None:
+def test_prefetching_starts_after_short_tasks_and_stops_during_a_long_task(bench: Bench) -> None:
     assert bench.executor.prefetch == 0
     for number in range(1, 60):
         bench.run("pass", number=number)

@@ -1,4 +1,4 @@
-"""The worker's limits concern the task that exceeds them, not its neighbours."""
+"""Tests that worker limits affect only the task that exceeds them."""
 
 import itertools
 import subprocess
@@ -15,7 +15,7 @@ from tests.support.waiting import wait_until
 
 
 class Task:
-    """A process that sleeps."""
+    """A stand-in for a task process, backed by a real process that sleeps."""
 
     scratch = ""
     allowance = WorkerLimits()
@@ -52,7 +52,7 @@ def tasks() -> Iterator[tuple[Task, Task]]:
         task.end()
 
 
-def test_other_tasks_run_on_after_one_that_evades_its_stops_is_killed(
+def test_other_tasks_resume_after_a_task_is_killed_for_evading_the_throttle(
     tasks: tuple[Task, Task], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     evader, other = tasks

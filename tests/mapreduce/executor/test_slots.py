@@ -1,4 +1,4 @@
-"""What the process of a task gets of its worker: devices, threads and variables."""
+"""Tests of the GPUs, thread counts and environment variables that a task process receives."""
 
 import contextlib
 import json
@@ -49,25 +49,26 @@ def ended(bench: Bench) -> dict:
     return json.loads(outcome.output)
 
 
-def seen(bench: Bench, job: str, **options) -> dict:
-    """The process and the environment of a task."""
+def task_environment(bench: Bench, job: str, **options) -> dict:
+    """Run a task, and return its environment variables and process id."""
     start(bench, SHOW, job, **options)
     return ended(bench)
 
 
-def test_threads_fit_the_share_unless_the_user_has_set_them(large, monkeypatch):
+def test_thread_counts_match_the_cpu_share_unless_set_by_the_user(large, monkeypatch):
     def threads(job, **options):
-        environment = seen(large, job, **options)
+        environment = task_environment(large, job, **options)
         return environment["OMP_NUM_THREADS"], environment["OPENBLAS_NUM_THREADS"]
 
     assert threads("plain") == ("4", "4")
     assert threads("asks", cpus=6) == ("6", "6")
-    assert threads("sets", cpus=6, env={"OMP_NUM_THREADS": "2"}) == ("***", "***")  # both 2
+    # Both thread counts are 2, but values from a job's `env` are masked in task output.
+    assert threads("sets", cpus=6, env={"OMP_NUM_THREADS": "2"}) == ("***", "***")
     monkeypatch.setenv("OPENBLAS_NUM_THREADS", "3")
     assert threads("owner", cpus=5) == ("5", "3")
 
 
-def test_tasks_have_their_gpus_for_themselves_and_the_third_waits(large):
+def test_tasks_get_exclusive_gpus_and_wait_when_no_gpu_is_free(large):
     gate = large.folder / "gate"
     hold = (
         f"open({str(large.folder)!r} + f'/held-{{os.getpid()}}', 'w')\n"
@@ -82,19 +83,21 @@ def test_tasks_have_their_gpus_for_themselves_and_the_third_waits(large):
     assert {ended(large)["CUDA_VISIBLE_DEVICES"] for _ in range(2)} == {"4", "7"}
 
 
-def test_a_warm_process_keeps_its_device_until_another_task_needs_it(large):
-    first = seen(large, "one", gpus=1, memory=5 * GIB)
-    assert seen(large, "one", index=1, gpus=1, memory=5 * GIB) == first
-    assert seen(large, "plain").get("CUDA_VISIBLE_DEVICES") == os.getenv("CUDA_VISIBLE_DEVICES")
-    both = seen(large, "both", gpus=2)
+def test_idle_process_keeps_its_gpu_until_another_task_needs_it(large):
+    first = task_environment(large, "one", gpus=1, memory=5 * GIB)
+    assert task_environment(large, "one", index=1, gpus=1, memory=5 * GIB) == first
+    assert task_environment(large, "plain").get("CUDA_VISIBLE_DEVICES") == os.getenv(
+        "CUDA_VISIBLE_DEVICES"
+    )
+    both = task_environment(large, "both", gpus=2)
     assert (first["CUDA_VISIBLE_DEVICES"], both["CUDA_VISIBLE_DEVICES"]) == ("4", "4,7")
     assert both["pid"] != first["pid"]
     wait_until(lambda: not alive(first["pid"]), "the end of the process that had the GPU")
 
 
 def test_an_idle_process_does_not_keep_memory_that_a_task_has_reserved(large):
-    first = seen(large, "one", memory=5 * GIB)
-    seen(large, "other", memory=6 * GIB)
+    first = task_environment(large, "one", memory=5 * GIB)
+    task_environment(large, "other", memory=6 * GIB)
     wait_until(lambda: not alive(first["pid"]), "the end of the process that had the memory")
 
 
@@ -102,20 +105,20 @@ def test_an_idle_process_with_a_gpu_ends_after_a_while(tmp_path, monkeypatch):
     monkeypatch.setattr(executor, "IDLE_S", 0.05)
     bench = Bench(tmp_path, allowance=LARGE)
     with bench.executor:
-        pid = seen(bench, "one", gpus=1)["pid"]
+        pid = task_environment(bench, "one", gpus=1)["pid"]
         wait_until(lambda: not alive(pid), "its end")
-        assert seen(bench, "two", gpus=2)["CUDA_VISIBLE_DEVICES"] == "4,7"
+        assert task_environment(bench, "two", gpus=2)["CUDA_VISIBLE_DEVICES"] == "4,7"
 
 
-def test_a_process_that_had_a_job_s_variables_serves_no_other_job(bench):
-    hers = seen(bench, "hers", env={"TOKEN": SECRET})
-    other = seen(bench, "other")
+def test_process_with_job_environment_variables_serves_no_other_job(bench):
+    hers = task_environment(bench, "hers", env={"TOKEN": SECRET})
+    other = task_environment(bench, "other")
     assert hers["TOKEN"] == "***"
     assert "TOKEN" not in other
     assert other["pid"] != hers["pid"]
 
 
-def test_values_are_masked_in_all_that_a_task_says(bench):
+def test_job_environment_values_are_masked_in_output_status_and_errors(bench):
     gate = bench.folder / "gate"
     code = (
         "token = os.environ['TOKEN']\nprint(token)\nself.context.status = token\n"
@@ -131,14 +134,15 @@ def test_values_are_masked_in_all_that_a_task_says(bench):
     assert "s3cr3t" not in repr(outcome)
 
 
-def test_the_time_limit_does_not_cover_the_wait_for_requirements(bench, tmp_path, monkeypatch):
+def test_task_time_limit_excludes_waiting_for_package_installation(bench, tmp_path, monkeypatch):
     limits = []
     monkeypatch.setattr(TaskProcess, "limit_time", lambda _, limit_s: limits.append(limit_s))
     needs = {"requirements": "greet", "env": {"XDG_CACHE_HOME": str(tmp_path)}}
     subjob, task = bench.order("pass", time_limit_s=7.0, **needs)
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     other = installations.Installation(installations.key_of(subjob.spec))
-    with contextlib.closing(other), other.turn_to_build(print):  # as another process would
+    # Hold the build lock, as another process that installs the requirements would.
+    with contextlib.closing(other), other.turn_to_build(print):
         bench.executor.start(subjob, task)
         status = wait_until(lambda: "".join(p.status for p in bench.executor.progress), "it")
         assert status.startswith("requirements: waiting for another process")

@@ -37,7 +37,7 @@ ERRORS = {
 
 
 class FailingStore(FolderStore):
-    """A store that raises `ERRORS[error]()` for the calls that begin with `call`, as "get job:"."""
+    """A store that raises `ERRORS[error]()` for calls with the prefix `call`, e.g. "get job:"."""
 
     def __init__(self, folder, call, error):
         super().__init__(folder)
@@ -82,7 +82,9 @@ def failed_attempt(folder, call, error, statement="pass", **options):
         ("put piece:", "forbidden", {}, None),
     ],
 )
-def test_engine_call_reports_the_kind_of_outage(tmp_path, call, error, options, expected):
+def test_failed_store_call_of_the_engine_reports_the_outage_kind(
+    tmp_path, call, error, options, expected
+):
     assert failed_attempt(tmp_path, call, error, **options).outage is expected
 
 

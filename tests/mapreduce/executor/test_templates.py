@@ -1,4 +1,4 @@
-"""Each action gets new processes, which are forks of a template."""
+"""Tests that each action runs in new processes, which are forked from a template process."""
 
 import os
 import resource
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply:
 TEMPLATE = "os.getppid()"
 
 
-def test_an_action_has_its_own_process_and_finds_nothing_of_the_last(notebook: Notebook) -> None:
+def test_each_action_gets_a_new_process_without_earlier_state(notebook: Notebook) -> None:
     notebook.cell("import csv")
     first, (template, limit) = notebook.run(f"{TEMPLATE}, csv.field_size_limit(7)")
     assert not psutil.pid_exists(first)
@@ -53,21 +53,23 @@ def lower_a_limit(notebook: Notebook) -> None:
     ids=["environment", "folder", "path", "limit", "package"],
 )
 @pytest.mark.slow
-def test_a_template_is_replaced_after_a_change(notebook: Notebook, change) -> None:
+def test_template_process_is_replaced_when_the_programs_environment_changes(
+    notebook: Notebook, change
+) -> None:
     _, old = notebook.run(TEMPLATE)
     change(notebook)
     assert notebook.run(TEMPLATE)[1] != old
     assert not psutil.pid_exists(old)
 
 
-def test_but_not_for_a_new_module_of_the_user(notebook: Notebook) -> None:
+def test_template_process_is_reused_after_a_user_module_is_added(notebook: Notebook) -> None:
     _, template = notebook.run(TEMPLATE)
     notebook.write(notebook.home / "fresh.py", "VALUE = 7")
     assert notebook.run(f"{TEMPLATE}, __import__('fresh').VALUE")[1] == (template, 7)
 
 
 @pytest.mark.slow
-def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
+def test_least_recently_used_template_process_is_evicted(notebook: Notebook) -> None:
     notebook.patch.setattr(pool, "MAX_TEMPLATES", 2)
     one, two, again, three = (
         notebook.run(TEMPLATE, env={"TOKEN": f"a long secret {n}"})[1] for n in (1, 2, 1, 3)
@@ -77,7 +79,9 @@ def test_only_the_latest_templates_stay(notebook: Notebook) -> None:
 
 
 @pytest.mark.slow
-def test_an_idle_template_ends_and_the_next_action_gets_another(notebook: Notebook) -> None:
+def test_idle_template_process_exits_and_is_replaced_for_the_next_action(
+    notebook: Notebook,
+) -> None:
     shorten = "template.IDLE_S = 0.2; template.main("
     notebook.patch.setattr(
         launching, "_TEMPLATE", launching._TEMPLATE.replace("template.main(", shorten)
@@ -88,7 +92,7 @@ def test_an_idle_template_ends_and_the_next_action_gets_another(notebook: Notebo
 
 
 @pytest.mark.slow
-def test_a_fork_inherits_no_file_and_no_handler_of_its_template(bench: Bench) -> None:
+def test_fork_inherits_no_descriptors_or_signal_handlers_from_its_template(bench: Bench) -> None:
     show = (
         "links = [os.path.realpath(f'/proc/self/fd/{fd}') for fd in os.listdir('/proc/self/fd')]\n"
         "print(sum('socket' in link for link in links), sum('pipe' in link for link in links))\n"
@@ -101,7 +105,7 @@ def test_a_fork_inherits_no_file_and_no_handler_of_its_template(bench: Bench) ->
 
 
 @pytest.mark.slow
-def test_the_start_method_is_a_setting(notebook: Notebook) -> None:
+def test_environment_variable_selects_the_process_start_method(notebook: Notebook) -> None:
     notebook.patch.setenv(launching.START_METHOD, "spawn")
     assert notebook.run(TEMPLATE)[1] == os.getpid()
     notebook.cell("load = per_process(lambda: os.urandom(9), keep=True)")
@@ -114,7 +118,7 @@ def test_the_start_method_is_a_setting(notebook: Notebook) -> None:
 # Faults ------------------------------------------------------------------------------------------
 
 
-def test_a_template_that_is_killed_takes_its_forks_along_and_the_slot_goes_on(bench: Bench) -> None:
+def test_killing_a_template_process_ends_its_forks_but_slot_stays_usable(bench: Bench) -> None:
     tell = bench.tell("pids", "f'{os.getppid()} {os.getpid()} {child.pid}'")
     start = "child = subprocess.Popen(['sleep', '600'], start_new_session=True)"
     bench.executor.start(*bench.order(f"{start}\n{tell}\ntime.sleep(600)"))
@@ -126,7 +130,7 @@ def test_a_template_that_is_killed_takes_its_forks_along_and_the_slot_goes_on(be
 
 
 @pytest.mark.slow
-def test_a_template_that_is_stopped_holds_up_nothing(bench: Bench) -> None:
+def test_suspended_template_process_does_not_block_tasks(bench: Bench) -> None:
     stop = "os.kill(os.getppid(), signal.SIGSTOP)"
     assert "exit code 3" in bench.run(f"{stop}\nos._exit(3)").error
     assert bench.run(stop, job="two").error == ""
@@ -134,7 +138,7 @@ def test_a_template_that_is_stopped_holds_up_nothing(bench: Bench) -> None:
 
 
 def with_import(notebook: Notebook, text: str) -> None:
-    """Let templates import a library with this text."""
+    """Make template processes preload a library whose source code is `text`."""
     notebook.install("library", f"import os, time\n{text}")
     notebook.patch.setattr(imports, "_FOR_LOCAL_RUNS", frozenset({"library"}))
 
@@ -147,14 +151,16 @@ def test_a_library_that_breaks_the_template_fails_no_job(notebook: Notebook, tex
 
 
 @pytest.mark.slow
-def test_what_an_import_prints_reaches_no_task(notebook: Notebook, capsys) -> None:
+def test_output_of_preloaded_imports_does_not_appear_in_task_output(
+    notebook: Notebook, capsys
+) -> None:
     with_import(notebook, "print('noise' * 100_000, end='')\nprint('noise', end='')")
     assert notebook.run("print('own'), 'library' in sys.modules")[1] == (None, True)
     assert "noise" not in capsys.readouterr().err
 
 
 @pytest.mark.slow
-def test_an_action_ends_while_its_template_still_imports(notebook: Notebook) -> None:
+def test_action_can_be_interrupted_while_its_template_process_imports(notebook: Notebook) -> None:
     begun, gate = notebook.home / "begun", notebook.home / "gate"
     wait = f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)"
     with_import(notebook, f"open({str(begun)!r}, 'w').close()\n{wait}")
@@ -182,13 +188,13 @@ def test_the_time_limit_of_a_task_does_not_cover_the_imports_of_its_template(not
 
 
 @pytest.mark.slow
-def test_a_crash_tells_what_the_fork_had_used(bench: Bench) -> None:
+def test_crashed_fork_reports_its_peak_memory(bench: Bench) -> None:
     outcome = bench.run("data = b'x' * (300 << 20)\nos.abort()")
     assert "SIGABRT" in outcome.error
     assert outcome.usage.peak_memory_bytes > 300 << 20
 
 
-# Libraries ---------------------------------------------------------------------------------------
+# Preloaded libraries -----------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -200,14 +206,16 @@ def test_a_crash_tells_what_the_fork_had_used(bench: Bench) -> None:
         ({"modules": (SideFile(name="own.py", path="own.py"),)}, "pickle", False),
     ],
 )
-def test_which_jobs_get_libraries(fields, kind, has_numpy) -> None:
+def test_libraries_are_preloaded_only_for_pickled_jobs_without_own_packages(
+    fields, kind, has_numpy
+) -> None:
     code = Code(kind=kind, libraries=("numpy", "numpy.f2py.__main__", "antigravity"))
     spec = JobSpec(name="job", inputs=(), output="", code=code, **fields)
     assert imports.of_libraries(spec) == ({"numpy"} if has_numpy else set())
 
 
 @pytest.mark.slow
-def test_a_job_finds_no_library_that_only_another_job_has_asked_for(bench, monkeypatch):
+def test_library_preloaded_for_one_job_is_not_loaded_in_other_jobs(bench, monkeypatch):
     def has_numpy(job: str, *libraries: str) -> bool:
         monkeypatch.setattr(imports, "of_libraries", lambda _: frozenset(libraries))
         return bench.run("print('numpy' in sys.modules)", job=job).output == "True\n"
@@ -216,7 +224,9 @@ def test_a_job_finds_no_library_that_only_another_job_has_asked_for(bench, monke
 
 
 @pytest.mark.long
-def test_the_template_has_what_the_program_has_imported_or_its_formats_need(tmp_path: Path) -> None:
+def test_template_preloads_libraries_that_the_program_imports_or_formats_need(
+    tmp_path: Path,
+) -> None:
     printed = program(
         tmp_path,
         f"""
@@ -289,7 +299,7 @@ def test_variables_and_thread_counts_apply_before_a_library_is_imported(tmp_path
 
 
 @pytest.mark.long
-def test_each_library_computes_in_forks_and_draws_its_own_numbers(tmp_path: Path) -> None:
+def test_preloaded_libraries_work_in_forks_and_draw_distinct_random_numbers(tmp_path: Path) -> None:
     pytest.importorskip("sklearn")
     printed = program(
         tmp_path,
@@ -326,8 +336,8 @@ def test_each_library_computes_in_forks_and_draws_its_own_numbers(tmp_path: Path
 
 
 @pytest.mark.slow
-def test_a_word_count_imports_nothing_of_the_engine_in_its_fork(tmp_path: Path) -> None:
-    """Each process of each action would pay for it."""
+def test_word_count_imports_no_engine_module_after_the_fork(tmp_path: Path) -> None:
+    """An import after the fork would slow down every process of every action."""
     (tmp_path / "book.txt").write_text("to be or not to be\n")
     printed = program(
         tmp_path,
@@ -344,7 +354,7 @@ def test_a_word_count_imports_nothing_of_the_engine_in_its_fork(tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_many_slots_wait_for_a_template_that_still_imports(notebook: Notebook) -> None:
+def test_job_survives_a_full_fork_request_socket_while_template_imports(notebook: Notebook) -> None:
     gate, fork = notebook.home / "gate", pool.fork
     with_import(notebook, f"while not os.path.exists({str(gate)!r}): time.sleep(0.01)")
 

@@ -1,4 +1,4 @@
-"""A worker that is killed leaves no task behind, be it stopped or in a sandbox, and no folder."""
+"""Tests that a killed worker leaves no folder and no task, even a paused or sandboxed task."""
 
 import subprocess
 import sys
@@ -39,7 +39,7 @@ with sandbox.home() as home:
 
 
 @pytest.mark.parametrize("mode", ["limits", pytest.param("bwrap", marks=needs_bwrap)])
-def test_tasks_end_with_their_worker_though_they_are_stopped(tmp_path: Path, mode: str) -> None:
+def test_paused_tasks_end_when_their_worker_is_killed(tmp_path: Path, mode: str) -> None:
     worker = subprocess.Popen(
         [sys.executable, "-c", WORKER, str(tmp_path), mode], stdout=subprocess.PIPE, text=True
     )

@@ -1,4 +1,7 @@
-"""Steps that name their inputs. The battery runs graphs in all runners."""
+"""Tests of jobs whose steps name their inputs and so form a graph.
+
+The test suite that all runners share also runs such jobs.
+"""
 
 import gc
 import random
@@ -42,7 +45,7 @@ def run(steps, *inputs, **options):
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(12), in_ci=6))
-def test_a_random_graph_equals_the_same_operations_on_lists(seed):
+def test_random_step_graph_matches_the_same_operations_on_lists(seed):
     chosen = random.Random(seed)
     pairs = {JOB_INPUTS: [(n, n) for n in range(4)], "range:2": [(0, 0), (1, 1)]}
     unread, steps, count = [JOB_INPUTS], [], chosen.randint(2, 6)
@@ -70,14 +73,14 @@ def test_a_random_graph_equals_the_same_operations_on_lists(seed):
 
 
 @pytest.mark.slow
-def test_a_repeated_step_is_the_nearest_one_before_its_reader():
+def test_step_reads_the_latest_earlier_occurrence_of_a_repeated_step():
     same, doubled = Step(), Step(mapper=Doubled)
     tripled = Step(reducer="sum", inputs=[same, doubled])
     assert run([same, doubled, tripled] * 3, "range:3") == [(0, 0), (1, 27), (2, 54)]
 
 
 @pytest.mark.slow
-def test_a_job_of_the_most_steps_can_be_described_compared_and_shown():
+def test_job_at_the_step_limit_can_be_planned_and_its_steps_hashed_and_printed():
     steps = [Step(), Step()]
     while len(steps) < checks.STEPS_LIMIT:
         steps.append(Step(inputs=steps[-2:]))
@@ -95,7 +98,7 @@ def test_steps_read_their_own_files_in_their_own_formats(tmp_path):
     assert run([words, Step(reducer="sum", inputs=[words, more])]) == [("be", 11), ("to", 2)]
 
 
-def test_an_input_of_the_job_keeps_its_mapper_unless_a_step_gives_it_another():
+def test_job_input_keeps_its_mapper_unless_a_step_overrides_the_mapper():
     first = Step(mapper=tagging("first"))
     inputs = [first, JOB_INPUTS, Input(JOB_INPUTS, mapper=tagging("other"))]
     given = Input("range:1", mapper=tagging("own"))
@@ -110,7 +113,7 @@ def test_an_executable_gets_keys_from_steps_but_not_from_files(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_result_is_an_input_with_a_mapper_and_is_kept_by_the_job_that_reads_it():
+def test_result_used_as_input_accepts_a_mapper_and_survives_garbage_collection():
     def numbers():
         return Job("numbers").run("range:3", runner="inline")
 
@@ -136,7 +139,7 @@ job = Job("join", steps=steps, inputs=[Input("replaced", mapper=Unused)])
 """
 
 
-def test_a_command_replaces_the_inputs_of_the_job_but_not_those_of_steps(tmp_path, monkeypatch):
+def test_command_line_inputs_replace_job_inputs_but_not_step_inputs(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("join.py").write_text(SOURCE)
     Path("users.csv").write_text("id,name\n7,ann\n")
@@ -147,7 +150,7 @@ def test_a_command_replaces_the_inputs_of_the_job_but_not_those_of_steps(tmp_pat
     assert Path("out/part-00000").read_text() == "7\t['lamp', 'ann']\n"
 
 
-def test_a_chain_is_stored_without_a_graph():
+def test_spec_of_a_linear_job_stores_no_explicit_step_inputs():
     spec = Job("chain", steps=[Step(), Step()]).spec(Code(), ["/in"], "/out")
     assert [step.reads for step in spec.steps] == [None, None]
 
@@ -178,7 +181,7 @@ FILES = Step(inputs="/other")
         (lambda: run([Step(inputs=Input("/in", "cvs"))]), "cvs"),
     ],
 )
-def test_a_wrong_graph_is_refused(make, message):
+def test_invalid_step_graph_is_refused(make, message):
     with pytest.raises(JobError, match=message):
         make()
 
@@ -194,7 +197,7 @@ def test_a_wrong_graph_is_refused(make, message):
         ((Read(input=0),), "no step reads step 1"),
     ],
 )
-def test_a_wrong_specification_of_another_client_is_refused(reads, message):
+def test_decoded_job_spec_with_invalid_step_inputs_is_refused(reads, message):
     steps = StepSpec(), StepSpec(reads=reads)
     spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=steps)
     with pytest.raises(JobError, match=message):

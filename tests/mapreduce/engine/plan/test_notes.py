@@ -1,4 +1,4 @@
-"""Notes reach the summary of a run, once each."""
+"""Tests that each note appears once in a run's summary."""
 
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import StepSpec
@@ -13,7 +13,7 @@ from tests.mapreduce.engine.runs.layouts import ONE_TASK
 from tests.mapreduce.specs import job_spec
 
 
-def test_the_notes_of_attempts_and_of_the_driver_are_in_the_summary_in_the_order_of_steps():
+def test_summary_lists_attempt_and_driver_notes_once_in_step_order():
     scheduler = Scheduler()
     spec = job_spec(steps=(StepSpec(reducers=0),) * 2)
     run = Run("wc-1", spec, scheduler, "store", "/work")

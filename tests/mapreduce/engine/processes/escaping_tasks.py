@@ -7,7 +7,7 @@ IGNORE += "    signal.signal(number, signal.SIG_IGN)\n"
 
 
 def forks_from_daemon_to_daemon(bench: Bench) -> str:
-    """Each ends at once and leaves another one behind, in a session of its own."""
+    """Return task code in which each process forks a successor in a new session and exits."""
     path = bench.folder / "pid"
     return f"""
 import fcntl

@@ -1,4 +1,4 @@
-"""Nothing that user code has started outlives its attempt, however it tried to get away."""
+"""Tests that no process started by user code outlives its attempt."""
 
 import contextlib
 import fcntl
@@ -59,7 +59,7 @@ def becomes_a_daemon(bench: Bench) -> str:
         pytest.param(forks_from_daemon_to_daemon, marks=linux),
     ],
 )
-def test_kill_leaves_no_process(bench: Bench, escape) -> None:
+def test_killed_attempt_leaves_no_process(bench: Bench, escape) -> None:
     phase, order = bench.order(escape(bench))
     bench.executor.start(phase, order)
     pid = int(bench.told("pid"))
@@ -71,8 +71,11 @@ def test_kill_leaves_no_process(bench: Bench, escape) -> None:
 
 @linux
 @pytest.mark.slow
-def test_a_daemon_that_keeps_forking_does_not_survive(bench: Bench) -> None:
-    """A search can miss it while it forks, but its lock is held as long as any process lives."""
+def test_daemon_that_keeps_forking_is_killed_with_its_attempt(bench: Bench) -> None:
+    """Check the daemon's file lock, because a process scan can miss a forking daemon.
+
+    The lock is held as long as any of the daemon's processes is alive.
+    """
     phase, order = bench.order(forks_from_daemon_to_daemon(bench))
     bench.executor.start(phase, order)
     bench.told("pid")
@@ -88,7 +91,7 @@ def is_unlocked(path: Path) -> bool:
 
 
 @linux
-def test_what_an_attempt_leaves_behind_ends_with_it(bench: Bench) -> None:
+def test_daemon_is_killed_when_its_attempt_succeeds(bench: Bench) -> None:
     then = f"{bench.tell('pid', 'os.getpid()')}; time.sleep(600)"
     wait = f"while not os.path.exists({str(bench.folder / 'pid')!r}): time.sleep(0.01)"
     outcome = bench.run(DAEMON.format(then=then) + wait)
@@ -97,7 +100,7 @@ def test_what_an_attempt_leaves_behind_ends_with_it(bench: Bench) -> None:
 
 
 @linux
-def test_a_crash_takes_its_daemons_along(bench: Bench) -> None:
+def test_daemon_is_killed_when_its_task_process_crashes(bench: Bench) -> None:
     then = f"{bench.tell('pid', 'os.getpid()')}; time.sleep(600)"
     wait = f"while not os.path.exists({str(bench.folder / 'pid')!r}): time.sleep(0.01)\n"
     outcome = bench.run(DAEMON.format(then=then) + wait + "os._exit(3)")
@@ -119,7 +122,7 @@ process.TaskProcess(ChildConfig(b"", "local", "here"), origin, is_fork=sys.argv[
 
 
 @pytest.mark.parametrize("method", ["fork", "spawn"])
-def test_a_child_whose_parent_died_before_its_first_message_leaves_no_folder(tmp_path, method):
+def test_scratch_folder_is_deleted_if_parent_dies_right_after_starting_the_child(tmp_path, method):
     died = subprocess.run([sys.executable, "-c", DIES_AT_ONCE, tmp_path, method], check=False)
     assert died.returncode == -signal.SIGKILL
     wait_until(lambda: not list(tmp_path.iterdir()), "the scratch folder to go")

@@ -1,4 +1,4 @@
-"""The GPUs that a process may hand to its tasks."""
+"""Tests of detecting the GPUs that a process may assign to its tasks."""
 
 import pytest
 
@@ -14,7 +14,7 @@ def device_files(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_without_a_restriction_all_devices_are_found(device_files):
+def test_all_gpus_are_found_when_unrestricted(device_files):
     assert (machine.gpu_devices(device_files), machine.gpu_restriction()) == (("0", "1", "2"), "")
 
 
@@ -36,7 +36,7 @@ def test_without_a_restriction_all_devices_are_found(device_files):
         ("NoDevFiles", ""),
     ],
 )
-def test_the_variable_is_read_as_cuda_does(visible, devices, device_files, monkeypatch):
+def test_cuda_visible_devices_is_parsed_by_cuda_rules(visible, devices, device_files, monkeypatch):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", visible)
     assert machine.gpu_devices(device_files) == tuple(devices.split())
 
@@ -44,7 +44,8 @@ def test_the_variable_is_read_as_cuda_does(visible, devices, device_files, monke
 def test_a_slurm_job_has_only_its_own_gpus(device_files, monkeypatch):
     monkeypatch.setenv("SLURM_JOB_ID", "7")
     assert (machine.gpu_devices(device_files), machine.gpu_restriction()) == ((), "the Slurm job")
-    monkeypatch.setenv("SLURM_GPUS_ON_NODE", "1")  # but which one?
+    # A GPU count alone does not say which of the three GPUs belongs to the job.
+    monkeypatch.setenv("SLURM_GPUS_ON_NODE", "1")
     assert machine.gpu_devices(device_files) == ()
     monkeypatch.setenv("SLURM_GPUS_ON_NODE", "3")
     assert machine.gpu_devices(device_files) == ("0", "1", "2")

@@ -1,4 +1,4 @@
-"""The peak of memory over a part of a process's life."""
+"""Tests of measuring a process's peak memory during an interval."""
 
 import subprocess
 import sys
@@ -21,7 +21,7 @@ for megabytes in (0, 20, 120, 0):
 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux resets the peak")
-def test_peaks_below_and_above_the_size_of_the_parent_are_measured():
+def test_peak_memory_is_measured_independently_of_the_size_before_exec():
     printed = subprocess.check_output([sys.executable, "-c", PARENT, CHILD])
     idle, *later = map(int, printed.split())
     assert idle < 60

@@ -1,4 +1,4 @@
-"""User code that tries to get out of its sandbox, in every way that we could think of."""
+"""Tests that user code cannot escape from its sandbox."""
 
 import os
 import signal
@@ -29,14 +29,17 @@ needs_filter = pytest.mark.skipif(
 )
 PROJECT = Path(mapreduce.__file__).parent
 SECRET = "only-for-the-worker"
-IDLE = sandbox.OWN_PROCESSES + 1
-"""So many processes is a sandbox in which no task runs."""
-CLOSED = "worker w1 runs tasks in a sandbox (sandbox = bwrap in cluster.ini"
+IDLE_PROCESSES = sandbox.OWN_PROCESSES + 1
+"""The number of processes in a sandbox that runs no task."""
+SANDBOX_NOTICE = "worker w1 runs tasks in a sandbox (sandbox = bwrap in cluster.ini"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def no_process_is_left() -> Iterator[None]:
-    """Tests share a sandbox, which begins anew when one of them kills it."""
+    """Check for leaked processes once per module, because the tests share a sandbox.
+
+    The sandbox restarts whenever a test kills it.
+    """
     before = child_processes()
     yield
     wait_until(lambda: child_processes().keys() <= before.keys(), "the end of the sandbox")
@@ -52,7 +55,7 @@ def boxed(tmp_path_factory: pytest.TempPathFactory, no_process_is_left: None) ->
 
 
 @pytest.mark.slow
-def test_what_is_no_escape_works(boxed: Bench) -> None:
+def test_sandbox_allows_scratch_files_subprocesses_and_locks(boxed: Bench) -> None:
     outcome = boxed.run(
         "import tempfile, multiprocessing\n"
         "open('here', 'w').write('b\\na\\n')\n"
@@ -73,7 +76,7 @@ def test_what_is_no_escape_works(boxed: Bench) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("family", ["tcp", "tcp6", "abstract"])
-def test_no_socket_of_this_machine_can_be_reached(boxed: Bench, family: str) -> None:
+def test_sandboxed_task_cannot_connect_to_host_sockets(boxed: Bench, family: str) -> None:
     kinds = {
         "tcp": (socket.AF_INET, ("127.0.0.1", 0)),
         "tcp6": (socket.AF_INET6, ("::1", 0)),
@@ -92,25 +95,25 @@ def test_no_socket_of_this_machine_can_be_reached(boxed: Bench, family: str) -> 
             "import socket\n"
             f"with socket.socket({int(kind)}) as caller:\n    caller.connect({name!r})"
         )
-        exec(tried)  # from outside of the sandbox it can be reached
+        exec(tried)  # The same code connects when it runs outside the sandbox.
         listener.accept()[0].close()
         outcome = boxed.run(tried)
         with pytest.raises(BlockingIOError):
             listener.accept()
     assert "job.py" in outcome.error
-    assert CLOSED in outcome.error
+    assert SANDBOX_NOTICE in outcome.error
 
 
 @pytest.mark.slow
-def test_no_name_can_be_resolved(boxed: Bench) -> None:
+def test_sandboxed_task_cannot_resolve_host_names(boxed: Bench) -> None:
     assert "gaierror" in (
         error := boxed.run("import socket; socket.getaddrinfo('a.org', 80)").error
     )
-    assert CLOSED in error
+    assert SANDBOX_NOTICE in error
 
 
 @pytest.mark.slow
-def test_the_only_interface_is_its_own_loopback(boxed: Bench) -> None:
+def test_sandbox_has_only_a_loopback_interface(boxed: Bench) -> None:
     assert boxed.run("import socket; print(socket.if_nameindex())").output == "[(1, 'lo')]\n"
 
 
@@ -118,7 +121,7 @@ def test_the_only_interface_is_its_own_loopback(boxed: Bench) -> None:
 
 
 def errors_of(boxed: Bench, statement: str, paths: Iterable[object]) -> dict[str, str]:
-    """What a statement about `path` raises, for each; one task tries all of them."""
+    """Run `statement` for each `path` in a single task, and return the errno names by path."""
     outcome = boxed.run(
         f"import errno, shutil\nfor path in {[str(path) for path in paths]!r}:\n"
         f"    try: {statement}; print(path, 'nothing')\n"
@@ -129,19 +132,19 @@ def errors_of(boxed: Bench, statement: str, paths: Iterable[object]) -> dict[str
 
 
 @pytest.mark.slow
-def test_files_of_this_machine_are_not_there(boxed: Bench, tmp_path: Path) -> None:
+def test_host_files_are_hidden_in_the_sandbox(boxed: Bench, tmp_path: Path) -> None:
     (tmp_path / "secret").write_text(SECRET)
     paths = (tmp_path / "secret", Path.home(), "/etc/shadow", "/etc/passwd", "/home", "/var")
-    # As when Python is below the home.
+    # Folders that contain Python are visible in the sandbox. The home folder may be among them.
     absent = [path for path in paths if Path(path) not in Path(sys.base_prefix).parents]
     found = errors_of(boxed, "os.stat(path)", absent)
     assert found == {str(path): "ENOENT" for path in absent}
     error = boxed.run("os.stat('/etc/shadow')").error
-    assert "No such file" in error and CLOSED in error
+    assert "No such file" in error and SANDBOX_NOTICE in error
 
 
 @pytest.mark.slow
-def test_of_the_home_there_is_only_the_way_to_python_and_the_project(boxed: Bench) -> None:
+def test_home_folder_in_sandbox_shows_only_paths_to_python_and_the_project(boxed: Bench) -> None:
     home, needed = Path.home(), map(Path, (sys.base_prefix, sys.prefix, PROJECT))
     ways = {path.relative_to(home).parts[0] for path in needed if home in path.parents}
     shown = boxed.run(
@@ -151,7 +154,9 @@ def test_of_the_home_there_is_only_the_way_to_python_and_the_project(boxed: Benc
 
 
 @pytest.mark.slow
-def test_no_way_leads_around_that(boxed: Bench, tmp_path: Path) -> None:
+def test_sandboxed_task_cannot_reach_host_files_through_proc_or_symlinks(
+    boxed: Bench, tmp_path: Path
+) -> None:
     (tmp_path / "secret").write_text(SECRET)
     ways = ("/proc/1/root", "/proc/self/root", "/proc/self/cwd/../..", "/tmp/link", "/dev/..")
     paths = [f"{way}{path}" for way in ways for path in (tmp_path / "secret", "/etc/passwd")]
@@ -160,7 +165,7 @@ def test_no_way_leads_around_that(boxed: Bench, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_of_the_project_there_are_its_packages_only(boxed: Bench) -> None:
+def test_project_folder_in_sandbox_shows_only_the_packages(boxed: Bench) -> None:
     seen = boxed.run(f"print(sorted(os.listdir({str(PROJECT.parent)!r})))").output
     assert seen in (
         "['dynamo', 'mapreduce']\n",
@@ -169,7 +174,7 @@ def test_of_the_project_there_are_its_packages_only(boxed: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_nothing_but_its_scratch_folder_can_be_written_to(boxed: Bench) -> None:
+def test_sandboxed_task_cannot_write_outside_its_scratch_folder(boxed: Bench) -> None:
     folders = ("", "/etc", "/usr", "/dev", "/run", PROJECT, sys.prefix, sys.base_prefix)
     new = [f"{folder}/new" for folder in folders]
     known = ["/proc/sys/kernel/hostname", "/proc/self/oom_score_adj", f"{PROJECT}/job.py"]
@@ -181,13 +186,14 @@ def test_nothing_but_its_scratch_folder_can_be_written_to(boxed: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_what_is_mounted_stays_as_it_is(boxed: Bench) -> None:
+def test_sandboxed_task_cannot_change_mounts_or_create_user_namespaces(boxed: Bench) -> None:
     mount = "import ctypes; libc = ctypes.CDLL(None, use_errno=True); print(libc.{}, end=' ')"
     calls = [
-        "mount(b'none', b'/usr', None, 4128, None)",  # MS_REMOUNT | MS_BIND, writable
+        # The flags MS_REMOUNT | MS_BIND would make /usr writable.
+        "mount(b'none', b'/usr', None, 4128, None)",
         "mount(b'none', b'/mnt', b'tmpfs', 0, None)",
         "umount2(b'/usr', 2)",
-        "unshare(0x10000000)",  # CLONE_NEWUSER: a namespace in which it would be root
+        "unshare(0x10000000)",  # CLONE_NEWUSER would make the task root in a new namespace.
     ]
     tried = boxed.run("\n".join(mount.format(call) for call in calls))
     assert tried.error == ""
@@ -198,12 +204,13 @@ def test_what_is_mounted_stays_as_it_is(boxed: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_no_other_process_can_be_seen_signalled_or_traced(boxed: Bench) -> None:
+def test_sandboxed_task_cannot_see_signal_or_trace_host_processes(boxed: Bench) -> None:
     outcome = boxed.run(
         f"other = {os.getpid()}\n"
         "print(sorted(int(name) for name in os.listdir('/proc') if name.isdigit())[:2])\n"
         "import ctypes; libc = ctypes.CDLL(None, use_errno=True)\n"
-        "print(libc.ptrace(16, other, None, None), ctypes.get_errno())\n"  # PTRACE_ATTACH: ESRCH
+        # Request 16 is PTRACE_ATTACH, which must fail with ESRCH (3).
+        "print(libc.ptrace(16, other, None, None), ctypes.get_errno())\n"
         "print(os.path.exists(f'/proc/{other}'))\n"
         "os.kill(other, 0)"
     )
@@ -212,7 +219,7 @@ def test_no_other_process_can_be_seen_signalled_or_traced(boxed: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_the_worker_s_environment_is_nowhere(boxed: Bench) -> None:
+def test_worker_environment_is_hidden_in_the_sandbox(boxed: Bench) -> None:
     assert os.environ["DONOR_SECRET"] == SECRET
     outcome = boxed.run(
         "import glob\n"
@@ -226,20 +233,22 @@ def test_the_worker_s_environment_is_nowhere(boxed: Bench) -> None:
     assert "DONOR" not in outcome.output
 
 
-def living() -> set[int]:
+def living_descendants() -> set[int]:
     families = ({child, *killing.descendants(child)} for child in child_processes())
     return {pid for family in families for pid in family if alive(pid)}
 
 
 @pytest.fixture
 def no_earlier_runs(boxed: Bench) -> None:
-    """Their sandboxes are parked until a master says that they have ended."""
+    """End the sandboxes of earlier runs, which stay alive until a master reports the runs' end."""
     boxed.executor.forget(boxed.executor.runs)
-    wait_until(lambda: len(living()) <= IDLE, "the end of the parked sandboxes")
+    wait_until(
+        lambda: len(living_descendants()) <= IDLE_PROCESSES, "the end of the parked sandboxes"
+    )
 
 
 @pytest.mark.slow
-def test_a_daemon_ends_with_its_task(boxed: Bench, no_earlier_runs):
+def test_sandboxed_daemon_ends_with_its_task(boxed: Bench, no_earlier_runs):
     outcome = boxed.run(
         "if os.fork() == 0:\n    os.setsid()\n    if os.fork() == 0:\n"
         f"        {IGNORE.replace(chr(10), chr(10) + ' ' * 8)}\n"
@@ -247,23 +256,27 @@ def test_a_daemon_ends_with_its_task(boxed: Bench, no_earlier_runs):
         "os.wait()\nwhile not os.path.exists('daemon'): time.sleep(0.01)"
     )
     assert outcome.error == ""
-    assert len(living()) == IDLE
+    assert len(living_descendants()) == IDLE_PROCESSES
 
 
 @pytest.mark.slow
-def test_kill_leaves_no_process(boxed: Bench, no_earlier_runs):
+def test_killed_sandboxed_attempt_leaves_no_process(boxed: Bench, no_earlier_runs):
     path = boxed.folder / "store" / "pid"
     daemons = forks_from_daemon_to_daemon(boxed).replace(str(path.parents[1] / "pid"), str(path))
     phase, order = boxed.order(daemons)
     boxed.executor.start(phase, order)
     wait_until(lambda: path.exists() and path.read_text().endswith("\n"), "the daemons")
     boxed.executor.kill(order.attempt)
-    wait_until(lambda: len(living()) <= IDLE, "the end of all but an idle sandbox")
+    wait_until(
+        lambda: len(living_descendants()) <= IDLE_PROCESSES, "the end of all but an idle sandbox"
+    )
     assert boxed.run("print('next')", number=2).output == "next\n"
 
 
 @pytest.mark.systems
-def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench, no_earlier_runs):
+def test_rapidly_forking_sandboxed_processes_are_killed_with_their_attempt(
+    boxed: Bench, no_earlier_runs
+):
     phase, order = boxed.order(
         f"open({str(boxed.folder / 'store' / 'begun')!r}, 'w').close()\n"
         f"end = time.time() + {2 * DEADLINE_S}\n"
@@ -273,9 +286,11 @@ def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench, no_
     )
     boxed.executor.start(phase, order)
     wait_until((boxed.folder / "store" / "begun").exists, "the first of them")
-    wait_until(lambda: len(living()) > IDLE, "some of them")
+    wait_until(lambda: len(living_descendants()) > IDLE_PROCESSES, "some of them")
     boxed.executor.kill(order.attempt)
-    wait_until(lambda: len(living()) <= IDLE, "the end of all but an idle sandbox")
+    wait_until(
+        lambda: len(living_descendants()) <= IDLE_PROCESSES, "the end of all but an idle sandbox"
+    )
 
 
 @pytest.mark.slow
@@ -286,25 +301,29 @@ def test_what_forks_faster_than_anybody_can_look_is_killed_too(boxed: Bench, no_
         ("os.kill(os.getpid(), signal.SIGSEGV)", "was killed by SIGSEGV"),
     ],
 )
-def test_a_crash_is_told_as_without_a_sandbox(boxed: Bench, statement: str, manner: str) -> None:
+def test_crash_in_sandbox_reports_the_exit_code_or_signal(
+    boxed: Bench, statement: str, manner: str
+) -> None:
     assert manner in boxed.run(f"print('last words', flush=True)\n{statement}").error
 
 
-# The worker's side -------------------------------------------------------------------------------
+# Sandbox setup and restrictions ------------------------------------------------------------------
 
 
 @pytest.mark.slow
-def test_urls_are_refused_with_the_reason(boxed: Bench) -> None:
+def test_url_output_in_sandbox_is_refused_with_reason_and_remedy(boxed: Bench) -> None:
     source = "from mapreduce import Mapper\nclass MyMapper(Mapper): ...\n"
     order = map_order(boxed.store, source, reducers=0, output="https://127.0.0.1:9/out")
     boxed.executor.start(*order)
     error = boxed.done.get(timeout=DEADLINE_S).error
     assert "https://127.0.0.1:9/out can't be reached" in error
-    assert CLOSED in error
+    assert SANDBOX_NOTICE in error
     assert "dynamo put" in error
 
 
-def test_there_is_never_none_instead(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_sandbox_check_fails_if_bubblewrap_is_missing_or_unusable(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(SandboxFailed, match="bubblewrap is not installed"):
         sandbox.check(WorkerLimits(worker="w1", sandbox="bwrap"))
@@ -319,7 +338,7 @@ def test_there_is_never_none_instead(monkeypatch: pytest.MonkeyPatch, tmp_path: 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("end", [signal.SIGKILL, None])
-def test_the_folder_of_tasks_goes_however_the_worker_ends(end: int | None) -> None:
+def test_sandbox_home_is_deleted_when_worker_exits_or_is_killed(end: int | None) -> None:
     script = (
         "import os\nfrom mapreduce.engine.processes import sandbox\n"
         "with sandbox.home() as home:\n    print(home, flush=True)\n    input()"
@@ -340,8 +359,8 @@ def test_the_folder_of_tasks_goes_however_the_worker_ends(end: int | None) -> No
 
 @pytest.mark.slow
 @needs_filter
-def test_there_are_no_sockets_but_the_usual(boxed: Bench) -> None:
-    """Those to the host of a virtual machine, of which no namespace is empty, are not."""
+def test_sandbox_refuses_vsock_and_kernel_crypto_sockets(boxed: Bench) -> None:
+    """A network namespace does not block AF_VSOCK, which reaches a virtual machine's host."""
     outcome = boxed.run(
         "import socket\nfor family in (40, 38):\n"
         "    try: print(socket.socket(family, socket.SOCK_STREAM))\n"
@@ -352,8 +371,8 @@ def test_there_are_no_sockets_but_the_usual(boxed: Bench) -> None:
 
 @pytest.mark.slow
 @needs_filter
-def test_keys_of_the_kernel_are_out_of_reach_for_programs_too(boxed: Bench) -> None:
-    """No namespace parts them: one that was started in a session finds its keys."""
+def test_sandbox_blocks_the_kernel_keyring_for_tasks_and_their_subprocesses(boxed: Bench) -> None:
+    """Namespaces do not isolate keyrings, so a task could otherwise read its session's keys."""
     numbers = syscalls.REFUSED[os.uname().machine]
     call = f"numbers = {numbers!r}\nimport ctypes; libc = ctypes.CDLL(None, use_errno=True)\n" + (
         "print([n for n, at in numbers.items() if libc.syscall(at, 0, -3, 1, 0, 0) != -1 "
@@ -367,11 +386,11 @@ def test_keys_of_the_kernel_are_out_of_reach_for_programs_too(boxed: Bench) -> N
     assert outcome.output.splitlines() == ["[] True", "[] True", "nothing"]
 
 
-# What is left, and what is said ------------------------------------------------------------------
+# Isolation between runs, and forged messages -----------------------------------------------------
 
 
 @pytest.mark.slow
-def test_nothing_is_left_of_a_run_for_the_next(boxed: Bench) -> None:
+def test_sandbox_state_is_shared_within_a_run_but_not_between_runs(boxed: Bench) -> None:
     look = (
         "import json; print(hasattr(json, 'mine'), os.path.exists('/tmp/left'))\n"
         "json.mine = open('/tmp/left', 'w')"
@@ -394,9 +413,9 @@ OUTCOME = (
     "            os.write(fd, struct.pack('!i', len(data)) + data)\n"
     "    time.sleep(600)\n"
 )
-IN_SYSTEMS = ("another's loss", "another's pieces", "too much of itself")
-"""Each begins the sandbox anew; others show the same."""
-LIES = {
+SYSTEMS_CASES = ("another's loss", "another's pieces", "too much of itself")
+"""Cases marked `systems`, because each restarts the sandbox and similar cases run by default."""
+FORGED_MESSAGES = {
     "another's end": (
         "mine = AttemptId(TaskId('victim', 'map', 0), 1)\n"
         "tell(msgspec.msgpack.encode(Outcome(attempt=mine, error='boom')))",
@@ -424,12 +443,14 @@ LIES = {
 
 
 @pytest.mark.parametrize(
-    "lie", [pytest.param(n, marks=[pytest.mark.systems] if n in IN_SYSTEMS else []) for n in LIES]
+    "lie",
+    [
+        pytest.param(n, marks=[pytest.mark.systems] if n in SYSTEMS_CASES else [])
+        for n in FORGED_MESSAGES
+    ],
 )
-def test_user_code_that_speaks_for_others_is_ended_and_heard_by_nobody(
-    boxed: Bench, lie: str
-) -> None:
-    statements, said = LIES[lie]
+def test_forged_message_from_user_code_fails_the_sending_attempt(boxed: Bench, lie: str) -> None:
+    statements, said = FORGED_MESSAGES[lie]
     outcome = boxed.run(OUTCOME + statements.format(number=1), number=1)
     assert said in outcome.error
     assert boxed.run("pass", number=2).error == ""
@@ -442,7 +463,7 @@ def test_variables_reach_bubblewrap_from_a_python_without_memfd_create(monkeypat
         assert os.fstat(fd).st_nlink == 0
 
 
-def test_python_starts_behind_a_link_in_another_folder(tmp_path, monkeypatch) -> None:
+def test_symlinked_python_executable_starts_in_the_sandbox(tmp_path, monkeypatch) -> None:
     (link := tmp_path / "python").symlink_to(sys.executable)
     (scratch := tmp_path / "scratch").mkdir()
     monkeypatch.setattr(sys, "executable", str(link))

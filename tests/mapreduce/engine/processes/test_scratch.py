@@ -1,4 +1,4 @@
-"""Scratch folders of killed processes are deleted by later ones, and no others."""
+"""Tests that only the scratch folders of dead processes are cleaned up."""
 
 import os
 import subprocess
@@ -27,7 +27,7 @@ def make_old(folder: Path) -> None:
     os.utime(folder, (0, 0))
 
 
-def test_folders_in_use_and_new_ones_stay(tmp_path: Path) -> None:
+def test_scratch_cleanup_spares_locked_and_recent_folders(tmp_path: Path) -> None:
     used, lock = scratch.create(str(tmp_path))
     abandoned, new = left_by_a_killed_process(tmp_path), left_by_a_killed_process(tmp_path)
     (abandoned / "folder").mkdir()
@@ -40,7 +40,7 @@ def test_folders_in_use_and_new_ones_stay(tmp_path: Path) -> None:
     assert set(tmp_path.iterdir()) == {new}
 
 
-def test_folders_of_other_and_unknown_hosts_stay(tmp_path: Path) -> None:
+def test_scratch_cleanup_spares_folders_of_other_and_unknown_hosts(tmp_path: Path) -> None:
     used, lock = scratch.create(str(tmp_path))
     (of_old_release := tmp_path / f"{scratch.PREFIX}0a1b2c3d").mkdir()
     for folder in tmp_path.iterdir():
@@ -51,7 +51,7 @@ def test_folders_of_other_and_unknown_hosts_stay(tmp_path: Path) -> None:
     assert set(tmp_path.iterdir()) == {Path(used), of_old_release}
 
 
-def test_who_runs_tasks_deletes_abandoned_folders(tmp_path: Path, monkeypatch) -> None:
+def test_executor_deletes_abandoned_scratch_folders(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     abandoned = left_by_a_killed_process(tmp_path)
     make_old(abandoned)

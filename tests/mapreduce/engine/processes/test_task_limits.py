@@ -1,4 +1,4 @@
-"""Limits of tasks: their errors say which one, how much it was, and how to raise it."""
+"""Tests that a task's error names the exceeded limit, its value, and how to raise it."""
 
 import sys
 import tempfile
@@ -24,7 +24,7 @@ def test_an_attempt_is_ended_at_its_time_limit(bench: Bench) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="macOS has no such limit")
-def test_memory_beyond_the_limit_is_refused_and_the_next_task_has_its_own(bench: Bench) -> None:
+def test_memory_limit_is_enforced_separately_for_each_task(bench: Bench) -> None:
     limit = {"memory_bytes": 16 * MIB, "memory_limit_bytes": 64 * MIB}
     outcome = bench.run("self.held = bytearray(200 << 20)", **limit)
     assert "MemoryError" in outcome.error
@@ -34,13 +34,13 @@ def test_memory_beyond_the_limit_is_refused_and_the_next_task_has_its_own(bench:
     assert bench.run("self.held = bytearray(200 << 20)", number=3).error == ""
 
 
-def test_a_process_that_dies_under_a_memory_limit_is_told_of_it(bench: Bench) -> None:
+def test_error_of_crashed_task_mentions_the_memory_limit(bench: Bench) -> None:
     outcome = bench.run("os.abort()", memory_bytes=16 * MIB, memory_limit_bytes=64 * MIB)
     assert "SIGABRT" in outcome.error
     assert "memory limit of 64 MiB" in outcome.error
 
 
-def test_a_full_disk_is_told_with_its_machine_folder_and_room(bench: Bench) -> None:
+def test_full_disk_error_names_machine_folder_and_free_space(bench: Bench) -> None:
     outcome = bench.run("with open('/dev/full', 'w') as full: full.write('x')")
     assert "No space left on device" in outcome.error
     assert "on this machine" in outcome.error
@@ -48,7 +48,7 @@ def test_a_full_disk_is_told_with_its_machine_folder_and_room(bench: Bench) -> N
 
 
 @pytest.mark.slow
-def test_a_disk_with_no_room_for_a_process_fails_the_attempt_and_not_the_slot(
+def test_unusable_temp_folder_fails_the_attempt_but_slot_stays_usable(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench.run("pass")
@@ -71,6 +71,6 @@ def test_a_disk_with_no_room_for_a_process_fails_the_attempt_and_not_the_slot(
         ({"slow_start": 1.5}, "slow_start"),
     ],
 )
-def test_a_limit_that_can_not_be_is_refused(fields: dict, said: str) -> None:
+def test_job_spec_with_invalid_limit_is_refused(fields: dict, said: str) -> None:
     with pytest.raises(JobError, match=said):
         check_spec(job_spec(**fields))

@@ -1,4 +1,4 @@
-"""However tasks behave, what they take on average is their share; and they are stopped shortly."""
+"""Tests that the throttle holds tasks to their average CPU share, using only short pauses."""
 
 import pytest
 from hypothesis import given, settings
@@ -11,23 +11,26 @@ SHARES = st.floats(0.05, 1.0)
 
 @settings(max_examples=20)
 @given(SHARES, st.sampled_from([1, 2, 8]), st.lists(st.floats(0, 1), min_size=50, max_size=50))
-def test_tasks_get_their_share_and_no_more(share: float, cpus: int, greeds: list[float]) -> None:
-    """`greeds`: what part of all processors they take while they run, from look to look."""
+def test_throttled_tasks_do_not_exceed_their_cpu_share(
+    share: float, cpus: int, cpu_demands: list[float]
+) -> None:
+    """`cpu_demands` lists the fraction of all CPUs that the tasks want in each poll interval."""
     throttle = Throttle(share, cpus)
     now = used_s = 0.0
-    for greed in greeds:
+    for demand in cpu_demands:
         passed_s = throttle.pause_s
-        taken_s = 0.0 if throttle.stopped else greed * cpus * passed_s
+        taken_s = 0.0 if throttle.stopped else demand * cpus * passed_s
         now, used_s = now + passed_s, used_s + taken_s
         throttle.spend(taken_s, passed_s)
-        in_advance_s = cpus * max(POLL_S, PERIOD_S)  # before the first look, and paid back
+        # Tasks may exceed their share before the first poll, and repay that CPU time later.
+        in_advance_s = cpus * max(POLL_S, PERIOD_S)
         assert used_s <= share * cpus * now + in_advance_s + 1e-6
         assert not throttle.evaded
 
 
 @settings(max_examples=20)
 @given(SHARES)
-def test_who_wants_all_gets_the_whole_share(share: float) -> None:
+def test_cpu_bound_task_receives_its_full_share(share: float) -> None:
     throttle = Throttle(share, cpus=2)
     now = used_s = 0.0
     while now < 60:
@@ -40,7 +43,7 @@ def test_who_wants_all_gets_the_whole_share(share: float) -> None:
 
 @settings(max_examples=20)
 @given(SHARES, st.floats(0, 10))
-def test_nobody_is_stopped_for_long(share: float, taken_s: float) -> None:
+def test_throttle_pause_does_not_exceed_the_maximum(share: float, taken_s: float) -> None:
     throttle = Throttle(share, cpus=4)
     throttle.spend(taken_s, passed_s=0.1)
     stopped_s = 0.0
@@ -51,7 +54,7 @@ def test_nobody_is_stopped_for_long(share: float, taken_s: float) -> None:
     assert stopped_s <= MAX_STOP_S + 0.02
 
 
-def test_who_runs_on_though_stopped_is_seen() -> None:
+def test_throttle_detects_task_that_keeps_running_while_paused() -> None:
     throttle = Throttle(share=0.1, cpus=2)
     for _ in range(60):
         throttle.spend(used_s=0.2, passed_s=0.1)

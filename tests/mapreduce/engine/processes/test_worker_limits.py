@@ -1,5 +1,7 @@
-"""User code that takes more of a donated machine than its owner allows: each error says what, how
-much, and whose decision that is."""
+"""Tests of user code that exceeds the limits set by a worker's owner.
+
+Each error names the resource, the limit, and who set the limit.
+"""
 
 import contextlib
 import errno
@@ -24,12 +26,15 @@ from tests.support.waiting import DEADLINE_S, wait_until
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="measured in /proc")
 
 LIMITS = {"memory_mb": 160, "disk_mb": 20, "open_files": 64, "processes": 4}
-OWNER = "its owner set this limit"
+OWNER_NOTICE = "its owner set this limit"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def no_process_is_left() -> Iterator[None]:
-    """Tests share an executor, whose process begins anew when one of them ends it."""
+    """Check for leaked processes once per module, because the tests share an executor.
+
+    The executor's task process restarts whenever a test ends it.
+    """
     before = child_processes()
     yield
     wait_until(lambda: child_processes().keys() <= before.keys(), "the end of the executor")
@@ -53,7 +58,7 @@ def limited(
         yield bench
 
 
-def test_within_the_limits_all_is_well(limited: Bench) -> None:
+def test_task_within_worker_limits_succeeds(limited: Bench) -> None:
     outcome = limited.run(
         "import tempfile\n"
         "held = bytearray(60 << 20)\n"
@@ -64,7 +69,7 @@ def test_within_the_limits_all_is_well(limited: Bench) -> None:
     assert outcome.error == ""
 
 
-TOO_MUCH = {
+LIMIT_VIOLATIONS = {
     "memory at once": (
         "held = bytearray(400 << 20)",
         "MemoryError",
@@ -76,7 +81,8 @@ TOO_MUCH = {
         "time.sleep(600)",
         "MiB of memory; worker w1 allows a task 160 MiB (memory_mb = 160",
     ),
-    "one file": (  # with a hole, or the worker's own measurement may come first
+    # The file is sparse, because the worker's disk monitor might otherwise stop the task first.
+    "one file": (
         "os.pwrite(os.open(os.environ['TMPDIR'] + '/one', os.O_CREAT | os.O_RDWR), b'x', 30 << 20)",
         "File too large",
         "allows a task 20 MiB of disk (disk_mb = 20",
@@ -120,45 +126,48 @@ TOO_MUCH = {
         " processes; worker w1 allows a task 4 (processes = 4",
     ),
 }
-IN_SYSTEMS = (
+SYSTEMS_CASES = (
     "files without a name",
     "files in memory",
     "empty files",
     "files that nobody finds",
 )
-"""Each begins the process anew; others show the same."""
+"""Cases marked `systems`, because each restarts the process and similar cases run by default."""
 
 
 @pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize(
     "attempt",
-    [pytest.param(n, marks=[pytest.mark.systems] if n in IN_SYSTEMS else []) for n in TOO_MUCH],
+    [
+        pytest.param(n, marks=[pytest.mark.systems] if n in SYSTEMS_CASES else [])
+        for n in LIMIT_VIOLATIONS
+    ],
 )
-def test_too_much_fails_the_attempt_and_says_whose_decision_it_is(
+def test_exceeded_worker_limit_fails_the_attempt_and_says_who_set_the_limit(
     limited: Bench, attempt: str
 ) -> None:
-    statement, *said = TOO_MUCH[attempt]
+    statement, *said = LIMIT_VIOLATIONS[attempt]
     outcome = limited.run(statement)
     assert outcome.result is None
-    for text in (*said, OWNER):
+    for text in (*said, OWNER_NOTICE):
         assert text in outcome.error
     assert limited.run("pass", number=2).error == ""
 
 
-def test_the_files_of_a_failed_attempt_do_not_count_for_the_next(limited: Bench) -> None:
+def test_files_of_failed_attempt_are_deleted_before_the_next_attempt(limited: Bench) -> None:
     path = "os.environ['TMPDIR'] + '/left'"
     assert "ZeroDivision" in limited.run(f"open({path}, 'wb').write(bytes(15 << 20)) / 0").error
     assert limited.run(f"assert not os.path.exists({path})", number=2).error == ""
 
 
-def test_what_has_no_size_takes_room_all_the_same(tmp_path: Path) -> None:
+def test_disk_usage_includes_a_block_for_each_empty_file(tmp_path: Path) -> None:
     for number in range(100):
         (tmp_path / str(number)).touch()
     assert process_tree.disk_bytes(str(tmp_path), []) == 100 * 4096
 
 
 @pytest.mark.slow
-def test_a_folder_too_deep_or_closed_counts_as_too_much_and_nothing_is_left_of_it(
+def test_too_deep_or_unreadable_folder_has_infinite_size_and_can_be_deleted(
     tmp_path: Path,
 ) -> None:
     folder = tmp_path / "scratch"
@@ -176,15 +185,15 @@ def test_a_folder_too_deep_or_closed_counts_as_too_much_and_nothing_is_left_of_i
     assert not folder.exists()
 
 
-def test_limits_can_not_be_raised_again(limited: Bench) -> None:
+def test_task_cannot_raise_its_open_file_limit(limited: Bench) -> None:
     statement = "import resource; resource.setrlimit(resource.RLIMIT_NOFILE, (999, 999))"
     error = limited.run(statement).error
-    # As root there is nothing that `limits` could keep.
+    # The `limits` sandbox cannot prevent root from raising a limit.
     may_raise = not os.geteuid() and limited.allowance.sandbox == "limits"
     assert may_raise or "not allowed to raise" in error
 
 
-def test_a_task_that_may_take_less_memory_than_its_job_assumes_spills_earlier(
+def test_worker_memory_limit_lowers_the_spill_threshold(
     limited: Bench,
 ) -> None:
     phase, _ = limited.order("pass", memory_bytes=1 << 30)
@@ -205,7 +214,7 @@ def test_a_task_that_may_take_less_memory_than_its_job_assumes_spills_earlier(
         (ValueError("a bad number"), ""),
     ],
 )
-def test_what_the_owner_may_have_brought_about_is_explained_and_nothing_else(
+def test_only_errors_that_worker_limits_may_cause_receive_an_explanation(
     error: Exception, said: str
 ) -> None:
     explained = WorkerLimits(worker="w1", sandbox="bwrap", **LIMITS).explained(error)
@@ -213,7 +222,7 @@ def test_what_the_owner_may_have_brought_about_is_explained_and_nothing_else(
     assert bool(explained) == bool(said)
 
 
-def test_a_process_that_dies_of_its_memory_is_told_whose_limit_it_had(limited: Bench) -> None:
+def test_error_of_crashed_task_mentions_the_worker_memory_limit(limited: Bench) -> None:
     assert "allows a task 160 MiB of memory" in limited.run("os.abort()").error
 
 
@@ -221,8 +230,9 @@ def test_a_process_that_dies_of_its_memory_is_told_whose_limit_it_had(limited: B
 
 
 @pytest.mark.slow
-def test_tasks_that_take_more_than_their_share_are_stopped_and_go_on(tmp_path: Path) -> None:
-    # The least there is: on a busy machine they, who give way to all others, might not get more.
+def test_tasks_above_their_cpu_share_are_paused_and_resumed(tmp_path: Path) -> None:
+    # Use the minimum share, because on a busy machine these low-priority tasks might never exceed a
+    # larger share.
     allowance = WorkerLimits(worker="w1", sandbox="limits", cpu_share=0.01)
     bench = Bench(tmp_path, allowance=allowance)
     end = f"while not os.path.exists({str(tmp_path / 'end')!r}): pass"
@@ -240,7 +250,7 @@ def test_tasks_that_take_more_than_their_share_are_stopped_and_go_on(tmp_path: P
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_who_has_an_accomplice_that_continues_it_is_ended(tmp_path: Path) -> None:
+def test_task_that_evades_throttling_through_sigcont_is_killed(tmp_path: Path) -> None:
     bench = Bench(tmp_path, allowance=WorkerLimits(worker="w1", sandbox="limits", cpu_share=0.05))
     with bench.executor:
         bench.executor.start(*bench.order(f"{bench.tell('pid', 'os.getpid()')}\nwhile True: pass"))
@@ -258,10 +268,10 @@ def test_who_has_an_accomplice_that_continues_it_is_ended(tmp_path: Path) -> Non
 @pytest.mark.systems
 @pytest.mark.parametrize("sandbox", ["limits", pytest.param("bwrap", marks=needs_bwrap)])
 @pytest.mark.parametrize("forks", [0, 2])
-def test_what_is_taken_of_the_processors_is_the_share(
+def test_measured_cpu_use_does_not_greatly_exceed_the_share(
     tmp_path: Path, sandbox: str, forks: int
 ) -> None:
-    """Measured over some seconds; a burst before the first look counts too."""
+    """CPU use is averaged over six seconds, including any burst before the first poll."""
     limits = {"cpu_share": 0.1}
     bench = (
         box(tmp_path, **limits)

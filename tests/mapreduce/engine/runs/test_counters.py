@@ -1,4 +1,4 @@
-"""The counters of a running job, which clients read twice a second while they wait for it."""
+"""Tests of a running job's counters, which waiting clients read twice a second."""
 
 import random
 
@@ -13,7 +13,7 @@ from mapreduce.features.outcomes import FullResult
 TASKS = 200
 
 
-class Counted:
+class ReadCountingResult:
     """A result that counts how often its counters are read."""
 
     def __init__(self) -> None:
@@ -27,18 +27,18 @@ class Counted:
 
 def test_each_result_is_added_up_once_however_often_the_counters_are_read():
     total = TotalCounters()
-    results = [Counted() for _ in range(TASKS)]
+    results = [ReadCountingResult() for _ in range(TASKS)]
     for done in range(TASKS + 1):
         assert total.of(results[:done]) == ({"lines": done} if done else {})
     assert {result.reads for result in results} == {1}
 
 
-def test_counters_are_those_of_the_present_results():
+def test_counter_totals_follow_added_replaced_and_lost_results():
     total = TotalCounters()
     chance = random.Random(5)
     tasks: list[FullResult | None] = [None] * 20
     for _ in range(500):
-        # Tasks end in any order, and lose their output again. Some share one result object.
+        # Tasks finish in any order and may lose their output. Some tasks share a result object.
         same = chance.choice(tasks)
         new = FullResult(counters={"lines": chance.randrange(9), chance.choice("ab"): 1})
         tasks[chance.randrange(20)] = chance.choice([new, new, same, None])
@@ -54,7 +54,7 @@ def counting(name, by):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("by", [numpy.uint8(200), numpy.True_, 3.0])
-def test_whole_numbers_of_any_type_are_counted_exactly(by, tmp_path):
+def test_counter_accepts_whole_numbers_of_any_numeric_type(by, tmp_path):
     result = counting(numpy.str_("mine"), by).write(
         tmp_path / "out", format="pickle", runner="inline"
     )
@@ -63,6 +63,6 @@ def test_whole_numbers_of_any_type_are_counted_exactly(by, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "by"), [("a", 0.5), ("a", "1"), ("a", float("nan")), (7, 1)])
-def test_other_counts_are_refused(name, by):
+def test_invalid_counter_name_or_increment_is_refused(name, by):
     with pytest.raises(JobError, match="whole numbers"):
         counting(name, by).collect(runner="inline")

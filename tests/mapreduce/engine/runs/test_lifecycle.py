@@ -1,6 +1,6 @@
-"""A run's lifecycle, as lists of actions.
+"""Tests of the sequence of actions in a run's lifecycle.
 
-`tests/simulation/jobs/test_interrupted_runs.py` adds the faults.
+`tests/simulation/jobs/test_interrupted_runs.py` tests the lifecycle under faults.
 """
 
 from mapreduce.engine.plan.specs import StepSpec
@@ -16,7 +16,10 @@ from tests.mapreduce.specs import job_spec
 
 
 def transcript(steps: int, **errors: Exception) -> tuple[list[str], Run]:
-    """The actions of a run whose tasks succeed. Requests that are named in `errors` fail."""
+    """Simulate a run whose tasks succeed, and return the names of its actions and the run.
+
+    Requests that are named in `errors` fail.
+    """
     scheduler = Scheduler()
     spec = job_spec(steps=(StepSpec(reducers=0),) * steps)
     run, machine, lines = Run("wc-1", spec, scheduler, "store", "/work"), Tracker(scheduler), []
@@ -40,27 +43,27 @@ CLOSE = ["SaveEnd", "FlushJournal", "Forget"]
 END = ["Conclude", "RunEnded", "SaveHistory"]
 
 
-def test_users_hear_of_a_success_before_the_cleanup():
+def test_run_reports_success_before_cleanup():
     lines, run = transcript(1)
     assert lines == [*STEP, *END, "DeletePieces", "Sweep", *CLOSE]
     assert run.end == End(JobState.SUCCEEDED)
 
 
-def test_a_later_step_starts_when_every_leader_would_find_it():
+def test_next_step_starts_after_its_layout_is_saved_and_the_term_confirmed():
     lines, _ = transcript(2)
     between = ["SaveResult", "DeletePieces", "PlanSplits", "SaveLayout", "ConfirmTerm"]
     closing = ["Sweep", "Wait", "SaveEnd", "SweepAgain", "FlushJournal", "Forget"]
     assert lines == [*STEP, *between, *STEP, *END, *closing]
 
 
-def test_the_files_of_a_step_go_when_the_result_of_their_reader_is_stored():
+def test_step_files_are_deleted_after_the_reading_step_saves_its_result():
     lines, _ = transcript(3, DeletePieces=OSError("no quorum"))
     order = [line for line in lines if line.startswith(("SaveR", "Delete", "RunE"))]
     finish = ["SaveResult", "DeletePieces"]
     assert order == [*finish, *finish, "DeleteFiles", "RunEnded"]
 
 
-def test_the_parts_of_a_failed_commit_are_deleted_after_the_retraction_and_the_decision():
+def test_failed_commit_is_retracted_before_its_parts_are_deleted():
     lines, run = transcript(1, Publish=OSError("the disk is full"))
     order = [line for line in lines if line.startswith(("Decide", "Retract", "Delete", "RunE"))]
     assert order == ["Decide", "DecideRetraction", "Retract", "Decide", "RunEnded", "Delete"]
@@ -79,12 +82,12 @@ def test_a_run_is_closed_even_if_its_cleanup_keeps_failing():
     assert run.is_closed
 
 
-def test_decisions_are_kept_if_the_final_record_is_not_stored():
+def test_raft_decisions_are_kept_if_saving_the_final_job_record_fails():
     lines, _ = transcript(1, SaveEnd=OSError("no permission"))
     assert "Forget" not in lines
 
 
-def test_a_late_entry_of_an_earlier_leader_undoes_no_task_of_a_decided_commit():
+def test_journal_replay_ignores_lost_output_once_the_commit_is_decided():
     task = TaskId("wc-1.1", "map", 0)
     won = events.AttemptWon(AttemptId(task, 1), "w1", Locality.ANY, FullResult())
     entries = [won, events.OutputLost(task)]

@@ -1,4 +1,4 @@
-"""A run reads one version of each input, and replaces only what it has read."""
+"""Tests that a run reads one version of each input, and replaces only files that it has read."""
 
 import io
 
@@ -47,7 +47,7 @@ def before_the_next_commit(monkeypatch):
 
 
 @pytest.mark.parametrize("reuse", [False, True])
-def test_all_steps_read_the_same_files(reuse, before_the_next_commit):
+def test_all_steps_read_the_same_files_despite_a_concurrent_append(reuse, before_the_next_commit):
     append("t", 1, 1)
     totals = Dataset.read("t").aggregate("day", total=("n", "sum"))
     before_the_next_commit(lambda: append("t", 1, 2))
@@ -70,7 +70,9 @@ def test_an_input_is_listed_when_its_first_step_begins(reuse, before_the_next_co
     ("table", "read"),
     [("t", "{}/t/day=1"), ("{}/t", "link/*/*"), ("t", "file://{}/t"), ("local://{}/t",) * 2],
 )
-def test_a_lost_update_is_refused(table, read, overwrite, tmp_path, before_the_next_commit):
+def test_overwriting_an_input_fails_after_a_concurrent_append(
+    table, read, overwrite, tmp_path, before_the_next_commit
+):
     table, read = table.format(tmp_path), read.format(tmp_path)
     (tmp_path / "link").symlink_to("t")
     append(table, 1, 1)
@@ -83,7 +85,9 @@ def test_a_lost_update_is_refused(table, read, overwrite, tmp_path, before_the_n
     assert numbers(table) == [1, 2]
 
 
-def test_a_write_to_another_partition_disturbs_no_compaction(before_the_next_commit):
+def test_partition_overwrite_preserves_concurrent_append_to_another_partition(
+    before_the_next_commit,
+):
     append("t", 1, 1)
     before_the_next_commit(lambda: append("t", 2, 2))
     how = {"format": "jsonlines", "partition_by": "day", "overwrite": "partitions"}
@@ -91,7 +95,7 @@ def test_a_write_to_another_partition_disturbs_no_compaction(before_the_next_com
     assert numbers("t") == [1, 2]
 
 
-def test_the_next_leader_has_the_same_listing(monkeypatch):
+def test_new_leader_restores_the_original_input_listing(monkeypatch):
     monkeypatch.setattr(saved_subjobs.journal, "KEY_BYTES", 20)
     store, spec = MemoryStore(), job_spec(inputs=("/t",), output="/t", overwrite=True)
     first, second = (Run("run", spec, None, "store", "/work") for _ in range(2))

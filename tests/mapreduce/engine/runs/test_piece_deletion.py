@@ -1,4 +1,4 @@
-"""The data of a step goes when its last reader has finished, and no sooner."""
+"""Tests that a step's data is deleted when its last reader has finished, and no sooner."""
 
 import tempfile
 from pathlib import Path
@@ -13,8 +13,8 @@ from mapreduce.engine.runs import piece_deletion
 from mapreduce.features.reuse import reuser
 
 
-class Looks(Mapper):
-    """Logs the steps whose files exist, and the packs of pieces."""
+class LogsStepFiles(Mapper):
+    """A mapper that logs which steps still have files, and how many piece pack files exist."""
 
     def map(self, key, value):
         yield "key", 1
@@ -35,11 +35,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def step(**options: object) -> Step:
-    return Step(mapper=Looks, reducer="sum", reducers=1, **options)
+    return Step(mapper=LogsStepFiles, reducer="sum", reducers=1, **options)
 
 
 @pytest.mark.slow
-def test_a_step_finds_only_the_files_that_it_or_a_later_one_reads(folder):
+def test_step_files_exist_only_until_their_last_reader_finishes(folder):
     first, sent = step(), step(inputs=[JOB_INPUTS])
     third = step(inputs=[first], broadcast=[sent])
     steps = [first, sent, third, step(), step(broadcast=[first]), step()]
@@ -61,7 +61,7 @@ class FailsInStep4(Mapper):
 
 
 @pytest.mark.slow
-def test_a_failed_run_continues_after_the_steps_whose_data_is_gone(folder, monkeypatch):
+def test_rerun_reuses_finished_steps_although_intermediate_data_was_deleted(folder, monkeypatch):
     monkeypatch.setattr(reuser, "WORTH_KEEPING_S", 0)
     monkeypatch.setenv("XDG_CACHE_HOME", str(folder / "cache"))
     steps = [Step(mapper=FailsInStep4, reducer="sum", reducers=1) for _ in range(4)]
@@ -75,7 +75,7 @@ def test_a_failed_run_continues_after_the_steps_whose_data_is_gone(folder, monke
     assert [one["map"].get("reused", 0) for one in result.summary["steps"]] == [1, 1, 1, 0]
 
 
-# In a cluster's store ----------------------------------------------------------------------------
+# Deleting pieces from a cluster's store ----------------------------------------------------------
 
 KEYS = [store_keys.block("run.1", index % 3, index, 1, 0, 0) for index in range(25)]
 
@@ -88,9 +88,7 @@ def store(monkeypatch: pytest.MonkeyPatch) -> MemoryStore:
     return store
 
 
-def test_pieces_are_deleted_in_slices_and_the_one_that_is_cut_short_stays_pending(
-    store, monkeypatch
-):
+def test_pieces_are_deleted_in_batches_and_a_failed_batch_is_retried(store, monkeypatch):
     multi_delete, calls = store.multi_delete, []
 
     def fails_later(keys, **options):
@@ -121,7 +119,7 @@ def test_pieces_are_deleted_from_a_store_that_is_full(store, monkeypatch, remove
     assert list(store.list("piece:")) == []
 
 
-def test_a_drop_fails_if_it_is_neither_confirmed_nor_pending(store, monkeypatch):
+def test_unconfirmed_piece_deletion_raises_if_no_retry_can_be_recorded(store, monkeypatch):
     def no_quorum(*arguments):
         raise DynamoError("no quorum")
 

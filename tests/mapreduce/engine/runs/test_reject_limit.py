@@ -18,7 +18,7 @@ ONE_REJECT = FullResult(counters={"rejected: KeyError": 1})
 
 @pytest.mark.parametrize("journaled", [0, 1, 2])
 @pytest.mark.parametrize(("limit", "state"), [(2, JobState.FAILED), (3, JobState.SUCCEEDED)])
-def test_rejects_before_a_takeover_are_counted_once(journaled, limit, state):
+def test_records_rejected_before_a_leader_change_are_counted_once(journaled, limit, state):
     scheduler = Scheduler()
     spec = job_spec(steps=(StepSpec(reducers=0),) * 2, max_rejects=limit)
     run = Run("wc-1", spec, scheduler, "store", "/work")

@@ -1,4 +1,4 @@
-"""Salts spread reducers evenly over real rings, at a bounded cost."""
+"""Tests that salts spread reducers' pieces evenly over the store's nodes, at a bounded cost."""
 
 import statistics
 from collections import Counter
@@ -42,13 +42,13 @@ def loads(store: StoreWithRing, subjob: str, reducers: int) -> Counter[str]:
     ("nodes", "copies", "reducers"),
     [(8, 1, 8), (8, 1, 64), (5, 3, 8), (10, 3, 16), (10, 3, 64), (30, 3, 64)],
 )
-def test_the_busiest_node_serves_little_more_than_the_mean(nodes, copies, reducers):
+def test_salts_keep_the_busiest_node_near_the_mean_load(nodes, copies, reducers):
     store = equal_nodes(nodes, copies)
     highest = [max(loads(store, f"sort-{job}.1", reducers).values()) for job in range(5)]
     assert statistics.median(highest) <= 1.1 * reducers * copies / nodes
 
 
-def test_nodes_of_different_capacity_keep_their_shares():
+def test_salts_spread_reducers_in_proportion_to_node_capacity():
     store = StoreWithRing(Ring(("small", *3 * ["medium"], *4 * ["large"]) * 8, n=1))
     assert loads(store, "sort.1", 16) == {"small": 2, "medium": 6, "large": 8}
 
@@ -57,7 +57,7 @@ def test_nodes_of_different_capacity_keep_their_shares():
     ("nodes", "reducers", "max_lookups"),
     [(10, 0, 0), (10, 1, 0), (3, 8, 8), (30, 1024, MAX_LOOKUPS)],
 )
-def test_the_search_is_short(nodes, reducers, max_lookups):
+def test_salt_search_makes_a_bounded_number_of_ring_lookups(nodes, reducers, max_lookups):
     store = equal_nodes(nodes, 3)
     assert len(choose_salts(store, "sort.1", reducers)) == reducers
     assert store.lookups <= max_lookups
@@ -65,7 +65,7 @@ def test_the_search_is_short(nodes, reducers, max_lookups):
 
 @pytest.mark.parametrize("salt", [0, 1, MAX_CANDIDATES - 1])
 @pytest.mark.parametrize("reducer", [0, REDUCERS_LIMIT - 1])
-def test_a_salted_key_is_recognised_as_a_block(reducer, salt):
+def test_salted_store_key_is_recognised_as_a_shuffle_block_key(reducer, salt):
     key = store_keys.block("wc-1a2b.1", reducer, 17, 2, 0, 3, salt)
     assert store_keys.block_name(key) == ("wc-1a2b.1:17:2", reducer, 0, 3)
     assert key.startswith(store_keys.pieces_of_subjob("wc-1a2b.1"))

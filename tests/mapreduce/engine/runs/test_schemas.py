@@ -17,7 +17,7 @@ from tests.support.spark import needs_spark, stop_java
 
 
 def job_of(values, **options):
-    """A job with an empty part, and then one for each value."""
+    """Return a job that writes an empty part, and then a part for each value."""
 
     class Given(Mapper):
         def map(self, key, value):
@@ -28,7 +28,8 @@ def job_of(values, **options):
 
 
 def one_table(folder, pattern="part-*"):
-    return pa.concat_tables(map(pq.read_table, sorted(folder.glob(pattern))))  # of one schema
+    # Concatenation fails unless all parts have the same schema.
+    return pa.concat_tables(map(pq.read_table, sorted(folder.glob(pattern))))
 
 
 @pytest.mark.slow
@@ -42,7 +43,7 @@ def one_table(folder, pattern="part-*"):
         ([pandas.Timestamp(0).to_pydatetime(), pandas.Timestamp(1)], pa.timestamp("ns")),
     ],
 )
-def test_parts_get_the_type_that_holds_all_values(values, kind, tmp_path):
+def test_parquet_parts_are_widened_to_a_type_that_fits_all_values(values, kind, tmp_path):
     job_of(values).run("range:1", output=tmp_path, runner="inline")
     column = one_table(tmp_path)["value"]
     assert (column.type, column.to_pylist()) == (kind, values)
@@ -50,13 +51,13 @@ def test_parts_get_the_type_that_holds_all_values(values, kind, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("values", [[1, "1"], [0.5, True], [0.5, 2**53 + 1], [2**63, -1]])
-def test_without_such_a_type_nothing_is_committed(values, tmp_path):
+def test_parquet_parts_without_a_common_type_are_not_committed(values, tmp_path):
     with pytest.raises(JobFailed, match=r"part-00002.*types="):
         job_of(values).run("range:1", output=tmp_path / "out", runner="inline")
     assert not list(tmp_path.iterdir())
 
 
-def test_a_disk_that_fills_while_parts_are_rewritten_leaves_nothing(tmp_path, monkeypatch):
+def test_full_disk_during_part_rewrite_leaves_no_output(tmp_path, monkeypatch):
     create, rewritten = FolderOutput.create, []
 
     def create_one(self, name):
@@ -83,7 +84,7 @@ def test_each_named_output_has_a_schema_of_its_own(tmp_path):
     assert one_table(tmp_path)["value"].to_pylist() == ["text"] * 2
 
 
-# The input's types -------------------------------------------------------------------------------
+# Preserving the input's column types -------------------------------------------------------------
 
 READINGS = pa.table(
     {
@@ -101,7 +102,10 @@ def readings(tmp_path):
 
 
 def parsing_job():
-    """Its parts have no rows, a null where the input has texts, an integer, and a float."""
+    """Return a job that parses the string column `level`.
+
+    The job's four parts contain no rows, a missing value, an integer and a float, respectively.
+    """
 
     class Parse(Mapper):
         def map(self, key, row):
@@ -119,14 +123,16 @@ def assert_parsed(folder):
 
 
 @pytest.mark.parametrize("runner", ["inline", pytest.param("local", marks=pytest.mark.slow)])
-def test_unchanged_columns_keep_their_types_and_changed_ones_get_one(runner, readings, tmp_path):
+def test_unchanged_columns_keep_their_types_and_changed_columns_are_unified(
+    runner, readings, tmp_path
+):
     parsing_job().run(readings, output=tmp_path / "out", runner=runner)
     assert_parsed(tmp_path / "out")
 
 
 @pytest.mark.long
 @needs_spark
-def test_spark_writes_one_schema(readings, tmp_path):
+def test_spark_writes_all_parts_with_the_same_schema(readings, tmp_path):
     try:
         parsing_job().run(readings, output=tmp_path / "out", runner="spark")
     finally:
@@ -135,7 +141,7 @@ def test_spark_writes_one_schema(readings, tmp_path):
 
 
 @pytest.mark.long
-def test_a_cluster_writes_one_schema(readings, tmp_path):
+def test_cluster_writes_all_parts_with_the_same_schema(readings, tmp_path):
     (tmp_path / "out").mkdir()
     with LocalCluster(nodes=1, workers=1) as cluster, readings.open("rb") as file:
         files.write(cluster.store, "/readings", file)
@@ -159,7 +165,7 @@ def test_pairs_keep_the_types_of_the_input_by_position(mapper, option, readings,
     assert one_table(tmp_path / "out") == READINGS.rename_columns(["a", "b", "c"])
 
 
-def test_the_types_of_the_first_file_change_no_value_of_another(tmp_path):
+def test_float32_in_first_input_file_does_not_round_values_of_later_files(tmp_path):
     pq.write_table(pa.table({"x": pa.array([0.5], "float32")}), tmp_path / "a.parquet")
     pq.write_table(pa.table({"x": [0.1]}), tmp_path / "b.parquet")
     job = Job("copy", input_format="parquet", output_format="parquet:keys=no", task_per_file=True)
@@ -170,6 +176,6 @@ def test_the_types_of_the_first_file_change_no_value_of_another(tmp_path):
 @pytest.mark.parametrize(
     "options", [{"output_format": "parquet:types=input"}, {"outputs": {"a": "parquet:types=input"}}]
 )
-def test_types_of_the_input_are_refused_where_there_are_none(options, tmp_path):
+def test_types_input_option_is_refused_for_an_untyped_input(options, tmp_path):
     with pytest.raises(JobError, match="types=input"):
         Job("copy", **options).run("range:1", output=tmp_path, runner="inline")

@@ -1,4 +1,4 @@
-"""A load is told if it spells its partitions or lays out its files unlike its table."""
+"""Tests of warnings about appended partition names or file layouts that differ from a table's."""
 
 import datetime
 
@@ -27,7 +27,9 @@ from mapreduce.engine.runs import table_warnings
         (str(2**70), 2**70 + 1, False, False),
     ],
 )
-def test_writers_and_readers_hear_of_another_spelling(text, value, is_same, is_read):
+def test_differently_spelled_partition_value_is_detected_on_write_and_read(
+    text, value, is_same, is_read
+):
     old, new = hive.folder("x", text), hive.folder("x", value)
     assert any(table_warnings.doubled("t", {old: [1]}, {new: [1]})) == is_same
     for folders in [old], [old, new]:
@@ -54,7 +56,9 @@ def test_writers_and_readers_hear_of_another_spelling(text, value, is_same, is_r
         ("tsv:header=no", "tsv:header=no", ""),
     ],
 )
-def test_appended_files_are_compared_with_the_table(old, new, warning, tmp_path, capsys):
+def test_append_warns_if_header_or_delimiter_conflicts_with_the_table(
+    old, new, warning, tmp_path, capsys
+):
     for format in old, new:
         rows = Dataset.from_items([{"a": 1, "b": 2} | ({"c": 3} if ",c" in format else {})])
         rows.write(tmp_path, format=format, append=True, runner="inline")
@@ -62,7 +66,7 @@ def test_appended_files_are_compared_with_the_table(old, new, warning, tmp_path,
     assert warning in said if warning else not said
 
 
-def test_a_load_names_an_export_in_its_table(tmp_path, capsys):
+def test_append_warns_about_a_table_file_that_no_job_wrote(tmp_path, capsys):
     rows, how = (
         Dataset.from_items([{"a": 1}]),
         {"format": "csv", "append": True, "runner": "inline"},

@@ -1,6 +1,4 @@
-"""What tests of the scheduler share: attempts by short names, schedulers with workers, and actions
-without those that only a journal needs.
-"""
+"""Factories for attempt ids, jobs and schedulers, shared by the scheduler's tests."""
 
 from mapreduce.engine.scheduling.events import (
     Action,
@@ -35,7 +33,7 @@ def started(
     max_running: int = 0,
     group: str = "",
 ) -> JobStarted:
-    """A job whose tasks may run anywhere."""
+    """Return the start event of a job whose tasks may run on any worker."""
     return JobStarted(
         job,
         ((),) * maps,
@@ -52,7 +50,7 @@ FOR_THE_JOURNAL = AttemptWon | OutputLost | FailureCounted
 
 
 class Quiet(Scheduler):
-    """Says nothing that is for the journal only: `TestJournal` looks at that."""
+    """A scheduler that omits journal-only actions, which `TestJournal` covers."""
 
     def handle(self, event: Event, now: float) -> list[Action]:
         actions = super().handle(event, now)
@@ -60,8 +58,10 @@ class Quiet(Scheduler):
 
 
 def with_workers(*names: str, slots: int = 1, policy: Policy | None = None) -> Quiet:
-    """A scheduler with living workers, each beside the store node of its own number; "w1@h1" is on
-    the machine h1."""
+    """Return a scheduler with live workers.
+
+    Worker "w1" runs beside store node "n1", and so on. The name "w1@h1" puts it on host "h1".
+    """
     scheduler = Quiet(policy)
     for named in names:
         name, _, host = named.partition("@")

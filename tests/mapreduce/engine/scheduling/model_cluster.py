@@ -9,13 +9,16 @@ from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
 
 
 class ModelCluster:
-    """Workers with the given numbers of slots, on which each attempt takes `duration_s(run)`."""
+    """A scheduler with simulated workers, on which each attempt takes `duration_s(run)`.
+
+    Each keyword argument gives a worker's name and its number of slots.
+    """
 
     def __init__(self, duration_s: Callable[[RunAttempt], float], **slots: int) -> None:
         self.scheduler = Scheduler(Policy(worker_timeout_s=math.inf))
         self.now = 0.0
         self.outages: dict[str, OutageKind] = {}
-        """The outage that an attempt meets when it stores its output, by worker."""
+        """For each worker, the store outage that fails its attempts when they write output."""
         self.runs: list[RunAttempt] = []
         self._duration_s = duration_s
         self._running: dict[AttemptId, tuple[str, float]] = {}

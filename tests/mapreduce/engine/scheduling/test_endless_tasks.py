@@ -12,7 +12,7 @@ from tests.mapreduce.engine.scheduling.model_cluster import ModelCluster
 
 
 @pytest.mark.parametrize(("hands_back", "restart_at"), [(True, 0), (False, 0), (True, 30)])
-def test_restarted_worker_runs_the_backup(hands_back, restart_at):
+def test_restarted_worker_runs_the_backup_of_an_endless_task(hands_back, restart_at):
     """The restart ends either the task's first attempt or its first backup."""
 
     def duration_s(run):
@@ -31,7 +31,7 @@ def test_restarted_worker_runs_the_backup(hands_back, restart_at):
 
 
 @pytest.mark.parametrize("small_s", [10, 400])
-def test_reservation_moves_away_from_endless_tasks(small_s):
+def test_slot_reservation_moves_away_from_a_worker_with_endless_tasks(small_s):
     def duration_s(run):
         task = run.attempt.task
         return {"endless": math.inf, "small": small_s + task.index % 7, "large": 1}[task.job]
@@ -54,7 +54,7 @@ def test_waiting_reduces_give_all_their_slots_to_another_job(user):
     assert cluster.scheduler.status("other").map.running == 5
 
 
-def test_time_left_is_withdrawn_while_progress_stands_still():
+def test_time_estimate_is_withdrawn_while_progress_stalls():
     cluster = ModelCluster(lambda run: math.inf, w1=1)
     cluster.handle(started())
 

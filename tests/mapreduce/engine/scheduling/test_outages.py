@@ -10,7 +10,7 @@ LIMITS_S = [(OutageKind.FULL, 60), (OutageKind.UNAVAILABLE, 600)]
 
 
 def during_outage(kind, maps=1, task_s=1):
-    """Start a job that would fail with its first counted attempt."""
+    """Start a job during a store outage, with `max_attempts=1` so any counted failure is fatal."""
     cluster = ModelCluster(lambda run: task_s, w1=1)
     cluster.outages["w1"] = kind
     cluster.handle(started(maps, max_attempts=1))
@@ -31,14 +31,14 @@ def test_job_succeeds_after_an_outage_within_the_limit(kind, limit_s):
 
 @pytest.mark.parametrize("maps", [1, 1000])
 @pytest.mark.parametrize(("kind", "limit_s"), LIMITS_S)
-def test_job_fails_soon_after_the_limit_however_many_tasks_it_has(kind, limit_s, maps):
+def test_job_of_any_size_fails_soon_after_the_outage_time_limit(kind, limit_s, maps):
     cluster = during_outage(kind, maps)
     cluster.advance(limit_s + 12)
     assert f"the store is {kind}" in cluster.scheduler.status("job").error
 
 
 @pytest.mark.parametrize(("maps", "task_s"), [(200, 1), (1, 700)])
-def test_second_outage_is_waited_out_too(maps, task_s):
+def test_job_survives_a_second_store_outage(maps, task_s):
     cluster = during_outage(OutageKind.FULL, maps, task_s)
     for _ in range(2):
         cluster.outages["w1"] = OutageKind.FULL

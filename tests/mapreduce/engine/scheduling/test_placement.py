@@ -1,4 +1,4 @@
-"""Where tasks go: `mapreduce.engine.scheduling.placement`, as lists of actions."""
+"""Tests of which worker receives a task (`mapreduce.engine.scheduling.placement`)."""
 
 from mapreduce.engine.scheduling.events import (
     AttemptFailed,
@@ -26,27 +26,27 @@ class TestPlacement:
         [run] = s.handle(JobStarted("job", (("n2",),), ()), 0.0)
         assert run == RunAttempt("w2", map_attempt(0), Locality.NODE)
 
-    def test_a_task_waits_a_moment_for_a_near_worker_and_then_settles_for_a_far_one(self):
+    def test_task_waits_briefly_for_a_data_local_worker_then_runs_remotely(self):
         s = with_workers("w1", "w2")
         first = s.handle(JobStarted("job", (("n2",), ("n2",)), ()), 0.0)
         assert runs(first) == [("w2", map_attempt(0))]
         assert s.handle(Tick(), 0.9) == []
         assert s.handle(Tick(), 1.0) == [RunAttempt("w1", map_attempt(1), Locality.REMOTE)]
 
-    def test_a_near_worker_that_gets_free_in_that_moment_is_taken(self):
+    def test_task_uses_data_local_worker_that_frees_up_during_locality_wait(self):
         s = with_workers("w1", "w2")
         s.handle(JobStarted("job", (("n2",), ("n2",)), ()), 0.0)
         assert s.handle(AttemptSucceeded(map_attempt(0), "w2"), 0.5) == [
             RunAttempt("w2", map_attempt(1), Locality.NODE)
         ]
 
-    def test_nothing_waits_for_a_node_without_a_living_worker(self):
+    def test_task_skips_locality_wait_if_its_node_has_no_live_worker(self):
         s = with_workers("w1", "w2")
         s.handle(WorkerLost("w2"), 0.0)
         [run] = s.handle(JobStarted("job", (("n2",),), ()), 0.0)
         assert run == RunAttempt("w1", map_attempt(0), Locality.REMOTE)
 
-    def test_the_wait_of_a_reduce_begins_when_reduces_may_start(self):
+    def test_locality_wait_of_a_reduce_begins_when_reduces_may_start(self):
         s = with_workers("w1", "w2")
         s.handle(JobStarted("job", (("n1",),), (("n2",), ("n2",))), 0.0)
         assert runs(s.handle(AttemptSucceeded(map_attempt(0), "w1"), 2.5)) == [
@@ -61,7 +61,7 @@ class TestPlacement:
         s = with_workers("w1", slots=3)
         assert len(runs(s.handle(started(10), 0.0))) == 3
 
-    def test_each_level_is_waited_for_in_turn(self):
+    def test_task_waits_for_node_locality_then_for_host_locality(self):
         policy = Policy(locality_wait_s=1.0, host_wait_s=1.5)
         s = with_workers("w1@h1", "w2@h1", "w3@h2", policy=policy)
         beside_w1 = JobStarted("job", (("n1",),) * 3, ())
@@ -71,12 +71,12 @@ class TestPlacement:
         assert s.handle(Tick(), 2.4) == []
         assert s.handle(Tick(), 2.5) == [RunAttempt("w3", map_attempt(2), Locality.REMOTE)]
 
-    def test_the_machine_of_a_node_without_a_worker_is_known_from_the_job(self):
+    def test_job_supplies_the_host_of_a_node_without_a_worker(self):
         s = with_workers("w1@h1", "w2@h2")
         event = JobStarted("job", (("n9",),), (), hosts={"n9": "h2"})
         assert s.handle(event, 0.0) == [RunAttempt("w2", map_attempt(0), Locality.HOST)]
 
-    def test_all_nodes_of_a_machine_are_equally_near_for_a_worker_without_a_node(self):
+    def test_worker_without_a_node_is_host_local_to_all_nodes_on_its_host(self):
         s = Scheduler(Policy(node_hosts={"n0": "h0", "n1": "h1", "n2": "h0", "n3": "h1"}))
         for host in ("h1", "h0"):
             s.handle(WorkerReported(f"on-{host}", "", 2, (), host=host), 0.0)
@@ -85,7 +85,7 @@ class TestPlacement:
             RunAttempt(f"on-h{task % 2}", map_attempt(task), Locality.HOST) for task in range(4)
         }
 
-    def test_a_task_that_waited_for_all_slots_takes_the_first_and_others_stay_beside_data(self):
+    def test_freed_slot_goes_to_the_first_waiting_task_with_local_data(self):
         s = with_workers("w1", "w2")
         s.handle(JobStarted("job", (("n1",), ("n2",), ("n1",), ("n1",), ("n2",)), ()), 0.0)
         taken = []
@@ -93,24 +93,24 @@ class TestPlacement:
             taken += runs(s.handle(AttemptSucceeded(map_attempt(attempt), worker), 2.5))
         assert taken == [("w1", map_attempt(2)), ("w2", map_attempt(4)), ("w1", map_attempt(3))]
 
-    def test_of_several_workers_beside_data_the_one_with_most_free_slots_is_taken(self):
+    def test_data_local_worker_with_most_free_slots_is_chosen(self):
         s = with_workers("w1", "w2", slots=2)
         job = JobStarted("job", (("n1", "n2"),) * 4, ())
         assert [w for w, _ in runs(s.handle(job, 0.0))] == ["w1", "w2", "w1", "w2"]
 
-    def test_a_worker_that_joins_takes_what_waits(self):
+    def test_new_worker_receives_a_waiting_task(self):
         s = with_workers("w1")
         s.handle(started(2), 0.0)
         assert runs(s.handle(WorkerReported("w2", "n2", 1), 1.0)) == [("w2", map_attempt(1))]
 
-    def test_a_task_that_failed_goes_to_another_worker_and_back_if_none_is_free_soon(self):
+    def test_failed_task_returns_to_same_worker_if_no_other_frees_up_soon(self):
         s = with_workers("w1", "w2", policy=Policy(other_worker_wait_s=1.0))
         s.handle(started(2), 0.0)
         assert s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 1.0) == []
         assert s.handle(Tick(), 1.9) == []
         assert runs(s.handle(Tick(), 2.0)) == [("w1", map_attempt(0, 2))]
 
-    def test_others_pass_a_task_that_waits_for_another_worker(self):
+    def test_retry_waiting_for_another_worker_does_not_block_other_tasks(self):
         s = with_workers("w1", "w2")
         s.handle(started(3), 0.0)
         assert runs(s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 1.0)) == [
@@ -120,13 +120,13 @@ class TestPlacement:
             ("w2", map_attempt(0, 2))
         ]
 
-    def test_a_draining_node_is_not_waited_for(self):
+    def test_task_skips_locality_wait_for_a_draining_worker(self):
         s = with_workers("w1", "w2")
         s.handle(WorkerReported("w2", "n2", 1, draining=True), 0.0)
         [run] = s.handle(JobStarted("job", (("n2",),), ()), 0.0)
         assert run == RunAttempt("w1", map_attempt(0), Locality.REMOTE)
 
-    def test_slots_that_a_worker_gains_and_loses_count(self):
+    def test_scheduler_follows_changes_in_a_workers_slot_count(self):
         s = with_workers("w1", slots=1)
         s.handle(started(6), 0.0)
         more = WorkerReported("w1", "n1", 3, (map_attempt(0),))
@@ -136,7 +136,7 @@ class TestPlacement:
         assert runs(s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.5)) == []
         assert len(runs(s.handle(AttemptSucceeded(map_attempt(1), "w1"), 1.5))) == 1
 
-    def test_idle_slots_come_before_places_in_a_queue(self):
+    def test_idle_slots_are_filled_before_prefetch_queues(self):
         s = with_workers()
         s.handle(WorkerReported("w1", "n1", 1, prefetch=9), 0.0)
         s.handle(WorkerReported("w2", "n2", 2), 0.0)

@@ -1,4 +1,4 @@
-"""The rules of the scheduler, each as a list of events and the list of actions they must give."""
+"""Tests of the scheduler's rules, which send it events and check the resulting actions."""
 
 import msgspec
 
@@ -38,7 +38,7 @@ from tests.mapreduce.engine.scheduling.helpers import (
     with_workers,
 )
 
-PATIENT = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
+NO_TIMEOUTS = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
 
 
 class TestStages:
@@ -84,7 +84,7 @@ class TestRetry:
             ("w1", map_attempt(0, 2))
         ]
 
-    def test_after_its_last_attempt_the_job_fails_with_that_attempts_error(self):
+    def test_job_fails_with_the_error_of_the_last_allowed_attempt(self):
         s = with_workers("w1", slots=2)
         s.handle(started(2, max_attempts=2), 0.0)
         s.handle(AttemptFailed(map_attempt(0), "w1", "first"), 1.0)
@@ -110,7 +110,7 @@ class TestRetry:
 
 
 class TestWorkerLoss:
-    def test_attempts_of_a_lost_worker_start_elsewhere_and_count_as_no_failure(self):
+    def test_attempts_of_lost_worker_restart_elsewhere_without_counting_as_failed(self):
         s = with_workers("w1", "w2")
         s.handle(started(max_attempts=1), 0.0)
         assert runs(s.handle(WorkerLost("w1"), 1.0)) == [("w2", map_attempt(0, 2))]
@@ -125,7 +125,7 @@ class TestWorkerLoss:
         assert runs(s.handle(Tick(), 5.1)) == [("w2", map_attempt(0, 2))]
         assert [w.name for w in s.workers()] == ["w2"]
 
-    def test_with_the_second_strike_its_share_goes_to_another_and_a_report_clears_the_first(self):
+    def test_worker_is_lost_after_two_consecutive_missed_heartbeats(self):
         s = with_workers("w1", "w2")
         s.handle(started(), 0.0)
         strikes = []
@@ -140,7 +140,7 @@ class TestWorkerLoss:
         [gone] = s.scoreboard().gone
         assert (gone.name, gone.state, gone.strikes, gone.silent_s) == ("w1", "lost", 2, 5.1)
 
-    def test_a_worker_with_a_strike_gets_no_task_until_it_is_heard(self):
+    def test_worker_that_missed_a_heartbeat_gets_no_task_until_it_reports(self):
         s = with_workers("w1", "w2")
         s.handle(WorkerReported("w2", "n2", 1), 2.6)
         assert runs(s.handle(started(2), 2.7)) == [("w2", map_attempt(0))]
@@ -148,7 +148,7 @@ class TestWorkerLoss:
         heard = s.handle(WorkerReported("w1", "n1", 1), 4.1)
         assert runs(heard) == [("w1", map_attempt(1))]
 
-    def test_what_the_master_itself_could_not_hear_is_nobody_s_silence(self):
+    def test_pause_of_the_master_is_not_counted_as_worker_silence(self):
         s = with_workers("w1", "w2")
         s.handle(Tick(), 2.0)
         s.handle(ProcessPaused(10.0), 12.0)
@@ -159,7 +159,7 @@ class TestWorkerLoss:
         s.handle(Tick(), 12.6)
         assert [worker.strikes for worker in s.workers()] == [1, 1]
 
-    def test_more_strikes_part_the_same_time(self):
+    def test_worker_timeout_is_divided_evenly_among_allowed_missed_heartbeats(self):
         s = with_workers("w1", policy=Policy(worker_timeout_s=8.0, strikes=4))
         strikes = []
         for now in (2.0, 2.1, 4.1, 6.1, 8.0):
@@ -187,13 +187,13 @@ class TestWorkerLoss:
         assert s.handle(WorkerLost("w1"), 1.0) == []
         assert s.status("job").map.done == 1
 
-    def test_an_attempt_its_worker_does_not_know_of_runs_again_after_a_few_seconds(self):
+    def test_attempt_missing_from_worker_reports_is_restarted_after_a_timeout(self):
         s = with_workers("w1")
         s.handle(started(), 0.0)
         assert s.handle(WorkerReported("w1", "n1", 1, ()), 3.0) == []
         assert runs(s.handle(WorkerReported("w1", "n1", 1, ()), 3.1)) == [("w1", map_attempt(0, 2))]
 
-    def test_a_worker_that_works_on_what_nobody_wants_is_told_to_stop_and_keeps_the_slot(self):
+    def test_unknown_attempt_is_killed_and_occupies_its_slot_until_it_stops(self):
         s = with_workers("w1")
         stray = map_attempt(7, job="old")
         assert s.handle(WorkerReported("w1", "n1", 1, (stray,)), 0.0) == [KillAttempt("w1", stray)]
@@ -202,7 +202,7 @@ class TestWorkerLoss:
 
 
 class TestLateResults:
-    def test_a_lost_attempt_that_finished_after_all_wins_and_its_successor_is_killed(self):
+    def test_late_success_of_lost_attempt_wins_and_its_replacement_is_killed(self):
         s = with_workers("w1", "w2")
         s.handle(started(1, 0), 0.0)
         s.handle(WorkerLost("w1"), 1.0)
@@ -213,7 +213,7 @@ class TestLateResults:
         assert s.map_results("job") == ["late"]
 
     def test_a_killed_attempt_that_had_finished_wins(self):
-        """If its output were deleted, the next leader would not know."""
+        """If the attempt's output were deleted, the next leader would not know of the deletion."""
         s = with_workers("w1")
         s.handle(started(1, 0), 0.0)
         s.handle(TaskKilled(map_attempt(0).task), 1.0)
@@ -231,7 +231,7 @@ class TestLateResults:
             DiscardResult(map_attempt(0, 2), "second")
         ]
 
-    def test_the_winner_reported_twice_is_not_discarded(self):
+    def test_duplicate_success_report_does_not_discard_the_winning_result(self):
         s = with_workers("w1")
         s.handle(started(), 0.0)
         won = AttemptSucceeded(map_attempt(0), "w1", "the output")
@@ -269,7 +269,7 @@ class TestLostMapOutput:
     def lost(self, reduce: AttemptId) -> AttemptFailed:
         return AttemptFailed(reduce, "w1", "missing piece", (map_attempt(1).task,))
 
-    def test_the_map_runs_again_and_then_the_reduce_which_is_not_blamed(self):
+    def test_lost_map_output_reruns_map_and_reduce_without_counting_a_failure(self):
         s = self.at_reduce()
         assert runs(s.handle(self.lost(reduce_attempt(0)), 2.0)) == [("w1", map_attempt(1, 2))]
         assert runs(s.handle(AttemptSucceeded(map_attempt(1, 2), "w1", "again"), 3.0)) == [
@@ -278,20 +278,20 @@ class TestLostMapOutput:
         assert s.map_results("job") == ["m0", "again"]
         assert s.status("job").state is JobState.RUNNING
 
-    def test_output_that_was_made_again_since_is_not_made_a_third_time(self):
+    def test_stale_loss_report_does_not_rerun_an_already_repeated_map(self):
         s = self.at_reduce()
         s.handle(self.lost(reduce_attempt(0)), 2.0)
         s.handle(AttemptSucceeded(map_attempt(1, 2), "w1", "again"), 3.0)
         assert runs(s.handle(self.lost(reduce_attempt(1)), 4.0)) == [("w1", reduce_attempt(1, 2))]
 
-    def test_a_late_double_of_the_lost_output_does_not_win_again(self):
+    def test_duplicate_success_report_does_not_restore_lost_map_output(self):
         s = self.at_reduce()
         s.handle(self.lost(reduce_attempt(0)), 2.0)
         assert s.handle(AttemptSucceeded(map_attempt(1), "w1", "m1"), 2.1) == []
         assert s.status("job").map.done == 1
 
-    def test_what_one_worker_cannot_read_is_tried_on_another_before_the_map_runs_again(self):
-        s = with_workers("w1", "w2", "w3", policy=PATIENT)
+    def test_reduce_with_unreadable_piece_tries_another_worker_before_map_reruns(self):
+        s = with_workers("w1", "w2", "w3", policy=NO_TIMEOUTS)
         s.handle(started(1, 1, max_attempts=1), 0.0)
         first = s.handle(AttemptSucceeded(map_attempt(0), "w1", "m0"), 1.0)
         [(here, reduce)] = runs(first)
@@ -303,19 +303,19 @@ class TestLostMapOutput:
         [(_, map_again)] = runs(s.handle(lost, 3.0))
         assert map_again == map_attempt(0, 2)
 
-    def test_a_reduce_waits_for_a_worker_that_may_reach_its_pieces_but_not_for_ever(self):
-        s = with_workers("w1", "w2", policy=PATIENT)
+    def test_reduce_with_unreadable_piece_waits_a_limited_time_for_another_worker(self):
+        s = with_workers("w1", "w2", policy=NO_TIMEOUTS)
         s.handle(started(2, 2, max_attempts=1), 0.0)
         for index in range(2):
             s.handle(AttemptSucceeded(map_attempt(index), f"w{index + 1}"), 1.0)
         gone = (map_attempt(1).task,)
         assert runs(s.handle(AttemptFailed(reduce_attempt(0), "w1", "missing", gone), 2.0)) == []
-        assert runs(s.handle(Tick(), 31.9)) == []  # w2 has another reduce
+        assert runs(s.handle(Tick(), 31.9)) == []  # Worker w2 is busy with the other reduce.
         assert runs(s.handle(Tick(), 32.0)) == [("w1", reduce_attempt(0, 2))]
         failed = AttemptFailed(reduce_attempt(0, 2), "w1", "missing", gone)
         assert runs(s.handle(failed, 33.0)) == [("w1", map_attempt(1, 2))]
 
-    def test_a_job_whose_output_is_lost_again_and_again_ends(self):
+    def test_job_fails_if_map_output_is_lost_repeatedly(self):
         s = self.at_reduce(max_losses=2)
         for number in (1, 2, 3):
             assert s.status("job").state is JobState.RUNNING
@@ -323,7 +323,7 @@ class TestLostMapOutput:
             s.handle(AttemptSucceeded(map_attempt(1, number + 1), "w1", "again"), 3.0)
         assert s.status("job").state is JobState.FAILED
 
-    def test_a_reduce_may_wait_for_each_of_its_maps_in_turn(self):
+    def test_losses_of_different_map_outputs_do_not_add_up_to_fail_the_job(self):
         s = with_workers("w1", policy=Policy(max_losses=1, worker_timeout_s=100.0))
         s.handle(started(4, 1), 0.0)
         for index in range(4):
@@ -355,7 +355,7 @@ class TestKill:
         s.handle(started(job="b"), 0.0)
         assert runs(s.handle(JobKilled("a"), 1.0)) == [("w1", map_attempt(0, job="b"))]
 
-    def test_a_kill_during_the_commit_comes_too_late(self):
+    def test_kill_during_a_successful_commit_is_ignored(self):
         s = with_workers()
         s.handle(started(0), 0.0)
         assert s.handle(JobKilled("job"), 1.0) == []
@@ -367,7 +367,7 @@ class TestKill:
         s.handle(JobKilled("job"), 1.0)
         assert s.handle(CommitFailed("job", "no"), 2.0) == [JobEnded("job", JobState.KILLED)]
 
-    def test_killing_what_is_over_or_unknown_does_nothing(self):
+    def test_killing_a_finished_or_unknown_job_does_nothing(self):
         s = with_workers()
         s.handle(started(0), 0.0)
         s.handle(JobCommitted("job"), 1.0)
@@ -376,7 +376,7 @@ class TestKill:
 
 
 class TestJournal:
-    def test_a_win_is_told_before_what_follows_from_it(self):
+    def test_winning_attempt_is_journaled_before_the_commit(self):
         s = Scheduler()
         s.handle(WorkerReported("w1", "n1", 1), 0.0)
         s.handle(started(), 0.0)
@@ -385,7 +385,7 @@ class TestJournal:
             CommitJob("job"),
         ]
 
-    def test_lost_output_is_told(self):
+    def test_lost_map_output_is_journaled(self):
         s = Scheduler()
         s.handle(WorkerReported("w1", "n1", 1), 0.0)
         s.handle(started(1, 1), 0.0)
@@ -393,7 +393,7 @@ class TestJournal:
         gone = AttemptFailed(reduce_attempt(0), "w1", "missing", (map_attempt(0).task,))
         assert OutputLost(map_attempt(0).task) in s.handle(gone, 2.0)
 
-    def test_a_failure_is_told_before_what_follows_from_it(self):
+    def test_failure_is_journaled_before_the_job_ends(self):
         s = Scheduler()
         s.handle(WorkerReported("w1", "n1", 1), 0.0)
         s.handle(started(max_attempts=1), 0.0)
@@ -401,7 +401,7 @@ class TestJournal:
         assert counted == FailureCounted(map_attempt(0), "w1")
         assert ended.state is JobState.FAILED
 
-    def test_what_could_not_read_its_pieces_has_not_failed(self):
+    def test_reduce_with_missing_pieces_is_not_journaled_as_failed(self):
         s = Scheduler()
         s.handle(WorkerReported("w1", "n1", 1), 0.0)
         s.handle(started(1, 1), 0.0)
@@ -410,8 +410,8 @@ class TestJournal:
         assert not any(isinstance(a, FailureCounted) for a in s.handle(gone, 2.0))
 
 
-class TestAnotherLeader:
-    """What an earlier leader has begun, this one ends."""
+class TestLeaderTakeover:
+    """Tests of a new leader that continues the jobs of an earlier leader."""
 
     def taken_over(self, maps: int = 2, reduces: int = 0, done: int = 0) -> Quiet:
         s = with_workers("w1", "w2", policy=Policy(takeover_wait_s=2.0))
@@ -425,19 +425,19 @@ class TestAnotherLeader:
         assert runs(s.handle(event, 0.0)) == []
         return s
 
-    def test_finished_tasks_are_not_run_again(self):
+    def test_new_leader_does_not_rerun_finished_tasks(self):
         s = self.taken_over(maps=3, done=2)
         assert runs(s.handle(Tick(), 2.0)) == [("w1", map_attempt(2, 101))]
         assert s.status("job").map.localities == {"node": 2}
         s.handle(AttemptSucceeded(map_attempt(2, 101), "w1", "m2"), 3.0)
         assert s.map_results("job") == ["m0", "m1", "m2"]
 
-    def test_a_job_whose_attempts_had_all_failed_ends_with_an_error_of_its_own(self):
+    def test_resumed_task_with_no_attempts_left_runs_again_to_obtain_an_error(self):
         s = with_workers("w1")
         failed = tuple(FailureCounted(map_attempt(0, number), "w1") for number in (1, 2, 3))
         event = started(max_attempts=2)
         s.handle(msgspec.structs.replace(event, failed=failed, first_attempt=101), 0.0)
-        s.handle(WorkerLost("w1"), 1.0)  # no failure of the task
+        s.handle(WorkerLost("w1"), 1.0)  # A lost worker does not count as a task failure.
         s.handle(WorkerReported("w2", "n2", 1), 2.0)
         [ended] = s.handle(AttemptFailed(map_attempt(0, 102), "w2", "boom"), 3.0)
         assert ended.state is JobState.FAILED
@@ -448,7 +448,7 @@ class TestAnotherLeader:
         assert s.handle(AttemptSucceeded(map_attempt(0), "w9", "m0"), 0.1) == []
 
     def test_the_winner_is_recorded_again_before_another_result_is_discarded(self):
-        """Otherwise a late entry of a former leader could make that one the winner."""
+        """Otherwise a former leader's late journal entry could let the discarded result win."""
         s = self.taken_over(done=1)
         winner = AttemptWon(map_attempt(0), "w9", Locality.NODE, "m0")
         assert s.handle(AttemptSucceeded(map_attempt(0, 2), "w1", "x"), 0.1) == [
@@ -461,19 +461,19 @@ class TestAnotherLeader:
         event = msgspec.structs.replace(started(), done=finished, resumed=True)
         assert s.handle(event, 0.0) == [CommitJob("job")]
 
-    def test_a_stage_that_was_complete_before_the_takeover_takes_no_time(self):
+    def test_stage_completed_before_takeover_reports_zero_duration(self):
         s = with_workers()
         finished = (AttemptWon(map_attempt(0), "w9", Locality.NODE, "m0"),)
         s.handle(msgspec.structs.replace(started(1, 1), done=finished, resumed=True), 0.0)
         s.handle(Tick(), 60.0)
         assert s.status("job").map.seconds == 0.0
 
-    def test_nothing_is_given_out_until_workers_had_time_to_tell_what_they_run(self):
+    def test_new_leader_waits_for_worker_reports_before_assigning_tasks(self):
         s = self.taken_over()
         assert s.handle(Tick(), 1.9) == []
         assert [w for w, _ in runs(s.handle(Tick(), 2.0))] == ["w1", "w2"]
 
-    def test_a_job_goes_on_once_all_workers_of_the_last_leader_have_told_what_they_run(self):
+    def test_job_resumes_once_all_previous_workers_have_reported(self):
         s = with_workers("w1", "w2", policy=Policy(takeover_wait_s=2.0))
         workers = ("w1", "w2")
         event = msgspec.structs.replace(
@@ -482,13 +482,14 @@ class TestAnotherLeader:
         assert s.handle(event, 0.0) == []
         first = WorkerReported("w1", "n1", 1, (map_attempt(0),), complete=False)
         assert s.handle(first, 0.1) == []
-        assert s.handle(WorkerReported("w2", "n2", 1), 0.2) == []  # w1 may have more to tell
+        # The job still waits, because the report from w1 was incomplete.
+        assert s.handle(WorkerReported("w2", "n2", 1), 0.2) == []
         s.handle(AttemptSucceeded(map_attempt(1), "w1", "m1"), 0.3)
         told = s.handle(WorkerReported("w1", "n1", 1, (map_attempt(0),)), 0.3)
         assert runs(told) == [("w2", map_attempt(2, 101))]
         assert s.handle(Tick(), 2.0) == []
 
-    def test_a_running_attempt_is_adopted_and_holds_its_slot(self):
+    def test_new_leader_adopts_a_running_attempt_and_counts_its_slot(self):
         s = self.taken_over()
         running = WorkerReported("w1", "n1", 1, (map_attempt(0),))
         assert s.handle(running, 0.5) == []
@@ -497,7 +498,7 @@ class TestAnotherLeader:
         s.handle(AttemptSucceeded(map_attempt(0), "w1", "m0"), 2.5)
         assert s.map_results("job") == ["m0"]
 
-    def test_an_attempt_is_adopted_before_its_task_waits_for_a_place(self):
+    def test_adopted_attempt_records_its_locality(self):
         s = with_workers("w1")
         event = JobStarted("job", (("n2",),), (), first_attempt=101, resumed=True)
         s.handle(event, 0.0)
@@ -505,17 +506,17 @@ class TestAnotherLeader:
         s.handle(AttemptSucceeded(map_attempt(0), "w1", "m0"), 1.0)
         assert s.status("job").map.localities == {"remote": 1}
 
-    def test_an_adopted_attempt_is_lost_with_its_worker(self):
+    def test_attempt_adopted_by_new_leader_restarts_if_its_worker_is_lost(self):
         s = self.taken_over(maps=1)
         s.handle(WorkerReported("w1", "n1", 1, (map_attempt(0),)), 0.5)
         assert s.handle(Tick(), 2.0) == []
         assert runs(s.handle(WorkerLost("w1"), 2.5)) == [("w2", map_attempt(0, 101))]
 
-    def test_an_attempt_that_finished_between_the_leaders_wins(self):
+    def test_attempt_that_finished_during_leader_change_wins(self):
         s = self.taken_over(maps=1)
         assert s.handle(AttemptSucceeded(map_attempt(0, 7), "w3", "m0"), 0.5) == [CommitJob("job")]
 
-    def test_one_that_failed_between_them_counts(self):
+    def test_attempt_that_failed_during_leader_change_is_counted_once(self):
         s = self.taken_over(maps=1)
         s.handle(AttemptFailed(map_attempt(0), "w3", "boom"), 0.5)
         s.handle(AttemptFailed(map_attempt(0), "w3", "boom"), 0.6)
@@ -523,7 +524,7 @@ class TestAnotherLeader:
         [run] = s.handle(Tick(), 2.0)
         assert run.failures == 1
 
-    def test_one_that_turns_up_when_its_task_runs_already_runs_beside_it(self):
+    def test_attempt_reported_late_to_new_leader_runs_beside_its_replacement(self):
         s = self.taken_over(maps=1)
         assert runs(s.handle(Tick(), 2.0)) == [("w1", map_attempt(0, 101))]
         assert s.handle(WorkerReported("w2", "n2", 1, (map_attempt(0),)), 2.5) == []
@@ -532,20 +533,20 @@ class TestAnotherLeader:
             CommitJob("job"),
         ]
 
-    def test_one_that_nobody_can_have_given_is_a_stray(self):
+    def test_attempt_that_no_leader_could_have_assigned_is_killed(self):
         s = self.taken_over(maps=1)
         for attempt in (map_attempt(0, 300), map_attempt(0, 0), map_attempt(5)):
             told = s.handle(WorkerReported("w1", "n1", 1, (attempt,)), 0.5)
             assert told == [KillAttempt("w1", attempt)]
 
-    def test_one_that_this_leader_has_killed_stays_a_stray(self):
+    def test_attempt_killed_by_new_leader_is_not_adopted_again(self):
         s = self.taken_over(maps=1)
         s.handle(WorkerReported("w1", "n1", 1, (map_attempt(0),)), 0.5)
         assert s.handle(TaskKilled(map_attempt(0).task), 1.0) == [KillAttempt("w1", map_attempt(0))]
         told = s.handle(WorkerReported("w1", "n1", 1, (map_attempt(0),)), 1.5)
         assert told == [KillAttempt("w1", map_attempt(0))]
 
-    def test_reduces_of_an_earlier_leader_are_adopted_too(self):
+    def test_new_leader_adopts_running_reduces(self):
         s = self.taken_over(maps=1, reduces=1, done=1)
         s.handle(WorkerReported("w2", "n2", 1, (reduce_attempt(0, 3),)), 0.5)
         assert s.handle(Tick(), 2.0) == []
@@ -554,8 +555,8 @@ class TestAnotherLeader:
         ]
 
 
-class TestWishes:
-    def test_a_killed_task_starts_again_and_it_counts_as_no_failure(self):
+class TestUserCommands:
+    def test_killed_task_restarts_without_counting_as_failed(self):
         s = with_workers("w1")
         s.handle(started(max_attempts=1), 0.0)
         assert s.handle(TaskKilled(map_attempt(0).task), 1.0) == [
@@ -571,16 +572,17 @@ class TestWishes:
             assert s.handle(TaskKilled(task), 1.0) == []
         for index in (0, 1):
             s.handle(AttemptSucceeded(map_attempt(index), "w1"), 1.0)
-        assert s.handle(TaskKilled(map_attempt(0).task), 2.0) == []  # it is done, and a slot free
+        # A finished task is not restarted, even though a slot is free.
+        assert s.handle(TaskKilled(map_attempt(0).task), 2.0) == []
 
-    def test_a_paused_job_starts_nothing_and_what_runs_goes_on(self):
+    def test_paused_job_finishes_running_tasks_but_starts_no_more(self):
         s = with_workers("w1")
         s.handle(started(2), 0.0)
         assert s.handle(JobPaused("job"), 0.5) == []
         assert s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0) == []
         assert runs(s.handle(JobResumed("job"), 2.0)) == [("w1", map_attempt(1))]
 
-    def test_a_draining_worker_gets_nothing_new_and_ends_what_it_runs(self):
+    def test_draining_worker_finishes_running_tasks_but_receives_no_more(self):
         s = with_workers("w1")
         s.handle(started(2), 0.0)
         draining = WorkerReported("w1", "n1", 1, (map_attempt(0),), draining=True)
@@ -588,14 +590,14 @@ class TestWishes:
         assert s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0) == []
         assert runs(s.handle(WorkerReported("w1", "n1", 1), 2.0)) == [("w1", map_attempt(1))]
 
-    def test_an_order_tells_how_often_its_task_has_failed(self):
+    def test_assignment_includes_the_failure_count_of_its_task(self):
         s = with_workers("w1")
         [first] = s.handle(started(), 0.0)
         [second] = s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 1.0)
         assert (first.failures, second.failures) == (0, 1)
 
 
-def test_status_counts_each_task_once_and_tells_where_winners_ran():
+def test_status_counts_each_task_once_and_reports_locality_of_finished_tasks():
     s = with_workers("w1", "w2")
     s.handle(JobStarted("job", (("n1",), ("n1",), ()), ((),)), 0.0)
     s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 0.5)

@@ -1,5 +1,7 @@
-"""Reduces that start before all maps are done: `mapreduce.engine.scheduling.slow_start`, as lists
-of actions."""
+"""Tests of early reduces, which start before all maps are done.
+
+The code under test is `mapreduce.engine.scheduling.slow_start`.
+"""
 
 import pytest
 
@@ -25,16 +27,18 @@ from tests.mapreduce.engine.scheduling.helpers import (
 )
 
 
-def early(maps: int = 4, reduces: int = 3, slots: int = 4, slow_start: float = 0.5) -> Quiet:
-    """All maps run, in `slots` of one worker."""
+def with_slow_start(
+    maps: int = 4, reduces: int = 3, slots: int = 4, slow_start: float = 0.5
+) -> Quiet:
+    """Return a scheduler that has started a job on a single worker with `slots` slots."""
     s = with_workers("w1", slots=slots, policy=Policy(order_timeout_s=1e9, worker_timeout_s=1e9))
     s.handle(started(maps, reduces, slow_start=slow_start), 0.0)
     return s
 
 
 class TestStart:
-    def test_reduces_start_when_enough_maps_are_done_and_none_waits(self):
-        s = early()
+    def test_reduces_start_when_enough_maps_are_done_and_no_map_waits(self):
+        s = with_slow_start()
         assert s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0) == []
         assert runs(s.handle(AttemptSucceeded(map_attempt(1), "w1"), 2.0)) == [
             ("w1", reduce_attempt(0)),
@@ -42,25 +46,25 @@ class TestStart:
         ]
 
     @pytest.mark.parametrize(("slow_start", "at"), [(0.0, 0), (0.05, 1), (0.75, 3), (1.0, 4)])
-    def test_it_is_the_part_of_the_maps_that_are_done_that_counts(self, slow_start, at):
-        s = early(reduces=1, slots=5, slow_start=slow_start)
+    def test_slow_start_sets_the_fraction_of_maps_done_before_reduces_start(self, slow_start, at):
+        s = with_slow_start(reduces=1, slots=5, slow_start=slow_start)
         done = 0
         while not any(a.attempt.task.kind == "reduce" for a in s.running("job")):
             s.handle(AttemptSucceeded(map_attempt(done), "w1"), 1.0)
             done += 1
         assert done == at
 
-    def test_while_a_map_waits_or_rests_no_reduce_starts(self):
-        s = early(maps=6, slots=2, slow_start=0.0)
+    def test_no_reduce_starts_while_a_map_waits_for_a_slot_or_a_retry(self):
+        s = with_slow_start(maps=6, slots=2, slow_start=0.0)
         for index in range(4):
             [(_, attempt)] = runs(s.handle(AttemptSucceeded(map_attempt(index), "w1"), 1.0))
             assert attempt.task.kind == "map"
-        s = early(maps=2, slots=2, slow_start=0.0)
+        s = with_slow_start(maps=2, slots=2, slow_start=0.0)
         s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 1.0)
         assert s.handle(AttemptFailed(map_attempt(0, 2), "w1", "boom"), 1.0) == []
 
-    def test_another_job_comes_first(self):
-        s = early(maps=1, reduces=0, slots=2, slow_start=1.0)
+    def test_maps_of_another_job_take_precedence_over_early_reduces(self):
+        s = with_slow_start(maps=1, reduces=0, slots=2, slow_start=1.0)
         s.handle(started(1, 4, job="early", slow_start=0.0), 0.0)
         s.handle(started(9, job="other"), 0.0)
         assert {a.attempt.task.kind for a in s.running("early")} == {"map"}
@@ -68,15 +72,15 @@ class TestStart:
         assert s.running("job") == []
         assert len(s.running("other")) == 1
 
-    def test_the_job_goes_on_as_any_other(self):
-        s = early(maps=2, reduces=1, slots=2)
+    def test_job_with_an_early_reduce_commits_normally(self):
+        s = with_slow_start(maps=2, reduces=1, slots=2)
         s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0)
         assert s.handle(AttemptSucceeded(map_attempt(1), "w1"), 2.0) == []
         assert s.handle(AttemptSucceeded(reduce_attempt(0), "w1"), 3.0) == [CommitJob("job")]
 
 
 class TestYield:
-    """All slots but one are held by reduces that wait for the last map."""
+    """Tests in which all slots but one are occupied by reduces that wait for the last map."""
 
     def waiting(self) -> Quiet:
         s = with_workers("w1", slots=3, policy=Policy(worker_timeout_s=100.0))
@@ -91,7 +95,7 @@ class TestYield:
         return s
 
     def lost(self) -> AttemptFailed:
-        """A reduce can't read what the first two maps have stored."""
+        """Return the failure of a reduce that cannot read the output of the first two maps."""
         maps = tuple(map_attempt(index).task for index in (0, 1))
         return AttemptFailed(reduce_attempt(1), "w1", "gone", maps)
 
@@ -103,13 +107,13 @@ class TestYield:
             RunAttempt("w1", map_attempt(1, 2), Locality.ANY),
         ]
 
-    def test_none_gives_way_on_a_worker_that_would_be_given_nothing(self):
+    def test_early_reduce_on_draining_worker_is_not_killed_for_a_map(self):
         s = self.waiting()
         running = tuple(attempt.attempt for attempt in s.running("job"))
         s.handle(WorkerReported("w1", "n1", 3, running, draining=True), 2.5)
         assert s.handle(self.lost(), 3.0) == []
 
-    def test_it_runs_again_and_has_not_failed(self):
+    def test_reduce_that_yielded_its_slot_restarts_without_counting_as_failed(self):
         s = self.waiting()
         s.handle(self.lost(), 3.0)
         for attempt in (map_attempt(2), map_attempt(0, 2), map_attempt(1, 2)):
@@ -125,7 +129,7 @@ class TestYield:
         gone = AttemptFailed(reduce_attempt(0), "w1", "gone", (map_attempt(0).task,))
         assert s.handle(gone, 2.0) == [RunAttempt("w1", map_attempt(0, 2), Locality.ANY)]
 
-    def test_a_limit_of_the_job_counts_as_no_free_slot(self):
+    def test_maps_take_precedence_over_early_reduces_under_max_running(self):
         s = with_workers("w1", slots=9)
         s.handle(started(2, 3, slow_start=0.0, max_running=2), 0.0)
         s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0)
@@ -147,7 +151,7 @@ class TestYield:
         ]
         assert s.handle(Tick(), 3.2) == []
 
-    def test_a_paused_job_gives_all_of_them_to_others(self):
+    def test_paused_job_yields_all_early_reduce_slots_to_other_jobs(self):
         s = with_workers("w1", slots=7, policy=Policy(worker_timeout_s=100.0))
         s.handle(started(2, 6, slow_start=0.0), 0.0)
         s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0)
@@ -155,19 +159,19 @@ class TestYield:
         s.handle(JobPaused("job"), 3.0)
         s.handle(started(9, job="other"), 3.0)
         assert [str(a.attempt) for a in s.running("job")] == ["map-00001.1"]
-        assert len(s.running("other")) == 6  # by its share it would have 4
+        assert len(s.running("other")) == 6  # The other job's fair share would be only 4 slots.
 
 
 class TestQueues:
-    """Workers where tasks may wait for a slot."""
+    """Tests of early reduces on workers that prefetch tasks."""
 
-    def test_no_reduce_waits_at_a_worker_before_all_maps_are_done(self):
+    def test_reduce_is_not_prefetched_before_all_maps_are_done(self):
         s = with_workers()
         s.handle(WorkerReported("w1", "n1", 1, prefetch=4), 0.0)
         s.handle(started(2, 1, slow_start=0.0), 0.0)
         assert s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0) == []
 
-    def test_no_task_waits_at_a_worker_behind_a_reduce_that_waits_for_maps(self):
+    def test_no_task_is_prefetched_behind_an_early_reduce(self):
         s = with_workers()
         s.handle(WorkerReported("w1", "n1", 2, prefetch=4), 0.0)
         s.handle(started(2, 1, slow_start=0.0), 0.0)

@@ -1,4 +1,4 @@
-"""What is told of jobs while they run: `mapreduce.engine.scheduling.status`."""
+"""Tests of the status of running jobs (`mapreduce.engine.scheduling.status`)."""
 
 import pytest
 
@@ -24,14 +24,14 @@ from tests.mapreduce.engine.scheduling.helpers import (
     with_workers,
 )
 
-PATIENT = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
+NO_TIMEOUTS = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
 
 
 def waits(s: Quiet) -> dict[str, int]:
     return s.status("job").map.waits
 
 
-def test_the_latest_tasks_are_those_that_run_and_the_last_that_ended(monkeypatch):
+def test_latest_tasks_lists_running_and_most_recently_finished_tasks(monkeypatch):
     monkeypatch.setattr(stages, "LATEST", 2)
     s = with_workers("w1", slots=4)
     s.handle(started(5), 0.0)
@@ -48,20 +48,20 @@ def test_the_latest_tasks_are_those_that_run_and_the_last_that_ended(monkeypatch
 
 
 class TestWhyTasksWait:
-    def test_for_a_slot_and_for_maps(self):
+    def test_status_reports_waiting_for_a_slot_or_for_maps(self):
         s = with_workers("w1")
         s.handle(started(3, 2), 0.0)
         assert waits(s) == {"for a free slot": 2}
         assert s.status("job").reduce.waits == {"for 3 maps": 2}
 
-    def test_without_workers(self):
+    def test_status_reports_that_no_worker_is_available(self):
         s = with_workers()
         s.handle(started(2), 0.0)
         assert waits(s) == {"no worker is alive": 2}
         s.handle(WorkerReported("w1", "n1", 1, draining=True), 0.0)
         assert waits(s) == {"all workers are drained or unfit": 2}
 
-    def test_as_the_job_is_paused_or_at_its_limit(self):
+    def test_status_reports_that_job_is_paused_or_at_max_running(self):
         s = with_workers("w1", slots=4)
         s.handle(started(3, max_running=1), 0.0)
         assert waits(s) == {"the job may run 1 tasks at once": 2}
@@ -69,7 +69,7 @@ class TestWhyTasksWait:
         assert waits(s) == {"the job is paused": 2}
         assert s.status("job").paused
 
-    def test_after_a_failure(self):
+    def test_status_reports_waiting_for_a_retry(self):
         s = with_workers("w1")
         s.handle(started(2), 0.0)
         s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 1.0)
@@ -77,17 +77,17 @@ class TestWhyTasksWait:
         s.handle(AttemptFailed(map_attempt(0, 2), "w1", "boom"), 1.0)
         assert waits(s) == {"for another try after it failed": 1}
 
-    def test_for_a_near_worker(self):
+    def test_status_reports_waiting_for_a_data_local_worker(self):
         s = with_workers("w1", "w2")
         s.handle(JobStarted("job", (("n1",), ("n1",)), ()), 0.0)
         assert waits(s) == {"for a worker near its data, or another than it failed on": 1}
 
-    def test_after_another_leader(self):
+    def test_status_reports_waiting_for_workers_after_a_leader_change(self):
         s = with_workers("w1")
         s.handle(JobStarted("job", ((),), (), resumed=True, first_attempt=101), 0.0)
         assert waits(s) == {"for workers to tell what they still run": 1}
 
-    def test_when_it_is_over_nothing_waits(self):
+    def test_killed_job_has_no_wait_reasons_or_time_estimate(self):
         s = with_workers("w1")
         s.handle(started(3), 0.0)
         s.handle(JobKilled("job"), 1.0)
@@ -96,8 +96,8 @@ class TestWhyTasksWait:
 
 
 class TestRate:
-    def test_it_is_that_of_the_last_seconds(self):
-        s = with_workers("w1", policy=PATIENT)
+    def test_task_rate_covers_only_the_last_seconds(self):
+        s = with_workers("w1", policy=NO_TIMEOUTS)
         s.handle(started(40), 0.0)
         for index in range(10):
             s.handle(AttemptSucceeded(map_attempt(index), "w1"), index + 1.0)
@@ -106,16 +106,16 @@ class TestRate:
         s.handle(Tick(), 15.0)
         assert s.status("job").map.rate == pytest.approx(0.6)
 
-    def test_when_none_has_ended_of_late_it_is_that_of_the_whole_stage_that_tells(self):
-        s = with_workers("w1", policy=PATIENT)
+    def test_time_estimate_uses_stage_average_if_no_task_finished_recently(self):
+        s = with_workers("w1", policy=NO_TIMEOUTS)
         s.handle(started(3), 0.0)
         s.handle(AttemptSucceeded(map_attempt(0), "w1"), 50.0)
         s.handle(Tick(), 100.0)
         status = s.status("job").map
         assert (status.rate, status.seconds_left) == (0.0, pytest.approx(200.0))
 
-    def test_tasks_that_were_done_before_the_start_do_not_count(self):
-        s = with_workers("w1", policy=PATIENT)
+    def test_time_estimate_ignores_tasks_finished_before_the_job_started(self):
+        s = with_workers("w1", policy=NO_TIMEOUTS)
         done = tuple(AttemptWon(map_attempt(n), "w1", Locality.ANY, None) for n in range(7))
         s.handle(JobStarted("job", ((),) * 10, (), done=done), 0.0)
         s.handle(Tick(), 1.0)
@@ -124,8 +124,8 @@ class TestRate:
         s.handle(Tick(), 100.0)
         assert s.status("job").map.seconds_left == pytest.approx(200.0)
 
-    def test_progress_counts_before_any_task_is_done(self):
-        s = with_workers("w1", policy=PATIENT)
+    def test_time_estimate_uses_progress_before_any_task_is_done(self):
+        s = with_workers("w1", policy=NO_TIMEOUTS)
         s.handle(started(1), 0.0)
         assert s.status("job").map.seconds_left is None
         progress = ((map_attempt(0), 0.25),)
@@ -134,8 +134,8 @@ class TestRate:
         assert s.status("job").map.underway == 0.25
 
 
-def test_each_task_is_told_with_all_its_attempts():
-    s = with_workers("w1", policy=PATIENT)
+def test_task_list_includes_all_attempts_of_each_task():
+    s = with_workers("w1", policy=NO_TIMEOUTS)
     s.handle(started(1, 1), 0.0)
     s.handle(AttemptFailed(map_attempt(0), "w1", "boom"), 1.0)
     s.handle(AttemptSucceeded(map_attempt(0, 2), "w1"), 3.0)
@@ -149,7 +149,7 @@ def test_each_task_is_told_with_all_its_attempts():
 
 
 def test_an_attempt_whose_output_was_lost_is_called_spoiled_in_json():
-    s = with_workers("w1", policy=PATIENT)
+    s = with_workers("w1", policy=NO_TIMEOUTS)
     s.handle(started(1, 1), 0.0)
     s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0)
     s.handle(AttemptFailed(reduce_attempt(0), "w1", "gone", lost=(map_attempt(0).task,)), 2.0)
@@ -160,8 +160,8 @@ def states(scheduler):
     return [(worker.name, worker.state) for worker in scheduler.scoreboard().workers]
 
 
-def test_the_scoreboard_says_what_each_worker_does_and_has_done():
-    s = with_workers("w1", "w2", "w3", policy=PATIENT)
+def test_scoreboard_shows_state_and_task_counts_of_each_worker():
+    s = with_workers("w1", "w2", "w3", policy=NO_TIMEOUTS)
     assert states(s) == [("w1", "idle"), ("w2", "idle"), ("w3", "idle")]
     s.handle(started(2, 1, slow_start=0.05), 0.0)
     s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0)
@@ -174,7 +174,7 @@ def test_the_scoreboard_says_what_each_worker_does_and_has_done():
     assert counts == [(2, 0), (0, 1), (0, 0)]
 
 
-def test_who_said_goodbye_has_stopped_and_who_is_back_is_gone_no_more():
+def test_scoreboard_lists_departed_worker_as_stopped_until_it_rejoins():
     s = with_workers("w1", "w2", policy=Policy(worker_timeout_s=10.0))
     s.handle(Tick(), 6.0)
     assert [worker.strikes for worker in s.scoreboard().workers] == [1, 1]

@@ -19,7 +19,7 @@ Pairs = list[tuple[bytes, bytes | None]]
 
 
 def plain(text: bytes, separator: bytes = b"\t", count: int = 1) -> Pairs:
-    """The rule itself, line by line."""
+    """Parse `text` into pairs line by line, as a reference for the optimised parser."""
     lines = text.split(b"\n")
     found: Pairs = []
     for line in lines if lines[-1] else lines[:-1]:
@@ -57,7 +57,7 @@ TEXTS = {
 
 
 class Blocks:
-    """A place for blocks in memory."""
+    """An in-memory store for shuffle blocks."""
 
     def __init__(self) -> None:
         self.stored: dict[tuple[int, int, int, int], bytes] = {}
@@ -71,7 +71,7 @@ class Blocks:
         partition: Any = None,
         **options: Any,
     ) -> tuple[Piece, ...]:
-        """What a map task makes of lines that come in blocks of 40 bytes and so."""
+        """Collect `text` in chunks of up to 40 bytes as map output, and return the pieces."""
         pairs = LinePairs(whole_lines(blocks(text, map_index)))
 
         def put(partition: int, run: int, block: int, data: bytes) -> None:

@@ -11,7 +11,7 @@ from mapreduce.engine.shuffle.pieces import Piece
 
 
 class Blocks:
-    """A place for blocks in memory."""
+    """An in-memory store for shuffle blocks."""
 
     def __init__(self) -> None:
         self.stored: dict[tuple[int, int, int, int, int], bytes] = {}

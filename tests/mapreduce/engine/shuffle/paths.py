@@ -1,4 +1,4 @@
-"""Lets a test choose between the compiled core and plain Python."""
+"""Helpers that let a test choose between the compiled core and plain Python."""
 
 import contextlib
 import importlib
@@ -10,7 +10,7 @@ from mapreduce.engine.shuffle.pairs import core
 
 
 def compiled(name):
-    """An extension module, also if it is turned off. Skips the test if there is none."""
+    """Import an extension module even if it is disabled, or skip the test if it is missing."""
     with pytest.MonkeyPatch.context() as patch:
         patch.delenv("MAPREDUCE_CORE", raising=False)
         if extensions.why_missing(name):
@@ -24,7 +24,7 @@ def compiled_core():
 
 @contextlib.contextmanager
 def on_path(path):
-    """Shuffle pairs on "bytes" or on "objects"."""
+    """Select the shuffle implementation: "bytes" is the compiled core, and "objects" is Python."""
     if path == "bytes":
         compiled_core()
     with pytest.MonkeyPatch.context() as patch:

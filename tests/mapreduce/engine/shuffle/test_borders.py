@@ -1,4 +1,4 @@
-"""Borders part sampled keys as evenly as keys that can't be parted allow."""
+"""Tests that partition boundaries divide sampled keys as evenly as whole keys allow."""
 
 from bisect import bisect_right
 from collections.abc import Sequence
@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from mapreduce.engine.shuffle.borders import borders, heavy
 
 
-def parted(weights: Sequence[float], partitions: int) -> list[float]:
-    """What each partition weighs; the keys are 0, 1, 2, ..."""
+def partition_weights(weights: Sequence[float], partitions: int) -> list[float]:
+    """Return the total weight of each partition, where key `n` weighs `weights[n]`."""
     found = borders(range(len(weights)), weights, partitions)
     assert sorted(set(found)) == found
     sizes = [0.0] * partitions
@@ -19,8 +19,8 @@ def parted(weights: Sequence[float], partitions: int) -> list[float]:
     return sizes
 
 
-def least_possible(weights: Sequence[int], partitions: int) -> int:
-    """The largest partition of the best borders, found by trying."""
+def optimal_max_weight(weights: Sequence[int], partitions: int) -> int:
+    """Return the smallest possible weight of the largest partition, found by brute force."""
     limit = max(weights)
     while True:
         used, held = 1, 0
@@ -33,28 +33,28 @@ def least_possible(weights: Sequence[int], partitions: int) -> int:
         limit += 1
 
 
-def test_keys_that_weigh_the_same_are_parted_to_within_one() -> None:
+def test_equal_key_weights_give_partition_sizes_that_differ_by_at_most_one() -> None:
     for count in (200, 1000, 1999, 20_011):
-        sizes = parted([1.0] * count, 200)
+        sizes = partition_weights([1.0] * count, 200)
         assert max(sizes) - min(sizes) <= 1
 
 
 @given(st.lists(st.integers(1, 50), min_size=1, max_size=60), st.integers(2, 12))
-def test_no_partition_is_twice_as_large_as_it_has_to_be(weights: list[int], count: int) -> None:
-    sizes = parted(weights, count)
+def test_largest_partition_is_less_than_twice_the_optimum(weights: list[int], count: int) -> None:
+    sizes = partition_weights(weights, count)
     assert sum(sizes) == sum(weights)
-    assert all(sizes[: len(weights)])  # none is empty that could have a key
-    assert max(sizes) < 2 * least_possible(weights, count)
+    assert all(sizes[: len(weights)])  # A partition is empty only if there are too few keys.
+    assert max(sizes) < 2 * optimal_max_weight(weights, count)
 
 
 def test_a_heavy_key_does_not_make_the_other_partitions_uneven() -> None:
     for place in (0, 1000, 2999):
         weights = [1.0] * 3000
         weights[place] = 3000.0
-        assert sorted(parted(weights, 4)) == [999.0, 1000.0, 1000.0, 3000.0]
+        assert sorted(partition_weights(weights, 4)) == [999.0, 1000.0, 1000.0, 3000.0]
 
 
-def test_heavy_keys_are_told_with_their_share_the_heaviest_first() -> None:
+def test_heavy_keys_are_listed_with_their_share_in_descending_order() -> None:
     assert list(heavy("abcd", [3, 1, 5, 1], 4)) == [("c", 0.5), ("a", 0.3)]
     assert list(heavy("abcd", [1, 1, 1, 1], 4)) == []
     assert [key for key, _ in heavy("ab", [49, 51], 2)] == ["b", "a"]

@@ -1,4 +1,4 @@
-"""One battery for every shuffle: the promises of `mapreduce.engine.shuffle.contract`."""
+"""Tests that every shuffle implementation satisfies `mapreduce.engine.shuffle.contract`."""
 
 import contextlib
 import itertools
@@ -32,7 +32,7 @@ SMALL, LARGE = 1 << 14, 1 << 26
 
 
 class Shuffle:
-    """The pieces of map tasks, which take turns in the `kinds` of their output."""
+    """An in-memory shuffle whose map tasks cycle through the output representations in `kinds`."""
 
     def __init__(self, kinds, reduce_path, scratch):
         self.kinds, self.reduce_path, self.scratch = kinds, reduce_path, scratch
@@ -133,7 +133,7 @@ def test_each_piece_is_sorted_and_can_be_read_as_pairs(job):
         assert keys == sorted(keys)
 
 
-def test_pieces_can_be_read_by_map(job):
+def test_pieces_can_be_grouped_by_map_task(job):
     maps = some_maps(50)
     job.map(maps, Partitioning(1))
     assert job.reduce(0, group_by_map) == [
@@ -150,7 +150,7 @@ def test_a_task_without_output_has_no_pieces(job):
 
 @pytest.mark.parametrize("gather", [shuffle.grouped, group_by_map, listed])
 @pytest.mark.parametrize("is_missing", [False, True])
-def test_a_lost_block_names_its_map_task(job, gather, is_missing):
+def test_error_for_a_lost_shuffle_block_names_its_map_task(job, gather, is_missing):
     job.map(some_maps(50), Partitioning(1))
     data = job.stored.pop((3, 0, 0, 0))
     if not is_missing:
@@ -161,7 +161,7 @@ def test_a_lost_block_names_its_map_task(job, gather, is_missing):
     assert list(job.scratch.iterdir()) == []
 
 
-def test_progress_reaches_its_end(job):
+def test_reduce_progress_is_complete_after_all_groups_are_read(job):
     job.map(some_maps(50), Partitioning(1))
     progress = ReduceProgress(250)
     job.reduce(0, progress=progress)

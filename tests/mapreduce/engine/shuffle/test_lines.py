@@ -1,4 +1,4 @@
-"""Lines of executables come grouped and sorted like the pairs that they are, in whatever way."""
+"""Tests that the output lines of executables are grouped and sorted like key-value pairs."""
 
 import functools
 import os
@@ -39,7 +39,9 @@ TABS = LineForm()
 
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
 @pytest.mark.parametrize(("separator", "count"), [(b"\t", 1), (b"\t", 2), (b"::", 1), (b"1", 1)])
-def test_lines_become_pairs(text: bytes, separator: bytes, count: int) -> None:
+def test_lines_are_split_into_pairs_at_the_separator(
+    text: bytes, separator: bytes, count: int
+) -> None:
     text = text.replace(b"\t", separator) if separator == b"::" else text
     for seed in range(5):
         pairs = LinePairs(whole_lines(blocks(text, seed)), LineForm(separator, count))
@@ -49,7 +51,7 @@ def test_lines_become_pairs(text: bytes, separator: bytes, count: int) -> None:
         assert lines.keys() == [key for key, _ in plain(lines.text, separator, count)]
 
 
-def test_values_that_are_all_the_same_are_one_object() -> None:
+def test_identical_line_values_are_stored_once() -> None:
     keys, values = Lines(b"to\tx y\nbe\tx y\n", TABS).columns()
     assert keys == [b"to", b"be"]
     assert isinstance(values, Repeated)
@@ -78,7 +80,7 @@ ways = st.lists(st.sampled_from([Collector, LineCollector]), min_size=4, max_siz
 
 
 @given(some_texts, st.integers(1, 3), ways, st.sampled_from([80, 1 << 20]))
-def test_values_come_grouped_sorted_and_in_order_of_map_and_emission(
+def test_lines_are_grouped_by_sorted_key_with_values_in_emission_order(
     texts: list[bytes], partitions: int, how: list[type], memory_bytes: int
 ) -> None:
     stored = Blocks()
@@ -111,7 +113,7 @@ def test_many_lines_are_written_in_runs_that_are_merged() -> None:
     assert counters["reduce_input_groups"] == 50
 
 
-def test_the_lines_of_a_job_may_be_in_order_by_several_fields() -> None:
+def test_lines_are_sorted_by_a_key_of_several_fields() -> None:
     form = LineForm(b".", fields=2)
     text = b"b.1.x\na.10.y\na.9.z\na\na.1\n"
     stored: dict[int, bytes] = {}
@@ -124,13 +126,15 @@ def test_the_lines_of_a_job_may_be_in_order_by_several_fields() -> None:
     assert [key for key, _ in groups] == [b"a", b"a.1", b"a.10", b"a.9", b"b.1"]
 
 
-def test_only_what_sort_knows_is_left_to_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_external_sort_is_used_only_when_installed_and_suited_to_the_lines(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def can(text: bytes, separator: bytes = b"\t") -> bool:
         return can_be_sorted(LinePairs([text], LineForm(separator)))
 
     assert can(b"a\t1\nb\t2\n")
     assert can(b"a,1\nb,2\n", b",")
-    assert not can(b"a\t1\nb\t1\n")  # to be counted
+    assert not can(b"a\t1\nb\t1\n")  # Lines with identical values are counted instead of sorted.
     assert not can(b"")
     assert not can(b"a::1\nb::2\n", b"::")
     assert not can(b"a\x001\nb\x002\n", b"\0")
@@ -150,7 +154,7 @@ OTHER_SORTS = {
 
 
 @pytest.mark.parametrize("script", OTHER_SORTS.values(), ids=OTHER_SORTS)
-def test_a_machine_with_another_sort_groups_lines_without_it(
+def test_lines_are_grouped_in_python_if_the_sort_command_is_incompatible(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, script: str
 ) -> None:
     texts = [b"b\0x\t2\nb\0a\t1\nb\nb\0x\t0\n", b"b\0a\t\nB\t7\n"]
@@ -169,7 +173,7 @@ def test_a_machine_with_another_sort_groups_lines_without_it(
     assert [[(key, list(values)) for key, values in groups]] == expected(texts, 1)
 
 
-def test_to_look_at_the_first_lines_takes_none() -> None:
+def test_peeking_at_the_first_lines_does_not_consume_them() -> None:
     pairs = LinePairs([b"a\t1\nb\t2\n", b"c\t3\n"])
     assert pairs.first().records == 2
     assert [lines.text for lines in pairs.lines()] == [b"a\t1\nb\t2\n", b"c\t3\n"]
@@ -179,13 +183,13 @@ def test_to_look_at_the_first_lines_takes_none() -> None:
 
 
 @pytest.mark.parametrize("data", [None, b"damaged"])
-def test_a_block_that_is_gone_or_damaged_is_lost(data: bytes | None) -> None:
+def test_missing_or_damaged_line_block_raises_piece_lost(data: bytes | None) -> None:
     pieces = Blocks().collect(0, 1, numbered(10), LineCollector)
     with pytest.raises(PieceLost):
         next(shuffle.grouped(pieces, lambda _: [data], scratch=Path(tempfile.gettempdir())))
 
 
-def test_large_lines_are_parted_and_one_that_is_too_large_is_named(
+def test_large_lines_get_separate_blocks_and_an_oversized_line_is_refused(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(blocks_module, "MAX_BLOCK_BYTES", 2000)
@@ -201,7 +205,7 @@ def test_large_lines_are_parted_and_one_that_is_too_large_is_named(
         stored.collect(0, 1, line[:-1] + line[-2:5:-1] + b"\n", LineCollector)
 
 
-def test_a_failure_that_user_code_does_not_tell_of_is_raised_at_the_end() -> None:
+def test_read_error_swallowed_by_user_code_is_raised_again_at_the_next_group() -> None:
     def failing() -> Iterator[bytes]:
         yield b"a\t1\n"
         raise ScratchFailed(Path("run"), "no")
@@ -214,7 +218,7 @@ def test_a_failure_that_user_code_does_not_tell_of_is_raised_at_the_end() -> Non
         next(groups)
 
 
-def test_sort_says_why_it_failed(tmp_path: Path) -> None:
+def test_sort_command_failure_is_reported_with_its_reason(tmp_path: Path) -> None:
     unsorted = tmp_path / "run"
     unsorted.write_bytes(b"b\na\n")
     unsorted.with_suffix(".sorted").mkdir()
@@ -225,7 +229,7 @@ def test_sort_says_why_it_failed(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_many_files_are_merged_by_a_process_that_may_open_few(tmp_path: Path) -> None:
+def test_merge_handles_more_files_than_the_open_file_limit(tmp_path: Path) -> None:
     for number in range(100):
         (tmp_path / str(number)).write_bytes(b"key\t%d\n" % number)
     merge = (
@@ -240,7 +244,9 @@ def test_many_files_are_merged_by_a_process_that_may_open_few(tmp_path: Path) ->
     assert found.stdout == b"".join(b"key\t%d\n" % number for number in range(100))
 
 
-def test_no_files_and_no_sort_are_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_line_collector_leaves_no_files_or_sort_processes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(linecollector, "RUN_BYTES", 4096)
     started = []
     popen = functools.partial(sort.subprocess.Popen)

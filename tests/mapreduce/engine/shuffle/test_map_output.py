@@ -1,4 +1,4 @@
-"""The pieces of a map attempt in arrays are the same pieces, and small."""
+"""Tests that `MapOutput` stores a map attempt's piece descriptions compactly and without loss."""
 
 import random
 import tracemalloc
@@ -11,13 +11,13 @@ from mapreduce.engine.shuffle.pieces import LineForm, Piece
 from mapreduce.features.outcomes import FullResult
 
 
-def sent(pieces) -> FullResult:
+def round_trip(pieces) -> FullResult:
     data = msgspec.msgpack.encode(FullResult(pieces=tuple(pieces)))
     return msgspec.msgpack.decode(data, type=FullResult)
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_pieces_come_back_all_and_by_partition(seed):
+def test_serialised_map_output_lists_its_pieces_in_full_and_by_partition(seed):
     draw = random.Random(seed)
     partitions, is_attached = [*range(6), 70_000], draw.random() < 0.3
 
@@ -30,7 +30,7 @@ def test_pieces_come_back_all_and_by_partition(seed):
         return Piece(3, 1_000_001, *numbers, lines, is_table, attached, "types", "job.1:0:1", salt)
 
     pieces = [piece(run, one) for run in range(3) for one in partitions if draw.random() < 0.7]
-    output = sent(draw.sample(pieces, len(pieces))).map_output
+    output = round_trip(draw.sample(pieces, len(pieces))).map_output
     assert (list(output), len(output)) == (pieces, len(pieces))
     for partition in *partitions, 6:
         assert list(output.of_partition(partition)) == [
@@ -40,7 +40,7 @@ def test_pieces_come_back_all_and_by_partition(seed):
 
 @pytest.mark.slow
 @pytest.mark.alone
-def test_a_piece_costs_the_master_about_twelve_bytes_whatever_its_columns():
+def test_piece_metadata_takes_about_twelve_bytes_even_with_many_columns():
     types = ",".join(f"column{number}:int64" for number in range(1000))
     pieces = [
         Piece(0, 1, n % 512, n // 512, 1, 1700, 170_000, column_types=types) for n in range(1536)
@@ -56,7 +56,7 @@ def test_a_piece_costs_the_master_about_twelve_bytes_whatever_its_columns():
     assert len(data) < 12.5 * len(pieces) + len(types)
 
 
-def test_a_reducer_is_sent_its_own_pieces_and_equal_column_types_once():
+def test_reducer_receives_only_its_pieces_without_duplicate_column_types():
     def output(index: int, types: str, records: int = 1) -> MapOutput:
         return MapOutput.of(
             Piece(index, 1, n, 0, 1, records, 1, column_types=types) for n in (0, 1)
@@ -75,6 +75,6 @@ def test_a_reducer_is_sent_its_own_pieces_and_equal_column_types_once():
         [[0, 1, -1, 0, 1, 1, 1]],
     ],
 )
-def test_a_result_with_impossible_pieces_is_refused_when_it_is_decoded(pieces):
+def test_decoding_a_result_with_malformed_pieces_fails(pieces):
     with pytest.raises(msgspec.ValidationError):
         msgspec.msgpack.decode(msgspec.msgpack.encode({"pieces": pieces}), type=FullResult)

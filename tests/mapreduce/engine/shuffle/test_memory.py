@@ -1,4 +1,4 @@
-"""A task stays within its memory, whatever it is given: measured from outside, in a process."""
+"""Tests that the shuffle stays within its memory budget, measured in a separate process."""
 
 import json
 import os
@@ -20,8 +20,8 @@ from mapreduce.errors import ScratchFailed
 
 MIB = 1 << 20
 BUDGET = 8 * MIB
-SPARE = 100 * MIB
-"""What a process may take beside its budget: Python itself, and blocks on their way."""
+OVERHEAD = 100 * MIB
+"""The memory allowed beyond the budget, for the interpreter and for blocks in transit."""
 
 PROGRAM = """
 import json, operator, re, sys
@@ -54,7 +54,7 @@ peak = int(re.search(r"VmHWM:\\s+(\\d+) kB", Path("/proc/self/status").read_text
 print(json.dumps([peak, collector.counters["spills"], counters["spills"], count, total]))
 """
 
-GIVEN = {
+WORKLOADS = {
     "one key of a million values": "(('k', f'{n:20}') for n in range(1_000_000)), None, Ordering()",
     "and they are sorted": (
         "(('k', f'{-n:80}') for n in range(250_000)), None, Ordering(sort_values=True)"
@@ -70,8 +70,10 @@ GIVEN = {
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
-@pytest.mark.parametrize(("name", "given"), GIVEN.items(), ids=GIVEN.keys())
-def test_both_sides_stay_within_their_budget(name: str, given: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("name", "given"), WORKLOADS.items(), ids=WORKLOADS.keys())
+def test_map_and_reduce_stay_within_their_memory_budget(
+    name: str, given: str, tmp_path: Path
+) -> None:
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, given, str(tmp_path), str(BUDGET)],
         capture_output=True,
@@ -83,11 +85,11 @@ def test_both_sides_stay_within_their_budget(name: str, given: str, tmp_path: Pa
     assert (map_spills > 0) != is_stored_early
     assert reduce_spills > 1
     assert values == int(given.split("range(")[1].split(")")[0].replace("_", ""))
-    assert peak < BUDGET + SPARE, f"{peak / MIB:.0f} MiB"
+    assert peak < BUDGET + OVERHEAD, f"{peak / MIB:.0f} MiB"
     assert [path.name for path in tmp_path.glob("runs-*")] == []
 
 
-def test_a_full_disk_names_the_folder_the_bytes_and_the_remedy(tmp_path: Path) -> None:
+def test_full_disk_error_names_folder_bytes_written_and_remedy(tmp_path: Path) -> None:
     def contents():
         yield ["a"], None, [1]
         [folder] = tmp_path.iterdir()
@@ -105,7 +107,7 @@ def test_a_full_disk_names_the_folder_the_bytes_and_the_remedy(tmp_path: Path) -
     assert "memory_bytes" in str(caught.value)
 
 
-def test_a_damaged_run_is_told_and_not_read_as_less(tmp_path: Path) -> None:
+def test_corrupt_spill_file_raises_instead_of_losing_pairs(tmp_path: Path) -> None:
     def contents():
         yield ["a", "b"], None, [1, 2]
         [path] = tmp_path.glob("*/run-00000")
@@ -115,7 +117,7 @@ def test_a_damaged_run_is_told_and_not_read_as_less(tmp_path: Path) -> None:
         list(SortedGroups(contents(), GroupingOptions(tmp_path, memory_bytes=0)))
 
 
-def test_sizes_are_those_of_the_objects() -> None:
+def test_deep_size_includes_nested_objects() -> None:
     class Slotted:
         __slots__ = ("held",)
 
@@ -127,7 +129,7 @@ def test_sizes_are_those_of_the_objects() -> None:
     assert deep_size(("to", 1)) > 100
 
 
-def test_a_few_large_values_among_many_small_ones_get_small_blocks() -> None:
+def test_blocks_stay_small_when_large_values_follow_many_small_values() -> None:
     groups: dict[str, list[Any]] = {"many": list(range(5_000))}
     groups |= {f"photo {n:02}": ["x" * MIB] for n in range(40)}
 

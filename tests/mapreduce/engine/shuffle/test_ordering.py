@@ -1,4 +1,4 @@
-"""Keys, groups and values come in the order the job asks for, from memory and from merged runs."""
+"""Tests that keys, groups and values arrive in the requested order, with and without spills."""
 
 import itertools
 import random
@@ -33,7 +33,7 @@ def shuffled(
     map_memory: int = 1 << 20,
     reduce_memory: int = 1 << 20,
 ) -> list[Groups]:
-    """What the reducers of two partitions see."""
+    """Shuffle `maps` into two partitions, and return the groups that each reducer receives."""
     stored: dict[tuple[int, int, int, int], bytes] = {}
     pieces: list[Piece] = []
     for index, pairs in enumerate(maps):
@@ -65,8 +65,8 @@ def shuffled(
     ]
 
 
-def evaluated(maps: Sequence[Sequence[Pair]], ordering: Ordering) -> list[Groups]:
-    """The same, one plain step after the other."""
+def reference_groups(maps: Sequence[Sequence[Pair]], ordering: Ordering) -> list[Groups]:
+    """Compute the expected result of `shuffled` with plain dictionaries and lists."""
     values_of: defaultdict[Any, list[Any]] = defaultdict(list)
     for key, value in itertools.chain.from_iterable(maps):
         values_of[key].append(value)
@@ -112,7 +112,7 @@ memories = st.sampled_from([1, 3000, 1 << 20])
 @pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(maps, orderings, memories, memories)
-def test_every_choice_gives_what_a_sequential_evaluation_gives(
+def test_every_ordering_option_matches_the_reference_implementation(
     tmp_path: Path,
     given_maps: list[list[Pair]],
     ordering: Ordering,
@@ -122,12 +122,12 @@ def test_every_choice_gives_what_a_sequential_evaluation_gives(
     found = shuffled(
         given_maps, ordering, tmp_path, map_memory=map_memory, reduce_memory=reduce_memory
     )
-    assert found == evaluated(given_maps, ordering)
+    assert found == reference_groups(given_maps, ordering)
 
 
 @pytest.mark.parametrize("sort_values", [False, True])
 @pytest.mark.parametrize("descending", [False, True])
-def test_more_runs_than_are_merged_at_once_are_merged_in_passes(
+def test_spill_files_beyond_the_fan_in_are_merged_in_several_passes(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, descending: bool, sort_values: bool
 ) -> None:
     monkeypatch.setattr(spill_files, "FAN_IN", 3)
@@ -136,11 +136,11 @@ def test_more_runs_than_are_merged_at_once_are_merged_in_passes(
     maps = [
         [(generator.randrange(9), generator.randrange(99)) for _ in range(20)] for _ in range(40)
     ]
-    assert shuffled(maps, ordering, tmp_path, reduce_memory=1) == evaluated(maps, ordering)
+    assert shuffled(maps, ordering, tmp_path, reduce_memory=1) == reference_groups(maps, ordering)
 
 
 def test_composite_keys_make_a_secondary_sort(tmp_path: Path) -> None:
-    """As in Hadoop: the group is the user, and the values come in order of time."""
+    """As in Hadoop, (user, time) keys are grouped by user, with the values ordered by time."""
     maps = [[(("ann", 3), "c"), (("bo", 1), "x")], [(("ann", 1), "a"), (("ann", 2), "b")]]
     ordering = Ordering(group_key=lambda key: key[0])
     groups = [group for part in shuffled(maps, ordering, tmp_path) for group in part]
@@ -175,7 +175,7 @@ def test_objects_are_ordered_by_their_fields_or_a_sort_key(tmp_path: Path) -> No
     assert Ordering().sorted(strange) == by_number.sorted(strange)
 
 
-def test_what_has_no_order_is_named_with_the_remedy() -> None:
+def test_error_for_unorderable_keys_or_values_names_the_remedy() -> None:
     with pytest.raises(BadPair, match="complex"):
         Ordering().sorted([2j, 1j])
     with pytest.raises(BadPair, match=r"the keys 1 and 'a' can't be compared: .*sort_key"):

@@ -1,4 +1,4 @@
-"""Values that map tasks fold for a reducer by name have the same result as before."""
+"""Tests that partial aggregation in map tasks does not change a named reducer's result."""
 
 import itertools
 import math
@@ -21,7 +21,7 @@ MIXED = st.one_of(INTEGERS, FLOATS, OTHERS)
 
 
 def parts_of(kind: Any) -> Any:
-    """Some values of a key from several map tasks."""
+    """Return a Hypothesis strategy for one key's values from several map tasks."""
     part = st.one_of(st.lists(kind, max_size=16), st.builds(Repeated, kind, st.integers(1, 20)))
     return st.lists(part, min_size=1, max_size=6)
 
@@ -40,19 +40,24 @@ def check(reducer: Any, parts: list[Sequence[Any]], *, folded_again: bool) -> No
     reducer=st.sampled_from([Min, Max, Count, Mean]),
     folded_again=st.booleans(),
 )
-def test_folded_values_have_the_same_result(
+def test_partial_aggregation_preserves_min_max_count_and_mean(
     parts: list[Sequence[Any]], reducer: Any, folded_again: bool
 ) -> None:
     check(reducer, parts, folded_again=folded_again)
 
 
 @given(parts=st.one_of(map(parts_of, (INTEGERS, FLOATS, OTHERS))), folded_again=st.booleans())
-def test_folded_values_have_the_same_sum(parts: list[Sequence[Any]], folded_again: bool) -> None:
+def test_partial_aggregation_preserves_the_sum(
+    parts: list[Sequence[Any]], folded_again: bool
+) -> None:
     check(Sum, parts, folded_again=folded_again)
 
 
 def result(reducer: Any, values: Any) -> str:
-    """The output, with the digits and signs of numbers, or the class of the error."""
+    """Return the `repr` of the reducer's output, or the name of the error that it raises.
+
+    Comparing `repr` strings checks the exact digits and signs of numbers.
+    """
     try:
         return repr(list(reducer().reduce("key", iter(values))))
     except (ArithmeticError, TypeError, ValueError) as error:

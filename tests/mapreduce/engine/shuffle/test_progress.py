@@ -1,4 +1,4 @@
-"""The progress of a reduce task moves with the records that it reads and reduces."""
+"""Tests that a reduce task's progress advances as it reads and reduces records."""
 
 from pathlib import Path
 from typing import Any
@@ -15,14 +15,16 @@ RECORDS = 1000
 
 
 def stored(pairs: list[Any]) -> dict[str, Any]:
-    """The arguments of a reduce over the pairs of two equal map tasks."""
+    """Collect `pairs` in two map tasks, and return a reduce's `pieces` and `fetch` arguments."""
     blocks = pair_shuffle.Blocks()
     pieces = [piece for index in (0, 1) for piece in blocks.collect(index, 1, pairs)]
     return {"pieces": pieces, "fetch": blocks.fetch}
 
 
 @pytest.mark.parametrize("memory_bytes", [1 << 20, 0], ids=["in memory", "spilled"])
-def test_it_follows_reading_a_little_and_reducing_most(memory_bytes: int, tmp_path: Path) -> None:
+def test_reading_is_a_tenth_of_reduce_progress_and_reducing_is_the_rest(
+    memory_bytes: int, tmp_path: Path
+) -> None:
     progress = ReduceProgress(2 * RECORDS)
     assert progress.fraction() == 0
     groups = shuffle.grouped(
@@ -41,7 +43,7 @@ def test_it_follows_reading_a_little_and_reducing_most(memory_bytes: int, tmp_pa
     assert progress.fraction() == 1
 
 
-def test_it_moves_within_the_values_of_a_key(tmp_path: Path) -> None:
+def test_reduce_progress_advances_within_the_values_of_a_key(tmp_path: Path) -> None:
     progress = ReduceProgress(2 * RECORDS)
     [(_, values)] = shuffle.grouped(
         **stored([("key", number) for number in range(RECORDS)]),
@@ -54,7 +56,7 @@ def test_it_moves_within_the_values_of_a_key(tmp_path: Path) -> None:
     assert progress.fraction() == pytest.approx(0.55)
 
 
-def test_by_map_each_task_is_its_share(tmp_path: Path) -> None:
+def test_group_by_map_advances_progress_with_each_map_output(tmp_path: Path) -> None:
     progress = ReduceProgress(2 * RECORDS)
     pairs = [(number, None) for number in range(RECORDS)]
     at = []
@@ -64,7 +66,7 @@ def test_by_map_each_task_is_its_share(tmp_path: Path) -> None:
     assert at == pytest.approx([0.5, 1], abs=0.01)
 
 
-def test_lines_count_too(tmp_path: Path) -> None:
+def test_reduce_progress_advances_for_shuffled_lines(tmp_path: Path) -> None:
     blocks = line_shuffle.Blocks()
     text = b"".join(b"%d\tvalue\n" % number for number in range(RECORDS))
     pieces = blocks.collect(0, 1, text, LineCollector)

@@ -1,4 +1,4 @@
-"""Which splits are sampled, and which places in them."""
+"""Tests of choosing the splits to sample, and the byte ranges ("places") within them."""
 
 from itertools import pairwise
 
@@ -28,12 +28,12 @@ def split(
     return Split(tuple(parts), share)
 
 
-def test_all_splits_are_sampled_if_they_are_few_each_for_its_bytes() -> None:
+def test_few_splits_are_all_sampled_and_weighted_by_size() -> None:
     found = chosen([split(300), split(100), split(100, 500)], 4)
     assert [one.share for one in found] == [0.3, 0.1, 0.6]
 
 
-def test_of_many_splits_some_stand_for_the_others_and_the_largest_for_itself() -> None:
+def test_sample_of_many_splits_is_a_weighted_subset_including_the_largest() -> None:
     splits = [split(100 + number % 3) for number in range(5000)]
     splits[1234] = split(10**6)
     found = chosen(splits, 4)
@@ -45,14 +45,14 @@ def test_of_many_splits_some_stand_for_the_others_and_the_largest_for_itself() -
     assert len(chosen(splits, 400)) > 400
 
 
-def test_what_has_no_bytes_is_sampled_too() -> None:
+def test_splits_without_bytes_are_sampled() -> None:
     numbers = [Split((Slice("range:9", at, at + 3, source="range"),)) for at in (0, 3, 6)]
     assert [one.share for one in chosen(numbers, 2)] == pytest.approx([1 / 3] * 3)
     assert chosen([Split(())], 2) == [Split((), 1)]
 
 
 @pytest.mark.parametrize("source", ["local", "store", "url", "key"])
-def test_places_are_spread_over_all_bytes_and_are_few_of_them(source: Source) -> None:
+def test_sampled_ranges_are_small_and_spread_over_the_split(source: Source) -> None:
     given = split(9 * MIB, MIB, 6 * MIB, source=source, share=0.1)
     some = places(given, 4, 3)
     assert some == places(given, 4, 3) != places(given, 4, 4)
@@ -72,14 +72,14 @@ def test_places_are_spread_over_all_bytes_and_are_few_of_them(source: Source) ->
         Split((Slice("range:9", 0, 9, source="range"),), 1),
     ],
 )
-def test_what_has_no_places_or_too_few_is_read_whole(whole: Split) -> None:
+def test_small_or_unsplittable_input_is_read_whole_for_sampling(whole: Split) -> None:
     assert places(whole, 4, 0) is whole
 
 
 @pytest.mark.parametrize("source", ["store", "url"])
 @pytest.mark.parametrize("sizes", [[256 * MIB], [3 * MIB] * 80])
 @pytest.mark.parametrize(("share", "most_mib"), [(1 / 1536, 18), (1 / 16, 256)])
-def test_places_are_fetched_in_bounded_ranges(source, sizes, share, most_mib) -> None:
+def test_remote_samples_are_fetched_in_bounded_ranges(source, sizes, share, most_mib) -> None:
     whole = split(*sizes, source=source, share=share)
     some = places(whole, 512, 0)
     ranges = to_fetch(whole, some)
@@ -88,15 +88,15 @@ def test_places_are_fetched_in_bounded_ranges(source, sizes, share, most_mib) ->
         assert any(one.start <= place.start and place.stop <= one.stop for one in around)
     assert max(one.size_bytes for one in ranges) <= FETCHED_BYTES
     assert sum(one.size_bytes for one in ranges) <= most_mib * MIB + len(ranges) * (64 << 10)
-    assert len(ranges) <= 2 * max(16, len(sizes))  # dense places are joined
+    assert len(ranges) <= 2 * max(16, len(sizes))  # Nearby samples are fetched in one range.
 
 
-def test_local_places_are_read_one_by_one() -> None:
+def test_samples_of_local_files_are_not_prefetched() -> None:
     whole = split(16 * MIB)
     assert to_fetch(whole, places(whole, 4, 0)) == []
 
 
-def test_a_place_goes_on_in_the_next_file() -> None:
+def test_sampled_range_continues_into_the_next_file() -> None:
     small = split(*[5000] * 2000)
     some = places(small, 4, 0)
     assert {part.size_bytes for part in some.slices} != {5000}
@@ -112,7 +112,7 @@ def test_only_input_above_8_gib_is_sampled_in_sections() -> None:
 
 
 @pytest.mark.parametrize(("count", "read"), [(256, 16), (32, 4), (8, 4), (2, 2)])
-def test_some_sections_stand_for_a_split_of_a_terabyte(count, read) -> None:
+def test_split_of_a_huge_input_is_sampled_in_a_few_evenly_spaced_sections(count, read) -> None:
     whole = split(*[256 * MIB // count] * count, source="store", splittable=False, share=1 / 1536)
     some = some_sections(whole, whole.slices, 512, 3)
     assert some == some_sections(whole, whole.slices, 512, 3)
@@ -121,6 +121,6 @@ def test_some_sections_stand_for_a_split_of_a_terabyte(count, read) -> None:
 
 
 @pytest.mark.parametrize("sizes", [[], [0] * 50, [100 * MIB] + [MIB] * 50])
-def test_a_split_with_no_sections_or_a_large_one_is_read_whole(sizes) -> None:
+def test_split_with_no_sections_or_a_dominant_section_is_sampled_whole(sizes) -> None:
     whole = split(*sizes, splittable=False, share=1 / 1536)
     assert some_sections(whole, whole.slices, 512, 0) is whole

@@ -1,4 +1,4 @@
-"""Objects count with the memory that Python can't see."""
+"""Tests that size estimates include memory that native libraries allocate."""
 
 import datetime
 import pickle
@@ -25,15 +25,15 @@ VECTOR = numpy.arange(10_000.0)
         polars.DataFrame({"x": VECTOR}),
     ],
 )
-def test_an_object_counts_the_bytes_of_its_pickle(value):
+def test_deep_size_includes_the_buffers_of_arrays_and_data_frames(value):
     assert 1 <= deep_size(pickle.loads(pickle.dumps(value, protocol=5))) / VECTOR.nbytes < 1.1
 
 
-def test_an_object_without_a_pickle_counts_its_attributes():
+def test_deep_size_of_unpicklable_object_includes_its_attributes():
     assert deep_size(SimpleNamespace(lock=threading.Lock(), text="x" * 5000)) > 5000
 
 
-def test_a_reduce_spills_arrays():
+def test_reduce_spills_numpy_arrays_that_exceed_its_memory():
     job = Job(
         "vectors",
         mapper=lambda key, value: [(datetime.date.min, VECTOR + value)],

@@ -1,4 +1,4 @@
-"""The files that an attempt writes."""
+"""Tests of the output files that an attempt writes."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Map and reduce tasks over a store: pieces, parts, counters, and what is lost."""
+"""Tests of the pieces, output parts and counters of map and reduce attempts."""
 
 import io
 from pathlib import Path
@@ -90,7 +90,7 @@ def test_a_map_and_a_reduce_task_make_a_word_count() -> None:
     assert bench.text(reduced) == expected
 
 
-def test_only_kept_pieces_are_there_after_a_month() -> None:
+def test_pieces_expire_within_a_month_unless_keeps_pieces_is_set() -> None:
     bench = Bench(b"to be\n")
     kept = bench.run(bench.order, keeps_pieces=True)
     second = AttemptId(bench.order.attempt.task, 2)
@@ -101,7 +101,7 @@ def test_only_kept_pieces_are_there_after_a_month() -> None:
         bench.run(bench.reduce_order(usual, 2))
 
 
-def test_counters_say_what_was_done() -> None:
+def test_map_and_reduce_counters_report_records_and_bytes() -> None:
     bench = Bench(b"to be or\nnot to be\n")
     mapped = bench.run(bench.order)
     counted: dict[str, Any] = dict(mapped.counters)
@@ -146,7 +146,7 @@ def test_two_attempts_at_a_task_give_the_same_bytes_under_different_names() -> N
     assert len(set(bench.store.list(store_keys.pieces("job")))) == 2 * len(blocks[0])
 
 
-def test_a_piece_that_is_gone_is_told_with_its_map_task() -> None:
+def test_missing_piece_error_names_its_map_task() -> None:
     bench = Bench(b"to be\n")
     mapped = bench.run(bench.order)
     bench.store.delete(store_keys.block_keys("job.1", next(iter(mapped.pieces)))[0])
@@ -155,7 +155,7 @@ def test_a_piece_that_is_gone_is_told_with_its_map_task() -> None:
     assert caught.value.map_index == 0
 
 
-def test_orders_and_results_cross_processes_as_plain_data() -> None:
+def test_task_specs_and_results_round_trip_through_msgpack_and_json() -> None:
     bench = Bench(b"to be\n")
     mapped = bench.run(bench.order)
     order = bench.reduce_order(mapped)
@@ -186,7 +186,7 @@ def test_sampling_reads_little_more_than_its_samples(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.slow
-def test_the_sections_of_parquet_in_the_store_are_its_row_groups() -> None:
+def test_stored_parquet_file_is_divided_into_row_groups_for_sampling() -> None:
     parquet, content = pytest.importorskip("pyarrow.parquet"), io.BytesIO()
     table = pytest.importorskip("pyarrow").table({"id": range(30)})
     parquet.write_table(table, content, row_group_size=10)

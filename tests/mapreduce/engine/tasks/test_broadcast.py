@@ -1,4 +1,4 @@
-"""The output of a step, sent to all tasks of a later one."""
+"""Tests of broadcasting a step's output to all tasks of a later step."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -17,13 +17,13 @@ class Names(Mapper):
         yield user, self.context.broadcast().get(user)
 
 
-def test_each_task_sees_all_values_in_order() -> None:
+def test_each_task_sees_all_broadcast_values_in_order() -> None:
     join = Step(inputs=Items([2, 3, 1]), mapper=Names, broadcast=[USERS])
     result = Job("join", steps=[USERS, join]).run(runner="inline")
     assert list(result) == [(2, ("bo",)), (3, None), (1, ("ann", "al"))]
 
 
-def test_a_process_loads_it_once_and_reducers_see_it_too() -> None:
+def test_broadcast_is_loaded_once_per_process_and_visible_to_reducers() -> None:
     class Identity(Reducer):
         def reduce(self, key: int, values: Iterator[Any]) -> Iterator[Pair]:
             yield id(self.context.broadcast(1)), dict(self.context.broadcast(0))
@@ -35,7 +35,7 @@ def test_a_process_loads_it_once_and_reducers_see_it_too() -> None:
     assert first[1] == {}
 
 
-def test_wrong_uses_are_explained() -> None:
+def test_invalid_broadcast_is_refused_with_a_reason() -> None:
     with pytest.raises(JobError, match="list of earlier Steps"):
         Step(broadcast=["users.csv"])  # type: ignore[list-item]
     with pytest.raises(JobError, match="a step that the job does not have"):

@@ -57,7 +57,7 @@ def written(tmp_path, kind, value_of, reducer, output_format="parquet"):
         (Thirds, "int64", "double"),
     ],
 )
-def test_floats_stay_narrow_unless_the_reducer_computes_new_ones(tmp_path, reducer, key, value):
+def test_float32_is_preserved_unless_the_reducer_computes_new_values(tmp_path, reducer, key, value):
     table = written(tmp_path, FLOAT, lambda number: number + 0.1, reducer)
     assert table.schema.types == pyarrow.schema({"key": key, "value": value}).types
 
@@ -76,6 +76,6 @@ def test_the_fields_of_rows_keep_their_types(tmp_path):
     assert pyarrow.struct(table.schema) == ROW
 
 
-def test_types_that_the_job_sets_come_first(tmp_path):
+def test_explicit_output_types_override_the_mappers_types(tmp_path):
     table = written(tmp_path, FLOAT, float, "max", "parquet:types=int64,double")
     assert table.schema.types == [pyarrow.int64(), pyarrow.float64()]

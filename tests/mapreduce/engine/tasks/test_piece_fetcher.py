@@ -1,4 +1,4 @@
-"""Reduces that begin before all maps are done get what a later one would have got."""
+"""Tests that a reduce that starts before all maps are done still receives all its pieces."""
 
 import threading
 from pathlib import Path
@@ -55,8 +55,8 @@ def result(*pieces: Piece) -> FullResult:
     return FullResult(pieces=pieces)
 
 
-class TestWhatIsTold:
-    def test_an_attempt_is_told_of_each_map_once_and_of_the_end(self) -> None:
+class TestMapOutputUpdates:
+    def test_early_reduce_is_notified_once_of_each_finished_map(self) -> None:
         early = MapOutputUpdates()
         early.map_finished(result(piece(0)))
         early.started(REDUCE, "w1", early.won)
@@ -73,7 +73,7 @@ class TestWhatIsTold:
         assert (last.pieces, last.maps_left, last.after_maps, last.known_maps) == ((), 0, 2, 3)
         assert not early
 
-    def test_who_has_missed_something_is_told_everything(self) -> None:
+    def test_reduce_that_missed_an_update_is_sent_all_pieces(self) -> None:
         early = MapOutputUpdates()
         early.map_finished(result(piece(1)))
         early.started(REDUCE, "w1", None)
@@ -81,8 +81,10 @@ class TestWhatIsTold:
         assert (more.pieces, more.after_maps, more.known_maps) == ((piece(0), piece(1)), 0, 1)
 
 
-class TestTheExecutor:
-    def test_an_attempt_that_missed_something_says_so(self, bench: Bench) -> None:
+class TestEarlyReducesInExecutor:
+    def test_executor_refuses_map_output_update_if_an_earlier_update_is_missing(
+        self, bench: Bench
+    ) -> None:
         phase, busy = bench.order("time.sleep(600)")
         bench.executor.start(phase, busy)
         bench.executor.start(phase, ReduceTask(attempt=REDUCE, maps_left=3, known_maps=2))
@@ -103,7 +105,7 @@ class TestTheExecutor:
         ("reducer", "expected"),
         [(KEY_BY_KEY, "word\t[0, 1, 2]\n"), (PIECE_BY_PIECE, "word\t0\nword\t1\nword\t2\n")],
     )
-    def test_a_reduce_waits_for_its_maps_and_has_them_in_order(
+    def test_early_reduce_waits_for_all_maps_and_reads_them_in_order(
         self, bench: Bench, reducer: str, expected: str
     ) -> None:
         phase, _ = bench.order("pass")
@@ -131,7 +133,7 @@ class TestTheExecutor:
         assert part.read_text() == expected
 
     @pytest.mark.parametrize("attempt", [1, 2], ids=["sent again", "made again"])
-    def test_a_waiting_reduce_reads_a_map_once_whose_pieces_come_twice(
+    def test_queued_reduce_keeps_only_the_latest_pieces_of_each_map(
         self, bench: Bench, attempt: int
     ) -> None:
         """A new leader sends all pieces again, and a map that is lost runs again."""
@@ -148,8 +150,11 @@ class TestTheExecutor:
         assert sorted(task_spec.pieces, key=lambda piece: piece.map_index) == list(latest)
 
     @pytest.mark.slow
-    def test_nobody_waits_for_a_reduce_that_does_not_listen(self, bench: Bench) -> None:
-        """A socket takes some hundred messages; what is large is waited for by its own slot."""
+    def test_updates_to_an_unresponsive_reduce_do_not_block_the_sender(self, bench: Bench) -> None:
+        """Send more updates than the few hundred that a socket buffers, and a very large update.
+
+        Only the reduce's own slot may block on them.
+        """
         phase, _ = bench.order("pass")
         go_on, maps = bench.folder / "go-on", 1_000
         source = (
@@ -179,18 +184,18 @@ class TestTheExecutor:
         assert not telling.is_alive()
         go_on.touch()
         outcome = bench.done.get(timeout=DEADLINE_S)
-        assert outcome.error == ""  # it has heard of all maps, or it would wait
+        assert outcome.error == ""  # The reduce finishes only after hearing of every map.
 
 
 def put_piece(store, map_index: int, attempt: int = 1) -> Piece:
-    """The piece of a map that has given ("word", its number)."""
+    """Store and return a piece that contains the pair `("word", map_index)`."""
     [block] = encoded_entries([("word", [map_index])], 1 << 20)
     made = piece(map_index, attempt)
     store.put(store_keys.block_key("job.1", made, 0), block.data)
     return made
 
 
-class TestArriving:
+class TestFetchedPieces:
     @pytest.fixture
     def store(self) -> MemoryStore:
         return MemoryStore()
@@ -205,7 +210,7 @@ class TestArriving:
     def more(self, *pieces: Piece, left: int = 0) -> MapOutputUpdate:
         return MapOutputUpdate(attempt=REDUCE, pieces=pieces, maps_left=left)
 
-    def test_what_has_arrived_is_read_though_the_store_has_lost_it(self, store, tmp_path) -> None:
+    def test_fetched_piece_is_readable_after_the_store_loses_it(self, store, tmp_path) -> None:
         early, late = put_piece(store, 1), put_piece(store, 0)
 
         with self.arrive(store, tmp_path, (early,), self.more(late)) as arrived:
@@ -215,13 +220,13 @@ class TestArriving:
         assert None not in blocks
         assert list(tmp_path.iterdir()) == []
 
-    def test_a_map_that_ran_again_counts_once(self, store, tmp_path) -> None:
+    def test_pieces_of_a_rerun_map_replace_its_earlier_pieces(self, store, tmp_path) -> None:
         first, again = put_piece(store, 0), put_piece(store, 0, attempt=2)
         other = MapOutputUpdate(attempt=AttemptId(REDUCE.task, 9), maps_left=0)
         with self.arrive(store, tmp_path, (first,), other, self.more(again)) as arrived:
             assert arrived.pieces == (again,)
 
-    def test_what_could_not_be_read_is_asked_for_again(self, store, tmp_path) -> None:
+    def test_unreadable_piece_is_requested_again(self, store, tmp_path) -> None:
         missing = piece(0)
         with self.arrive(store, tmp_path, (missing,), self.more()) as arrived:
             assert arrived.fetch([(missing, 0)]) == [None]

@@ -1,4 +1,4 @@
-"""Pieces go through the store in few calls, and a damaged copy is not the end of them."""
+"""Tests that pieces are stored and fetched in few calls, and survive a damaged replica."""
 
 import random
 from collections.abc import Iterable
@@ -24,8 +24,8 @@ from tests.support.running import running
 from tests.support.waiting import wait_until
 
 
-class Counting(MemoryStore):
-    """Counts round trips."""
+class CountingStore(MemoryStore):
+    """A store that counts its batch calls."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -55,8 +55,8 @@ def reduced(store: Store, pieces: Iterable[Piece], tmp_path: Path) -> dict[Any, 
 
 
 @pytest.mark.slow
-def test_small_pieces_take_about_one_call_for_each_map_task(tmp_path: Path) -> None:
-    store = Counting()
+def test_shuffling_small_pieces_takes_about_one_store_call_per_map_task(tmp_path: Path) -> None:
+    store = CountingStore()
     maps, partitions = 300, 20
     words = [(f"word{number}", 1) for number in range(40)]
     pieces = [piece for index in range(maps) for piece in mapped(store, index, words, partitions)]
@@ -81,14 +81,14 @@ def test_small_pieces_travel_with_the_result_and_are_not_stored(tmp_path: Path) 
     assert found == {"a": [1, bytes(range(256)) * 8], "b": [1]}
 
 
-def test_a_partition_that_nothing_goes_to_takes_no_key() -> None:
+def test_empty_partition_uses_no_store_key() -> None:
     store = MemoryStore()
     pieces = mapped(store, 0, [("a", 1)], 50)
     assert len(pieces) == len(list(store.list("piece:"))) == 1
 
 
-class Damaging(MemoryStore):
-    """Hands out damaged bytes unless as many replicas are asked as `whole_from`."""
+class CorruptingStore(MemoryStore):
+    """A store that returns corrupt bytes unless a read asks at least `whole_from` replicas."""
 
     def __init__(self, whole_from: int) -> None:
         super().__init__()
@@ -112,13 +112,13 @@ class Damaging(MemoryStore):
 
 @pytest.mark.parametrize("whole_from", [1, 2, 3])
 def test_a_damaged_block_is_read_from_other_replicas(whole_from: int, tmp_path: Path) -> None:
-    store = Damaging(whole_from)
+    store = CorruptingStore(whole_from)
     pieces = mapped(store, 0, [("a", 1), ("a", 2)], 1)
     assert reduced(store, pieces, tmp_path) == {"a": [1, 2]}
 
 
-def test_what_no_replica_has_whole_is_lost_with_its_map_task(tmp_path: Path) -> None:
-    store = Damaging(4)
+def test_piece_corrupt_on_all_replicas_is_reported_lost_with_its_map_task(tmp_path: Path) -> None:
+    store = CorruptingStore(4)
     pieces = mapped(store, 7, [("a", 1)], 1)
     with pytest.raises(PieceLost, match="fails its checksum") as caught:
         reduced(store, pieces, tmp_path)
@@ -132,7 +132,7 @@ def lost_maps(store: Store, pieces: list[Piece], tmp_path: Path) -> set[int]:
 
 
 def test_all_missing_and_damaged_pieces_are_found_in_few_calls(tmp_path: Path) -> None:
-    store = Counting()
+    store = CountingStore()
     pieces = [piece for index in range(300) for piece in mapped(store, index, [("a", 1)], 1)]
     keys = [store_keys.block_key("job", piece, 0) for piece in pieces]
     store.multi_delete(keys[::2])
@@ -144,7 +144,9 @@ def test_all_missing_and_damaged_pieces_are_found_in_few_calls(tmp_path: Path) -
 
 @pytest.mark.faults
 @pytest.mark.parametrize("nodes", [1, pytest.param(3, marks=pytest.mark.long)])
-def test_corrupt_copies_are_lost_and_unreachable_ones_are_not(nodes: int, tmp_path: Path) -> None:
+def test_corrupt_pieces_are_reported_lost_but_unreachable_pieces_are_not(
+    nodes: int, tmp_path: Path
+) -> None:
     config = write_config(tmp_path, nodes=nodes, masters=0, workers=0)
     pairs = [("a", random.Random(1).randbytes(400_000))]
 

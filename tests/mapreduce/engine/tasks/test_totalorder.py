@@ -1,4 +1,4 @@
-"""The partitions of a total order are even, whatever the input is like."""
+"""Tests that `total_order` produces evenly sized partitions for many kinds of input."""
 
 import gzip
 import json
@@ -27,7 +27,7 @@ class Lines(Mapper):
 
 
 class Rare(Mapper):
-    """One line in twenty."""
+    """A mapper that emits one line in twenty."""
 
     def map(self, key, value):
         if int(value) % 20 == 7:
@@ -61,7 +61,7 @@ class Same(Reducer):
 
 
 class Size(Reducer):
-    """How many pairs the partition has."""
+    """A reducer that emits the number of pairs in its partition."""
 
     def setup(self):
         self.size = 0
@@ -73,8 +73,8 @@ class Size(Reducer):
         yield "size", self.size
 
 
-def largest(*inputs: Path | str, reducers: int = 4, **fields: Any) -> float:
-    """The size of the largest partition, as compared with an even one."""
+def partition_skew(*inputs: Path | str, reducers: int = 4, **fields: Any) -> float:
+    """Run a sorting job, and return the largest partition's size divided by the mean size."""
     last = {"mapper": Lines, "reducer": Size, "reducers": reducers, "total_order": True}
     steps = [*fields.pop("before", ()), Step(**last | fields.pop("last", {}))]
     sizes = [size for _, size in Job("sizes", steps=steps, **fields).run(*inputs, runner="inline")]
@@ -98,57 +98,57 @@ def shuffled(count: int = 20_000) -> Iterator[str]:
 
 
 @lengths.each(make=[numbers, shuffled], reducers=[2, 7, 200])
-def test_partitions_of_a_file_are_even(
+def test_total_order_partitions_are_even_for_sorted_and_shuffled_files(
     tmp_path: Path, make: Callable[[], Iterator[str]], reducers: int
 ) -> None:
-    assert largest(write(tmp_path / "lines", make()), reducers=reducers) < 1.3
+    assert partition_skew(write(tmp_path / "lines", make()), reducers=reducers) < 1.3
 
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("make", [numbers, shuffled])
-def test_they_are_if_only_some_places_are_read(
+def test_partitions_are_even_when_only_parts_of_a_file_are_sampled(
     tmp_path: Path, make: Callable[[int], Iterator[str]]
 ) -> None:
     long = (f"{line}{'.' * 150}" for line in make(30_000))
     path = write(tmp_path / "long", long)
-    assert largest(path, last={"descending": True}) < 1.3
-    assert largest(path, split_bytes=1 << 20) < 1.3
+    assert partition_skew(path, last={"descending": True}) < 1.3
+    assert partition_skew(path, split_bytes=1 << 20) < 1.3
 
 
-def test_they_are_if_files_or_lines_are_of_very_different_sizes(tmp_path: Path) -> None:
+def test_partitions_are_even_despite_uneven_file_and_line_sizes(tmp_path: Path) -> None:
     chosen = random.Random(2)
     lines = numbers(40_000)
     for number in range(100):
         count = 10_000 if number == 50 else chosen.randrange(100)
         some = [next(lines) + "x" * (number > 50) * 80 for _ in range(count)]
         write(tmp_path / "in" / f"{number:03d}{'.gz' * (number % 7 == 3)}", iter(some))
-    assert largest(tmp_path / "in") < 1.3
-    assert largest(tmp_path / "in", split_bytes=20_000) < 1.3
-    assert largest(tmp_path / "in", task_per_file=True) < 1.3
+    assert partition_skew(tmp_path / "in") < 1.3
+    assert partition_skew(tmp_path / "in", split_bytes=20_000) < 1.3
+    assert partition_skew(tmp_path / "in", task_per_file=True) < 1.3
 
 
-def test_they_are_if_a_file_is_read_from_its_beginning_only(tmp_path: Path) -> None:
-    assert largest(write(tmp_path / "a.gz", numbers())) < 1.3
+def test_partitions_are_even_for_unsplittable_files(tmp_path: Path) -> None:
+    assert partition_skew(write(tmp_path / "a.gz", numbers())) < 1.3
     rows = (f'{line},"a ""b"""' for line in numbers())
     path = write(tmp_path / "a.csv", rows)
-    assert largest(path, last={"mapper": Fields}, input_format="csv") < 1.3
+    assert partition_skew(path, last={"mapper": Fields}, input_format="csv") < 1.3
 
 
-def test_they_are_if_the_mapper_gives_few_keys_or_many(tmp_path: Path) -> None:
+def test_partitions_are_even_whether_mapper_emits_few_or_many_keys(tmp_path: Path) -> None:
     path = write(tmp_path / "lines", numbers(30_000))
-    assert largest(path, last={"mapper": Rare}) < 1.3
+    assert partition_skew(path, last={"mapper": Rare}) < 1.3
     path = write(tmp_path / "fewer", numbers(4000))
-    assert largest(path, last={"mapper": Many}) < 1.3
+    assert partition_skew(path, last={"mapper": Many}) < 1.3
 
 
-def test_they_are_of_numbers_and_of_what_an_earlier_step_gave(tmp_path: Path) -> None:
-    assert largest("range:30000:each=500", last={"mapper": Numbers}) < 1.3
+def test_partitions_are_even_for_range_input_and_earlier_step_output(tmp_path: Path) -> None:
+    assert partition_skew("range:30000:each=500", last={"mapper": Numbers}) < 1.3
     path = write(tmp_path / "lines", numbers())
     earlier = Step(mapper=Lines, reducer=Same, reducers=3)
-    assert largest(path, before=[earlier], last={"mapper": Swap}) < 1.3
+    assert partition_skew(path, before=[earlier], last={"mapper": Swap}) < 1.3
 
 
-def test_a_key_that_makes_partitions_uneven_is_told(tmp_path: Path) -> None:
+def test_summary_names_a_key_that_makes_partitions_uneven(tmp_path: Path) -> None:
     lines = [*numbers(3000), *["00001500"] * 3000]
     path = write(tmp_path / "lines", iter(lines))
     job = Job("half", mapper=Lines, reducer=Size, reducers=4, total_order=True)
@@ -164,7 +164,7 @@ def test_a_key_that_makes_partitions_uneven_is_told(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_the_same_job_has_the_same_borders(tmp_path: Path, runner: Runner) -> None:
+def test_partition_boundaries_are_the_same_in_every_run(tmp_path: Path, runner: Runner) -> None:
     path = write(tmp_path / "lines", shuffled(5000))
     job = Job("same", mapper=Lines, reducer=Size, reducers=9, total_order=True, split_bytes=9000)
     sizes = [size for _, size in job.run(path, runner=runner)]
@@ -177,7 +177,7 @@ class Ids(Mapper):
 
 
 @pytest.mark.parametrize("name", ["rows.parquet", "rows.csv", "small-files"])
-def test_of_a_large_input_only_some_sections_are_read(tmp_path, monkeypatch, name) -> None:
+def test_sampling_reads_only_some_sections_of_a_large_input(tmp_path, monkeypatch, name) -> None:
     monkeypatch.setattr(sampling, "WHOLE_BYTES", 0)
     monkeypatch.setattr(row_borders, "CELL_BYTES", 1024)
     count, path = 20_000, tmp_path / name
@@ -198,5 +198,5 @@ def test_of_a_large_input_only_some_sections_are_read(tmp_path, monkeypatch, nam
 
     monkeypatch.setattr(Reservoir, "add", counted)
     options = {"input_format": "auto:split=yes", "split_bytes": 1 << 20}
-    assert largest(path, reducers=2, last={"mapper": Ids}, **options) < 1.3
+    assert partition_skew(path, reducers=2, last={"mapper": Ids}, **options) < 1.3
     assert count / 20 < sum(sampled) < count / 6

@@ -14,8 +14,11 @@ from tests.support.waiting import DEADLINE_S
 
 
 class Service:
-    """Answers /WORD with the word in upper case, but only once `together` calls have waited at the
-    same time. The first of them gets its answer last."""
+    """A web service that answers /WORD with the word in upper case.
+
+    The service answers only once `together` calls have been waiting at the same time, so the first
+    call is answered after a later call.
+    """
 
     def __init__(self, together: int) -> None:
         self.url = ""

@@ -1,4 +1,4 @@
-"""Async mappers: many calls at a time, and the output of the same mapper without `async`."""
+"""Tests that async mappers run calls concurrently, and match the output of synchronous mappers."""
 
 import asyncio
 import contextlib
@@ -45,7 +45,9 @@ def words(tmp_path):
 
 
 @lengths.each(runner=["inline", "local"], concurrency=[0, 1, 50])
-def test_170_records_make_170_calls_of_which_some_run_together(runner, concurrency, words):
+def test_async_mapper_is_called_once_per_record_at_the_given_concurrency(
+    runner, concurrency, words
+):
     with serving(together=concurrency or CONCURRENCY) as service:
         job = Job("ask", mapper=Asks, concurrency=concurrency, params={"url": service.url})
         assert list(job.run(words, runner=runner)) == ANSWERS
@@ -62,7 +64,7 @@ def test_170_records_make_170_calls_of_which_some_run_together(runner, concurren
         ("range:170:each=20", {"combine_files": False}, 9),
     ],
 )
-def test_tasks_over_a_range_get_enough_numbers_for_their_concurrency(path, options, tasks):
+def test_range_input_is_split_into_tasks_large_enough_for_the_concurrency(path, options, tasks):
     result = Job("range", mapper=Picky, concurrency=50, **options).run(path, runner="inline")
     assert [number for number, _ in result] == list(range(170))
     assert result.summary["steps"][0]["map"]["tasks"] == tasks
@@ -83,7 +85,7 @@ async def turns(count):
 
 
 class Plain(Mapper):
-    """Uses everything that a mapper can, and an object that all calls change."""
+    """A synchronous mapper that uses all mapper features, and mutates a list shared by calls."""
 
     def setup(self):
         self.shared = []
@@ -130,7 +132,7 @@ class Batches(Plain):
 
 
 @pytest.mark.parametrize("mapper", [Returns, Yields, Batches])
-def test_the_output_is_that_of_a_plain_mapper(mapper, tmp_path):
+def test_async_mapper_output_matches_a_synchronous_mapper(mapper, tmp_path):
     (tmp_path / "in").mkdir()
     for number in range(20):
         (tmp_path / "in" / f"{number:02}").write_text("\n".join(WORDS[number::20]))
@@ -155,7 +157,7 @@ def test_map_table_may_be_async(words):
     assert dict(result) == Counter(WORDS)
 
 
-def test_a_slow_call_stops_the_reading_of_items():
+def test_read_ahead_is_bounded_while_an_async_call_is_slow():
     limit, read, finished = awaiting.AHEAD * 3, [], []
     release = threading.Event()
 
@@ -182,7 +184,7 @@ def test_a_slow_call_stops_the_reading_of_items():
 
 
 class Hangs(Mapper):
-    """The calls before "word5" never end by themselves."""
+    """A mapper that raises an error at "word5", while its earlier calls hang until cancelled."""
 
     def setup(self):
         self.log = self.context.params["log"]
@@ -202,7 +204,7 @@ class Hangs(Mapper):
 
 
 @pytest.mark.parametrize(("kind", "error"), [("error", ValueError), ("exit", SystemExit)])
-def test_an_error_names_its_record_and_cancels_the_other_calls(kind, error, words, tmp_path):
+def test_async_mapper_error_names_its_record_and_cancels_other_calls(kind, error, words, tmp_path):
     threads = set(threading.enumerate())
     job = Job("hangs", mapper=Hangs, concurrency=6, params={"log": tmp_path / "log", "kind": kind})
     with pytest.raises(error) as raised:
@@ -214,7 +216,7 @@ def test_an_error_names_its_record_and_cancels_the_other_calls(kind, error, word
     assert set(threading.enumerate()) <= threads
 
 
-def test_a_wrong_pair_names_its_record_and_cancels_the_other_calls(words):
+def test_invalid_pair_from_async_mapper_names_its_record_and_cancels_other_calls(words):
     class Careless(Mapper):
         async def map(self, key, word):
             if key > 12:
@@ -234,19 +236,19 @@ class Picky(Mapper):
         yield word, str(word).upper()
 
 
-def test_the_traceback_begins_in_the_mapper(words):
+def test_traceback_begins_in_the_async_mapper(words):
     with pytest.raises(JobFailed) as raised:
         Job("picky", mapper=Picky, max_attempts=1).run(words)
     assert raised.value.traceback.splitlines()[1].endswith("in map")
 
 
-def test_bad_records_are_skipped(words):
+def test_async_mapper_skips_bad_records(words):
     result = Job("picky", mapper=Picky, skip_bad_records=2, max_attempts=1).run(words)
     assert list(result) == ANSWERS[:20] + ANSWERS[22:]
     assert (result.counters["good"], result.counters["skipped_records"]) == (168, 2)
 
 
-def test_a_job_runs_inline_where_a_loop_is_running_as_in_a_notebook(words):
+def test_async_job_runs_inline_inside_a_running_event_loop(words):
     async def cell():
         return Job("all", mapper=Returns, outputs={"other": "text"}).run(words, runner="inline")
 
@@ -285,7 +287,7 @@ def test_async_mappers_are_found_in_a_file_without_running_it(source, given, exp
     assert (spec.steps[0].concurrency, spec.has_backups(spec.steps[0])) == expected
 
 
-def test_a_mapper_that_a_function_returns_has_the_default_concurrency(words):
+def test_async_mapper_from_a_factory_has_the_default_concurrency(words):
     with serving(together=CONCURRENCY) as service:
         job = Job("made", mapper=lambda: Asks(), params={"url": service.url})
         assert list(job.run(words, runner="inline")) == ANSWERS
@@ -331,7 +333,7 @@ def test_concurrency_without_an_async_mapper_is_refused(tmp_path):
         describe("job", tmp_path / "job.py", ("in",), "out", reducers=0, concurrency=5)
 
 
-def test_other_wrong_uses_are_refused():
+def test_invalid_async_signatures_and_negative_concurrency_are_refused():
     class All(Mapper):
         async def map_all(self, records): ...
 
@@ -368,7 +370,7 @@ async def asked(url, word):
         return word, await response.text()
 
 
-def test_170_items_of_a_dataset_make_170_calls():
+def test_async_dataset_map_is_called_once_per_item_without_backups():
     with serving(together=50) as service:
         answers = Dataset.from_items(WORDS).map(
             functools.partial(asked, service.url), concurrency=50
@@ -384,7 +386,7 @@ async def is_even(number, *others):
 
 
 @pytest.mark.parametrize("method", ["map", "filter", "map_values"])
-def test_a_coroutine_from_a_lambda_is_not_taken_for_a_result(method):
+def test_lambda_that_returns_a_coroutine_is_refused(method):
     operation = getattr(Dataset.from_items([(1, 1)]), method)
     with pytest.raises(JobError, match=rf"{method}\(lambda\) has returned a coroutine"):
         operation(lambda number: is_even(number)).count(runner="inline")

@@ -1,4 +1,4 @@
-"""User code is called as promised, and its errors say where they come from."""
+"""Tests of how mappers and reducers are called, and of the context that their errors include."""
 
 import operator
 from collections import Counter
@@ -16,21 +16,21 @@ from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.usercode import calling, error_context
 from mapreduce.errors import BadPair, JobError
 
-NOWHERE = PieceWriter(0, 1, lambda *_: None)
+NULL_WRITER = PieceWriter(0, 1, lambda *_: None)
 LINES = ["to be", "or not", "to be"]
 
 
 def batches(lines: Iterable[str] = LINES) -> Iterator[Batch]:
-    """Each line a batch of its own but the last two; keys count from 0."""
+    """Yield the first line as one batch and the other lines as a second, with keys from 0."""
     first, *rest = lines
     yield Batch([first], lambda: iter([0]))
     yield Batch(rest, lambda: iter(range(1, len(rest) + 1)))
 
 
 def run(make: Callable[[], Any], **options: Any) -> list[Pair]:
-    """What a mapper gives, collected as in a task."""
+    """Run a mapper to completion, then collect its pairs as a task does and return them."""
     context = Context("job", "map-00000.1", input="/in/a.txt")
-    collector = Collector(NOWHERE, Partitioning(1), **options)
+    collector = Collector(NULL_WRITER, Partitioning(1), **options)
     with error_context.with_error_context(context):
         pairs = list(calling.map_pairs(calling.instantiate(make, context), batches()))
         collector.collect(pairs)
@@ -39,9 +39,9 @@ def run(make: Callable[[], Any], **options: Any) -> list[Pair]:
 
 
 def collected(make: Callable[[], Any], partition: Any = None, **options: Any) -> None:
-    """The same, with user code running while its pairs are gathered."""
+    """Run a mapper, collecting each pair while the mapper is still running."""
     context = Context("job", "map-00000.1", input="/in/a.txt")
-    collector = Collector(NOWHERE, Partitioning(4, partition), **options)
+    collector = Collector(NULL_WRITER, Partitioning(4, partition), **options)
     with error_context.with_error_context(context):
         collector.collect(calling.map_pairs(calling.instantiate(make, context), batches()))
         collector.finish()
@@ -87,11 +87,11 @@ class AllAtOnce(Mapper):
 
 
 @pytest.mark.parametrize("make", [Yields, Returns, Emits, ByBatch, AllAtOnce])
-def test_every_way_to_give_pairs_gives_the_same(make: Callable[[], Any]) -> None:
+def test_all_mapper_styles_produce_the_same_pairs(make: Callable[[], Any]) -> None:
     assert run(make) == EXPECTED
 
 
-def test_setup_and_cleanup_may_give_pairs_too() -> None:
+def test_setup_and_cleanup_can_emit_pairs() -> None:
     class Both(Yields):
         def setup(self) -> None:
             self.context.emit("first", 0)
@@ -102,7 +102,7 @@ def test_setup_and_cleanup_may_give_pairs_too() -> None:
     assert run(Both) == [("first", 0), *EXPECTED, ("last", 9)]
 
 
-def test_a_reducer_gives_pairs_in_every_way() -> None:
+def test_reducer_can_emit_pairs_through_its_context() -> None:
     class Sum(Reducer):
         def reduce(self, key: Any, values: Iterator[int]) -> None:
             self.context.emit(key, sum(values))
@@ -122,7 +122,7 @@ class AllGroups(Reducer):
             break
 
 
-def test_reduce_all_is_called_once_and_may_leave_values_and_groups() -> None:
+def test_reduce_all_is_called_once_and_may_skip_values_and_groups() -> None:
     context, counters = Context(), Counter[str]()
     groups = [(key, iter([1, 2])) for key in "abcd"]
     pairs = calling.reduce_pairs(calling.instantiate(AllGroups, context), groups, counters)
@@ -130,7 +130,7 @@ def test_reduce_all_is_called_once_and_may_leave_values_and_groups() -> None:
     assert counters["reduce_input_groups"] == 2
 
 
-def test_an_error_in_map_all_says_at_which_record() -> None:
+def test_error_in_map_all_names_the_current_record() -> None:
     class Fails(Mapper):
         def map_all(self, records: Iterator[Pair]) -> Iterator[Pair]:
             for _, line in records:
@@ -144,11 +144,11 @@ def test_an_error_in_map_all_says_at_which_record() -> None:
     assert "at the record (1, 'or not')" in raised.value.__notes__[0]
 
 
-# Wrong use ---------------------------------------------------------------------------------------
+# Errors in user code -----------------------------------------------------------------------------
 
 
 def mapper(body: Callable[[str], Any]) -> type[Mapper]:
-    """A mapper that yields what `body` makes of each line."""
+    """Return a mapper class that yields `body(line)` for each line."""
 
     class Wrong(Mapper):
         def map(self, key: Any, value: str) -> Iterator[Any]:
@@ -157,7 +157,7 @@ def mapper(body: Callable[[str], Any]) -> type[Mapper]:
     return Wrong
 
 
-WRONG = {
+INVALID_PAIRS = {
     "a text": (lambda line: line, r"'to be' is not a pair .*yield key, value"),
     "a pair too long": (lambda line: (line, 1, 2), r"\('to be', 1, 2\) is not a pair"),
     "a number": (lambda line: 5, r"5 is not a pair"),
@@ -166,8 +166,8 @@ WRONG = {
 }
 
 
-@pytest.mark.parametrize(("body", "message"), WRONG.values(), ids=WRONG.keys())
-def test_what_is_no_pair_is_told_with_method_input_and_record(
+@pytest.mark.parametrize(("body", "message"), INVALID_PAIRS.values(), ids=INVALID_PAIRS.keys())
+def test_invalid_pair_error_names_method_input_and_record(
     body: Callable[[str], Any], message: str
 ) -> None:
     with pytest.raises(BadPair, match=message) as caught:
@@ -178,7 +178,7 @@ def test_what_is_no_pair_is_told_with_method_input_and_record(
     assert "at the record (0, 'to be') of '/in/a.txt'" in told
 
 
-def test_the_record_is_the_one_that_failed_and_not_the_first() -> None:
+def test_invalid_pair_error_names_the_failing_record_rather_than_the_first() -> None:
     with pytest.raises(BadPair, match=r"at the record \(1, 'or not'\)"):
         collected(mapper(lambda line: line if line == "or not" else (line, 1)))
 
@@ -205,7 +205,7 @@ def renames(key: Any, values: Iterator[int]) -> Iterator[Pair]:
     yield f"{key}!", 1
 
 
-LATE: dict[str, tuple[Callable[[str], Any], dict[str, Any], str]] = {
+DEFERRED_ERRORS: dict[str, tuple[Callable[[str], Any], dict[str, Any], str]] = {
     "partitioner out of range": (
         lambda line: (line, 1),
         {"partition": partition_9},
@@ -235,8 +235,10 @@ LATE: dict[str, tuple[Callable[[str], Any], dict[str, Any], str]] = {
 }
 
 
-@pytest.mark.parametrize(("body", "options", "message"), LATE.values(), ids=LATE.keys())
-def test_what_is_seen_later_names_the_pair_and_the_method_but_no_record_that_is_not_sought(
+@pytest.mark.parametrize(
+    ("body", "options", "message"), DEFERRED_ERRORS.values(), ids=DEFERRED_ERRORS.keys()
+)
+def test_error_detected_after_buffering_names_pair_and_method_but_no_record(
     body: Callable[[str], Any], options: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(BadPair, match=message) as caught:
@@ -245,14 +247,14 @@ def test_what_is_seen_later_names_the_pair_and_the_method_but_no_record_that_is_
     assert "at the record" not in str(caught.value)
 
 
-def test_values_that_a_fold_refuses_are_named() -> None:
+def test_combiner_error_names_the_values_that_cannot_be_folded() -> None:
     with pytest.raises(BadPair, match=r"combiner add can't fold the values .* of the key 'k'"):
         collected(
             mapper(lambda line: ("k", line if line == "or not" else 1)), combine=Fold(operator.add)
         )
 
 
-def test_a_generator_that_emits_and_a_setup_that_yields_are_told() -> None:
+def test_emit_in_a_generator_and_yield_in_setup_are_refused() -> None:
     class EmitsToo(Mapper):
         def map(self, key: Any, value: str) -> Iterator[Pair]:
             self.context.emit("a", 1)
@@ -270,7 +272,7 @@ def test_a_generator_that_emits_and_a_setup_that_yields_are_told() -> None:
         collected(YieldsInSetup)
 
 
-def test_what_is_no_list_of_pairs_is_told() -> None:
+def test_mapper_that_returns_a_non_iterable_is_refused() -> None:
     class ReturnsNumber(Mapper):
         def map(self, key: Any, value: str) -> Any:
             return 5

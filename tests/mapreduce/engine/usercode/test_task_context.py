@@ -1,4 +1,4 @@
-"""A task's context records which of the run's names the user's code has read."""
+"""Tests that a task's context records whether user code read run-specific names, like `task`."""
 
 import pytest
 
@@ -14,7 +14,8 @@ class SumAll(Reducer):
 
 class SumWithName(SumAll):
     def setup(self):
-        getattr(self.context, "".join(["ta", "sk"]))  # Reuse cannot find this name in the code.
+        # The attribute name is computed, so that the code analysis for reuse cannot find it.
+        getattr(self.context, "".join(["ta", "sk"]))
 
 
 @pytest.mark.parametrize(
@@ -25,7 +26,9 @@ class SumWithName(SumAll):
         (lambda line: [(line, 1)], SumWithName, False),
     ],
 )
-def test_combiner_prevents_reuse_only_by_reading_a_name(tmp_path, mapper, combiner, is_reused):
+def test_combiner_prevents_reuse_only_if_it_reads_the_task_name(
+    tmp_path, mapper, combiner, is_reused
+):
     (tmp_path / "in").write_text("a\nb\n")
     job = Job("combine", mapper=mapper, combiner=combiner, reducer="list", reuse=True)
     job.run(tmp_path / "in", processes=1)

@@ -1,4 +1,4 @@
-"""A program that runs one action after the other, with modules and a library of its own."""
+"""A simulated notebook that runs consecutive actions, with its own modules and libraries."""
 
 import os
 import sys
@@ -13,7 +13,10 @@ from mapreduce.runners.local import runner as local
 
 
 class Notebook:
-    """Its cells run as `__main__`, in the folder `home`. What is in `site` counts as installed."""
+    """A notebook whose cells run as `__main__` in the folder `home`.
+
+    Modules in the folder `site` are treated as installed packages.
+    """
 
     def __init__(self, folder: Path, patch: pytest.MonkeyPatch) -> None:
         self.home, self.site = folder / "home", folder / "site-packages"
@@ -31,23 +34,25 @@ class Notebook:
         exec(textwrap.dedent(text), self.names)
 
     def write(self, path: Path, text: str) -> None:
-        """A file that exists keeps its time."""
+        """Write a file, preserving its timestamps if it already exists."""
         before = path.stat() if path.exists() else None
         path.write_text(textwrap.dedent(text))
-        # Python itself would overlook an edit that keeps the size and the second.
+        # Delete the bytecode, because Python misses edits that keep a file's size and timestamp.
         for compiled in path.parent.glob(f"__pycache__/{path.stem}.*"):
             compiled.unlink()
         if before:
             os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
 
     def install(self, name: str, text: str) -> None:
-        """Put a new file in the place of a library, as pip does."""
+        """Install a library by replacing its file with a new file, as pip does."""
         (file := self.site / f"{name}.py").unlink(missing_ok=True)
         self.write(file, text)
 
     def run(self, expression: str, *, is_warm: bool = True, **options: Any) -> tuple[int, Any]:
-        """The process of a job with one task, and the value of the expression there. Without
-        `is_warm` it gets no process with kept results."""
+        """Evaluate `expression` in a one-task job, and return the process id and the value.
+
+        If `is_warm` is false, the job does not reuse a process that holds kept results.
+        """
         self.cell(f"def mapper(key, value): yield os.getpid(), ({expression})")
         self._runs += 1
         job = Job("cell", mapper=self.names["mapper"], max_attempts=1, **options)

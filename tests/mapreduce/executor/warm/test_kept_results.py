@@ -1,4 +1,4 @@
-"""Which results of `per_process` a later action gets."""
+"""Tests of which `per_process` results are kept for later actions."""
 
 import functools
 
@@ -37,7 +37,7 @@ def define(notebook: Notebook, value: str, keep: bool | None = True) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("keep", [None, False])
-def test_without_keep_each_action_makes_its_own_result(notebook, keep):
+def test_per_process_without_keep_is_recomputed_for_each_action(notebook, keep):
     notebook.cell("import email.utils, tempfile, time, uuid")
     define(notebook, "uuid.uuid4(), tempfile.mkdtemp(dir='.'), email.utils.localtime()", keep)
     processes, values = zip(*(notebook.run("load()[1]") for _ in range(3)))
@@ -46,7 +46,7 @@ def test_without_keep_each_action_makes_its_own_result(notebook, keep):
 
 
 @pytest.mark.long
-def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recognise(
+def test_per_process_result_is_kept_unless_tied_to_the_state_of_one_action(
     notebook: Notebook,
 ) -> None:
     notebook.cell(MODELS)
@@ -73,7 +73,7 @@ def test_a_result_is_kept_unless_it_holds_what_the_next_action_would_not_recogni
 
 
 @pytest.mark.long
-def test_only_the_function_and_its_files_are_checked(notebook: Notebook) -> None:
+def test_kept_result_is_invalidated_only_by_its_function_and_files(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     value = "open('table').read(), time.time(), os.system('true'), hashlib.md5()"
     define(notebook, value)
@@ -87,7 +87,9 @@ def test_only_the_function_and_its_files_are_checked(notebook: Notebook) -> None
 
 
 @pytest.mark.long
-def test_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
+def test_instances_in_a_kept_result_use_the_classes_of_the_current_action(
+    notebook: Notebook,
+) -> None:
     notebook.cell(MODELS)
     define(notebook, "Model()")
     answers = {notebook.run("load()[0], load()[1].rows == [Row('a')]")[1] for _ in range(3)}
@@ -95,7 +97,7 @@ def test_its_objects_get_the_classes_of_each_action(notebook: Notebook) -> None:
 
 
 @pytest.mark.long
-def test_its_warning_filters_join_those_of_the_later_task(notebook: Notebook) -> None:
+def test_warning_filters_set_by_a_kept_function_apply_in_later_tasks(notebook: Notebook) -> None:
     notebook.cell("""
         import time, warnings
         def ask(text):
@@ -110,7 +112,7 @@ def test_its_warning_filters_join_those_of_the_later_task(notebook: Notebook) ->
 
 @pytest.mark.long
 @pytest.mark.parametrize("keep", [None, False])
-def test_what_is_made_from_a_result_without_keep_is_not_kept(notebook: Notebook, keep) -> None:
+def test_result_derived_from_a_result_without_keep_is_not_kept(notebook: Notebook, keep) -> None:
     notebook.cell("import time; derived = per_process(lambda: load()[0], keep=True)")
     define(notebook, "0", keep)
     for calls in ("load()[0], derived()", "derived(), load()[0]"):
@@ -126,7 +128,9 @@ def test_what_is_made_from_a_result_without_keep_is_not_kept(notebook: Notebook,
         ("[random.random()]", "base()[0]"),
     ],
 )
-def test_a_result_lasts_no_longer_than_one_that_it_has_used(notebook: Notebook, base, derived):
+def test_kept_result_is_invalidated_with_the_result_it_depends_on(
+    notebook: Notebook, base, derived
+):
     notebook.cell(f"import random; base = per_process(lambda: {base}, keep=True)")
     notebook.cell(f"@per_process(keep=True)\ndef derived(): return {derived}")
     ask = functools.partial(notebook.run, "base(), derived()")
@@ -135,7 +139,7 @@ def test_a_result_lasts_no_longer_than_one_that_it_has_used(notebook: Notebook, 
 
 
 @pytest.mark.long
-def test_but_as_long_whatever_other_results_do(notebook: Notebook) -> None:
+def test_kept_result_survives_recomputation_of_unrelated_results(notebook: Notebook) -> None:
     notebook.cell("import time; base, fresh = per_process(list, keep=True), per_process(dict)")
     define(notebook, "base()")
     first = notebook.run("fresh(), load()")
@@ -143,7 +147,7 @@ def test_but_as_long_whatever_other_results_do(notebook: Notebook) -> None:
     assert notebook.run("load()[0], load()[1] is base()")[1] == (first[1][1][0], True)
 
 
-def test_keep_is_no_text() -> None:
+def test_per_process_refuses_a_string_for_keep() -> None:
     with pytest.raises(JobError, match="True, False or None, not 'no'"):
         per_process(keep="no")
 
@@ -170,7 +174,7 @@ def test_a_model_in_a_module_is_kept_until_its_class_is_edited(notebook: Noteboo
 
 
 @pytest.mark.long
-def test_a_class_in_map_batches_gets_a_new_object_which_may_hold_a_kept_result(notebook) -> None:
+def test_map_batches_class_is_instantiated_per_action_but_reuses_kept_results(notebook) -> None:
     define(notebook, "0")
     notebook.cell("""
         import mapreduce, time
@@ -183,7 +187,7 @@ def test_a_class_in_map_batches_gets_a_new_object_which_may_hold_a_kept_result(n
 
 
 @pytest.mark.long
-def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(notebook) -> None:
+def test_large_process_evicts_unused_results_only_for_a_new_kept_result(notebook) -> None:
     notebook.cell("""
         import time, mapreduce.executor.warm.resting
         def count_as_large(): exec("resting.LARGE_BYTES = 0", vars(mapreduce.executor.warm))
@@ -197,7 +201,7 @@ def test_in_a_large_process_only_a_new_kept_result_drops_the_unused_ones(noteboo
 
 
 @pytest.mark.long
-def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
+def test_new_depends_on_value_invalidates_a_kept_result(notebook: Notebook) -> None:
     notebook.cell("import time")
     define(notebook, "0")
     made = [notebook.run("load()", depends_on=given)[1] for given in (1, 1, (), 2, 2)]
@@ -205,7 +209,9 @@ def test_a_new_version_in_depends_on_counts(notebook: Notebook) -> None:
 
 
 @pytest.mark.long
-def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:
+def test_environment_variable_changed_by_a_task_invalidates_a_kept_result(
+    notebook: Notebook,
+) -> None:
     notebook.cell("import time")
     define(notebook, "os.environ['MODE']")
     for mode in "ab":
@@ -213,7 +219,7 @@ def test_a_variable_that_a_task_sets_counts(notebook: Notebook) -> None:
 
 
 @pytest.mark.long
-def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None:
+def test_change_to_file_named_in_an_argument_invalidates_a_kept_result(notebook: Notebook) -> None:
     notebook.cell(MODELS)
     notebook.cell(
         "db = sqlite3.connect('a.db', isolation_level=None); db.execute('create table t(a)')"
@@ -227,7 +233,9 @@ def test_a_file_that_c_code_reads_counts_by_its_name(notebook: Notebook) -> None
 
 @pytest.mark.long
 @pytest.mark.parametrize("path", ["data/rates_{}.parquet", "rates_{}", "{}.parquet"])
-def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> None:
+def test_change_to_file_with_a_computed_name_invalidates_a_kept_result(
+    notebook: Notebook, path: str
+) -> None:
     notebook.cell("import os, time, pyarrow, pyarrow.parquet as pq; os.mkdir('data')")
     define(notebook, f"pq.read_table(f{path.format('{given[0]}')!r})['v'].to_pylist()")
     for value in (1, 2):
@@ -239,7 +247,7 @@ def test_so_does_one_whose_name_is_computed(notebook: Notebook, path: str) -> No
 
 @pytest.mark.long
 @pytest.mark.parametrize("end", ["'7.parquet'", "f'{given[0]}.parquet'", "''"])
-def test_so_does_one_whose_path_is_joined_beside_the_current_folder(
+def test_change_to_file_outside_the_current_folder_invalidates_a_kept_result(
     notebook: Notebook, end: str
 ) -> None:
     notebook.cell("import pathlib, time, pyarrow, pyarrow.parquet as pq")
@@ -256,12 +264,13 @@ def test_so_does_one_whose_path_is_joined_beside_the_current_folder(
 
 
 @pytest.mark.long
-def test_reuse_learns_of_the_files_of_a_result_from_an_earlier_action(
+def test_job_reuse_tracks_files_that_a_kept_result_read_in_an_earlier_action(
     notebook: Notebook, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(notebook.home.with_name("cache")))
     notebook.cell("import time")
-    define(notebook, "open(bytes.fromhex('7461626c65').decode()).read()")  # no text names it
+    # The file name "table" is hex-encoded, so that no string in the code names the file.
+    define(notebook, "open(bytes.fromhex('7461626c65').decode()).read()")
     notebook.write(notebook.home / "table", "old")
     first = notebook.run("load()")
     assert notebook.run("load()", reuse=True) == first

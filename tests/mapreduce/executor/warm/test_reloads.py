@@ -1,4 +1,4 @@
-"""The user learns why each action calls a slow function, or makes a slow import, again."""
+"""Tests of the notes that explain why each action repeats a slow function call or import."""
 
 import sys
 from collections import Counter
@@ -18,7 +18,7 @@ ONLY_OLD_PYTHON = pytest.mark.skipif(
 
 @pytest.fixture
 def notes(notebook: Notebook, capsys):
-    """Runs actions, and returns what each has said."""
+    """Return a function that runs three actions and returns the stderr output of each."""
     notebook.patch.setattr(result, "_reloads", Counter())
     notebook.write(notebook.site / "words.py", "known = []; learn = known.append")
     notebook.cell("import collections, mapreduce, time, words")
@@ -48,7 +48,7 @@ def notes(notebook: Notebook, capsys):
         (True, "per_process(list)()", "whose result is not kept"),
     ],
 )
-def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value, reason):
+def test_reload_reason_is_printed_once_and_not_by_the_first_action(notes, keep, value, reason):
     first, *later = notes(keep, value)
     assert first == ""
     (said,) = filter(None, later)
@@ -57,20 +57,20 @@ def test_the_reason_is_told_once_and_not_by_the_first_action(notes, keep, value,
 
 
 @pytest.mark.long
-def test_who_follows_the_advice_hears_of_the_next_obstacle(notes):
+def test_new_reload_reason_is_printed_after_the_user_adds_keep(notes):
     notes(None, "context().params")
     assert "it calls mapreduce.context()" in notes(True, "context().params")[1]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize(("keep", "value"), [(False, "0"), (True, "0"), (True, "words.learn(1)")])
-def test_nothing_is_said_if_the_user_gets_what_was_asked_for(notes, keep, value):
+def test_no_reload_note_is_printed_when_the_keep_option_is_honoured(notes, keep, value):
     assert notes(keep, value) == ["", "", ""]
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("task", ["0", "per_process(list, keep=True)()"])
-def test_a_slow_import_is_named_once_unless_a_kept_result_keeps_it(notebook, capsys, task):
+def test_slow_import_is_reported_once_unless_its_process_is_kept(notebook, capsys, task):
     notebook.patch.setattr(result, "_reloads", Counter())
     end = f"end = time.process_time() + {SLOW_S + 4 * SAMPLE_S}"
     notebook.install("inner", f"import time\n{end}\nwhile time.process_time() < end: pass")

@@ -1,5 +1,7 @@
-"""Whatever happens between two actions, the second gives what it gives in a new process, although
-both use a kept result."""
+"""Tests that an action gives the same result in a reused process as in a new process.
+
+The actions use a kept result, and the program's state changes between them.
+"""
 
 import contextlib
 import os
@@ -104,7 +106,7 @@ def restored() -> Iterator[None]:
 
 
 @pytest.mark.long
-def test_after_each_change_a_warm_action_gives_what_a_cold_one_gives(
+def test_reused_process_matches_a_new_process_after_each_kind_of_change(
     notebook: Notebook, restored: None
 ) -> None:
     notebook.cell(f"{OBSERVER}\n    TABLE = {str(notebook.home / 'table.txt')!r}")

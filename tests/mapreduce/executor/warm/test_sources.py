@@ -1,4 +1,4 @@
-"""A result of `per_process(keep=True)` is made again when its files have changed."""
+"""Tests that a `per_process(keep=True)` result is recomputed when its files change."""
 
 import contextlib
 import inspect
@@ -17,12 +17,12 @@ from tests.mapreduce.executor.warm.notebook import Notebook
 
 pytestmark = pytest.mark.slow
 
-UNNAMED = "bytes([113, 122]).decode()"
-"""The path `qz`, which no text of the code spells."""
+HIDDEN_PATH = "bytes([113, 122]).decode()"
+"""An expression for the path `qz` that does not contain the path as a string literal."""
 
 
 def define(notebook: Notebook, imports: str, value: str) -> None:
-    body = f"import time, {imports}; path = {UNNAMED}; return time.monotonic_ns(), ({value})"
+    body = f"import time, {imports}; path = {HIDDEN_PATH}; return time.monotonic_ns(), ({value})"
     notebook.cell(f"@per_process(keep=True)\ndef load(): {body}")
 
 
@@ -33,7 +33,7 @@ def kept_value(notebook: Notebook):
 
 
 @pytest.mark.long
-def test_a_path_that_was_tested_counts(notebook: Notebook):
+def test_creating_or_deleting_a_checked_path_invalidates_a_kept_result(notebook: Notebook):
     for test in ("os.path.exists(path)", "pathlib.Path(path).is_file()", "os.access(path, 0)"):
         define(notebook, "pathlib", test)
         assert kept_value(notebook) is False
@@ -52,7 +52,9 @@ def test_a_path_that_was_tested_counts(notebook: Notebook):
         ("polars", "read_parquet(path + '*')", "qza"),
     ],
 )
-def test_so_does_one_that_a_library_reads_in_c(notebook: Notebook, library, call, file):
+def test_change_to_file_read_by_a_native_library_invalidates_a_kept_result(
+    notebook: Notebook, library, call, file
+):
     define(notebook, library, f"str({library}.{call}['v'][0])")
     Path(file).parent.mkdir(parents=True, exist_ok=True)
     for value in "12":
@@ -60,7 +62,7 @@ def test_so_does_one_that_a_library_reads_in_c(notebook: Notebook, library, call
         assert kept_value(notebook) == value
 
 
-def test_so_does_one_that_goes_straight_to_c(notebook: Notebook):
+def test_creating_a_path_passed_to_ctypes_invalidates_a_kept_result(notebook: Notebook):
     for path, file in [
         ("os.path.join(os.getcwd(), path)", "qz"),
         ("str(pathlib.Path(path))", "qz"),
@@ -74,7 +76,7 @@ def test_so_does_one_that_goes_straight_to_c(notebook: Notebook):
 
 
 @pytest.mark.parametrize("mode", ["wal", "delete"])
-def test_so_does_a_database(notebook: Notebook, mode):
+def test_change_to_sqlite_database_invalidates_a_kept_result(notebook: Notebook, mode):
     connect = "sqlite3.connect(f'file:{path}?mode=ro', uri=True)"
     define(notebook, "sqlite3", f"{connect}.execute('select count(*) from t').fetchone()")
     with contextlib.closing(sqlite3.connect("qz", isolation_level=None)) as database:
@@ -84,7 +86,7 @@ def test_so_does_a_database(notebook: Notebook, mode):
         assert kept_value(notebook) == (1,)
 
 
-def test_so_does_a_file_that_is_named_like_a_lock(tmp_path):
+def test_change_to_file_with_lock_suffix_invalidates_a_kept_result(tmp_path):
     (path := tmp_path / "uv.lock").write_text("old")
     with (noted := Sources()).noted():
         path.read_text()
@@ -92,7 +94,7 @@ def test_so_does_a_file_that_is_named_like_a_lock(tmp_path):
     assert not noted.is_current()
 
 
-def test_its_log_and_other_files_do_not_count(notebook: Notebook):
+def test_written_and_unrelated_files_do_not_invalidate_a_kept_result(notebook: Notebook):
     define(notebook, "pathlib", "(pathlib.Path.cwd().resolve() / 'log').write_text('loaded')")
     first = notebook.run("load()")
     for name in ("log", "other"):
@@ -100,7 +102,7 @@ def test_its_log_and_other_files_do_not_count(notebook: Notebook):
     assert notebook.run("load()") == first
 
 
-def test_too_many_paths_count_as_changed(tmp_path, monkeypatch):
+def test_tracking_too_many_paths_invalidates_a_kept_result(tmp_path, monkeypatch):
     monkeypatch.setattr(sources, "MAX_PATHS", 1)
     noted = Sources()
     for name, is_current in [("a", True), ("b", False)]:
@@ -108,7 +110,7 @@ def test_too_many_paths_count_as_changed(tmp_path, monkeypatch):
         assert noted.copy().is_current() is is_current
 
 
-def test_a_folder_with_too_many_files_counts_as_changed(tmp_path, monkeypatch):
+def test_loading_a_folder_with_too_many_files_invalidates_a_kept_result(tmp_path, monkeypatch):
     monkeypatch.setattr(sources, "MAX_PATHS", 3)
     for name, is_current in [("a", True), ("b", False)]:
         (tmp_path / name).touch()
@@ -116,7 +118,7 @@ def test_a_folder_with_too_many_files_counts_as_changed(tmp_path, monkeypatch):
         assert noted.is_current() is is_current
 
 
-def test_wrapped_functions_pass_for_the_real_ones_and_are_taken_away():
+def test_path_tracking_wrappers_mimic_os_functions_and_are_removed_afterwards():
     real = os.stat, os.path.join
     with pytest.raises(FileNotFoundError), Sources().noted():
         with Sources().noted():

@@ -1,4 +1,4 @@
-"""The life of the processes that wait with kept results."""
+"""Tests of the lifetime of idle processes that hold kept results."""
 
 import contextlib
 import os
@@ -61,7 +61,7 @@ def has_ended(process: int) -> bool:
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("end", "code"), [("exits", 0), ("killed", -signal.SIGKILL)])
-def test_they_end_with_the_program_and_a_fork_has_its_own(
+def test_kept_processes_end_with_the_program_and_are_not_shared_with_its_forks(
     tmp_path: Path, end: str, code: int
 ) -> None:
     done = subprocess.run(
@@ -94,7 +94,7 @@ def test_a_task_in_a_slow_regular_expression_ends_with_its_program(tmp_path: Pat
             task.kill()
 
 
-def test_they_end_at_a_call_and_when_idle(notebook: Notebook) -> None:
+def test_kept_processes_exit_on_end_processes_or_idle_timeout(notebook: Notebook) -> None:
     notebook.cell(LOAD)
     first, template = notebook.run("load() and os.getppid()")
     end_processes()
@@ -106,11 +106,12 @@ def test_they_end_at_a_call_and_when_idle(notebook: Notebook) -> None:
     assert notebook.run("load()")[0] != second
 
 
-def test_a_kept_result_ends_with_its_template(notebook: Notebook) -> None:
+def test_kept_process_ends_when_its_template_process_is_killed(notebook: Notebook) -> None:
     notebook.cell(LOAD)
     first, template = notebook.run("load() and os.getppid()")
     os.kill(template, signal.SIGKILL)
-    os.waitid(os.P_PID, template, os.WEXITED | os.WNOWAIT)  # also for its threads
+    # Wait until all threads of the template process have exited.
+    os.waitid(os.P_PID, template, os.WEXITED | os.WNOWAIT)
     assert notebook.run("load()")[0] != first
     wait_until(lambda: has_ended(first), what="the end of the process")
 
@@ -119,7 +120,7 @@ def test_a_kept_result_ends_with_its_template(notebook: Notebook) -> None:
     ("setting", "value", "is_kept"),
     [("MEMORY_SHARE", 0.5, True), ("MEMORY_SHARE", 0, False), ("_GPU_FILES", "/dev/zero", False)],
 )
-def test_it_yields_to_a_new_process_only_for_memory_or_a_gpu(notebook, setting, value, is_kept):
+def test_kept_process_is_evicted_only_to_free_memory_or_a_gpu(notebook, setting, value, is_kept):
     notebook.patch.setattr(spares, setting, value)
     notebook.cell("load = per_process(lambda: (os.urandom(9), open('/dev/zero')), keep=True)")
     first = notebook.run("load()[0]")
@@ -127,7 +128,7 @@ def test_it_yields_to_a_new_process_only_for_memory_or_a_gpu(notebook, setting, 
     assert (notebook.run("load()[0]") == first) is is_kept
 
 
-def test_between_actions_there_is_no_file_and_no_thread(
+def test_no_temporary_file_or_thread_remains_between_actions(
     notebook: Notebook, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     temporary = notebook.home.with_name("temporary")
@@ -143,7 +144,8 @@ def test_between_actions_there_is_no_file_and_no_thread(
 
 
 @pytest.mark.parametrize("text", ["sys.path = sys.path[:]", "LOG = open('log', 'w')"])
-def test_what_the_imports_of_nltk_and_onnxruntime_do_keeps_the_process(notebook: Notebook, text):
+def test_process_is_kept_after_an_import_rebinds_sys_path_or_opens_a_file(notebook: Notebook, text):
+    """Importing nltk and onnxruntime has side effects like these."""
     notebook.install("library", f"import sys; {text}")
     notebook.cell(LOAD)
     assert notebook.run("__import__('library') and load()") == notebook.run("load()")
@@ -174,7 +176,9 @@ def test_threads_run_actions_at_the_same_time() -> None:
         assert list(threads.map(sums, [1, 10])) == [[6] * 3, [60] * 3]
 
 
-def test_a_job_gets_no_process_with_the_variables_of_another(notebook: Notebook) -> None:
+def test_kept_process_is_not_reused_by_a_job_with_a_different_environment(
+    notebook: Notebook,
+) -> None:
     notebook.cell(LOAD)
     ask = "load() and os.environ.get('TOKEN')"
     first = notebook.run(ask, env={"TOKEN": "a long secret"})

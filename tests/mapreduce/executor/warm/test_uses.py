@@ -1,4 +1,4 @@
-"""A process with a kept result serves the actions that use its function, and no others."""
+"""Tests that a process with a kept result serves only actions that use the result's function."""
 
 import psutil
 import pytest
@@ -42,7 +42,7 @@ def words(notebook: Notebook):
     ],
     ids=["main", "module", "late import", "installed", "installed package", "attribute"],
 )
-def test_the_function_is_found_and_other_actions_get_other_processes(notebook, folder, cell):
+def test_kept_process_serves_only_actions_that_use_its_function(notebook, folder, cell):
     notebook.write(getattr(notebook, folder) / "models.py", MODULE)
     notebook.cell(cell)
     first = notebook.run(ASK)
@@ -53,7 +53,7 @@ def test_the_function_is_found_and_other_actions_get_other_processes(notebook, f
     assert notebook.run(ASK) == first
 
 
-def test_another_kept_function_gets_its_own_process(notebook: Notebook):
+def test_each_kept_function_gets_its_own_process(notebook: Notebook):
     notebook.cell("one = per_process(lambda: words.learn(1), keep=True)")
     notebook.cell("two = per_process(lambda: time.monotonic_ns(), keep=True)")
     first, second = notebook.run("one(), words.known"), notebook.run("two(), words.known")
@@ -61,7 +61,7 @@ def test_another_kept_function_gets_its_own_process(notebook: Notebook):
     assert [notebook.run(f"{name}(), words.known") for name in ("one", "two")] == [first, second]
 
 
-def test_to_use_a_library_is_not_to_use_its_function_that_the_program_keeps(notebook: Notebook):
+def test_calling_the_unwrapped_library_function_does_not_use_the_kept_process(notebook: Notebook):
     notebook.install("hub", "import os\ndef fetch(): return os.urandom(9)")
     notebook.cell("import hub; kept = per_process(hub.fetch, keep=True)")
     first = notebook.run("kept()")
@@ -82,18 +82,18 @@ def test_to_use_a_library_is_not_to_use_its_function_that_the_program_keeps(note
     ],
     ids=["file", "function", "caught"],
 )
-def test_an_outdated_result_is_made_again_in_a_new_process(notebook: Notebook, cell, call):
+def test_outdated_kept_result_is_recomputed_in_a_new_process(notebook: Notebook, cell, call):
     first, _ = notebook.run(ASK)
     notebook.cell(cell)
     assert notebook.run(f"{call}, words.known")[1][1] == ["new"]
     assert not psutil.pid_exists(first)
 
 
-def test_what_its_actions_change_in_libraries_stays(notebook: Notebook):
+def test_library_state_persists_between_actions_in_a_kept_process(notebook: Notebook):
     process, _ = notebook.run("load(), words.learn('task')")
     assert notebook.run("load('other') and words.known") == (process, ["old", "task", "new"])
 
 
-def test_a_process_whose_result_can_not_be_kept_ends(notebook: Notebook):
+def test_process_exits_if_its_per_process_result_cannot_be_kept(notebook: Notebook):
     notebook.cell("load = per_process(lambda: (lambda: 0), keep=True)")
     assert not psutil.pid_exists(notebook.run("load()()")[0])

@@ -1,4 +1,4 @@
-"""What goes into a shuffle comes out grouped and sorted, whatever the sizes and the order."""
+"""Tests that the shuffle groups and sorts pairs, whatever their sizes and input order."""
 
 import itertools
 import operator
@@ -31,7 +31,7 @@ from mapreduce.values.portable_hash import partition_of
 from tests.mapreduce.engine.shuffle.pair_shuffle import Blocks
 from tests.support import lengths
 
-NOWHERE = PieceWriter(0, 1, lambda *_: None)
+NULL_WRITER = PieceWriter(0, 1, lambda *_: None)
 
 
 def shuffled(
@@ -90,7 +90,7 @@ maps = st.lists(st.lists(st.tuples(keys, st.integers()), max_size=30), max_size=
 
 @pytest.mark.slow
 @given(maps, st.integers(1, 3), st.sampled_from([0, 1 << 20]), st.sampled_from([1, 300, 1 << 20]))
-def test_values_come_grouped_sorted_and_in_order_of_map_and_emission(
+def test_pairs_are_grouped_by_sorted_key_with_values_in_emission_order(
     given_maps: list[list[Pair]], partitions: int, reduce_memory: int, map_memory: int
 ) -> None:
     found = shuffled(given_maps, partitions, reduce_memory, memory_bytes=map_memory)
@@ -99,10 +99,10 @@ def test_values_come_grouped_sorted_and_in_order_of_map_and_emission(
 
 @pytest.mark.slow
 @lengths.each(memory_bytes=[1 << 16, 1 << 30], distinct=[1, 100, 5_000, 9_900, 10_000])
-def test_no_pair_of_many_is_lost_however_rarely_keys_repeat(
+def test_shuffle_loses_no_pair_for_any_number_of_distinct_keys(
     distinct: int, memory_bytes: int
 ) -> None:
-    """The buffer is chosen by how many of the first pairs have keys of their own."""
+    """The collector chooses its buffer by the number of distinct keys among the first pairs."""
     keys = random.Random(distinct)
     pairs = [(f"key {n if n < distinct else keys.randrange(distinct)}", n) for n in range(10_000)]
     assert shuffled([pairs], 2, 1 << 20, memory_bytes=memory_bytes) == expected([pairs], 2)
@@ -110,7 +110,7 @@ def test_no_pair_of_many_is_lost_however_rarely_keys_repeat(
 
 @pytest.mark.slow
 @given(maps, st.integers(1, 3), st.sampled_from([0, 1 << 20]), st.sampled_from([1, 300, 1 << 20]))
-def test_by_map_each_task_comes_with_its_own_pairs_in_the_same_order(
+def test_group_by_map_yields_the_sorted_pairs_of_each_map_task(
     given_maps: list[list[Pair]], partitions: int, reduce_memory: int, map_memory: int
 ) -> None:
     found = shuffled(
@@ -124,31 +124,34 @@ def test_by_map_each_task_comes_with_its_own_pairs_in_the_same_order(
         ]
 
 
-def test_by_map_only_the_task_that_is_read_is_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_group_by_map_holds_only_one_map_output_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(piece_reader, "WINDOW_BLOCKS", 2)
     blocks = Blocks()
     pieces = [
-        piece for index in range(6) for piece in blocks.collect(index, 1, [("key", Living())] * 3)
+        piece
+        for index in range(6)
+        for piece in blocks.collect(index, 1, [("key", InstanceTracker())] * 3)
     ]
     alive = []
     for _, pairs in grouped(pieces, blocks.fetch, group=group_by_map):
         held = list(pairs)
-        alive.append((len(Living.all), blocks.fetches))
+        alive.append((len(InstanceTracker.all), blocks.fetches))
         del held
-    # Blocks of two tasks are fetched at once, and one is fetched before the task before it ends.
+    # Each fetch reads the blocks of two map tasks, and happens before the preceding task's pairs
+    # are exhausted.
     assert alive == [(3, 1), (3, 2), (3, 2), (3, 3), (3, 3), (3, 3)]
 
 
-class Living:
-    """Tells how many of its kind there are."""
+class InstanceTracker:
+    """An object whose class tracks its live instances."""
 
-    all: ClassVar[WeakSet["Living"]] = WeakSet()
+    all: ClassVar[WeakSet["InstanceTracker"]] = WeakSet()
 
     def __init__(self) -> None:
-        Living.all.add(self)
+        InstanceTracker.all.add(self)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return Living, ()
+        return InstanceTracker, ()
 
 
 def total(key: Any, values: Iterator[int]) -> Iterator[Pair]:
@@ -165,20 +168,20 @@ def test_a_combiner_changes_no_total(
     assert totals == [(key, sum(values)) for key, values in expected(given_maps, 1)[0]]
 
 
-def test_what_does_not_fit_into_memory_is_written_in_runs() -> None:
+def test_map_output_that_exceeds_memory_is_spilled_in_sorted_runs() -> None:
     pairs = [(f"key{number % 50}", f"{number:100}") for number in range(2000)]
     pieces = Blocks().collect(0, 2, pairs, memory_bytes=20_000)
     assert len({piece.run for piece in pieces}) > 3
     assert sum(piece.records for piece in pieces) == 2000
 
 
-def test_a_combiner_that_helps_keeps_everything_in_one_run() -> None:
+def test_combiner_that_shrinks_the_buffer_avoids_spills() -> None:
     pairs = [(f"key{number % 5}", 1) for number in range(20_000)]
     pieces = Blocks().collect(0, 1, pairs, memory_bytes=50_000, combine=total)
     assert [(piece.run, piece.records) for piece in pieces] == [(0, 5)]
 
 
-def test_a_list_that_the_mapper_fills_again_keeps_its_earlier_content() -> None:
+def test_mutating_an_emitted_list_does_not_change_earlier_pairs() -> None:
     name, filled = "name", [0]
 
     def pairs() -> Iterator[Pair]:
@@ -192,7 +195,7 @@ def test_a_list_that_the_mapper_fills_again_keeps_its_earlier_content() -> None:
 
 
 def test_counters_count_each_pair_once() -> None:
-    collector = Collector(NOWHERE, Partitioning(1), combine=total, memory_bytes=5_000)
+    collector = Collector(NULL_WRITER, Partitioning(1), combine=total, memory_bytes=5_000)
     collector.collect([(number % 3, 1) for number in range(5000)])
     collector.finish()
     counters = collector.counters
@@ -202,8 +205,10 @@ def test_counters_count_each_pair_once() -> None:
 
 @pytest.mark.parametrize("fold", [operator.add, max])
 @pytest.mark.parametrize("pairs", [0, 1, 2, 3, 4, 4096, 8191, 8192, 8193, 20_000])
-def test_folded_pairs_are_counted_to_the_last(fold: Callable[[int, int], int], pairs: int) -> None:
-    collector = Collector(NOWHERE, Partitioning(1), combine=Fold(fold))
+def test_counters_of_a_folding_combiner_are_exact(
+    fold: Callable[[int, int], int], pairs: int
+) -> None:
+    collector = Collector(NULL_WRITER, Partitioning(1), combine=Fold(fold))
     collector.collect([(number % 3, number) for number in range(pairs)])
     collector.collect([("more", number) for number in range(7)])
     collector.finish()
@@ -256,7 +261,7 @@ def test_a_missing_or_damaged_piece_names_its_map_task(
     assert caught.value.map_index == 5
 
 
-def test_a_lost_piece_is_told_even_if_user_code_swallows_the_error() -> None:
+def test_lost_piece_is_raised_even_if_user_code_swallows_the_error() -> None:
     blocks = Blocks()
     pieces = blocks.collect(0, 1, [("a", n) for n in range(90)], memory_bytes=1)
     pieces = tuple(p for p in pieces if p.run < 3)
@@ -278,13 +283,13 @@ def test_a_reducer_need_not_read_its_values() -> None:
 
 
 @pytest.mark.parametrize("bad", [5, ("a",), ("a", 1, 2), None, (["list"], 1)])
-def test_what_is_no_pair_is_refused(bad: Any) -> None:
+def test_collector_refuses_malformed_pairs(bad: Any) -> None:
     for pairs in ([bad], [("a", 1), bad]):
         with pytest.raises(BadRecord, match=r"is not a pair|can't be a key"):
             Blocks().collect(0, 1, pairs)
 
 
-def test_an_error_of_the_mapper_itself_passes_through() -> None:
+def test_collector_propagates_a_mapper_error_unchanged() -> None:
     def pairs() -> Iterator[Pair]:
         yield "a", 1
         raise TypeError("mine")
@@ -301,23 +306,21 @@ def test_a_combiner_must_keep_its_key() -> None:
         Blocks().collect(0, 1, [("a", 1), ("a", 1)], combine=renames)
 
 
-def test_what_can_not_be_pickled_is_refused() -> None:
+def test_collector_refuses_unpicklable_values() -> None:
     with pytest.raises(BadRecord, match="have to be picklable"):
         Blocks().collect(0, 1, [("a", lambda: 1)])
 
 
 @pytest.mark.parametrize("key", [object(), float("nan"), ("a", object())])
-def test_what_can_be_no_key_is_refused(key: Any) -> None:
+def test_collector_refuses_invalid_keys(key: Any) -> None:
     with pytest.raises(BadRecord, match="can't be a key"):
         Blocks().collect(0, 1, [(key, 1)])
 
 
 @pytest.mark.parametrize("reduce_memory", [0, 1 << 30])
 @pytest.mark.parametrize("distinct", [1, 2_999, 3_000])
-def test_a_reducer_that_changes_nothing_gets_all_pairs_in_order(
-    distinct: int, reduce_memory: int
-) -> None:
-    """Pairs whose keys are all distinct are not grouped."""
+def test_identity_reducer_receives_all_pairs_in_order(distinct: int, reduce_memory: int) -> None:
+    """The case of 3,000 distinct keys covers the shortcut that skips grouping."""
     pairs = [(f"key {n * 7 % 3_000 % distinct}", n) for n in range(3_000)]
     blocks = Blocks()
     pieces = [p for i in range(2) for p in blocks.collect(i, 1, pairs[i::2])]
@@ -330,7 +333,7 @@ def test_a_reducer_that_changes_nothing_gets_all_pairs_in_order(
     assert counters == {"reduce_input_groups": distinct}
 
 
-def test_equal_keys_come_out_as_the_first_of_them() -> None:
+def test_equal_keys_of_different_types_are_represented_by_the_first_key() -> None:
     blocks = Blocks()
     pieces = blocks.collect(0, 1, [(2, "a"), (1.0, "b"), (2.0, "c"), (1, "d")])
     groups = grouped(pieces, blocks.fetch, 1 << 30)

@@ -1,4 +1,4 @@
-"""The compiled core gives what plain Python gives, and is safe."""
+"""Tests that the compiled core matches the Python shuffle, and uses memory and threads safely."""
 
 import gc
 import itertools
@@ -59,7 +59,7 @@ _core = compiled_core()
 
 
 @given(st.lists(RANKED, min_size=2, max_size=12))
-def test_ranks_compare_as_keys_do(keys):
+def test_encoded_sort_ranks_compare_like_their_keys(keys):
     for one, other in itertools.permutations(keys, 2):
         ranks = _core.rank_of(one), _core.rank_of(other)
         assert (ranks[0] < ranks[1]) == (order(one) < order(other))
@@ -73,7 +73,7 @@ def test_numbers_near_the_limits_of_their_types_are_ranked_and_partitioned():
 
 
 @given(st.lists(RANKED, max_size=12))
-def test_partitions_are_those_of_partition_of(keys):
+def test_compiled_core_partitions_keys_like_python(keys):
     check_partitions(keys)
 
 
@@ -85,7 +85,7 @@ def check_partitions(keys):
 
 
 @given(st.lists(VALUES, min_size=1, max_size=6))
-def test_values_come_back_with_their_types_with_the_core_and_without(values):
+def test_encoded_values_round_trip_with_and_without_the_compiled_core(values):
     buffer = _core.Buffer(PLAIN)
     assert buffer.gather(zip(itertools.repeat("key"), values), LARGE) is None
     [(columns, count)] = buffer.blocks(0, 1, LARGE)
@@ -95,7 +95,7 @@ def test_values_come_back_with_their_types_with_the_core_and_without(values):
 
 
 @pytest.mark.parametrize("descending", [False, True])
-def test_many_keys_with_long_common_beginnings_are_sorted(descending):
+def test_compiled_core_sorts_keys_with_long_common_prefixes(descending):
     draw = random.Random(1)
     keys = {"x" * draw.choice([0, 6, 7, 15, 300]) + str(draw.random())[2:6] for _ in range(20_000)}
     keys |= {"a" * size for size in range(3000)}
@@ -111,8 +111,11 @@ def test_many_keys_with_long_common_beginnings_are_sorted(descending):
 def shuffled(
     paths, maps, *, ordering=PLAIN, partition=None, memory=(LARGE, LARGE), combine=None, shown=repr
 ):
-    """The groups of two partitions, by default as a text, which shows types, and the map side's
-    counters. The tasks take turns in the `paths`."""
+    """Shuffle `maps` into two partitions, and return the groups and the map-side counters.
+
+    The groups are converted with `shown`, whose default `repr` reveals their types. Successive
+    tasks cycle through the implementations in `paths`.
+    """
     stored, pieces, counters, paths = {}, [], Counter(), itertools.cycle(paths)
     for index, pairs in enumerate(maps):
 
@@ -139,7 +142,7 @@ def shuffled(
 
 
 def maps_of(keys, values):
-    """Map tasks whose keys repeat."""
+    """Return a Hypothesis strategy for map outputs with repeated keys."""
 
     def with_keys(some):
         pairs = st.tuples(st.sampled_from(some), values)
@@ -169,14 +172,14 @@ ORDERINGS = st.builds(
 
 
 @given(PATHS, maps_of(KEYS, VALUES), ORDERINGS, st.tuples(MEMORY, MEMORY))
-def test_groups_are_those_of_the_python_path(paths, maps, ordering, memory):
+def test_compiled_core_groups_pairs_like_python(paths, maps, ordering, memory):
     found, counters = shuffled(paths, maps, ordering=ordering, memory=memory)
     assert found == shuffled(["objects"], maps, ordering=ordering)[0]
     assert counters["map_output_records"] == sum(map(len, maps))
 
 
 @given(maps_of(KEYS, st.integers()), KEYS, st.booleans())
-def test_a_total_order_is_that_of_the_python_path(maps, split_point, descending):
+def test_compiled_core_produces_the_same_total_order_as_python(maps, split_point, descending):
     ordering = Ordering(descending=descending)
     options = {"ordering": ordering, "partition": RangePartitioner([split_point], ordering)}
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
@@ -200,14 +203,14 @@ SUMMANDS = st.sampled_from([1, 1, True, 0.1, -0.0, 2**62, -(2**63), 2**70, math.
 
 
 @given(st.one_of(maps_of(KEYS, SUMMANDS), maps_of(KEYS, st.just(1))), COMBINERS)
-def test_combiners_and_counters_are_those_of_the_python_path(maps, combine):
+def test_compiled_core_combines_and_counts_like_python(maps, combine):
     assert shuffled(["bytes"], maps, combine=combine) == shuffled(
         ["objects"], maps, combine=combine
     )
 
 
 def listed(key, values):
-    """A combiner that shows when it ran."""
+    """Combine values into a list, so that the output reveals when the combiner ran."""
     yield key, list(values)
 
 
@@ -215,11 +218,24 @@ def listed_all(groups):
     return [(key, list(values)) for key, values in groups]
 
 
-TELLING = [total, listed, CombineAll(listed_all), Fold(operator.add), Fold(lambda *both: both)]
+TIMING_SENSITIVE_COMBINERS = [
+    total,
+    listed,
+    CombineAll(listed_all),
+    Fold(operator.add),
+    Fold(lambda *both: both),
+]
 
 
-@given(maps_of(KEYS, SUMMANDS), st.sampled_from(TELLING), st.integers(1, 2500), ORDERINGS)
-def test_a_full_buffer_is_combined_and_spilled_at_the_same_pair(maps, combine, limit, ordering):
+@given(
+    maps_of(KEYS, SUMMANDS),
+    st.sampled_from(TIMING_SENSITIVE_COMBINERS),
+    st.integers(1, 2500),
+    ORDERINGS,
+)
+def test_compiled_core_and_python_combine_and_spill_at_the_same_pair(
+    maps, combine, limit, ordering
+):
     options = {"combine": combine, "memory": (limit, LARGE), "ordering": ordering}
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
 
@@ -231,7 +247,7 @@ def new_collector(path, combine, ordering=PLAIN, memory_bytes=LARGE):
 
 
 def sizes_after_each(pairs, *options):
-    """For each path, the counted bytes after each pair."""
+    """Return the buffer size after each pair, for the compiled core and for Python."""
     found = [], []
     for sizes, path in zip(found, ["bytes", "objects"]):
         collector = new_collector(path, *options)
@@ -241,8 +257,8 @@ def sizes_after_each(pairs, *options):
     return found
 
 
-def ends(key, values):
-    """A combiner that gives none, one or two values."""
+def first_and_last(key, values):
+    """Combine a key's values into zero, one or two values."""
     values = list(values)
     return [(key, value) for value in [values[0], values[-1]][: len(values) % 3]]
 
@@ -252,13 +268,13 @@ def ends(key, values):
     ORDERINGS,
     st.sampled_from([1500, 9000, LARGE]),
 )
-def test_plain_python_counts_the_bytes_of_the_core_also_after_a_hand_over(maps, ordering, limit):
-    on_bytes, on_objects = sizes_after_each(maps[0], ends, ordering, limit)
+def test_compiled_core_and_python_report_equal_buffer_sizes_for_any_pairs(maps, ordering, limit):
+    on_bytes, on_objects = sizes_after_each(maps[0], first_and_last, ordering, limit)
     assert on_bytes == on_objects
 
 
 @pytest.mark.parametrize("combine", [total, Fold(max)])
-def test_and_those_of_keys_at_the_limits_of_their_encodings(combine):
+def test_compiled_core_and_python_report_equal_buffer_sizes_for_edge_case_keys(combine):
     texts = [letter * size for letter in "a\0\1\né" for size in (0, 1, 255, 256)]
     keys = [*EDGES, 0.5, None, *texts, *map(str.encode, texts), (), (True, (2**70, "a"))]
     on_bytes, on_objects = sizes_after_each([(key, 1) for key in keys], combine)
@@ -268,13 +284,14 @@ def test_and_those_of_keys_at_the_limits_of_their_encodings(combine):
 @pytest.mark.parametrize(
     "ordering", [PLAIN, Ordering(sort_key=lambda n: "x" * (n % 9999 == 0) * (4 << 20))]
 )
-def test_the_core_stops_at_the_pair_that_makes_it_much_larger(ordering):
-    """Here its slots double from 2 to 4 MiB, or a sort key has 4 MiB."""
+def test_compiled_core_and_python_stop_at_the_same_pair_when_buffer_size_jumps(ordering):
+    """The size jumps when the hash table doubles from 2 to 4 MiB, or at a 4 MiB sort key."""
     taken = set()
     for path in ("bytes", "objects"):
         buffer = new_collector(path, Fold(max), ordering)._held
         pairs = zip(itertools.count(), itertools.repeat(1))
-        buffer.gather(itertools.islice(pairs, 5), LARGE)  # the queue's end is not at a power of 2
+        # Add five pairs first, so that the core's queue of pairs does not end at a power of 2.
+        buffer.gather(itertools.islice(pairs, 5), LARGE)
         buffer.gather(pairs, 18 << 20 | 3 << 18)
         taken.add((len(buffer), buffer.held_bytes, next(pairs)))
     assert len(taken) == 1
@@ -282,7 +299,7 @@ def test_the_core_stops_at_the_pair_that_makes_it_much_larger(ordering):
 
 @pytest.mark.max_cases(slow=1)
 @lengths.each(combine=[total, CombineAll(totals), Fold(operator.add)], ones=[0, 70_000])
-def test_sums_of_floats_are_equal_to_the_last_digit_after_spills(combine, ones):
+def test_compiled_core_and_python_give_identical_float_sums_after_spills(combine, ones):
     draw = random.Random(1)
     values = [*[1] * ones, *(draw.random() for _ in range(60_000))]
     pairs = [(f"key {int(draw.random() ** 3 * 90_000 * n / len(values))}", value)
@@ -302,7 +319,10 @@ SHARED = st.sampled_from(
         *((WORD, MOMENT), (WORD, SimpleNamespace(a=WORD))),
     ]
 )
-"""Objects that occur several times. Python keeps one object for "y", but `lower` makes another."""
+"""A strategy for values in which the same object occurs several times.
+
+Python caches the string "y", but `"Y".lower()` creates a separate object.
+"""
 SHARING_MAPS = st.lists(SHARED, min_size=1, max_size=3).flatmap(
     lambda some: maps_of(SHARED_KEYS, st.sampled_from(some))
 )
@@ -310,13 +330,13 @@ SHARING_MAPS = st.lists(SHARED, min_size=1, max_size=3).flatmap(
 
 @given(PATHS, SHARING_MAPS, st.tuples(MEMORY, MEMORY))
 @example(["bytes"], [[(WORD, BYTE), (WORD, BYTE)]], (LARGE, LARGE))
-def test_pickles_of_groups_do_not_show_the_path_or_the_memory(paths, maps, memory):
+def test_pickled_groups_do_not_depend_on_implementation_or_memory_budget(paths, maps, memory):
     found, _ = shuffled(paths, maps, memory=memory, shown=pickle.dumps)
     assert found == shuffled(["objects"], maps, shown=pickle.dumps)[0]
 
 
 def with_constants(key, values):
-    """A combiner whose result shows which of the objects that it got are one."""
+    """Combine values into a list that reveals which of them are the same object."""
     values = list(values)
     yield key, [key, WORD, BYTE, *values, len(set(map(id, values)))]
 
@@ -326,14 +346,16 @@ def with_constants(key, values):
 @example([[*zip("abbab", [WORD, WORD, WORD, "other", WORD]), (MOMENT, WORD)]], listed, LARGE)
 @example([[("a", "y"), ("b", "Y".lower()), (MOMENT, "y")]], listed, LARGE)
 @example([[*[("a", WORD)] * 5000, ("b", 1), ("a", WORD), (MOMENT, 1)]], listed, LARGE)
-def test_neither_do_those_of_a_combiners_results(maps, combine, memory_bytes):
+def test_compiled_core_and_python_give_identical_pickles_of_combiner_results(
+    maps, combine, memory_bytes
+):
     options = {"combine": combine, "memory": (memory_bytes, LARGE), "shown": pickle.dumps}
     assert shuffled(["bytes"], maps, **options) == shuffled(["objects"], maps, **options)
 
 
 @pytest.mark.parametrize("combine", [None, total, Fold(operator.add)])
 @pytest.mark.parametrize("other", [date(2020, 1, 1), Decimal(7), Text("7")])
-def test_another_key_may_come_in_the_middle_of_a_task(other, combine):
+def test_compiled_core_matches_python_when_an_unusual_key_type_appears_mid_task(other, combine):
     pairs = [(key, 0.1 * n) for n in range(100) for key in (n % 9, str(n % 9))]
     maps = [pairs, [*pairs, (other, 1), *pairs], pairs]
     options = {"combine": combine, "memory": (LARGE, 1)}
@@ -364,12 +386,12 @@ def test_a_key_may_have_very_many_values(path, memory_bytes, sort_values, monkey
         ([[(1, 1)], [("a", 1)]], Ordering(sort_key=first_part), "1 and 'a' can't be compared"),
     ],
 )
-def test_what_has_no_order_is_refused_on_both_paths(path, maps, ordering, message):
+def test_unorderable_keys_are_refused_by_compiled_core_and_python(path, maps, ordering, message):
     with pytest.raises(BadPair, match=message):
         shuffled([path], maps, ordering=ordering, partition=lambda *_: 0)
 
 
-def test_a_users_function_is_called_once_for_a_key_in_each_task():
+def test_sort_key_is_called_once_per_key_in_each_task():
     calls = Counter()
 
     def negative(key):
@@ -380,7 +402,7 @@ def test_a_users_function_is_called_once_for_a_key_in_each_task():
     assert calls == dict.fromkeys(range(500), 2)
 
 
-def test_usual_pairs_stay_bytes():
+def test_compiled_core_stores_common_types_in_packed_blocks():
     stored = []
     with on_path("bytes"):
         collector = Collector(PieceWriter(0, 1, lambda *b: stored.append(b[3])), Partitioning(1))
@@ -389,11 +411,11 @@ def test_usual_pairs_stay_bytes():
     assert [type(unpacked(data)) for data in stored] == [Packed]
 
 
-# Safety ------------------------------------------------------------------------------------------
+# Memory, thread and build safety -----------------------------------------------------------------
 
 
 @pytest.mark.long
-def test_no_reference_and_no_memory_is_leaked():
+def test_compiled_core_leaks_no_references_or_memory():
     key, value = ("leak", 2**70, "\ud800"), ("text" * 9, 1e9, [b"x"])
 
     def work():
@@ -415,20 +437,21 @@ def test_no_reference_and_no_memory_is_leaked():
     measured(3)
     blocks, references = zip(*(measured(10) for _ in range(4)))
     assert references[-1] == references[0]
-    # A leak shows in each round of 5,000 pairs; the threads of other tests allocate only in some.
+    # Use the minimum, because a leak grows in every round of 5,000 pairs, whereas other tests'
+    # threads allocate only in some rounds.
     assert min(after - before for before, after in itertools.pairwise(blocks)) < 200
 
 
 def allocated_here():
-    """The traced bytes of the shuffle and this file, without those of other tests' threads."""
-    gc.collect()  # it empties Python's lists of unused tuples
+    """Return the bytes allocated by the shuffle and this file, ignoring other tests' threads."""
+    gc.collect()  # A collection empties Python's free lists of tuples.
     ours = __file__, str(Path(shuffle.__file__).parent)
     traces = tracemalloc.take_snapshot().traces
     return sum(trace.size for trace in traces if trace.traceback[0].filename.startswith(ours))
 
 
-def used_share(path, combine, key, repeats, size):
-    """The memory of a full buffer, divided by its budget."""
+def used_budget_fraction(path, combine, key, repeats, size):
+    """Return the memory that a full buffer uses, divided by its budget."""
 
     def value(n):
         return n + 0.5 if isinstance(combine, Fold) else f"{n:{size}}"
@@ -454,35 +477,37 @@ SHAPES = [
 ]
 
 
-def five_texts(n):
+def five_strings(n):
     return tuple(f"{letter}{n}" for letter in "abcde")
 
 
 @pytest.mark.max_cases(slow=2)
-@lengths.each(key={**KEY_MAKERS, "tuple": five_texts}, shape=SHAPES)
-def test_the_budget_counts_real_bytes(key, shape):
+@lengths.each(key={**KEY_MAKERS, "tuple": five_strings}, shape=SHAPES)
+def test_full_compiled_buffer_uses_about_its_memory_budget(key, shape):
     combine, repeats, size = shape
-    share = used_share("bytes", combine, key, repeats, size)
-    # A fold holds one number for each key, so the share that the sort needs later is largest there.
+    share = used_budget_fraction("bytes", combine, key, repeats, size)
+    # A fold holds only one number per key, so more of its budget is reserved for the later sort.
     least = 0.85 if isinstance(combine, Fold) else 0.9
-    assert least < share < 1.3  # an array grows by a quarter
+    assert least < share < 1.3  # An array grows by a quarter, so it can overshoot the budget.
 
 
 @pytest.mark.max_cases(slow=1)
 @lengths.each(key=KEY_MAKERS, shape=SHAPES)
-def test_plain_python_needs_no_more(key, shape):
+def test_full_python_buffer_uses_about_its_memory_budget(key, shape):
     combine, repeats, size = shape
-    assert 0.5 < used_share("objects", combine, key, repeats, size) < 1.3
+    assert 0.5 < used_budget_fraction("objects", combine, key, repeats, size) < 1.3
 
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize(("combine", "repeats", "size"), SHAPES)
-def test_except_for_the_objects_in_tuples(combine, repeats, size):
-    assert used_share("objects", combine, five_texts, repeats, size) < 2.5
+def test_python_buffer_with_tuple_keys_exceeds_its_budget_by_a_bounded_factor(
+    combine, repeats, size
+):
+    assert used_budget_fraction("objects", combine, five_strings, repeats, size) < 2.5
 
 
 @pytest.mark.parametrize("path", ["bytes", "objects"])
-def test_a_large_value_that_was_counted_is_decoded_while_the_combiner_reads(path):
+def test_repeated_large_value_is_decoded_lazily_for_the_combiner(path):
     def sizes(key, values):
         yield key, sum(map(len, values))
 
@@ -502,7 +527,7 @@ def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():
     buffer.gather(((f"{'common' * 20}{n}", 1) for n in range(200_000)), LARGE)
     begun = threading.Lock()
     begun.acquire()
-    # On a busy machine one sort may end before the thread has had a processor.
+    # Sort many times, because on a busy machine one sort may end before the thread is scheduled.
     calls, returned = [begun.release, *[buffer.sort] * 1000], []
 
     def interrupt():
@@ -524,7 +549,7 @@ def test_other_threads_run_and_ctrl_c_works_during_a_long_sort():
 
 
 @pytest.mark.no_sanitizers
-def test_a_core_that_was_built_from_other_sources_is_not_used(tmp_path):
+def test_compiled_core_built_from_other_sources_is_not_used(tmp_path):
     package = Path(shuffle.__file__).parents[2]
     shutil.copytree(package, tmp_path / "mapreduce", ignore=shutil.ignore_patterns("manual"))
     environment = {name: text for name, text in os.environ.items() if name != "MAPREDUCE_CORE"}

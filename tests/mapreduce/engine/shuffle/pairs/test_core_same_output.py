@@ -45,7 +45,9 @@ STEPS = {
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "steps"), STEPS.items(), ids=STEPS)
-def test_pickled_output_and_the_users_counters_are_equal(name, steps, tmp_path):
+def test_job_output_and_counters_are_equal_with_and_without_the_compiled_core(
+    name, steps, tmp_path
+):
     job = f"job = Job('same', steps=[{steps}], output_format='pickle', memory_bytes=1 << 20)"
     (tmp_path / "job.py").write_text(CODE + job)
     (tmp_path / "in.txt").write_text("\n" * 500)

@@ -57,7 +57,7 @@ TIES = {
 @pytest.mark.slow
 @pytest.mark.parametrize("descending", [False, True])
 @pytest.mark.parametrize("name", TIES)
-def test_tied_keys_form_one_group_each(name, descending, group):
+def test_distinct_keys_that_sort_equally_form_separate_groups(name, descending, group):
     make_key, ordering = TIES[name]
     ordering = ordering._replace(descending=descending)
     numbers = random.Random(1).choices(range(60), k=600)
@@ -72,7 +72,7 @@ def test_tied_keys_form_one_group_each(name, descending, group):
 
 
 @pytest.mark.slow
-def test_tied_keys_need_not_fit_into_memory(group):
+def test_keys_that_sort_equally_need_not_fit_into_memory(group):
     pairs = [(Product(n % 500, 0), f"{n:500}") for n in range(2000)]
     expected = [(Product(n, 0), [value for _, value in pairs[n::500]]) for n in range(500)]
     assert read(group(pairs, SPILLING)) == expected
@@ -91,7 +91,7 @@ def test_keys_are_sorted_by_an_inherited_or_overridden_less_than():
         assert PLAIN.sorted(keys) == sorted(keys)
 
 
-def test_subclasses_that_refuse_each_other_are_sorted_by_class():
+def test_keys_of_mutually_incomparable_subclasses_are_sorted_by_class():
     addresses = list(map(ipaddress.ip_address, ["127.0.0.1", "127.0.0.2", "::1"]))
     assert PLAIN.sorted(addresses[::-1]) == addresses
 
@@ -100,7 +100,9 @@ def test_subclasses_that_refuse_each_other_are_sorted_by_class():
 @pytest.mark.parametrize("path", ["bytes", "objects"])
 @pytest.mark.parametrize("make_key", [int, lambda n: Product(n, 0)])
 @pytest.mark.parametrize("ordering", [PLAIN, Ordering(group_key=str), Ordering(sort_values=True)])
-def test_only_reading_dropped_values_raises(ordering, make_key, path, group):
+def test_spilled_values_can_be_skipped_but_raise_if_read_after_their_group(
+    ordering, make_key, path, group
+):
     pairs = [(make_key(n % 2), f"{n:1000}") for n in range(1400)]
     with on_path(path):
         for _, values in list(group(pairs, SPILLING, ordering)):
@@ -110,19 +112,19 @@ def test_only_reading_dropped_values_raises(ordering, make_key, path, group):
 
 
 @pytest.mark.parametrize("path", ["bytes", "objects"])
-def test_values_that_were_not_dropped_can_be_read_late(path, group):
+def test_values_still_in_memory_can_be_read_after_advancing_to_later_groups(path, group):
     pairs = [(n, f"{n:100}") for n in range(200)]
     with on_path(path):
         assert read(list(group(pairs, SPILLING))) == [(key, [value]) for key, value in pairs]
         assert read(list(group([(0, "x" * 999)] * 99, AMPLE))) == [(0, ["x" * 999] * 99)]
 
 
-def test_dropped_keys_of_a_group_raise(group):
+def test_reading_a_multi_key_group_after_advancing_raises(group):
     with on_path("objects"), pytest.raises(RuntimeError, match=ADVICE):
         read(list(group([(1, "a"), (-1, "b")], AMPLE, Ordering(group_key=abs))))
 
 
-def test_dropped_lines_raise():
+def test_reading_a_group_of_lines_after_advancing_raises():
     groups = LineGroups([b"a\t1\na\t2\nb\t3\n"], LineForm())
     with pytest.raises(RuntimeError, match=ADVICE):
         read(list(itertools.islice(groups, 2)))

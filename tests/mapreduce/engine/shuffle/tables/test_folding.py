@@ -1,4 +1,4 @@
-"""Tables that pass through the shuffle in columns give what their pairs give."""
+"""Tests that shuffling Arrow tables gives the same result as shuffling their pairs."""
 
 import functools
 import math
@@ -59,7 +59,7 @@ STEPS = (
     *((combiner, REDUCERS[name]) for name, combiner in COMBINERS.items()),
     *((None, reducer) for reducer in (Sum, Min, Max, Count, Mean, Listed)),
 )
-"""Combiners and reducers."""
+"""The (combiner, reducer) combinations to test."""
 
 
 @st.composite
@@ -71,11 +71,11 @@ def tables(draw: Any) -> Any:
 
 
 Task = Sequence[Any]
-"""What the calls of a mapper return in one map task: tables, or lists of pairs."""
+"""The return values of a mapper's calls in one map task: tables, or lists of pairs."""
 
 
 class Shuffled:
-    """The pieces of some map tasks, in memory."""
+    """An in-memory shuffle that holds the pieces of several map tasks."""
 
     def __init__(self) -> None:
         self.pieces: list[Piece] = []
@@ -83,7 +83,7 @@ class Shuffled:
         self._blocks: dict[tuple[int, ...], bytes] = {}
 
     def map(self, task: Task, step: Any, memory_bytes: int | None) -> None:
-        """Store the output of a task, with a limit in columns."""
+        """Store a map task's output, using the columnar shuffle only if `memory_bytes` is set."""
         combiner, reducer = step
         number = len({piece.map_index for piece in self.pieces})
 
@@ -108,7 +108,7 @@ class Shuffled:
         return [self._blocks[p.map_index, p.partition, p.run, block] for p, block in wanted]
 
     def reduced(self, partition: int, reducer: Any, scratch: Path, memory_bytes: int) -> list[Pair]:
-        """The output of the reducer, in columns if that is possible."""
+        """Return the reducer's output, computed on Arrow columns where possible."""
         aggregate = aggregate_of(reducer)
         gather = functools.partial(reduce_or_group, aggregate) if aggregate else grouped
         groups = gather(
@@ -126,7 +126,7 @@ class Shuffled:
 
 @pytest.fixture(autouse=True, scope="module")
 def small_parts() -> Iterator[None]:
-    """Let sorted tables become Python objects in parts of two rows, and spill blocks of one."""
+    """Convert sorted tables to Python objects two rows at a time, and spill one-row blocks."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(reducing_tables, "ROWS", 2)
         patch.setattr(spill_files, "_MIN_BLOCK_BYTES", 1)
@@ -154,7 +154,7 @@ def test_tables_are_shuffled_like_pairs(
     assert outcome(tasks, step, limit_bytes, scratch, memory_bytes) == expected
 
 
-def test_a_sorted_run_goes_on_after_an_empty_slice_that_has_bytes(tmp_path: Path) -> None:
+def test_sorted_run_continues_after_a_table_slice_with_bytes_but_no_rows(tmp_path: Path) -> None:
     table = pyarrow.table({"k": ["a", "b"], "v": [False, True]})
     pairs, _ = outcome([[table]], (None, Sum), 1, tmp_path, 100)
     assert pairs == repr([[], [("a", 0), ("b", 1)]])
@@ -163,7 +163,7 @@ def test_a_sorted_run_goes_on_after_an_empty_slice_that_has_bytes(tmp_path: Path
 def outcome(
     tasks: Sequence[Task], step: Any, limit_bytes: int | None, scratch: Path, memory_bytes: int
 ) -> Any:
-    """The output of both partitions and the counters, or None after an error."""
+    """Return the output of both partitions and the counters, or None after an error."""
     shuffled = Shuffled()
     try:
         for task in tasks:
@@ -183,7 +183,7 @@ def outcome(
     ),
     reducer=st.sampled_from([Sum, Min, Max, Mean, Listed]),
 )
-def test_floats_are_reduced_in_their_order(
+def test_float_columns_are_reduced_in_the_same_order_as_pairs(
     tmp_path_factory: pytest.TempPathFactory, values: list[list[float]], reducer: Any
 ) -> None:
     tasks = [
@@ -196,10 +196,11 @@ def test_floats_are_reduced_in_their_order(
 
 
 @pytest.mark.parametrize("reducer", [Sum, Mean, Listed])
-def test_tables_that_exceed_the_memory_stay_in_columns(
+def test_spilled_tables_are_reduced_without_falling_back_to_python_objects(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reducer: Any
 ) -> None:
-    monkeypatch.setattr(reducing_tables, "SortedGroups", None)  # would use Python objects
+    # Make the fallback to Python objects fail.
+    monkeypatch.setattr(reducing_tables, "SortedGroups", None)
     tasks = [
         [pyarrow.table({"k": [n % 7 for n in range(30)], "v": [start + n / 8 for n in range(30)]})]
         for start in range(3)
@@ -216,7 +217,9 @@ def test_tables_that_exceed_the_memory_stay_in_columns(
         (lambda run: run.write_bytes(run.read_bytes()[:-1] + b"?"), "can't be read again"),
     ],
 )
-def test_a_full_or_broken_disk_is_told(tmp_path: Path, damage, message: str) -> None:
+def test_full_disk_or_corrupt_table_spill_raises_scratch_failed(
+    tmp_path: Path, damage, message: str
+) -> None:
     pairs = ItemTable.of((pyarrow.array([1, 2]), pyarrow.array([os.urandom(9999)] * 2)), 2)
 
     def tables():
@@ -230,7 +233,7 @@ def test_a_full_or_broken_disk_is_told(tmp_path: Path, damage, message: str) -> 
 
 
 @pytest.mark.parametrize("memory_bytes", [100, 1 << 20])
-def test_an_error_in_columns_names_the_key(tmp_path: Path, memory_bytes: int) -> None:
+def test_error_in_columnar_reduce_names_the_key(tmp_path: Path, memory_bytes: int) -> None:
     shuffled = Shuffled()
     values = [1.0, 1e308, 1e308]
     shuffled.map([pyarrow.table({"k": [7, 9, 9], "v": values})], (None, Mean), 1 << 20)
@@ -244,7 +247,9 @@ def test_an_error_in_columns_names_the_key(tmp_path: Path, memory_bytes: int) ->
     keys=st.lists(st.integers(1, 63).flatmap(lambda bits: st.integers(1 - 2**bits, 2**bits - 1))),
     partitions=st.integers(1, 1000),
 )
-def test_integers_have_the_same_partition_in_columns(keys: list[int], partitions: int) -> None:
+def test_integer_columns_are_partitioned_like_python_integers(
+    keys: list[int], partitions: int
+) -> None:
     keys += [0, 127, 128, -127, -128, -129, 2**63 - 1]
     found = hashing.partitions_of(ItemTable.of(pyarrow.array(keys), len(keys)), partitions)
     assert found.tolist() == partitions_of(keys, partitions)

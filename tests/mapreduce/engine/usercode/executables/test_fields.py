@@ -1,4 +1,4 @@
-"""Pairs become the lines that executables read."""
+"""Tests of formatting pairs as the input lines of executables."""
 
 import numpy as np
 import pytest
@@ -8,7 +8,7 @@ from tests.mapreduce.engine.shuffle.line_shuffle import TEXTS, plain
 
 
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
-def test_pairs_become_the_lines_they_were(text: bytes) -> None:
+def test_formatting_parsed_pairs_restores_the_original_lines(text: bytes) -> None:
     pairs = plain(text)
     whole = text + b"\n" if text[-1:] not in (b"", b"\n") else text
     assert b"".join(fields.lines_of_pairs(iter(pairs), b"\t")) == whole
@@ -16,12 +16,12 @@ def test_pairs_become_the_lines_they_were(text: bytes) -> None:
     assert b"".join(fields.lines_of_groups(groups, b"\t")) == whole
 
 
-def test_programs_read_numpys_values_as_json_has_them() -> None:
+def test_numpy_values_are_formatted_as_json_for_executables() -> None:
     pairs = [(np.int64(1), np.float32(0.1)), ("a", [np.bool_(True)])]
     assert list(fields.lines_of_pairs(iter(pairs), b"\t")) == [b"1\t0.1\na\t[true]\n"]
 
 
-def test_long_groups_and_large_records_come_in_pieces() -> None:
+def test_long_groups_and_large_records_are_fed_in_bounded_chunks() -> None:
     many = [(b"key", iter([b"1"] * 100_000)), (b"next", iter([b"2"]))]
     some = list(fields.lines_of_groups(many, b"\t"))
     assert b"".join(some) == b"key\t1\n" * 100_000 + b"next\t2\n"

@@ -1,4 +1,4 @@
-"""A split without a match does not fail a job of grep; all other failures still do."""
+"""Tests that a job tolerates grep finding no match, but fails on every other error."""
 
 import subprocess
 
@@ -26,11 +26,11 @@ def run(tmp_path, **programs):
         "sh -c 'cat |\n  grep whale\n'",
     ],
 )
-def test_splits_without_a_match_have_no_output(tmp_path, mapper):
+def test_grep_mapper_succeeds_on_splits_without_a_match(tmp_path, mapper):
     assert run(tmp_path, mapper=mapper) == [b"the whale"]
 
 
-def test_a_reducer_may_find_nothing_at_all(tmp_path):
+def test_grep_reducer_succeeds_without_any_match(tmp_path):
     assert run(tmp_path, mapper="cat", reducer="grep squid") == []
 
 
@@ -47,7 +47,7 @@ def test_a_reducer_may_find_nothing_at_all(tmp_path):
         ("grep whale /dev/null", "status 1 without reading"),
     ],
 )
-def test_other_failures_fail_the_job(tmp_path, mapper, says):
+def test_failure_other_than_grep_finding_no_match_fails_the_job(tmp_path, mapper, says):
     with pytest.raises(JobError, match=says):
         run(tmp_path, mapper=mapper)
 
@@ -64,6 +64,6 @@ def test_matches_that_grep_drops_as_binary_fail_the_job(tmp_path):
     assert [line for line, _ in found] == [b"a whale", b"the whale"]
 
 
-def test_a_warning_is_no_error_text():
+def test_no_match_detection_ignores_warnings_but_not_errors_on_stderr():
     assert found_nothing(["/bin/egrep", "a"], 1, "egrep: warning: egrep is obsolescent")
     assert not found_nothing(["zgrep", "a"], 1, "gzip: stdin: unexpected end of file")

@@ -1,4 +1,4 @@
-"""Executables do what a shell's pipe does, say how they failed, and leave nothing behind."""
+"""Tests that executables behave as in a shell pipeline, report failures, and are cleaned up."""
 
 import os
 import subprocess
@@ -42,7 +42,7 @@ def script(path: Path, text: str, mode: int = 0o755) -> Path:
 
 
 def run(mapper: str | Executable, reducer: str | Executable | None = None, **options: Any) -> bytes:
-    """The output of a job over book.txt, all parts one behind the other."""
+    """Run a job on book.txt, and return its concatenated output parts."""
     made = [Executable(given) if isinstance(given, str) else given for given in (mapper, reducer)]
     inputs = options.pop("inputs", ["book.txt"])
     runner, out = options.pop("runner", "inline"), options.pop("out", "out")
@@ -52,12 +52,12 @@ def run(mapper: str | Executable, reducer: str | Executable | None = None, **opt
 
 
 def piped(mapper: str, reducer: str) -> bytes:
-    """The same by a shell."""
+    """Run the mapper and reducer on book.txt in a shell pipeline, and return the output."""
     line = f"cat book.txt | {mapper} | LC_ALL=C sort -s -t '\t' -k1,1 | {reducer}"
     return subprocess.run(["bash", "-c", line], check=True, capture_output=True).stdout
 
 
-# What they give ----------------------------------------------------------------------------------
+# Output of executables ---------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -66,11 +66,11 @@ def piped(mapper: str, reducer: str) -> bytes:
     ids=["word count", "lines without a tab", "values in order"],
 )
 @pytest.mark.parametrize("options", [{}, {"split_bytes": 100}, {"memory_bytes": 1 << 20}], ids=str)
-def test_a_job_gives_what_a_shell_gives(
+def test_streaming_job_matches_the_equivalent_shell_pipeline(
     here: Path, mapper: str, reducer: str, options: dict[str, int]
 ) -> None:
     if "split_bytes" in options and "NR" in mapper:
-        mapper = mapper.replace("NR", "NF")  # a task knows of its own lines only
+        mapper = mapper.replace("NR", "NF")  # Line numbers (NR) would restart in each task.
     assert run(mapper, reducer, **options) == piped(mapper, reducer)
 
 
@@ -87,7 +87,7 @@ def test_a_combiner_changes_the_counters_and_not_the_output(here: Path) -> None:
 
 
 @pytest.mark.parametrize("sign", ["", " | tac"], ids=["in order", "in any order"])
-def test_lines_of_several_values_are_combined(here: Path, sign: str) -> None:
+def test_executable_combiner_combines_lines_with_differing_values(here: Path, sign: str) -> None:
     Path("book.txt").write_text("".join(f"{n * 7 % 20}\t{n}\n" for n in range(300)))
     combiner = Executable(["bash", "-c", SUM + sign])
     job = Job("job", mapper=Executable("cat"), combiner=combiner, reducer=Executable(SUM))
@@ -97,14 +97,14 @@ def test_lines_of_several_values_are_combined(here: Path, sign: str) -> None:
     assert counters["combine_output_records"] == counters["reduce_input_records"] == 20
 
 
-def test_lines_of_one_value_and_of_several_come_together(here: Path) -> None:
+def test_inputs_with_constant_and_varying_values_are_merged_by_key(here: Path) -> None:
     Path("book.txt").write_text("a\t1\nb\t1\n")
     Path("other.txt").write_text("b\t2\na\t1\n")
     assert run("cat", "cat", inputs=["book.txt", "other.txt"]) == b"a\t1\na\t1\nb\t1\nb\t2\n"
 
 
 @pytest.mark.parametrize("separator", [",", "\t"])
-def test_each_key_is_in_one_part(here: Path, separator: str) -> None:
+def test_each_key_appears_in_exactly_one_output_part(here: Path, separator: str) -> None:
     Path("book.txt").write_text("".join(f"{n * 7 % 60},{n}\n" for n in range(300)))
     reducer = Executable("cat", input_separator=separator, output_separator=separator)
     job = Job(
@@ -120,20 +120,20 @@ def test_each_key_is_in_one_part(here: Path, separator: str) -> None:
     assert sum(map(len, cut)) == counters["reduce_output_records"] == 300
 
 
-def test_fields_make_the_key_and_some_of_them_the_partition(here: Path) -> None:
+def test_lines_are_sorted_by_key_fields_and_partitioned_by_the_first_field(here: Path) -> None:
     Path("book.txt").write_text("".join(f"{n % 9}.{n % 4}.{n}\n" for n in range(200)))
     made = Executable("cat", output_separator=".", key_fields=2)
     run(made, Executable("cat", input_separator="."), reducers=4, do_hash=FirstFields(1, "."))
     parts = [part.read_text().splitlines() for part in sorted(Path("out").glob("part-*"))]
     assert sum(map(len, parts)) == 200
     firsts = [{line.split(".")[0] for line in part} for part in parts]
-    assert sum(map(len, firsts)) == 9  # none is in two
+    assert sum(map(len, firsts)) == 9  # No first field appears in two parts.
     for part in parts:
         keys = [line.rpartition(".")[0] for line in part]
         assert keys == sorted(keys)
         last: dict[str, int] = {}
         for key, number in zip(keys, (int(line.rpartition(".")[2]) for line in part)):
-            assert last.get(key, -1) < number  # values in the order of the input
+            assert last.get(key, -1) < number  # Values keep their input order.
             last[key] = number
 
 
@@ -155,19 +155,20 @@ def test_output_has_the_separator_of_its_format(
     assert run(mapper, reducer, output_format=f"text:separator={separator}") == wanted
 
 
-def test_each_file_has_a_run_of_its_own_with_its_name(here: Path) -> None:
+def test_executable_runs_once_per_file_and_receives_the_file_name(here: Path) -> None:
     Path("in").mkdir()
     for name in "abc":
         Path("in", name).write_text(f"{name}1\n{name}2\n")
     command = r"""sh -c 'echo "$mapreduce_map_input_file $(tr "\n" ,)"'"""
     output = run(command, inputs=["in"], reducers=0, least_split_bytes=100).decode()
-    assert [part.name for part in Path("out").glob("part-*")] == ["part-00000"]  # one task
+    # A single task has read all three files.
+    assert [part.name for part in Path("out").glob("part-*")] == ["part-00000"]
     assert [line.rpartition("/")[2] for line in output.splitlines()] == [
         "a a1,a2,", "b b1,b2,", "c c1,c2,"
     ]  # fmt: skip
 
 
-def test_each_file_of_an_archive_has_a_run_too(here: Path) -> None:
+def test_executable_runs_once_per_archive_member(here: Path) -> None:
     with zipfile.ZipFile("books.zip", "w") as archive:
         archive.writestr("one/emma.txt", "Emma\n")
         archive.writestr("two/ulysses.txt", "Stately\nplump\n")
@@ -177,7 +178,7 @@ def test_each_file_of_an_archive_has_a_run_too(here: Path) -> None:
     )
 
 
-def test_whole_files_come_as_they_are(here: Path) -> None:
+def test_whole_files_reach_the_executable_unchanged(here: Path) -> None:
     Path("in").mkdir()
     for name, content in (("a", b"\x00\r\n\xff"), ("b", b"two\nlines\n")):
         Path("in", name).write_bytes(content)
@@ -190,12 +191,12 @@ def test_whole_files_come_as_they_are(here: Path) -> None:
     }
 
 
-def test_an_empty_input_is_still_a_run(here: Path) -> None:
+def test_executable_runs_even_for_empty_input(here: Path) -> None:
     Path("book.txt").write_bytes(b"")
     assert run("wc -l", "cat") == b"0\n"
 
 
-def test_what_a_reducer_says_of_no_records_is_no_output(here: Path) -> None:
+def test_reducer_output_for_empty_partition_is_dropped_but_failure_is_raised(here: Path) -> None:
     last = """awk -F'\\t' '{key = $1} END {print "last", key}'"""
     Path("book.txt").write_text("a\nb\na\n")
     assert sorted(run("cat", last, reducers=5).splitlines()) == [b"last a", b"last b"]
@@ -203,7 +204,7 @@ def test_what_a_reducer_says_of_no_records_is_no_output(here: Path) -> None:
         run("cat", "sh -c 'cat | grep -q . || exit 3'", reducers=5, out="failing")
 
 
-def test_programs_and_classes_make_a_job_together(here: Path) -> None:
+def test_job_can_mix_executables_and_python_classes(here: Path) -> None:
     class Lengths(Mapper):
         def map(self, key, value):
             for word in value.split():
@@ -224,10 +225,10 @@ def test_programs_and_classes_make_a_job_together(here: Path) -> None:
     ]  # fmt: skip
 
 
-# What they are told, and say ---------------------------------------------------------------------
+# Environment variables, counters and side files --------------------------------------------------
 
 
-def test_a_program_knows_its_job_and_task(here: Path) -> None:
+def test_executable_receives_job_and_task_details_in_its_environment(here: Path) -> None:
     output = run("sh -c 'cat > /dev/null; env'", reducers=0, params={"stop.words": "a b"}).decode()
     told = dict(line.partition("=")[::2] for line in output.splitlines())
     assert told["mapreduce_job_name"] == "job"
@@ -238,7 +239,7 @@ def test_a_program_knows_its_job_and_task(here: Path) -> None:
     assert told["PATH"] == os.environ["PATH"]
 
 
-OLDER = """map_input_file mapreduce_map_input_file
+LEGACY_VARIABLES = """map_input_file mapreduce_map_input_file
 map_input_length mapreduce_map_input_length
 map_input_start mapreduce_map_input_start
 mapred_job_id mapreduce_job_id
@@ -251,10 +252,10 @@ mapred_tip_id mapreduce_task_id
 """
 
 
-def test_what_hadoop_tells_has_its_older_names_too(here: Path) -> None:
+def test_hadoop_variables_are_also_set_under_their_legacy_names(here: Path) -> None:
     told = run("sh -c 'cat > /dev/null; env'", reducers=0).decode().splitlines()
     values = dict(line.partition("=")[::2] for line in told)
-    for older, newer in map(str.split, OLDER.splitlines()):
+    for older, newer in map(str.split, LEGACY_VARIABLES.splitlines()):
         assert values[older] == values[newer], older
     of_reduce = run("cat", "sh -c 'cat > /dev/null; env'", out="reduced").decode()
     assert "\nmapred_task_is_map=false\n" in of_reduce
@@ -275,7 +276,7 @@ def test_a_mapper_knows_which_part_of_a_file_it_reads(here: Path) -> None:
     assert output == b"a 0 400\nb 0 2\nempty 0 0\n"
 
 
-SAYS = """#!/bin/sh
+REPORTER_SCRIPT = """#!/bin/sh
 cat > /dev/null
 echo reporter:counter:Words,long,2 >&2
 echo reporter:counter:Words,long,3 >&2
@@ -285,17 +286,17 @@ printf 'a line of the log\\nand its end' >&2
 """
 
 
-def test_reports_are_counted_and_the_rest_is_the_log(
+def test_reporter_lines_update_counters_and_other_stderr_is_logged(
     here: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    script(here / "says", SAYS)
+    script(here / "says", REPORTER_SCRIPT)
     counters = Job("job", mapper=Executable("./says")).run("book.txt", runner="inline").counters
     assert counters["Words.long"] == 5
     log = capfd.readouterr().err
     assert log == "reporter:counter:no number\na line of the log\nand its end"
 
 
-def test_files_that_a_command_names_are_in_its_folder(here: Path) -> None:
+def test_files_named_in_a_command_are_available_in_its_working_folder(here: Path) -> None:
     script(here / "bin" / "map", "#!/bin/sh\ncat > /dev/null; cat lib/stop.txt extra; ls -1; pwd\n")
     script(here / "lib" / "stop.txt", "stop\n", 0o644)
     script(here / "extra", "more\n", 0o644)
@@ -305,9 +306,10 @@ def test_files_that_a_command_names_are_in_its_folder(here: Path) -> None:
     assert not Path(folder).exists()
 
 
-def test_a_program_of_the_job_goes_before_one_of_its_name_on_the_path(here: Path) -> None:
+def test_shipped_program_takes_precedence_over_a_program_on_the_path(here: Path) -> None:
     Path("book.txt").write_text("b\na\n")
-    script(here / "own" / "sort", "#!/bin/sh\necho own; sort\n")  # which itself means the other
+    # Inside this script, `sort` refers to the system's command.
+    script(here / "own" / "sort", "#!/bin/sh\necho own; sort\n")
     assert run("sort", reducers=0) == b"a\nb\n"
     assert run("sort", reducers=0, files=["own/sort"], out="own-out") == b"own\na\nb\n"
     Path("own/sort").rename("own/its-name-is-nowhere-else")
@@ -318,13 +320,14 @@ def test_a_program_of_the_job_goes_before_one_of_its_name_on_the_path(here: Path
     with pytest.raises(ProgramFailed, match=r"'\./sort' is not executable"):
         run("sort", reducers=0, files=["own/sort"], out="failing")
     script(here / "words" / "grep", "a\n", 0o644)
-    assert run("grep -f words/grep", reducers=0, out="found") == b"a\n"  # it is data
+    # The shipped file named grep is data, so it does not replace the grep command.
+    assert run("grep -f words/grep", reducers=0, out="found") == b"a\n"
 
 
-# How they fail -----------------------------------------------------------------------------------
+# Failures of executables -------------------------------------------------------------------------
 
-MUCH = f"{2 * PIPE_BYTES}"
-FAILS = {
+OVERFLOW_BYTES = f"{2 * PIPE_BYTES}"
+FAILURES = {
     "a status": ("sh -c 'cat > /dev/null; echo oh no >&2; exit 3'", "status 3; .*ends with\noh no"),
     "a signal": ("sh -c 'kill -SEGV $$'", r"signal 11 \(SIGSEGV\); it wrote nothing to stderr"),
     "no reading": ("true", "exited with status 0 without reading all of its input"),
@@ -338,8 +341,10 @@ FAILS = {
 
 
 @pytest.mark.parametrize("size", [20, 200_000], ids=["little", "much"])
-@pytest.mark.parametrize(("command", "message"), FAILS.values(), ids=FAILS)
-def test_a_failure_says_how(here: Path, command: str, message: str, size: int) -> None:
+@pytest.mark.parametrize(("command", "message"), FAILURES.values(), ids=FAILURES)
+def test_error_describes_how_the_executable_failed(
+    here: Path, command: str, message: str, size: int
+) -> None:
     script(here / "odd", "#!/no/such/sh\n")
     script(here / "text", "just text\n")
     Path("book.txt").write_bytes(b"0123456789\n" * size)
@@ -349,7 +354,7 @@ def test_a_failure_says_how(here: Path, command: str, message: str, size: int) -
 
 
 @pytest.mark.parametrize("role", ["reducer", "combiner"])
-def test_reducers_and_combiners_fail_as_mappers_do(here: Path, role: str) -> None:
+def test_failed_reducer_or_combiner_reports_its_role_and_exit_status(here: Path, role: str) -> None:
     roles = {"mapper": "cat", "combiner": "cat", "reducer": "cat", role: "sh -c 'exit 7'"}
     job = Job("job", **{name: Executable(command) for name, command in roles.items()})
     with pytest.raises(ProgramFailed, match=rf"the {role} .* status 7") as raised:
@@ -357,7 +362,7 @@ def test_reducers_and_combiners_fail_as_mappers_do(here: Path, role: str) -> Non
     assert raised.value.status == 7
 
 
-def test_before_anything_is_sent_it_is_said_what_can_be_known(here: Path) -> None:
+def test_invalid_executable_is_refused_before_the_job_starts(here: Path) -> None:
     script(here / "plain", "#!/bin/sh\n", 0o644)
     wrong: list[tuple[Callable[[], object], str]] = [
         (lambda: run("./plain"), r"'./plain' is not executable: run `chmod \+x ./plain`"),
@@ -378,18 +383,18 @@ def test_before_anything_is_sent_it_is_said_what_can_be_known(here: Path) -> Non
     assert sorted(path.name for path in here.iterdir()) == ["book.txt", "plain"]
 
 
-def test_much_may_be_written_before_anything_is_read(
+def test_executable_that_writes_much_before_reading_does_not_deadlock(
     here: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
     Path("book.txt").write_bytes(b"a line\n" * 300_000)
-    much = f"yes {'y' * 1000} | head -c {MUCH}"
+    much = f"yes {'y' * 1000} | head -c {OVERFLOW_BYTES}"
     command = f"sh -c '{much}; {much} >&2; cat > /dev/null; {much}'"
     output, lines = run(command, reducers=0, task_per_file=True), 4 * PIPE_BYTES // 1001
     assert lines - 1 <= output.count(b"y" * 1000 + b"\n") <= lines
     assert len(capfd.readouterr().err) == 2 * PIPE_BYTES
 
 
-def test_what_was_started_ends_with_an_error_elsewhere(here: Path) -> None:
+def test_executable_is_killed_when_the_partitioner_fails(here: Path) -> None:
     pid = here / "pid"
     command = f"sh -c 'echo $$ > {pid}; trap \"\" TERM PIPE; seq 1000000000; sleep 600'"
     job = Job(
@@ -405,7 +410,7 @@ def test_what_was_started_ends_with_an_error_elsewhere(here: Path) -> None:
     assert not alive(int(pid.read_text()))
 
 
-# In processes ------------------------------------------------------------------------------------
+# Executables started by task processes -----------------------------------------------------------
 
 
 def test_an_attempt_that_fails_is_tried_again_and_its_log_is_kept(here: Path) -> None:
@@ -418,7 +423,7 @@ def test_an_attempt_that_fails_is_tried_again_and_its_log_is_kept(here: Path) ->
         run(Executable(("sh", "-c", fails_once)), runner="local", reducers=0, max_attempts=1)
 
 
-def test_bad_records_of_a_program_are_found_and_left_out(here: Path) -> None:
+def test_records_that_make_an_executable_fail_are_skipped(here: Path) -> None:
     Path("book.txt").write_text("".join(f"{n}\n" for n in range(30)))
     mapper = "awk '$1 == 17 || $1 == 23 {exit 1} {print}'"
     job = Job("job", mapper=Executable(mapper), skip_bad_records=2, max_attempts=2)

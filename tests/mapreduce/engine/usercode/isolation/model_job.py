@@ -1,4 +1,4 @@
-"""A job with a model, for every runner. It is sent as source, or its `job` is pickled."""
+"""A job that loads a model with `per_process`. Tests send it as source code or as a pickle."""
 
 import os
 import threading
@@ -10,7 +10,7 @@ from mapreduce import Job, Mapper, Reducer, Step, per_process
 
 class Model:
     def __init__(self):
-        self.lock = threading.Lock()  # it can't be pickled, like a real one
+        self.lock = threading.Lock()  # The lock makes the model unpicklable, like real models.
         self.name = uuid.uuid4().hex
 
 
@@ -40,7 +40,7 @@ job = Job("models", steps=[Step(mapper=Uses, reducer=UsesToo, reducers=2), Step(
 
 
 def check(pairs):
-    """Each process has one model for each language. Returns the names of all."""
+    """Assert that each process has one model per language, and return all model names."""
     names = dict(pairs := list(pairs))
     assert len(set(pairs)) == len(names) == len(set(names.values())) >= 2
     return set(names.values())

@@ -16,7 +16,7 @@ Run = Callable[..., Any]
 
 @contextlib.contextmanager
 def tasks(source: str, is_running: bool = False, /, **params: str) -> Iterator[Run]:
-    """Gives what runs a task: it calls `task`, a function of the source file."""
+    """Yield a function that runs one task by calling the function `task` defined in `source`."""
     spec = job_spec(mapper="task", params=params)
     code = TaskCode(
         spec, lambda: loading.load(spec, source.encode(), "taskcode"), is_running=is_running

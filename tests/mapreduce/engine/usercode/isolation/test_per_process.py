@@ -1,4 +1,4 @@
-"""Results of `per_process` are made once in each process of a run, and belong to that run."""
+"""Tests that a `per_process` result is computed once per process, and belongs to one run."""
 
 import asyncio
 import pickle
@@ -43,18 +43,18 @@ def values(result) -> list:
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_all_tasks_steps_and_threads_of_a_process_share_a_result(runner):
+def test_per_process_result_is_shared_by_tasks_steps_and_threads(runner):
     first, second = (model_job.job.run("range:6", runner=runner, processes=2) for _ in range(2))
     assert model_job.check(first).isdisjoint(model_job.check(second))
 
 
 @pytest.mark.parametrize("run", [inline.run, local.run])
-def test_so_they_do_in_a_source_file(run, tmp_path):
+def test_per_process_result_is_shared_in_a_job_sent_as_source(run, tmp_path):
     source, output = Path(model_job.__file__), str(tmp_path / "out")
     model_job.check(run(*describe("job", source, ("range:6",), output, output_format="pickle")))
 
 
-def test_a_program_sends_its_function_without_its_own_result(tmp_path):
+def test_per_process_result_of_the_calling_program_is_not_sent_to_tasks(tmp_path):
     program = Path(model_job.__file__).read_text() + (
         "own = model('en')\n"
         "assert own.name not in check(job.run('range:6', processes=2))\n"
@@ -66,7 +66,7 @@ def test_a_program_sends_its_function_without_its_own_result(tmp_path):
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_a_result_is_freed_when_its_run_ends(fails):
+def test_per_process_result_is_freed_when_its_run_ends(fails):
     class Uses(Mapper):
         def map(self, key, value):
             model_job.model("en").itself = model_job.model("en")
@@ -84,13 +84,13 @@ def test_a_result_is_freed_when_its_run_ends(fails):
 
 
 @pytest.mark.parametrize("use", ["seen()", "SEEN"])
-def test_changes_of_a_result_stay_also_if_a_global_refers_to_it(use, tmp_path):
+def test_changes_to_per_process_result_persist_even_through_a_global(use, tmp_path):
     source = "@per_process\ndef seen():\n    return []\nSEEN = seen()\n"
     result = run_source(tmp_path, source + mapper(f"{use}.append(key) or len({use})"))
     assert values(result) == [1, 2, 3, 4]
 
 
-def test_a_result_outlives_the_loading_of_the_code_for_each_task(tmp_path):
+def test_per_process_result_survives_reloading_the_code_for_each_task(tmp_path):
     source = (
         f"{UNCOPYABLE}LOAD = uuid.uuid4()\n@per_process\ndef made():\n    return uuid.uuid4()\n"
     )
@@ -98,7 +98,7 @@ def test_a_result_outlives_the_loading_of_the_code_for_each_task(tmp_path):
     assert (len(set(loads)), len(set(results))) == (4, 1)
 
 
-def test_a_result_never_has_objects_of_classes_that_were_loaded_before(tmp_path):
+def test_per_process_result_holds_no_instances_of_stale_classes(tmp_path):
     source = (
         f"{UNCOPYABLE}class Color(enum.Enum):\n    RED = 1\n"
         "@per_process\ndef colors():\n    return {'rose': [Color.RED]}\n"
@@ -107,7 +107,7 @@ def test_a_result_never_has_objects_of_classes_that_were_loaded_before(tmp_path)
     assert values(result) == [True] * 4
 
 
-def test_a_module_that_the_function_imports_stays_with_its_result(tmp_path):
+def test_module_imported_by_per_process_function_stays_loaded(tmp_path):
     (tmp_path / "own_model.py").write_text("class Model: ...")
     source = (
         "@per_process\ndef model():\n    import own_model\n"
@@ -119,13 +119,13 @@ def test_a_module_that_the_function_imports_stays_with_its_result(tmp_path):
     assert found == [(True, found[0][1])] * 4
 
 
-def test_the_function_may_be_in_a_module_that_each_task_imports(tmp_path):
+def test_per_process_result_is_shared_when_each_task_imports_its_module(tmp_path):
     (tmp_path / "late.py").write_text(HEAD + "@per_process\ndef made():\n    return uuid.uuid4()")
     source = "def made():\n    import late\n    return late.made()\n"
     assert len(set(values(run_source(tmp_path, source + mapper("made()"))))) == 1
 
 
-def test_functions_with_the_same_code_have_their_own_results(tmp_path):
+def test_per_process_closures_with_the_same_code_have_separate_results(tmp_path):
     source = (
         "def loader(name):\n    return per_process(lambda: name)\n"
         "LOADERS = [*map(loader, 'ab'), *(per_process(lambda name=name: name) for name in 'cd')]\n"
@@ -134,7 +134,7 @@ def test_functions_with_the_same_code_have_their_own_results(tmp_path):
     assert values(result) == ["abcd"] * 4
 
 
-def test_random_numbers_do_not_depend_on_which_task_makes_a_result(tmp_path):
+def test_random_numbers_do_not_depend_on_which_task_first_calls_per_process(tmp_path):
     source = "import random\n@per_process\ndef drawn(name):\n    return random.random()\n"
     use = "(key >= {} and (drawn('a'), drawn('b')), random.random())"
     early, late = (tmp_path / name for name in ("early", "late"))
@@ -146,7 +146,7 @@ def test_random_numbers_do_not_depend_on_which_task_makes_a_result(tmp_path):
     assert len({*by_first[0][0], *(own for _, own in by_first)}) == 6
 
 
-def test_threads_wait_for_the_one_that_makes_the_result():
+def test_concurrent_threads_receive_the_same_per_process_result():
     arrived = threading.Barrier(4)
 
     @per_process
@@ -162,7 +162,7 @@ def test_threads_wait_for_the_one_that_makes_the_result():
         assert len(set(pool.map(use, range(4)))) == 1
 
 
-def test_an_error_is_not_kept():
+def test_per_process_does_not_cache_an_exception():
     divisors = iter([0, 2, 4])
     half = per_process(lambda: 1 / next(divisors))
     with pytest.raises(ZeroDivisionError):
@@ -170,7 +170,7 @@ def test_an_error_is_not_kept():
     assert (half(), half()) == (0.5, 0.5)
 
 
-def test_an_async_function_runs_once_for_all_who_await_it_and_again_after_an_error():
+def test_async_per_process_function_runs_once_and_is_retried_after_an_error():
     divisors = iter([0, 2, 4])
 
     @per_process
@@ -185,7 +185,7 @@ def test_an_async_function_runs_once_for_all_who_await_it_and_again_after_an_err
     assert asyncio.run(both()) == asyncio.run(both()) == [0.5, 0.5]
 
 
-def test_the_wrapper_shows_the_function_and_is_pickled_without_results():
+def test_per_process_wrapper_exposes_its_function_and_pickles_by_reference():
     model_job.model("en")
     assert pickle.loads(pickle.dumps(model_job.model)) is model_job.model
     assert isinstance(model_job.model.__wrapped__("en"), model_job.Model)
@@ -204,7 +204,7 @@ def rows():
         (lambda: model_job.model(["en"]), r"function model \(.*model_job.py.* must be hashable"),
     ],
 )
-def test_wrong_uses_are_refused(use, error):
+def test_invalid_use_of_per_process_is_refused(use, error):
     with pytest.raises(JobError, match=error):
         use()
 
@@ -222,7 +222,9 @@ TABLE = "{number: [number] for number in range(30_000)}"
     ],
     ids=["large", "uncopyable", "per_process", "small"],
 )
-def test_the_summary_names_globals_that_cost_time(source, use, said, tmp_path, monkeypatch):
+def test_summary_names_globals_that_are_slow_to_restore_between_tasks(
+    source, use, said, tmp_path, monkeypatch
+):
     monkeypatch.setattr(isolation_cost, "MIN_S", 1e-9)
     monkeypatch.setattr(isolation_cost, "MIN_SHARE", 0)
     result = run_source(tmp_path, source + mapper(use), run=local.run if said else inline.run)

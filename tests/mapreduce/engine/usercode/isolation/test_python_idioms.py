@@ -1,4 +1,4 @@
-"""What ordinary Python programs do works in a task too, or is refused with a reason."""
+"""Tests that common Python idioms work in a task, or are refused with a reason."""
 
 import asyncio
 import functools
@@ -37,7 +37,7 @@ def run_source(run, source, *inputs):
 
 # The current folder ------------------------------------------------------------------------------
 
-WANDERS = """
+CHDIR_JOB = """
 import os
 from mapreduce import Mapper
 os.chdir("work")
@@ -56,7 +56,7 @@ def test_chdir_moves_neither_inputs_nor_outputs(run):
     Path("a.txt").write_text("plain\n")
     with zipfile.ZipFile("b.zip", "w") as archive:
         archive.writestr("b.txt", "packed\n")
-    pairs = run_source(run, WANDERS, "a.txt", "b.zip", "zip://b.txt::b.zip")
+    pairs = run_source(run, CHDIR_JOB, "a.txt", "b.zip", "zip://b.txt::b.zip")
     assert pairs == [("plain", "deeper"), ("packed", "deeper"), ("packed", "deeper")]
     assert list(Path("work").rglob("*")) == [Path("work/deeper")]
 
@@ -73,7 +73,7 @@ def frequent_switches():
 
 
 class Background(Mapper):
-    """Its threads emit while the task maps records."""
+    """A mapper whose background threads emit pairs while the task maps records."""
 
     def setup(self):
         self.threads = [threading.Thread(target=self.work, args=(n,)) for n in range(6)]
@@ -94,7 +94,7 @@ class Background(Mapper):
             thread.join()
 
 
-def test_all_pairs_and_counts_of_threads_arrive(frequent_switches):
+def test_no_pairs_or_counts_from_background_threads_are_lost(frequent_switches):
     job = Job("threads", mapper=Background, outputs={"copy": "text"})
     result = job.run("range:50000:each=50000", output="out", runner="inline")
     expected = sorted(f"{thread}\t{number}" for thread in range(6) for number in range(2000))
@@ -103,7 +103,7 @@ def test_all_pairs_and_counts_of_threads_arrive(frequent_switches):
     assert {result.counters[f"pairs {number}"] for number in range(100)} == {120}
 
 
-def test_a_thread_can_write_to_a_context_of_hadoop():
+def test_thread_can_write_to_a_hadoop_context():
     class Delegates(hadoop.Mapper):
         def map(self, key, value, context):
             thread = threading.Thread(
@@ -167,21 +167,23 @@ STARTS = ["fork", "spawn", "forkserver"]
 
 @pytest.fixture
 def temporary(monkeypatch):
-    with tempfile.TemporaryDirectory() as folder:  # short enough for the path of a socket
+    # Unlike `tmp_path`, this folder's path is short enough for a Unix socket.
+    with tempfile.TemporaryDirectory() as folder:
         monkeypatch.setenv("TMPDIR", folder)
         yield Path(folder)
 
 
 @pytest.mark.parametrize("start", STARTS)
-def test_pools_run_functions_and_methods_of_a_job_file(start, capfd, temporary):
+def test_process_pool_runs_functions_and_methods_of_a_job_file(start, capfd, temporary):
     assert run_source(one_process, POOLS.format(start=start), "range:2") == SQUARES
     assert "resource_tracker" not in capfd.readouterr().err
     assert not list(temporary.iterdir())
 
 
 @pytest.mark.parametrize("start", STARTS)
-def test_pools_run_functions_and_methods_of_a_program(start):
-    command = [sys.executable, "-c", POOLS.format(start=start)]  # without a file, as in a notebook
+def test_process_pool_runs_functions_and_methods_of_the_main_program(start):
+    # With -c, the program has no source file, as in a notebook.
+    command = [sys.executable, "-c", POOLS.format(start=start)]
     done = subprocess.run(command, capture_output=True, text=True)
     assert done.stdout == f"{SQUARES}\n", done.stderr
 
@@ -240,7 +242,7 @@ def test_each_task_has_an_open_event_loop(top):
     assert pairs == [(number, "ran") for number in range(4)]
 
 
-def test_an_inline_run_leaves_the_program_its_event_loop():
+def test_inline_run_preserves_the_callers_event_loop():
     class Runs(Mapper):
         def setup(self):
             asyncio.run(asyncio.sleep(0))
@@ -288,7 +290,7 @@ GENERATORS = [
 
 @pytest.mark.parametrize("changes", [False, True])
 @pytest.mark.parametrize("made", GENERATORS)
-def test_a_generator_of_the_code_gives_each_task_its_own_numbers(made, changes, capsys):
+def test_global_random_generator_gives_each_task_distinct_repeatable_numbers(made, changes, capsys):
     def drawn(seed, order):
         source = f"""
 import random, numpy
@@ -309,7 +311,7 @@ TOOLS["used"] = False
 
 
 @pytest.mark.parametrize("made", GENERATORS)
-def test_so_does_a_generator_in_an_object_that_cannot_be_pickled(made):
+def test_random_generator_in_unpicklable_object_is_reseeded_for_each_task(made):
     source = f"""
 import random, threading, numpy
 class Sampler:
@@ -327,7 +329,7 @@ def task():
 
 
 @pytest.mark.parametrize("made", GENERATORS)
-def test_drawing_numbers_does_not_make_the_objects_of_the_code_be_copied(made):
+def test_drawing_random_numbers_does_not_cause_globals_to_be_copied(made):
     source = f"""
 import random, numpy
 MODEL = {{"dice": {made.format(3)}}}

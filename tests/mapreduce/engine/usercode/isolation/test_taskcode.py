@@ -1,4 +1,4 @@
-"""Tasks that run one after the other in a process know nothing of each other."""
+"""Tests that consecutive tasks in one process do not see each other's state."""
 
 import sys
 from pathlib import Path
@@ -16,7 +16,7 @@ from tests.mapreduce.engine.usercode.isolation.task_runner import tasks
 from tests.mapreduce.task_specs import map_order
 from tests.support.waiting import DEADLINE_S
 
-# The code ----------------------------------------------------------------------------------------
+# Restoring globals between tasks -----------------------------------------------------------------
 
 LOADED = """
 import pathlib
@@ -27,7 +27,7 @@ count = 0
 """
 
 
-def test_costly_code_is_loaded_once_whatever_tasks_change(tmp_path: Path) -> None:
+def test_changed_globals_are_restored_without_reloading_the_code(tmp_path: Path) -> None:
     source = LOADED.format(path=str(tmp_path / "loads")) + (
         "def task():\n"
         "    global count\n"
@@ -42,7 +42,7 @@ def test_costly_code_is_loaded_once_whatever_tasks_change(tmp_path: Path) -> Non
 
 
 @pytest.mark.slow
-def test_what_can_not_be_pickled_is_made_anew_for_each_task(tmp_path: Path) -> None:
+def test_code_with_an_unpicklable_global_is_reloaded_for_each_task(tmp_path: Path) -> None:
     source = LOADED.format(path=str(tmp_path / "loads")) + (
         "lines = (number for number in range(10))\ndef task(): return next(lines)\n"
     )
@@ -51,7 +51,7 @@ def test_what_can_not_be_pickled_is_made_anew_for_each_task(tmp_path: Path) -> N
     assert (tmp_path / "loads").read_text() == "xxx"
 
 
-def test_what_is_a_thread_s_own_is_new_and_locks_are_no_reason_to_load_again(
+def test_thread_locals_are_reset_and_locks_cause_no_reload(
     tmp_path: Path,
 ) -> None:
     source = LOADED.format(path=str(tmp_path / "loads")) + (
@@ -115,12 +115,12 @@ def task():
 
 
 @pytest.mark.slow
-def test_objects_that_can_not_be_looked_at_are_no_error() -> None:
+def test_globals_that_cannot_be_inspected_do_not_fail_the_task() -> None:
     with tasks(PROXY) as run:
         assert [run(), run()] == [True, True]
 
 
-def test_what_a_package_holds_is_no_other_for_the_job() -> None:
+def test_global_imported_from_a_library_keeps_its_identity_between_tasks() -> None:
     source = (
         "import mimetypes\n"
         "from mimetypes import types_map as known\n"
@@ -133,7 +133,7 @@ def test_what_a_package_holds_is_no_other_for_the_job() -> None:
         assert [run() for _ in range(3)] == [(True, 1)] * 3
 
 
-def test_what_a_task_puts_in_place_of_it_is_gone_too() -> None:
+def test_unpicklable_object_added_to_a_global_is_gone_in_the_next_task() -> None:
     source = (
         "held = []\n"
         "def task():\n"
@@ -145,7 +145,7 @@ def test_what_a_task_puts_in_place_of_it_is_gone_too() -> None:
         assert [run() for _ in range(3)] == [0, 0, 0]
 
 
-def test_a_module_that_only_a_task_imports_is_new_for_the_next(
+def test_imported_user_modules_are_reset_between_tasks(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "seldom.py").write_text("seen = []\n")
@@ -164,7 +164,7 @@ def test_a_module_that_only_a_task_imports_is_new_for_the_next(
         assert [run() for _ in range(3)] == [(1, 1, 1)] * 3
 
 
-ONCE = """
+NON_RELOADABLE_SOURCE = """
 import sys
 if hasattr(sys, "loaded"):
     raise RuntimeError("context has already been set")
@@ -174,21 +174,21 @@ lines = (number for number in range(10))
 
 
 @pytest.mark.slow
-def test_code_that_can_not_be_loaded_twice_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_code_reload_reports_the_cause_and_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sys.loaded", True, raising=False)
     monkeypatch.delattr("sys.loaded")
-    with tasks(ONCE + "def task(): return next(lines)\n") as run:
+    with tasks(NON_RELOADABLE_SOURCE + "def task(): return next(lines)\n") as run:
         assert run() == 0
         with pytest.raises(LoadedOnce, match=r"because lines may .* setup.* already been set"):
             run()
 
 
-# Processes ---------------------------------------------------------------------------------------
+# Replacing the task process ----------------------------------------------------------------------
 
 
 @pytest.mark.slow
 def test_code_that_can_not_be_loaded_twice_gets_a_process_for_each_task(bench: Bench) -> None:
-    source = ONCE + (
+    source = NON_RELOADABLE_SOURCE + (
         "class MyMapper:\n"
         "    def setup(self): print('line', next(lines))\n"
         "    def map(self, key, value): ...\n"
@@ -202,7 +202,7 @@ def test_code_that_can_not_be_loaded_twice_gets_a_process_for_each_task(bench: B
 
 
 @pytest.mark.slow
-def test_a_thread_that_goes_on_ends_with_its_task(bench: Bench) -> None:
+def test_task_that_leaves_a_running_thread_has_its_process_replaced(bench: Bench) -> None:
     setup = (
         "import threading\n"
         "def tick():\n"
@@ -216,7 +216,7 @@ def test_a_thread_that_goes_on_ends_with_its_task(bench: Bench) -> None:
 
 
 @pytest.mark.slow
-def test_threads_that_wait_for_work_are_no_reason_for_another_process(bench: Bench) -> None:
+def test_idle_thread_pool_does_not_prevent_process_reuse(bench: Bench) -> None:
     setup = (
         "from concurrent.futures import ThreadPoolExecutor\n"
         "self.pool = ThreadPoolExecutor(2)\n"
@@ -241,14 +241,14 @@ def drawn(source: str = DRAWS, **params: str) -> list[Any]:
         return [run(index, attempt) for index, attempt in [(0, 1), (1, 1), (0, 2), (2, 1)]]
 
 
-def test_random_numbers_are_those_of_the_task_in_each_attempt_and_process() -> None:
+def test_random_numbers_differ_between_tasks_but_repeat_between_attempts() -> None:
     first, second, again, third = drawn()
     assert first == again
     assert len({*first, *second, *third}) == 6
     assert drawn() == [first, second, again, third]
 
 
-def test_another_parameter_or_seed_gives_others() -> None:
+def test_different_parameter_or_seed_gives_different_random_numbers() -> None:
     seeded = DRAWS + "import numpy\nrandom.seed({0})\nnumpy.random.seed({0})\n"
     sources = [DRAWS, seeded.format(1), seeded.format(2)]
     found = [number for source in sources for pair in drawn(source)[:2] for number in pair]
@@ -256,7 +256,7 @@ def test_another_parameter_or_seed_gives_others() -> None:
     assert len(set(found)) == len(found) == 16
 
 
-def test_globals_are_restored_beside_a_compiled_class_of_the_user(monkeypatch):
+def test_globals_are_restored_when_user_code_includes_a_compiled_class(monkeypatch):
     is_own = codestate.is_own
     monkeypatch.setattr(codestate, "is_own", lambda name: "msgpack" in name or is_own(name))
     compiled_class = msgpack.Packer

@@ -1,4 +1,4 @@
-"""What a source file needs of the modules beside it: as Python would find them, without running."""
+"""Tests of finding the sibling modules that a source file imports, without running the file."""
 
 import subprocess
 import sys
@@ -58,36 +58,38 @@ def folder(tmp_path: Path) -> Path:
         ("from package import unknown", {"package"}),
         ("import bare.deep.part", {"bare"}),
         ("from bare import part", {"bare"}),
-        ("import bare, bare.none", set()),  # a folder of that name is no module
-        ("import pytest.part", set()),  # an installed package comes before such a folder
-        ("import statistics", {"statistics.py"}),  # Python's own module comes after a file
+        ("import bare, bare.none", set()),  # A folder alone is not a module.
+        # An installed package takes precedence over a folder without `__init__.py`.
+        ("import pytest.part", set()),
+        ("import statistics", {"statistics.py"}),  # A sibling file shadows the standard library.
         ("import statistics as s\ns.mean(s.__name__)", {"statistics.py"}),
-        ("from statistics import mean, median", set()),  # unless that is plainly meant
+        # The sibling file has no `median`, so the standard library's module must be meant.
+        ("from statistics import mean, median", set()),
         ("def map():\n    import statistics as s\n    s.median([])", set()),
         ("import queue\nqueue.Queue()", {"queue.py", "later.py"}),
         ("import random", set()),
         ("import broken", {"broken.py"}),
-        ("import sys, os, mapreduce", set()),  # these can't be others
+        ("import sys, os, mapreduce", set()),  # Sibling files cannot shadow these modules.
         ("import back", {"back.py", "job.py"}),
-        ("import job", set()),  # itself: who writes that means another
+        ("import job", set()),  # A file that imports its own name means a different module.
         ("import json, click, nowhere.part", set()),
-        ("from . import plain", set()),  # a program is in no package
+        ("from . import plain", set()),  # Relative imports do not work in a script.
         ("import compiled", {"compiled.so"}),
     ],
 )
-def test_the_modules_that_are_found(folder: Path, source: str, needed: set[str]) -> None:
+def test_imported_sibling_modules_are_found(folder: Path, source: str, needed: set[str]) -> None:
     found = modules_beside(source.encode(), folder / "job.py")
     assert {path.name for path in found} == needed
     assert all(path.parent == folder for path in found)
 
 
-def test_a_link_to_a_source_file_finds_what_is_beside_the_file(folder: Path) -> None:
+def test_sibling_modules_of_a_symlink_are_found_beside_its_target(folder: Path) -> None:
     link = folder / "bare" / "link.py"
     link.symlink_to(folder / "job.py")
     assert modules_beside(b"import later", link) == [folder / "later.py"]
 
 
-def test_python_finds_the_same(folder: Path) -> None:
+def test_sibling_module_lookup_agrees_with_pythons_import_system(folder: Path) -> None:
     names = ["plain", "package.part", "bare.part", "statistics", "os", "json"]
     script = folder / "script.py"
     script.write_text(

@@ -74,7 +74,7 @@ print(results[0])
     [((3, 12), ALIASES, "([1], (2, 2), 3)"), ((3, 14), ANNOTATIONS, "({'x': 1}, {'x': 1, 'y': 2}")],
     ids=["aliases", "annotations"],
 )
-def test_a_task_gives_what_the_script_gives(tmp_path, since, source, start):
+def test_type_aliases_and_lazy_annotations_behave_the_same_in_tasks(tmp_path, since, source, start):
     if sys.version_info < since:
         pytest.skip("does not apply: this Python evaluates all at once")
     assert program(tmp_path, HEAD + textwrap.dedent(source) + COMPARE).startswith(start)

@@ -1,4 +1,7 @@
-"""Which levels of the program's loggers its tasks get. The battery shows that they log at these."""
+"""Tests of which log levels a program passes to its tasks.
+
+The test suite that all runners share checks that tasks log at these levels.
+"""
 
 import logging
 
@@ -20,8 +23,10 @@ DEBUG, INFO, WARNING, ERROR = logging.DEBUG, logging.INFO, logging.WARNING, logg
         ({"shop": (INFO, 0), "shop.tax": (INFO, None), "other": (INFO, None)}, {"shop": INFO}),
     ],
 )
-def test_they_are_the_least_that_the_program_shows(monkeypatch, loggers, expected):
-    """Each logger has its own level, and that of its handler if it has one."""
+def test_tasks_receive_the_lowest_log_levels_that_the_program_displays(
+    monkeypatch, loggers, expected
+):
+    """`loggers` maps each name to the logger's level and its handler's level, if any."""
     root = logging.RootLogger(WARNING)
     root.manager = logging.Manager(root)
     for name, (level, handled) in loggers.items():

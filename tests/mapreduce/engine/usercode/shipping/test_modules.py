@@ -1,4 +1,4 @@
-"""Modules that come with a job: what is sent, and what a process finds by their names."""
+"""Tests of which modules are sent with a job, and how a process imports them."""
 
 import importlib
 import os
@@ -13,21 +13,21 @@ from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError
 
 
-def brought(folder: Path, source: bytes, *given: Path) -> tuple[SideFile, ...]:
+def shipped_modules(folder: Path, source: bytes, *given: Path) -> tuple[SideFile, ...]:
     return modules.with_sibling_modules(sidefiles.from_paths(given), source, folder / "job.py")
 
 
-def test_a_module_that_is_given_comes_before_the_one_beside(tmp_path: Path) -> None:
+def test_explicitly_given_module_overrides_a_sibling_module(tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     for name in ("helper.py", "second.py", "other/helper.py"):
         (tmp_path / name).write_text(f"name = {name!r}\n")
-    found = brought(tmp_path, b"import helper, second", tmp_path / "other" / "helper.py")
+    found = shipped_modules(tmp_path, b"import helper, second", tmp_path / "other" / "helper.py")
     with modules.importable_here(found):
         assert importlib.import_module("helper").name == "other/helper.py"
         assert importlib.import_module("second").name == "second.py"
 
 
-def test_of_a_large_package_only_the_code_is_sent(
+def test_large_package_is_sent_without_its_data_files(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     package = tmp_path / "package"
@@ -36,23 +36,23 @@ def test_of_a_large_package_only_the_code_is_sent(
         (package / name).write_text("'ten bytes'")
     for most, comes in ((1000, True), (20, False)):
         monkeypatch.setattr(modules, "DATA_BYTES", most)
-        with modules.importable_here(brought(tmp_path, b"import package")):
+        with modules.importable_here(shipped_modules(tmp_path, b"import package")):
             there = Path(str(importlib.import_module("package").__file__)).parent
             assert (there / "words.txt").exists() == (there / ".venv").exists() == comes
 
 
-def test_files_may_be_older_than_zips(tmp_path: Path) -> None:
+def test_module_dated_before_the_zip_epoch_can_be_sent(tmp_path: Path) -> None:
     (tmp_path / "old.py").write_text("")
     os.utime(tmp_path / "old.py", (1, 1))
-    with modules.importable_here(brought(tmp_path, b"import old")):
+    with modules.importable_here(shipped_modules(tmp_path, b"import old")):
         importlib.import_module("old")
 
 
-def test_a_process_has_its_own_modules_back_afterwards(tmp_path: Path) -> None:
+def test_original_modules_are_restored_after_using_shipped_modules(tmp_path: Path) -> None:
     (tmp_path / "bare").mkdir()
     (tmp_path / "bare" / "part.py").write_text("")
     (tmp_path / "queue.py").write_text("line = 'at the baker'\n")
-    found = brought(tmp_path, b"import queue, bare.part")
+    found = shipped_modules(tmp_path, b"import queue, bare.part")
     with modules.importable_here(found):
         assert importlib.import_module("queue").line == "at the baker"
         importlib.import_module("bare.part")
@@ -60,7 +60,7 @@ def test_a_process_has_its_own_modules_back_afterwards(tmp_path: Path) -> None:
     assert not {"bare", "bare.part"} & sys.modules.keys()
 
 
-def test_what_is_no_module_is_refused(tmp_path: Path) -> None:
+def test_shipping_a_non_module_file_as_a_module_is_refused(tmp_path: Path) -> None:
     for name in ("words.txt", "broken.zip"):
         (tmp_path / name).write_text("no module")
         with (

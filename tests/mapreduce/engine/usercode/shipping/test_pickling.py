@@ -1,4 +1,4 @@
-"""The code of a running program arrives whole where none of its files are."""
+"""Tests that a program's pickled code runs where its source files are not available."""
 
 import functools
 import importlib
@@ -24,8 +24,8 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(autouse=True)
-def main_as_it_was() -> Iterator[None]:
-    """Loading a program sets names in `__main__`, which the jobs of later tests would send."""
+def restore_main_module() -> Iterator[None]:
+    """Remove the names that loading adds to `__main__`, so later tests' jobs don't send them."""
     names = vars(sys.modules["__main__"])
     before = set(names)
     yield
@@ -71,7 +71,7 @@ class Weight(NamedTuple):
 """
 
 
-def test_classes_of_main_and_of_files_beside_it_run_where_these_are_not(tmp_path: Path) -> None:
+def test_classes_of_main_and_sibling_modules_run_without_their_source_files(tmp_path: Path) -> None:
     (tmp_path / "helper.py").write_text(HELPER)
     (tmp_path / "deeper.py").write_text("ONE = 1\n")
     (tmp_path / "elsewhere").mkdir()
@@ -127,7 +127,7 @@ from urllib.parse import urlsplit as library
 
 
 @pytest.mark.parametrize("module", ["__main__", "cached"])
-def test_the_caches_of_functools_are_sent_too(tmp_path: Path, module: str) -> None:
+def test_functions_with_functools_caches_work_after_pickling(tmp_path: Path, module: str) -> None:
     send = """
 from mapreduce import Job
 expected = list(ask())
@@ -146,7 +146,7 @@ assert list(loading.load(spec, data, "job").mappers[0]()) == expected
     subprocess.run([sys.executable, "-c", load], input=sent, check=True)
 
 
-def test_a_module_that_is_sent_as_a_file_goes_by_its_name(
+def test_module_sent_as_a_file_is_pickled_by_reference(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "locked.py").write_text("import threading\nheld = threading.Lock()\n")
@@ -164,14 +164,14 @@ def test_a_module_that_is_sent_as_a_file_goes_by_its_name(
         monkeypatch.delitem(sys.modules, name)
 
 
-def test_what_stood_for_a_module_does_not_hide_it_from_the_next_job(
+def test_placeholder_module_does_not_hide_the_real_module_from_the_next_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "described.py").write_text("class Words: ...\nLIMIT = 3\n")
     monkeypatch.syspath_prepend(tmp_path)
     words = importlib.import_module("described").Words
     code, data = pickling.pickle_program(Program((words,), (Step(mapper=words),)))
-    monkeypatch.delitem(sys.modules, "described")  # as on another machine
+    monkeypatch.delitem(sys.modules, "described")  # Simulate a machine without this import.
     loading.load(job_spec(code=code), data, "first")
     assert not hasattr(sys.modules["described"], "LIMIT")
 
@@ -180,7 +180,7 @@ def test_what_stood_for_a_module_does_not_hide_it_from_the_next_job(
     assert last.limit == 3
 
 
-def test_what_can_not_be_pickled_is_one_clear_error() -> None:
+def test_unpicklable_mapper_raises_a_clear_job_error() -> None:
     lock = __import__("threading").Lock()
 
     class Holds:
@@ -218,14 +218,14 @@ sys.stdout.buffer.write(data)
 """
 
 
-def test_tracebacks_show_the_lines_of_files_and_cells_that_are_elsewhere(tmp_path: Path) -> None:
-    """Whatever cloudpickle does with the names of files: some versions drop them."""
+def test_tracebacks_show_source_lines_of_pickled_modules_and_notebook_cells(tmp_path: Path) -> None:
+    """Source lines must appear even with cloudpickle versions that drop file names."""
     deeds = tmp_path / "deeds.py"
     deeds.write_text(DEEDS)
     script = tmp_path / "program.py"
     script.write_text(PROGRAM)
     data = subprocess.run([sys.executable, script], capture_output=True, check=True).stdout
-    deeds.write_text("this = 'is'\n" * 9)  # another file of that name
+    deeds.write_text("this = 'is'\n" * 9)  # The task finds a different file at the same path.
 
     [words] = loading.load(job_spec(code=Code(kind="pickle")), data, "job").mappers
     with pytest.raises(ZeroDivisionError) as caught:
@@ -238,14 +238,15 @@ def test_tracebacks_show_the_lines_of_files_and_cells_that_are_elsewhere(tmp_pat
 
 
 def installed_by_apt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Debian's Python knows a folder that its `sysconfig` does not name."""
+    """Simulate Debian's package folder, which `site` lists but `sysconfig` does not."""
     known = site.getsitepackages()
     monkeypatch.setattr(site, "getsitepackages", lambda: [*known, str(tmp_path / "debian")])
     return tmp_path / "debian"
 
 
 def installed_for_the_user(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(site, "USER_SITE", str(tmp_path / "mine"))  # as PYTHONUSERBASE says
+    # Simulate a user package folder chosen with PYTHONUSERBASE.
+    monkeypatch.setattr(site, "USER_SITE", str(tmp_path / "mine"))
     return tmp_path / "mine"
 
 
@@ -266,7 +267,7 @@ def beside_the_program(tmp_path: Path, _: pytest.MonkeyPatch) -> Path:
         (beside_the_program, False),
     ],
 )
-def test_installed_packages_go_by_name(
+def test_only_installed_packages_are_pickled_by_reference(
     place: Callable[[Path, pytest.MonkeyPatch], Path],
     is_installed: bool,
     tmp_path: Path,
@@ -293,7 +294,7 @@ class Words:
 """
 
 
-LATE = {
+LATE_IMPORT_FILES = {
     "program.py": """
 import sys
 import tools.marks
@@ -328,9 +329,9 @@ def split(text):
 }
 
 
-def test_what_functions_import_when_they_are_called_goes_along(tmp_path: Path) -> None:
-    """As the program has it now; packages without `__init__.py` are as good as others."""
-    for name, text in LATE.items():
+def test_modules_imported_inside_functions_are_sent_with_the_job(tmp_path: Path) -> None:
+    """Modules are sent in their current state, including packages without `__init__.py`."""
+    for name, text in LATE_IMPORT_FILES.items():
         path = tmp_path / name
         path.parent.mkdir(exist_ok=True)
         path.write_text(text)
@@ -344,10 +345,10 @@ def test_what_functions_import_when_they_are_called_goes_along(tmp_path: Path) -
     ("imported", "error"),
     [([], "No module named 'bolted'"), (["bolted"], "'held' of .* 'bolted' was not sent: send")],
 )
-def test_what_can_not_go_along_for_a_late_import_is_told_when_it_is_missed(
+def test_unpicklable_module_imported_in_a_function_fails_only_when_used(
     imported: list[str], error: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nobody knows before whether such an import is reached."""
+    """Pickling must not fail, because the task may never reach the import."""
     (tmp_path / "bolted.py").write_text(
         "import threading\nheld = threading.Lock()\nclass Key: ...\n"
     )
@@ -361,7 +362,7 @@ def test_what_can_not_go_along_for_a_late_import_is_told_when_it_is_missed(
     )
     monkeypatch.syspath_prepend(tmp_path)
     for name in ("bolted", "caller"):
-        sys.modules.pop(name, None)  # what stands for it after another test
+        sys.modules.pop(name, None)  # An earlier test may have left a placeholder module.
     for name in imported:
         importlib.import_module(name)
     words = importlib.import_module("caller").Words

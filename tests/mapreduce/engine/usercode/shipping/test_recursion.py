@@ -32,14 +32,14 @@ def run_python(folder: Path, top_level: str, program: str) -> subprocess.Complet
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=DEADLINE_S)
 
 
-def test_the_first_task_fails_with_the_remedy(tmp_path: Path) -> None:
+def test_job_started_during_import_fails_with_advice_to_add_a_main_guard(tmp_path: Path) -> None:
     done = run_python(tmp_path, "run(double)", "import scores")
     assert "line 14 of the module scores starts a job" in done.stderr
     assert 'if __name__ == "__main__":' in done.stderr
     assert (tmp_path / "imports").read_text() == "xx"
 
 
-def test_nested_jobs_that_finish_still_work(tmp_path: Path) -> None:
+def test_non_recursive_jobs_started_during_import_succeed(tmp_path: Path) -> None:
     top_level = "run(double, runner='inline')\nrun(abs)"
     done = run_python(tmp_path, top_level, "import scores; print(scores.run(scores.double))")
     assert done.stdout == "[2]\n", done.stderr

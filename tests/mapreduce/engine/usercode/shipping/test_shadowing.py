@@ -1,4 +1,4 @@
-"""A job gets the version of a package that it has sent, and other jobs the installed one."""
+"""Tests that a package sent with a job shadows the installed version for that job only."""
 
 import importlib
 import shutil
@@ -24,7 +24,7 @@ def packages(tmp_path, monkeypatch):
         sys.modules.pop(name, None)
 
 
-def test_an_imported_package_is_replaced_only_by_another_version(tmp_path):
+def test_shipped_package_replaces_an_imported_package_only_if_they_differ(tmp_path):
     installed = importlib.import_module("tariffs")
     with modules.importable_here(sidefiles.from_paths([tmp_path / "sent/tariffs"])):
         assert importlib.import_module("tariffs").ORIGIN == "sent"
@@ -33,7 +33,7 @@ def test_an_imported_package_is_replaced_only_by_another_version(tmp_path):
 
 
 @pytest.mark.long
-def test_packages_that_import_the_package_get_the_version_of_each_job(tmp_path):
+def test_installed_package_imports_the_dependency_version_of_each_job(tmp_path):
     archive = shutil.make_archive(str(tmp_path / "tariffs"), "zip", tmp_path / "sent")
     sent = (SideFile(name="tariffs.zip", path=archive),)
     setup = "import billing, tariffs; print(billing.ORIGIN, tariffs.ORIGIN)"

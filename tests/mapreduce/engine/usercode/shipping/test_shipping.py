@@ -1,4 +1,4 @@
-"""User code arrives as it was written, and what is wrong with it is said before it runs."""
+"""Tests of checking a job's source file before it runs, and of loading the file in tasks."""
 
 import traceback
 from pathlib import Path
@@ -40,7 +40,7 @@ def loaded(source: bytes, run: str = "job", filename: str = "job.py", **step: An
     return loading.load(spec, source, run)
 
 
-def test_names_have_defaults() -> None:
+def test_mapper_reducer_and_combiner_have_default_class_names() -> None:
     step = checked(SOURCE)
     assert (step.mapper, step.reducer, step.combiner) == ("MyMapper", "MyReducer", "MyCombiner")
     assert checked(b"class MyMapper: ...\nMyReducer = 1").combiner is None
@@ -51,11 +51,11 @@ def test_a_job_without_reducers_needs_only_a_mapper() -> None:
     assert (step.reducer, step.combiner) == (None, None)
 
 
-def test_other_names_can_be_given() -> None:
+def test_mapper_class_name_can_be_overridden() -> None:
     assert checked(SOURCE, mapper="Other").mapper == "Other"
 
 
-def test_reducers_and_combiners_may_be_names_of_functions() -> None:
+def test_job_file_may_name_a_built_in_reducer_and_combiner() -> None:
     source = b'class MyMapper: ...\nMyReducer = "max"\nMyCombiner = "max"\n'
     [step] = loaded(source).steps
     assert list(step.reducer().reduce("a", iter([1, 2]))) == [("a", 2)]
@@ -66,7 +66,7 @@ DO_HASH = b"class MyMapper: ...\nclass MyReducer: ...\ndef do_hash(key): return 
 OTHER = b"def by_length(key, partitions): return 0\n"
 
 
-def test_a_function_do_hash_places_keys_unless_the_job_says_otherwise() -> None:
+def test_do_hash_function_partitions_keys_unless_the_job_overrides_it() -> None:
     [step] = loaded(DO_HASH, reducers=2).steps
     assert step.do_hash is not None and step.do_hash("to") == -2
     assert checked(DO_HASH + OTHER, partitioner="by_length").do_hash is None
@@ -74,18 +74,20 @@ def test_a_function_do_hash_places_keys_unless_the_job_says_otherwise() -> None:
     assert checked(DO_HASH, reducers=0).do_hash is None
 
 
-def test_a_file_that_places_keys_in_two_ways_is_refused() -> None:
+def test_job_file_with_both_partitioner_and_do_hash_is_refused() -> None:
     with pytest.raises(SourceError, match="has MyPartitioner and do_hash, which both choose"):
         checked(DO_HASH + OTHER.replace(b"by_length", b"MyPartitioner"))
 
 
 @pytest.mark.parametrize("options", [{"partitioner": max}, {"total_order": True}])
-def test_a_step_with_a_hash_has_no_other_way_to_place_keys(options: dict[str, Any]) -> None:
+def test_do_hash_cannot_be_combined_with_partitioner_or_total_order(
+    options: dict[str, Any],
+) -> None:
     with pytest.raises(JobError, match="do_hash"):
         Step(mapper=Mapper, reducer=Reducer, do_hash=hash, **options)
 
 
-def test_checking_runs_nothing() -> None:
+def test_source_check_does_not_execute_the_file() -> None:
     checked(SOURCE + b"raise SystemExit('ran')\n")
 
 
@@ -104,18 +106,18 @@ def test_checking_runs_nothing() -> None:
         (b"x = '\xff'\n", r"^job.py"),
     ],
 )
-def test_what_is_wrong_with_a_source_is_one_line(source: bytes, message: str) -> None:
+def test_invalid_source_gives_a_one_line_error(source: bytes, message: str) -> None:
     with pytest.raises(SourceError, match=message) as caught:
         checked(source)
     assert "\n" not in str(caught.value)
 
 
-def test_a_mistyped_name_is_told_with_the_one_that_is_meant() -> None:
+def test_mistyped_class_name_error_suggests_the_closest_name() -> None:
     with pytest.raises(SourceError, match=r"no class Othr \(did you mean Other\?\); at its top"):
         checked(SOURCE, mapper="Othr")
 
 
-def test_a_traceback_shows_the_file_s_name_and_line() -> None:
+def test_traceback_shows_job_file_name_and_line() -> None:
     program = loaded(SOURCE, "trace", "books/job.py")
     assert program.mappers[0] is not None
     with pytest.raises(RuntimeError) as caught:
@@ -125,13 +127,13 @@ def test_a_traceback_shows_the_file_s_name_and_line() -> None:
     assert 'raise RuntimeError("on line five")' in shown
 
 
-def test_two_jobs_don_t_share_their_modules() -> None:
+def test_two_jobs_do_not_share_their_modules() -> None:
     source_check = [b"class MyMapper:\n    text = 'one'", b"class MyMapper:\n    text = 'two'"]
     programs = [loaded(s, f"job{number}", reducers=0) for number, s in enumerate(source_check)]
     assert [program.steps[0].mapper().text for program in programs] == ["one", "two"]
 
 
-def test_a_name_that_is_gone_after_running_is_an_error() -> None:
+def test_loading_fails_if_the_job_file_deletes_its_mapper() -> None:
     with pytest.raises(SourceError, match="after it has run"):
         loaded(b"class MyMapper: ...\ndel MyMapper\n", reducers=0)
 
@@ -154,10 +156,10 @@ def job(rounds: int, damping: float = 0.85, quick: bool = False, name="plain"):
         ({"rounds": "0", "quick": "False"}, [0, 0.85, False, "plain"]),
     ],
 )
-def test_a_function_job_gets_its_parameters_as_the_types_it_names(
+def test_job_function_parameters_are_converted_to_their_annotated_types(
     params: dict[str, str], expected: list[Any], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Where it runs, too: side files are elsewhere, and the job has set parameters of its own."""
+    """Load the job as a task does: without its side files, and with parameters the job added."""
     spec = job_spec(code=Code(filename="job.py", job="job"), params=params)
     program = loading.load(spec, PARAMETRISED, "job")
     assert [step.mapper for step in program.steps] == [Mapper]
@@ -174,7 +176,7 @@ def test_a_function_job_gets_its_parameters_as_the_types_it_names(
         ({"rounds": "3", "quick": "1"}, "quick of .* must be yes or no, not '1'"),
     ],
 )
-def test_parameters_that_a_function_job_can_not_take(params: dict[str, str], message: str) -> None:
+def test_invalid_job_function_parameters_are_refused(params: dict[str, str], message: str) -> None:
     code = Code(filename="job.py", job="job")
     module = loading.load_source(PARAMETRISED, "job.py", "parametrised")
     with pytest.raises(SourceError, match=message):

@@ -1,4 +1,4 @@
-"""Side files on their way to the store."""
+"""Tests of uploading side files to the store and reading them back."""
 
 import io
 from pathlib import Path
@@ -13,7 +13,7 @@ from mapreduce.errors import JobError
 
 
 class InterruptedOnce(MemoryStore):
-    """Ctrl-C comes when it is given its second file."""
+    """A store that raises KeyboardInterrupt once, when it receives the second file."""
 
     def put(self, key, value, **options):
         if list(self.list("/")) and not getattr(self, "interrupted", False):
@@ -22,7 +22,7 @@ class InterruptedOnce(MemoryStore):
         return super().put(key, value, **options)
 
 
-def test_none_stays_in_the_store_when_their_upload_is_interrupted(tmp_path: Path) -> None:
+def test_interrupted_upload_leaves_no_side_files_in_the_store(tmp_path: Path) -> None:
     for name in ("stop.txt", "names.txt"):
         (tmp_path / name).write_text("the\n")
     sent = sidefiles.from_paths([tmp_path / "stop.txt", tmp_path / "names.txt"])

@@ -1,5 +1,7 @@
-"""Jobs that released versions have stored give the output that they gave there. `stored/record.py`
-has their code."""
+"""Tests that jobs stored by earlier releases still produce the same output.
+
+The jobs' code is in `stored/record.py`.
+"""
 
 import base64
 import json
@@ -28,7 +30,9 @@ QUICK = ("steps", "hadoop with a partitioner")
         for name in stored["jobs"]
     ],
 )
-def test_a_stored_job_gives_the_same_output(version, name, tmp_path, monkeypatch):
+def test_job_stored_by_an_earlier_release_gives_the_same_output(
+    version, name, tmp_path, monkeypatch
+):
     monkeypatch.chdir(tmp_path)
     for file, text in VERSIONS[version]["inputs"].items():
         Path(file).write_text(text)
@@ -37,6 +41,6 @@ def test_a_stored_job_gives_the_same_output(version, name, tmp_path, monkeypatch
     code = base64.b64decode(job["code"])
     if spec.code.kind == "pickle" and spec.python != loading.PYTHON:
         pytest.skip(f"does not apply: only Python {spec.python} can load its pickles")
-    # Not inline: loading sets names in `__main__`.
+    # Avoid the inline runner, because loading a job sets names in `__main__`.
     runner.run(records.complete(spec, code), code, processes=1)
     assert {path.name: path.read_text() for path in Path("out").glob("[!_]*")} == job["output"]

@@ -1,4 +1,4 @@
-"""The structs of a script behave in its tasks as they do in the script."""
+"""Tests that a script's msgspec structs behave the same in its tasks."""
 
 import subprocess
 import sys
@@ -68,7 +68,7 @@ assert [type(one) for one in found] == [tuple, str, str, tuple], found
 
 @pytest.mark.slow
 @pytest.mark.parametrize("first_line", ["", "from __future__ import annotations"])
-def test_structs_keep_their_fields_options_and_methods(tmp_path, first_line):
+def test_pickled_msgspec_structs_keep_their_fields_options_and_methods(tmp_path, first_line):
     (tmp_path / "program.py").write_text(first_line + PROGRAM)
     done = subprocess.run(
         [sys.executable, "program.py"], cwd=tmp_path, capture_output=True, text=True, check=False

@@ -1,4 +1,4 @@
-"""What can't be sent is named, with the function that uses it and the remedy."""
+"""Tests that a pickling error names the variable, the function that uses it, and the remedy."""
 
 import contextlib
 
@@ -45,7 +45,7 @@ RATES = """
         ),
     ],
 )
-def test_the_error_names_the_variable(tmp_path, monkeypatch, cell, named):
+def test_pickling_error_names_the_unpicklable_variable(tmp_path, monkeypatch, cell, named):
     with contextlib.closing(Notebook(tmp_path, monkeypatch)) as notebook:
         notebook.write(notebook.home / "rates.py", RATES)
         notebook.write(notebook.home / "plain.py", "import _thread\nlock = _thread.RLock()")
