@@ -66,9 +66,7 @@ class TestRows(Rows):
         """
         if "project" in metafunc.fixturenames:
             in_ci = (
-                2
-                if metafunc.function is Rows.test_an_edited_reducer_runs_with_what_follows_it
-                else 1
+                2 if metafunc.function is Rows.test_edited_reducer_and_later_stages_are_rerun else 1
             )
             metafunc.parametrize("project", lengths.first(SOURCES, in_ci=in_ci), indirect=True)
 

@@ -1,4 +1,4 @@
-"""The batcher cuts by bytes, and so does everything that collects rows."""
+"""The batcher, and all other code that collects rows, limits batches by their size in bytes."""
 
 import dataclasses
 import itertools
@@ -52,11 +52,11 @@ class Plain:
     ],
     ids=lambda row: type(row).__name__,
 )
-def test_a_picture_counts_wherever_it_is(row):
+def test_size_estimate_includes_a_large_value_in_any_container(row):
     assert len(MIB) <= size_of(row) <= 1.2 * len(MIB)
 
 
-def test_a_graph_with_cycles_has_a_size():
+def test_size_estimate_terminates_on_a_cyclic_graph():
     nodes = [[] for _ in range(50)]
     for node in nodes:
         node += nodes
@@ -74,12 +74,12 @@ def test_batches_have_all_items_and_exceed_the_budget_by_one_stride_at_most(seed
     assert all(sum(map(len, batch)) <= 20_000 + STRIDE * 5000 for batch in cut)
 
 
-def test_small_rows_are_cut_by_their_number_alone():
+def test_batches_of_small_rows_are_limited_only_by_row_count():
     rows = [(None, {"id": 7, "text": "x" * 3000})] * 10_000
     assert list(map(len, batches(rows, 4096))) == [4096, 4096, 1808]
 
 
-def test_items_that_are_pushed_fill_the_same_budget():
+def test_batcher_fed_item_by_item_is_full_at_the_byte_budget():
     batcher = Batcher()
     for _ in range(3):
         assert 16 <= next(n for n in itertools.count(1) if batcher.is_filled_by(MIB)) <= 20
@@ -87,7 +87,7 @@ def test_items_that_are_pushed_fill_the_same_budget():
 
 
 @pytest.mark.parametrize("name", ["text", "csv", "tsv", "jsonlines", "pickle", "raw", "parquet"])
-def test_the_first_block_of_a_file_fits_the_budget(name):
+def test_first_output_block_fits_the_byte_budget(name):
     block = next(blocks_for(formats.writing(name).encoder(), itertools.repeat((1, MIB))))
     assert len(block) <= 20
 
@@ -115,7 +115,7 @@ def parquet_of(table):
 @pytest.mark.slow
 @pytest.mark.parametrize("method", ["read", "read_tables"])
 @pytest.mark.parametrize("as_category", [False, True])
-def test_a_value_that_parquet_stores_once_counts_for_each_row(method, as_category):
+def test_dictionary_encoded_value_counts_toward_batch_size_for_each_row(method, as_category):
     column = pa.DictionaryArray.from_arrays([0] * 800, [MIB[:100_000]])
     content = parquet_of(pa.table({"x": column if as_category else column.dictionary_decode()}))
     sizes = [batch.size for batch in read("parquet", content, method)]
@@ -131,7 +131,7 @@ def test_small_rows_of_parquet_come_in_full_batches():
 
 @pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "arrow"])
-def test_only_a_size_that_the_user_has_chosen_exceeds_the_budget(batch_format):
+def test_batches_exceed_the_byte_budget_only_with_an_explicit_size(batch_format):
     pictures = Dataset.range(30, per_task=30).map(lambda n: {"picture": MIB})
 
     def sizes(**size):
@@ -144,7 +144,7 @@ def test_only_a_size_that_the_user_has_chosen_exceeds_the_budget(batch_format):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("batch_format", ["list", "arrow"])
-def test_large_items_are_shuffled_among_fewer_and_batches_stay_full(batch_format, monkeypatch):
+def test_large_items_shrink_the_shuffle_buffer_but_not_the_batches(batch_format, monkeypatch):
     monkeypatch.setattr(iteration, "SHUFFLED_BYTES", 500_000)
     rows = Dataset.range(101, per_task=7).map(lambda n: {"id": n, "picture": bytes(50_000)})
     options = {"format": batch_format, "shuffle_seed": 1, **INLINE}
@@ -160,7 +160,7 @@ def test_large_items_are_shuffled_among_fewer_and_batches_stay_full(batch_format
     assert all(abs(n - 6 * at) < 24 for at, batch in enumerate(shards[0]) for n in batch)
 
 
-def test_large_values_of_one_key_are_joined_from_the_disk(monkeypatch):
+def test_join_spills_large_values_of_one_key_to_disk(monkeypatch):
     monkeypatch.setattr(joins, "Batcher", lambda: batching.Batcher(50_000))
     left = Dataset.from_items([("k", "a"), ("k", "b")])
     right = Dataset.range(20).map(lambda n: ("k", bytes([n]) * 20_000))
@@ -174,7 +174,7 @@ def test_large_values_of_one_key_are_joined_from_the_disk(monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_named_output_holds_few_pictures(tmp_path):
+def test_named_output_buffers_large_values_in_bounded_memory(tmp_path):
     class Emit(mapreduce.Mapper):
         def map(self, key, value):
             for _ in range(64):
@@ -203,7 +203,7 @@ def test_a_named_output_holds_few_pictures(tmp_path):
         [{"a": [{"x": Decimal("1.1")}]}, {"a": [{"x": Decimal("1.11"), "y": 2}]}],
     ],
 )
-def test_a_late_column_or_wider_type_gives_the_file_of_an_early_one(rows, tmp_path, monkeypatch):
+def test_schema_change_after_the_first_row_group_gives_the_same_table(rows, tmp_path, monkeypatch):
     dataset = Dataset.range(len(rows) * 5000, per_task=10**6).map(lambda n: rows[n // 5000])
     dataset.write(tmp_path / "early.parquet", **INLINE)
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)
@@ -213,7 +213,7 @@ def test_a_late_column_or_wider_type_gives_the_file_of_an_early_one(rows, tmp_pa
     assert len(list((tmp_path / "late.parquet").rglob("*"))) == 2
 
 
-def test_a_late_type_that_would_change_an_early_value_is_refused(tmp_path, monkeypatch):
+def test_type_widening_that_would_change_a_written_value_is_refused(tmp_path, monkeypatch):
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)
     numbers = Dataset.range(5000, per_task=5000).map(lambda n: 2**53 + 1 if n < 4096 else 0.5)
     with pytest.raises(BadRecord, match="an earlier value does not fit"):
@@ -222,5 +222,5 @@ def test_a_late_type_that_would_change_an_early_value_is_refused(tmp_path, monke
 
 
 @pytest.mark.parametrize("value", [uuid.UUID(int=7), Counter, logging.getLogger(), random])
-def test_objects_that_items_share_are_not_measured(value):
+def test_size_estimate_excludes_shared_objects_such_as_modules(value):
     assert 5000 < size_of([value, bytes(5000)]) < 6000

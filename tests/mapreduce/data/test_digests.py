@@ -19,7 +19,7 @@ def digests_of(writes):
 
 
 @given(st.lists(st.lists(st.binary())), st.lists(st.tuples(st.integers(0, 40), st.integers(0, 40))))
-def test_any_ranges_of_concatenated_files_are_returned(files, ranges):
+def test_verifier_returns_any_range_of_concatenated_files(files, ranges):
     content = b"".join(map(b"".join, files))
     verifier = digests.Verifier("file", b"".join(map(digests_of, files)))
     assert b"".join(verifier.whole([content])) == content
@@ -29,7 +29,7 @@ def test_any_ranges_of_concatenated_files_are_returned(files, ranges):
 
 
 @given(st.binary(), st.binary(), st.binary())
-def test_no_changed_byte_is_returned(same, written, found):
+def test_verifier_raises_before_returning_a_changed_byte(same, written, found):
     assume(written != found)
     returned = []
     with pytest.raises(OutputChanged):

@@ -1,4 +1,4 @@
-"""Parts that reducers have sorted become one sequence in order, whatever format they are in."""
+"""Sorted output parts in any format are merged into one sorted sequence."""
 
 import errno
 import operator
@@ -29,7 +29,7 @@ def written(pairs: Sequence[Pair], output_format: str) -> bytes:
 
 
 def in_order(parts: Sequence[Sequence[Pair]], output_format: str, descending: bool) -> list[Pair]:
-    """The parts written in a format, read back and merged."""
+    """Write the parts in `output_format`, read them back, and return the merged pairs."""
     files = []
     for number, part in enumerate(parts):
         name, data = f"part-{number:05d}", written(part, output_format)
@@ -41,7 +41,7 @@ def in_order(parts: Sequence[Sequence[Pair]], output_format: str, descending: bo
 
 
 def parts_of(keys: set[Any], descending: bool) -> list[list[Pair]]:
-    """What the reducers of a job give for these keys."""
+    """Return the sorted parts that a job's reducers would write for `keys`."""
     ordered = PLAIN.sorted(keys)[:: -1 if descending else 1]
     partitions = [(key, partition_of(key, PARTITIONS)) for key in ordered]
     return [[(key, 1) for key, at in partitions if at == part] for part in range(PARTITIONS)]
@@ -68,7 +68,7 @@ KEYS = {
 @pytest.mark.parametrize(("output_format", "keys"), KEYS.values(), ids=KEYS.keys())
 @lengths.fewer_examples
 @given(data=st.data())
-def test_what_reducers_have_sorted_comes_in_one_order(
+def test_sorted_parts_are_merged_into_one_sorted_sequence(
     output_format: str, keys: st.SearchStrategy[Any], descending: bool, data: st.DataObject
 ) -> None:
     chosen = data.draw(keys)
@@ -78,13 +78,13 @@ def test_what_reducers_have_sorted_comes_in_one_order(
     assert found == list(expected)
 
 
-def test_equal_keys_come_in_order_of_their_parts() -> None:
+def test_merge_keeps_equal_keys_in_part_order() -> None:
     parts = [[("a", 1), ("b", 2)], [("a", 3), ("a", 4)]]
     values = [value for _, value in in_order(parts, "pickle", descending=False)]
     assert values == [1, 3, 4, 2]
 
 
-def test_a_part_out_of_order_is_named_with_both_keys() -> None:
+def test_error_for_an_unsorted_part_names_the_part_and_both_keys() -> None:
     with pytest.raises(JobError, match=r"part-00001 is not in order .*: 'b' comes after 'c'"):
         in_order([[("a", 1)], [("c", 1), ("b", 1)]], "text", descending=False)
 
@@ -107,7 +107,7 @@ def test_no_more_than_one_pair_of_each_part_is_read_ahead() -> None:
     assert (operator.countOf(read, "a"), operator.countOf(read, "b")) == (3, 1)
 
 
-def test_of_many_files_few_are_read_at_once(
+def test_merging_many_files_respects_the_open_file_limit(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
@@ -128,7 +128,7 @@ def test_of_many_files_few_are_read_at_once(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_local_disk_without_room_for_many_files_is_told(
+def test_full_disk_during_a_merge_is_reported_and_cleaned_up(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def full(*args: object) -> None:

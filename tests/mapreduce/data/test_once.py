@@ -1,4 +1,4 @@
-"""A second pass over values is refused, and whoever may have left the first one is not."""
+"""A second pass over a reducer's values is refused, unless it may be resuming the first pass."""
 
 import heapq
 import itertools
@@ -40,7 +40,7 @@ def behind_the_first(values: Iterator[int]) -> Any:
 
 
 @pytest.mark.parametrize("twice", [mean, span, loops, lists, behind_the_first])
-def test_a_second_pass_is_refused(twice: Callable[[Any], Any]) -> None:
+def test_second_pass_over_values_is_refused(twice: Callable[[Any], Any]) -> None:
     with pytest.raises(RuntimeError, match=r"can be read once.* values = list\(values\)"):
         twice(Once(VALUES))
 
@@ -91,7 +91,7 @@ def asked_early(values: Iterator[int]) -> Any:
     return list(zip(one, other))
 
 
-MAY: dict[Callable[[Any], Any], Any] = {
+ALLOWED_PASSES: dict[Callable[[Any], Any], Any] = {
     summed: (12, None),
     by_hand: (2, 6, 4, None, []),
     in_parts: [[2, 6], [4]],
@@ -105,9 +105,11 @@ MAY: dict[Callable[[Any], Any], Any] = {
 }
 
 
-@pytest.mark.parametrize("pass_over", MAY, ids=lambda function: function.__name__)
-def test_who_may_have_left_a_pass_early_finds_nothing(pass_over: Callable[[Any], Any]) -> None:
-    assert pass_over(Once(VALUES)) == MAY[pass_over]
+@pytest.mark.parametrize("pass_over", ALLOWED_PASSES, ids=lambda function: function.__name__)
+def test_resuming_a_possibly_unfinished_pass_over_values_is_allowed(
+    pass_over: Callable[[Any], Any],
+) -> None:
+    assert pass_over(Once(VALUES)) == ALLOWED_PASSES[pass_over]
 
 
 def mentions_zip(values):
@@ -127,12 +129,12 @@ def largest_twice(values):
 
 
 @pytest.mark.parametrize("twice", [mentions_zip, mentions_iter, sought, both_ends, largest_twice])
-def test_a_pass_after_the_end_that_is_not_refused_is_reported(twice, capsys):
+def test_tolerated_pass_over_exhausted_values_prints_a_warning(twice, capsys):
     twice(Once(VALUES))
     assert "warning: values can be read once" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("once", [summed, asked_early, lambda values: heapq.nlargest(5, values)])
-def test_a_single_pass_is_not_reported(once, capsys):
+def test_single_pass_over_values_prints_no_warning(once, capsys):
     once(Once(VALUES))
     assert capsys.readouterr().err == ""

@@ -1,4 +1,4 @@
-"""Calls in parallel: all are made, also from within one another."""
+"""`in_parallel` runs all its calls concurrently, even when it is nested."""
 
 import threading
 
@@ -8,12 +8,12 @@ from mapreduce.data.parallel import in_parallel
 from tests.support.waiting import DEADLINE_S
 
 
-def test_calls_run_at_the_same_time() -> None:
+def test_in_parallel_runs_calls_concurrently() -> None:
     all_here = threading.Barrier(3, timeout=DEADLINE_S)
     in_parallel(*[all_here.wait] * 3)
 
 
-def test_calls_may_make_more_of_them_than_there_are_threads() -> None:
+def test_nested_parallel_calls_may_outnumber_the_threads() -> None:
     made: list[int] = []
 
     def branch(depth: int) -> None:

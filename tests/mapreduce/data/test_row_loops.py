@@ -1,4 +1,4 @@
-"""The loops over rows give the same with and without the compiled core."""
+"""The row loops give the same results with and without the compiled core."""
 
 import random
 import runpy
@@ -13,7 +13,7 @@ from tests.mapreduce.engine.shuffle.paths import compiled
 
 
 class Text(str):
-    """Its objects may have attributes, which can change."""
+    """A str subclass, which is mutable because its instances can have attributes."""
 
 
 @pytest.fixture(params=["compiled", "python"])
@@ -27,20 +27,20 @@ def loops(request, monkeypatch):
 
 
 @pytest.mark.parametrize("container", [list, tuple, iter])
-def test_every_class_is_found_and_subclasses_count_apart(loops, container):
+def test_classes_of_finds_every_class_and_distinguishes_subclasses(loops, container):
     values = [None, 1, 1, True, 1, "a", Text("a"), 1.0]
     assert loops.classes_of(container(values)) == {NoneType, int, bool, str, Text, float}
     assert loops.classes_of(container([])) == set()
 
 
 @pytest.mark.parametrize("changeable", [[], {}, ([],), bytearray(), Text("a")], ids=repr)
-def test_a_value_that_can_change_is_seen_in_any_field(loops, changeable):
+def test_mutable_value_is_detected_in_any_field(loops, changeable):
     row = {"id": 7, "name": "bo", "born": date(2000, 1, 2), "town": None, "size": 1.8}
     assert loops.has_plain_values(row)
     assert not any(loops.has_plain_values({**row, name: changeable}) for name in row)
 
 
-def test_columns_take_fields_by_name_and_not_by_position(loops):
+def test_alike_columns_matches_fields_by_name_not_position(loops):
     columns = loops.alike_columns([{"a": 1, "b": 2}, {"b": None, "a": 3}], ["b", "a"])
     assert list(columns.items()) == [("b", [2, None]), ("a", [1, 3])]
     assert loops.alike_columns([], ["a"]) == {"a": []}
@@ -51,7 +51,7 @@ def test_columns_take_fields_by_name_and_not_by_position(loops):
     [{"a": 1}, {"a": 1, "c": 2}, {"a": 1, "b": 2, "c": 3}, defaultdict(int, a=1, b=2), "ab", None],
     ids=repr,
 )
-def test_rows_that_differ_have_no_alike_columns(loops, other):
+def test_alike_columns_returns_none_if_rows_differ_in_fields_or_type(loops, other):
     assert loops.alike_columns([{"a": 1, "b": 2}, other], ["a", "b"]) is None
 
 

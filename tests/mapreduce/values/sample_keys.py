@@ -28,7 +28,7 @@ class Version(NamedTuple):
 
 
 class Name:
-    """A key as people write them by hand."""
+    """A key class with handwritten equality, hashing and ordering."""
 
     def __init__(self, text: str) -> None:
         self.text = text

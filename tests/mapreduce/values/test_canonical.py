@@ -1,4 +1,4 @@
-"""Equality, partitions and order follow what an object means, not its type."""
+"""A key's equality, partition and order depend on its value, not on its type."""
 
 import itertools
 from dataclasses import dataclass
@@ -24,12 +24,13 @@ def all_pairs(meanings, wrap):
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("wrap", WRAPPERS)
-def test_only_spellings_of_one_key_are_equal(wrap):
+def test_keys_are_equal_only_if_they_represent_the_same_value(wrap):
     tied = Ordering(sort_key=lambda key: 0).rank
     for (place, one), (other_place, other) in all_pairs(KEYS, wrap):
         is_same = place == other_place
         assert (canonical(one) in {canonical(other)}) == is_same, (one, other)
-        assert one not in {canonical(other)} or is_same  # the buffers rely on this
+        # The shuffle buffers rely on a raw key never matching another key's canonical form.
+        assert one not in {canonical(other)} or is_same
         assert (order(one) == order(other)) == (tied(one) == tied(other)) == is_same, (one, other)
         assert (order(one) < order(other)) == (place < other_place), (one, other)
         assert portable_hash(one) == portable_hash(other) or not is_same, (one, other)
@@ -43,7 +44,7 @@ class Ranked:
 @pytest.mark.slow
 @pytest.mark.parametrize("rank", [comparable, order])
 @pytest.mark.parametrize("wrap", [lambda item: [item], lambda item: (1, item), Named, Ranked])
-def test_nulls_are_first_and_nan_is_last_inside_other_objects(rank, wrap):
+def test_nulls_sort_first_and_nan_last_inside_containers(rank, wrap):
     numbers, *others = FAMILIES
     for family in [[*numbers, NANS], *others]:
         for (place, one), (other_place, other) in all_pairs([NULLS, *family], wrap):
@@ -59,11 +60,11 @@ class Latest:
         return self.at > other.at
 
 
-def test_a_class_with_its_own_order_keeps_the_repeated_hour_apart():
+def test_custom_key_order_distinguishes_the_repeated_daylight_saving_hour():
     assert order(Latest(moment(7, 10)[0])) < order(Latest(moment(6, 10)[0]))
 
 
-def test_partitions_are_those_of_earlier_releases():
+def test_keys_hash_to_the_same_partitions_as_in_earlier_releases():
     keys = [
         *(np.int32(7), np.float32(0.1), Decimal("12.00"), Decimal("0.1"), 2j, datetime(2021, 3, 1)),
         *(pd.Timestamp(1), moment(5, 10)[0], moment(6, 10)[2], Latest(np.int8(3))),

@@ -1,4 +1,4 @@
-"""The same partition and order for a key everywhere."""
+"""A key has the same partition and sort order in every process."""
 
 import math
 import os
@@ -39,7 +39,7 @@ def test_equal_keys_hash_equal_and_sort_equal(one: object, other: object) -> Non
 
 @pytest.mark.slow
 @given(st.frozensets(keys, max_size=6))
-def test_the_order_is_total(some: frozenset[object]) -> None:
+def test_sorted_key_order_does_not_depend_on_input_order(some: frozenset[object]) -> None:
     assert PLAIN.sorted(list(some)) == PLAIN.sorted(list(some)[::-1])
 
 
@@ -86,7 +86,7 @@ def test_the_hash_does_not_depend_on_the_process() -> None:
     assert len(told) == 1
 
 
-def test_keys_of_every_kind_differ_stay_themselves_in_a_pickle_and_have_an_order() -> None:
+def test_keys_of_every_type_hash_distinctly_survive_pickling_and_sort() -> None:
     assert len({portable_hash(key) for key in EVERY_KIND}) == len(EVERY_KIND)
     for key in EVERY_KIND:
         copy = pickle.loads(pickle.dumps(key))
@@ -96,9 +96,9 @@ def test_keys_of_every_kind_differ_stay_themselves_in_a_pickle_and_have_an_order
     assert PLAIN.sorted(ordered) == PLAIN.sorted(ordered[::-1])
 
 
-def test_what_equals_nothing_but_itself_and_what_has_no_portable_form_are_refused() -> None:
+def test_keys_with_identity_equality_or_no_portable_form_are_refused() -> None:
     class Bare:
-        """Equal to nothing but itself."""
+        """A class whose instances are compared by identity."""
 
     with pytest.raises(TypeError, match=r"equals nothing but itself.*frozen dataclass"):
         portable_hash(Bare())
@@ -118,6 +118,6 @@ def test_keys_of_one_type_sort_as_python_sorts_them() -> None:
 
 
 @pytest.mark.parametrize("bad", [[1], {"a": 1}, object(), ("a", [1]), float("nan")])
-def test_what_can_not_be_a_key_is_refused(bad: object) -> None:
+def test_unhashable_values_bare_objects_and_nan_are_refused_as_keys(bad: object) -> None:
     with pytest.raises(TypeError, match="can't be a key"):
         portable_hash(bad)

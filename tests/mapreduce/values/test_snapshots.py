@@ -1,4 +1,4 @@
-"""A snapshot keeps what an object holds; what can't change is no copy."""
+"""`snapshot` copies mutable objects and returns immutable objects unchanged."""
 
 import dataclasses
 from collections import Counter
@@ -34,22 +34,22 @@ IMMUTABLE = [
 
 
 @pytest.mark.parametrize("value", IMMUTABLE, ids=repr)
-def test_what_can_not_change_is_itself(value: Any) -> None:
+def test_snapshot_does_not_copy_immutable_values(value: Any) -> None:
     assert snapshot(value) is value
 
 
-CHANGING = [[1], (1, [2]), Point([1], 2), Frozen([1]), {"a": [1]}, Counter("ab"), bytearray(b"a")]
+MUTABLE = [[1], (1, [2]), Point([1], 2), Frozen([1]), {"a": [1]}, Counter("ab"), bytearray(b"a")]
 
 
-@pytest.mark.parametrize("value", CHANGING, ids=repr)
-def test_what_can_change_is_copied_with_all_that_it_holds(value: Any) -> None:
+@pytest.mark.parametrize("value", MUTABLE, ids=repr)
+def test_snapshot_copies_mutable_values(value: Any) -> None:
     kept = snapshot(value)
     assert kept == value
     assert type(kept) is type(value)
     assert kept is not value
 
 
-def test_arrays_and_objects_of_local_classes_are_copied() -> None:
+def test_snapshot_copies_arrays_and_instances_of_local_classes() -> None:
     class Local:
         numbers = np.arange(3)
 
@@ -60,7 +60,7 @@ def test_arrays_and_objects_of_local_classes_are_copied() -> None:
     assert kept[0].numbers.tolist() == [0, 1, 2]
 
 
-def test_what_has_no_copy_stays() -> None:
+def test_snapshot_returns_an_uncopyable_object_unchanged() -> None:
     numbers = iter(range(3))
     generator = (number for number in numbers)
     assert snapshot(generator) is generator

@@ -1,4 +1,4 @@
-"""Texts as exports have them, and as they should not."""
+"""Sample strings for the CSV parsing and printing tests, both typical and unusual."""
 
 import random
 from collections.abc import Callable
@@ -52,7 +52,7 @@ ODD = {
     "utc": ["2024-03-01T10:00Z", "2024-03-01 10:00-00:00", "2024-03-01T10:00:00.123456789Z"],
     "india": ["20240301T1000+0530", "2024-02-30 10:00+05:30"],
 }
-"""Each is refused, or has a value that fits a column with the usual ones."""
+"""Unusual strings that are either rejected or parsed into the same column type as `USUAL`."""
 IN_NO_COLUMN = {
     "int": [str(2**64)],
     "money": ["1.5", "-0.00", "NaN", "1e3"],

@@ -1,4 +1,4 @@
-"""The kernels agree with Python's own functions on any values."""
+"""The columnar kernels agree with Python's own functions on any values."""
 
 import math
 from decimal import Decimal
@@ -18,7 +18,7 @@ VALUES = [
     st.booleans(),
     st.integers(-(2**63), 2**63 - 1),
     st.integers(-200, 200),
-    st.sampled_from([-(2**63), 7, 2**40]),  # far apart, and repeating
+    st.sampled_from([-(2**63), 7, 2**40]),  # repeated values that are far apart
     st.floats(allow_nan=False),
     st.text(max_size=50),
     st.binary(),
@@ -39,13 +39,13 @@ def keys(draw):
 
 
 @given(keys(), st.integers(1, 1000))
-def test_a_key_has_the_partition_that_it_has_in_a_pair(table, count):
+def test_columnar_hashing_gives_the_same_partitions_as_portable_hash(table, count):
     expected = portable_hash.partitions_of(list(table), count)
     assert hashing.partitions_of(table, count).tolist() == expected
 
 
 @given(keys(), st.booleans())
-def test_keys_have_the_order_of_sorted(table, reverse):
+def test_columnar_key_order_matches_sorted(table, reverse):
     ranks = list(map(comparable, table))
     expected = sorted(range(table.size), key=ranks.__getitem__, reverse=reverse)
     assert groups.codes_of(table, [reverse] * 4).order().tolist() == expected
@@ -54,7 +54,7 @@ def test_keys_have_the_order_of_sorted(table, reverse):
 
 @pytest.mark.parametrize("kind", ["int8", "uint8", "int64", "uint64"])
 @pytest.mark.parametrize("distances", [[0], [1, 0, 1], [5, 0, 9, 5], [200, 0], [200, 0] * 3])
-def test_groups_have_their_integers_at_both_ends_of_a_type(kind, distances):
+def test_grouping_preserves_integer_keys_at_the_limits_of_their_type(kind, distances):
     ends = numpy.iinfo(kind)
     for values in [ends.min + n for n in distances], [ends.max - n for n in distances]:
         column = pa.array(values, kind)
@@ -63,12 +63,12 @@ def test_groups_have_their_integers_at_both_ends_of_a_type(kind, distances):
 
 
 @given(keys())
-def test_a_table_survives_its_bytes(table):
+def test_item_table_round_trips_through_encode_and_decode(table):
     assert repr(list(arrays.decode(arrays.encode(table)))) == repr(list(table))
 
 
 @given(st.lists(st.tuples(st.integers(0, 5), st.floats(-1e250, 1e250)), min_size=1))
-def test_floats_add_up_as_by_fsum_however_tasks_share_them(shared):
+def test_float_sum_equals_fsum_however_it_is_split_among_tasks(shared):
     tasks, floats = zip(*shared)
     of_tasks = groups.Groups(ItemTable.of(pa.array(tasks), len(tasks)))
     partials = folds.FOLDS["sum"].partial(pa.array(floats), of_tasks)

@@ -1,4 +1,4 @@
-"""Columns of texts get the values that Python makes of each text."""
+"""Parsing a string column gives the same values as parsing each string in Python."""
 
 import random
 from datetime import datetime, timezone
@@ -22,8 +22,8 @@ def usual(form, draw, count):
     return [USUAL[form][1](draw) for _ in range(count)]
 
 
-def shown(value):
-    """Older pyarrow has offsets as objects of pytz."""
+def normalized_repr(value):
+    """Return a value's repr, replacing the pytz offsets that older pyarrow versions produce."""
     if isinstance(value, datetime) and type(value.tzinfo).__module__ == "pytz":
         value = value.replace(tzinfo=timezone(value.utcoffset()))
     return repr(value)
@@ -37,23 +37,26 @@ def check(form, texts):
         except (ValueError, ArithmeticError):
             refused.append(at)
     column, places = parsing.parse(form, pa.array(["cut off", *texts])[1:], parser_of(form))
-    assert (list(map(shown, values(column))), places) == (list(map(repr, expected)), refused)
+    assert (list(map(normalized_repr, values(column))), places) == (
+        list(map(repr, expected)),
+        refused,
+    )
 
 
-def test_nulls_leave_the_other_texts_of_a_slice_alone():
+def test_null_replacement_preserves_other_strings_of_a_sliced_array():
     texts = pa.array(["cut off", "Rome", "NA", None, "Oslo"])[1:]
     assert parsing.with_nulls(texts, ["NA"]).to_pylist() == ["Rome", None, None, "Oslo"]
 
 
 @pytest.mark.parametrize("form", USUAL)
-def test_usual_and_odd_texts_share_a_column(form):
+def test_column_of_typical_and_unusual_strings_is_parsed_as_in_python(form):
     texts = [*usual(form, random.Random(1), 300), None]
     for some in (texts, texts + ODD[form], ODD[form] + texts, [None], ["?", None]):
         check(form, some)
 
 
 @pytest.mark.parametrize("form", USUAL)
-def test_python_gets_only_the_first_text_and_the_odd_ones(form):
+def test_python_parser_is_called_only_for_first_and_unusual_strings(form):
     texts, seen = usual(form, random.Random(2), 300), []
     column = pa.array([*texts, "?", *texts, "?"])
     parsing.parse(form, column, lambda text: seen.append(text) or parser_of(form)(text))
@@ -61,7 +64,7 @@ def test_python_gets_only_the_first_text_and_the_odd_ones(form):
 
 
 @pytest.mark.parametrize("form", IN_NO_COLUMN)
-def test_values_that_no_column_holds_need_rows(form):
+def test_value_that_does_not_fit_the_column_type_raises_needs_rows(form):
     texts = usual(form, random.Random(3), 5)
     for text in IN_NO_COLUMN[form]:
         for some in ([text, *texts], [*texts, text]):
@@ -70,7 +73,7 @@ def test_values_that_no_column_holds_need_rows(form):
 
 
 @lengths.seeds(quick=10, in_ci=30, long=1000)
-def test_a_typing_error_means_what_it_means_to_python(seeds):
+def test_strings_with_random_typos_are_parsed_as_in_python(seeds):
     for draw in map(random.Random, seeds):
         for form in USUAL:
             texts = usual(form, draw, 4)

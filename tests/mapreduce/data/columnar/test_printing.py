@@ -1,4 +1,4 @@
-"""Columns are written as CSV and TSV with the bytes of their rows."""
+"""Writing CSV and TSV from columns gives the same bytes as writing from rows."""
 
 import random
 import struct
@@ -40,7 +40,7 @@ def check(name, columns):
 
 
 @lengths.seeds(quick=300, in_ci=300, long=10_000)
-def test_columns_get_the_bytes_of_their_rows(seeds):
+def test_writing_columns_gives_the_same_bytes_as_writing_rows(seeds):
     for draw in map(random.Random, seeds):
         size, columns = draw.randint(2, 12), []
         for column in draw.choices(COLUMNS, k=draw.randint(1, 3)):
@@ -50,7 +50,7 @@ def test_columns_get_the_bytes_of_their_rows(seeds):
 
 
 @lengths.seeds(quick=1, in_ci=1, long=50)
-def test_floats_get_the_digits_of_repr(seeds):
+def test_float_columns_are_written_with_the_same_digits_as_repr(seeds):
     for draw in map(random.Random, seeds):
         numbers = [draw.random() * 10 ** draw.randint(-6, 12) for _ in range(5000)]
         numbers += [round(number, draw.randint(-3, 6)) for number in numbers]

@@ -1,4 +1,4 @@
-"""Files in memory, read in slices cut anywhere and in blocks of any size."""
+"""Helpers that read in-memory files with any split points and block sizes."""
 
 import itertools
 from collections.abc import Iterator, Sequence
@@ -10,7 +10,7 @@ from mapreduce.data.slices import Slice
 
 
 class BytesReader:
-    """Reads a file in memory, in blocks of the sizes given, over and over."""
+    """A reader for an in-memory file that cycles through the given block sizes."""
 
     def __init__(self, content: bytes, block_sizes: Sequence[int] = (1 << 20,)) -> None:
         self.content = content
@@ -35,11 +35,14 @@ def read(
     block_sizes: Sequence[int] = (1 << 20,),
     path: str = "file",
 ) -> list[Pair]:
-    """All records of the slices cut at `cuts`, which is the same whether slices say that they
-    begin behind a newline, as those of the store do, or leave it open."""
+    """Split `content` at `cuts`, and return the records of all slices.
+
+    Also assert that the records are the same whether or not a slice that begins after a newline
+    sets `starts_record`, as slices of files in the store do.
+    """
     found = _read(name, content, cuts, block_sizes, path, told=False)
     told = _read(name, content, cuts, block_sizes, path, told=True)
-    assert str(found) == str(told)  # nan != nan
+    assert str(found) == str(told)  # Compare as strings, because nan != nan.
     return found
 
 
@@ -65,21 +68,21 @@ def _read(
 
 
 def encoded(name: str, pairs: Sequence[Any]) -> bytes:
-    """A file of pairs."""
+    """Return the bytes of a file that contains `pairs` in the output format `name`."""
     blocks = list(formats.encode(name, pairs))
     assert sum(count for _, count in blocks) == len(pairs)
     return b"".join(block for block, _ in blocks)
 
 
 def decoded(name: str, content: bytes) -> list[Pair]:
-    """What a run's result gives of such a file."""
+    """Return the pairs that a job's result reads from an output file."""
     return list(formats.decode_output(name, [content], "part-00000"))
 
 
 def tables(
     name: str, content: bytes, cuts: Sequence[int] = (), block_sizes: Sequence[int] = (1 << 20,)
 ) -> list[formats.TableBatch]:
-    """All tables of the slices cut at `cuts`."""
+    """Split `content` at `cuts`, and return the tables of all slices."""
     borders = [0, *sorted({cut for cut in cuts if 0 < cut < len(content)}), len(content)]
     read_tables = formats.table_reader(formats.reading(name))
     reader = BytesReader(content, block_sizes)

@@ -1,4 +1,4 @@
-"""The names of formats, and what is said of wrong ones."""
+"""Format names and options, their error messages, and behaviour common to all formats."""
 
 import dataclasses
 import re
@@ -15,7 +15,7 @@ from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded
 from tests.support.paths import ROOT
 
 
-def test_unknown_formats_are_refused_with_what_there_is() -> None:
+def test_error_for_an_unknown_format_lists_the_available_formats() -> None:
     with pytest.raises(JobError, match="no input format 'xml'; there are text, pairs"):
         formats.reading("xml")
     with pytest.raises(JobError, match="no output format 'xml'; there are text"):
@@ -32,7 +32,7 @@ def test_unknown_formats_are_refused_with_what_there_is() -> None:
         ("pickle:size=1", "it has trust=yes"),
     ],
 )
-def test_so_are_options_and_their_values(name: str, says: str) -> None:
+def test_invalid_format_options_are_refused(name: str, says: str) -> None:
     with pytest.raises(JobError, match=says):
         formats.reading(name)
 
@@ -49,7 +49,7 @@ def test_so_are_options_and_their_values(name: str, says: str) -> None:
         ("parquet:columns=a,b", "parquet:pairs=yes"),
     ],
 )
-def test_the_input_format_that_reads_an_output_back_has_a_name(written: str, read: str) -> None:
+def test_each_output_format_names_the_input_format_that_reads_it(written: str, read: str) -> None:
     assert formats.reading_back(written) == read
     assert formats.reading(read) == formats.writing(written).reads_back()
 
@@ -67,7 +67,7 @@ def test_the_input_format_that_reads_an_output_back_has_a_name(written: str, rea
         ("parquet:compress=zstd", ".parquet"),
     ],
 )
-def test_extensions(name: str, extension: str) -> None:
+def test_file_extension_reflects_the_format_and_codec(name: str, extension: str) -> None:
     assert formats.writing(name).extension == extension
 
 
@@ -100,7 +100,9 @@ def test_every_output_format_is_written_in_every_codec(name: str, compress: str)
         ("parquet", encoded("parquet", [("to", 1), ("be", 2)])),
     ],
 )
-def test_every_batch_says_which_record_was_taken_last(name: str, content: bytes) -> None:
+def test_batch_current_returns_the_last_consumed_record_in_every_format(
+    name: str, content: bytes
+) -> None:
     reads = formats.reading(name).read(Slice("file", 0, len(content)), BytesReader(content))
     [batch] = [batch for batch in reads if batch.size]
     assert batch.size == 2
@@ -126,8 +128,8 @@ def test_large_pairs_are_encoded_few_at_a_time(name: str) -> None:
         assert encoder.next_pairs == following
 
 
-def table(title: str) -> Mapping[str, set[str]]:
-    """The formats of a table in docs/reference/formats.md, and the options in its last column."""
+def documented_options(title: str) -> Mapping[str, set[str]]:
+    """Return the options of each format, as listed in a table of docs/reference/formats.md."""
     text = ROOT.joinpath("docs/reference/formats.md").read_text("utf-8")
     section = text.partition(f"## {title}\n")[2].partition("| option |")[0]
     rows = re.findall(r"^\| `(\w+)` \|.*\|(.*)\|$", section, re.MULTILINE)
@@ -137,6 +139,6 @@ def table(title: str) -> Mapping[str, set[str]]:
 @pytest.mark.parametrize(
     ("title", "known"), [("Input", formats.INPUT_FORMATS), ("Output", formats.OUTPUT_FORMATS)]
 )
-def test_the_document_has_all_formats_and_options(title: str, known: Any) -> None:
+def test_reference_page_lists_all_formats_and_options(title: str, known: Any) -> None:
     options = {name: {f.name for f in dataclasses.fields(kind)} for name, kind in known.items()}
-    assert table(title) == options
+    assert documented_options(title) == options

@@ -1,4 +1,4 @@
-"""Frames of pickles: found from anywhere, and never mistaken."""
+"""Frames of the pickle format are found from any offset, and data is never mistaken for one."""
 
 import threading
 from typing import Any
@@ -13,13 +13,13 @@ from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
 
 @given(st.lists(st.tuples(st.text(), st.lists(st.integers() | st.none()))), st.integers(1, 50))
-def test_pickles_come_back_as_they_were(pairs: list[Any], block_size: int) -> None:
+def test_pairs_round_trip_through_the_pickle_format(pairs: list[Any], block_size: int) -> None:
     content = encoded("pickle", pairs)
     assert read("pickle", content, block_sizes=[block_size]) == pairs
     assert decoded("pickle", content) == pairs
 
 
-def test_many_pairs_are_several_frames() -> None:
+def test_many_pairs_are_written_in_several_pickle_frames() -> None:
     pairs = [(number, str(number)) for number in range(10_000)]
     content = encoded("pickle", pairs)
     assert content.count(MAGIC) > 3
@@ -28,7 +28,7 @@ def test_many_pairs_are_several_frames() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("inside", [MAGIC, MARK, ESCAPED, MARK + MARK, encoded("pickle", [(1, 2)])])
-def test_what_looks_like_a_frame_inside_data_is_data(inside: bytes) -> None:
+def test_frame_marker_inside_a_value_does_not_start_a_frame(inside: bytes) -> None:
     frames = [[(frame, inside)] for frame in range(3)]
     pieces = [encoded("pickle", pairs) for pairs in frames]
     content = b"".join(pieces)
@@ -44,7 +44,7 @@ def test_a_damaged_pickle_file_is_refused(damage: bytes) -> None:
 
 
 @pytest.mark.parametrize("cut", range(0, 100, 9))
-def test_damage_is_never_skipped_wherever_slices_begin(cut: int) -> None:
+def test_corrupt_pickle_frame_is_detected_at_any_split_point(cut: int) -> None:
     content = b"".join(encoded("pickle", [(number, "x")]) for number in range(3))
     for at in range(len(content)):
         damaged = bytearray(content)
@@ -53,16 +53,16 @@ def test_damage_is_never_skipped_wherever_slices_begin(cut: int) -> None:
             read("pickle", bytes(damaged), [cut])
 
 
-def test_what_does_not_pickle_is_named() -> None:
+def test_error_names_the_pair_that_cannot_be_pickled() -> None:
     with pytest.raises(BadRecord, match=r"the pair \('lock', <unlocked .* can't be pickled"):
         encoded("pickle", [("a", 1), ("lock", threading.Lock())])
 
 
 class Gone:
-    """Its class does not exist any more where it is read."""
+    """A class that a test deletes between pickling and unpickling an instance."""
 
 
-def test_what_does_not_load_names_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unpickling_error_names_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
     content = encoded("pickle", [("a", Gone())])
     monkeypatch.delitem(globals(), "Gone")
     with pytest.raises(BadRecord, match=r"'file', byte 0: .* can't be loaded here: AttributeError"):

@@ -1,4 +1,4 @@
-"""Without trust, pickles load as plain data or not at all."""
+"""Untrusted pickles are loaded only if they contain nothing but plain data."""
 
 import contextlib
 import pickle
@@ -22,25 +22,25 @@ PLAIN = [
 ]
 
 
-def test_plain_data_keeps_its_types():
+def test_plain_data_in_an_untrusted_pickle_keeps_its_types():
     pairs = list(enumerate(PLAIN))
     assert repr(read("pickle:trust=no", encoded("pickle", pairs))) == repr(pairs)
 
 
 @pytest.mark.parametrize("value", [getattr, type, ValueError("x"), Counter.most_common])
-def test_anything_else_is_refused(value):
+def test_untrusted_pickle_with_more_than_plain_data_is_refused(value):
     with pytest.raises(BadRecord, match=r"only as plain data.*trust"):
         read("pickle:trust=no", encoded("pickle", [(1, [value])]))
 
 
-def test_nothing_is_imported():
+def test_untrusted_pickle_cannot_import_a_module():
     with pytest.raises(plain_pickles.NotPlain):
         plain_pickles.loads(b"cthis\ns\n.")
     assert "this" not in sys.modules
 
 
 @pytest.mark.parametrize("kind", [type(value) for value in PLAIN])
-def test_no_class_can_be_changed(kind):
+def test_untrusted_pickle_cannot_modify_a_class(kind):
     sets_attribute = f"c{kind.__module__}\n{kind.__name__}\n(N}}Vchanged\nI1\nstb."
     with contextlib.suppress(TypeError, pickle.UnpicklingError):
         plain_pickles.loads(sets_attribute.encode())

@@ -1,4 +1,4 @@
-"""Splits cut no record and repeat none, in any format that is cut at all."""
+"""In every splittable format, each record is read exactly once wherever the file is split."""
 
 import json
 import random
@@ -14,12 +14,12 @@ from mapreduce.data.formats.delimited.tab_separated import _unescaped
 from tests.mapreduce.data.formats.reads import encoded, read
 
 texts = st.text(alphabet="ab é€😀\n\r\x0b\x85\u2028 \t", max_size=60).map(str.encode)
-cuttings = st.lists(st.integers(0, 250))
+split_points = st.lists(st.integers(0, 250))
 sizes = st.lists(st.integers(1, 20), min_size=1)
 
 
 def lines_of(content: bytes) -> list[Pair]:
-    """The definition of lines, slowly."""
+    """Return the (offset, line) pairs of `content`, as a simple reference implementation."""
     found: list[Pair] = []
     position = 0
     while position < len(content):
@@ -33,7 +33,7 @@ def lines_of(content: bytes) -> list[Pair]:
     return found
 
 
-def test_long_random_text_in_random_slices_and_blocks() -> None:
+def test_long_lines_are_read_once_with_random_splits_and_block_sizes() -> None:
     chance = random.Random(20)
     for _ in range(5):
         lines = ["é€x "[chance.randrange(4)] * chance.choice([0, 3, 50, 9000]) for _ in range(99)]
@@ -43,12 +43,14 @@ def test_long_random_text_in_random_slices_and_blocks() -> None:
         assert read("text", content, cuts, block_sizes) == lines_of(content)
 
 
-@given(texts, cuttings, sizes)
+@given(texts, split_points, sizes)
 @example(b"", [], [1])
 @example(b"\n", [], [1])
 @example("€".encode(), [1, 2], [1])
 @example(b"\r\n\r\n", [1, 2, 3], [1])
-def test_lines(content: bytes, cuts: Sequence[int], block_sizes: Sequence[int]) -> None:
+def test_text_lines_do_not_depend_on_splits(
+    content: bytes, cuts: Sequence[int], block_sizes: Sequence[int]
+) -> None:
     assert read("text", content, cuts, block_sizes) == lines_of(content)
 
 
@@ -58,7 +60,7 @@ ends = st.sampled_from(["\n", "\r\n"])
 
 
 def table(rows: Sequence[Sequence[str]], delimiter: str, end: str, finished: bool) -> bytes:
-    """Rows of fields in which the delimiter and quotes don't occur."""
+    """Join rows into a file, removing delimiters and quotes from their fields."""
     unsafe = str.maketrans("", "", delimiter + '"')
     lines = [delimiter.join(field.translate(unsafe) for field in row) for row in rows]
     return (end.join(lines) + (end if finished else "")).encode()
@@ -74,8 +76,8 @@ def table(rows: Sequence[Sequence[str]], delimiter: str, end: str, finished: boo
         ("csv:quotes=no:delimiter=semicolon", ";"),
     ],
 )
-@given(rows, ends, st.booleans(), cuttings, sizes)
-def test_rows(
+@given(rows, ends, st.booleans(), split_points, sizes)
+def test_csv_and_tsv_rows_do_not_depend_on_splits(
     name: str,
     delimiter: str,
     rows: list[list[str]],
@@ -92,8 +94,8 @@ def test_rows(
 
 
 @pytest.mark.parametrize("name", ["tsv:header=yes", "csv:header=yes:multiline=no"])
-@given(st.integers(0, 6), st.booleans(), ends, cuttings, sizes)
-def test_rows_below_a_header(
+@given(st.integers(0, 6), st.booleans(), ends, split_points, sizes)
+def test_rows_below_a_header_do_not_depend_on_splits(
     name: str, count: int, bom: bool, end: str, cuts: Sequence[int], block_sizes: Sequence[int]
 ) -> None:
     delimiter = "\t" if "tsv" in name else ","
@@ -111,18 +113,19 @@ json_values = st.recursive(
 )
 
 
-@given(st.lists(json_values, max_size=5), st.booleans(), ends, cuttings, sizes)
-def test_json_lines(
+@given(st.lists(json_values, max_size=5), st.booleans(), ends, split_points, sizes)
+def test_json_lines_do_not_depend_on_splits(
     values: list[Any], ascii: bool, end: str, cuts: Sequence[int], block_sizes: Sequence[int]
 ) -> None:
     lines = [json.dumps(value, ensure_ascii=ascii) for value in values]
     content = end.join([*lines, "", " "]).encode("utf-8", "replace")
     wanted = [(at, json.loads(line)) for at, line in lines_of(content) if line.strip()]
-    assert str(read("jsonlines", content, cuts, block_sizes)) == str(wanted)  # nan != nan
+    # Compare as strings, because nan != nan.
+    assert str(read("jsonlines", content, cuts, block_sizes)) == str(wanted)
 
 
-@given(st.integers(1, 9), st.binary(max_size=60), cuttings, sizes)
-def test_records_of_fixed_size(
+@given(st.integers(1, 9), st.binary(max_size=60), split_points, sizes)
+def test_fixed_size_records_do_not_depend_on_splits(
     size: int, data: bytes, cuts: Sequence[int], block_sizes: Sequence[int]
 ) -> None:
     content = data[: len(data) // size * size]
@@ -130,14 +133,19 @@ def test_records_of_fixed_size(
     assert read(f"fixed:size={size}", content, cuts, block_sizes) == wanted
 
 
-@given(texts, cuttings, sizes)
-def test_pairs_in_lines(content: bytes, cuts: Sequence[int], block_sizes: Sequence[int]) -> None:
-    assume(b"\n" in content or b"\r" not in content)  # one line with CRs may be refused
+@given(texts, split_points, sizes)
+def test_tab_separated_pairs_do_not_depend_on_splits(
+    content: bytes, cuts: Sequence[int], block_sizes: Sequence[int]
+) -> None:
+    # A single-line file that contains CRs may be refused.
+    assume(b"\n" in content or b"\r" not in content)
     wanted = [line.partition("\t")[::2] for _, line in lines_of(content)]
     assert read("pairs", content, cuts, block_sizes) == wanted
 
 
-@given(st.lists(st.lists(st.tuples(st.integers(), st.binary()), max_size=3)), cuttings, sizes)
-def test_frames(frames: list[list[Any]], cuts: Sequence[int], block_sizes: Sequence[int]) -> None:
+@given(st.lists(st.lists(st.tuples(st.integers(), st.binary()), max_size=3)), split_points, sizes)
+def test_pickled_pairs_do_not_depend_on_splits(
+    frames: list[list[Any]], cuts: Sequence[int], block_sizes: Sequence[int]
+) -> None:
     content = b"".join(encoded("pickle", frame) for frame in frames)
     assert read("pickle", content, cuts, block_sizes) == [p for frame in frames for p in frame]

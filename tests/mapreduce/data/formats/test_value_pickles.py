@@ -1,4 +1,4 @@
-"""Pickled output depends on values, not on which of them were one object."""
+"""Pickled output depends on values, not on object identity."""
 
 import pickle
 from types import SimpleNamespace
@@ -12,7 +12,7 @@ def test_equal_values_have_equal_pickles():
     assert value_pickles.dumps([shared, shared]) == value_pickles.dumps([shared, copied])
 
 
-def test_cycles_and_the_parts_of_objects_keep_their_identity():
+def test_pickling_preserves_cycles_and_shared_attributes():
     cycle = []
     cycle += cycle, cycle
     loaded = pickle.loads(value_pickles.dumps(cycle))
@@ -23,7 +23,7 @@ def test_cycles_and_the_parts_of_objects_keep_their_identity():
     assert loaded[0].a is loaded[0].b
 
 
-def test_parts_that_share_their_parts_do_not_explode(monkeypatch):
+def test_pickle_of_deeply_shared_tuples_does_not_grow_exponentially(monkeypatch):
     monkeypatch.setattr(value_pickles, "MAX_BYTES", 1 << 20)
     tree = ()
     for _ in range(100):

@@ -1,4 +1,4 @@
-"""Places that input comes from, each with files to be read: the real thing, on this machine."""
+"""Input locations of every kind for tests, using real local servers where one is needed."""
 
 import io
 import os
@@ -21,28 +21,29 @@ from tests.mapreduce import logins, s3
 
 
 class StorePlace:
-    """Files in the store."""
+    """Input files in the store."""
 
     plain: Files = "store"
-    """Where plain paths are in this place."""
+    """Whether a path without a scheme refers to the store or to the local file system."""
     folder = "/books"
 
     def __init__(self) -> None:
         self.store = MemoryStore()
 
     def path(self, name: str) -> str:
-        """What an input calls a file, a glob, or "" for all."""
+        """Return the input path for a file name or glob. An empty name means all files."""
         return f"{self.folder}/{name}".rstrip("/")
 
     def put(self, name: str, content: bytes) -> None:
         files.write(self.store, self.path(name), io.BytesIO(content))
 
     def remove(self, name: str) -> None:
-        files.remove(self.store, self.path(name), purge=True)  # else its chunks stay readable
+        # Without `purge`, the file's chunks would still be readable.
+        files.remove(self.store, self.path(name), purge=True)
 
 
 class KeyPlace(StorePlace):
-    """Plain keys of the store."""
+    """Input stored as plain keys in the store."""
 
     def path(self, name: str) -> str:
         return f"keys:book-{name}"
@@ -55,7 +56,7 @@ class KeyPlace(StorePlace):
 
 
 class LocalPlace(StorePlace):
-    """Files of this machine."""
+    """Input files on the local file system."""
 
     plain: Files = "local"
     written_at = 1e9
@@ -68,7 +69,8 @@ class LocalPlace(StorePlace):
         path = Path(self.folder, name)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content)
-        LocalPlace.written_at += 10  # so that a clock of full seconds tells it as well
+        # Advance the modification time enough to show at a resolution of seconds.
+        LocalPlace.written_at += 10
         os.utime(path, (self.written_at, self.written_at))
 
     def remove(self, name: str) -> None:
@@ -76,14 +78,14 @@ class LocalPlace(StorePlace):
 
 
 class FileUrlPlace(LocalPlace):
-    """The same by their URLs."""
+    """Local input files that are addressed by file:// URLs."""
 
     def path(self, name: str) -> str:
         return f"file://{self.folder}/{name}"
 
 
 class ZipPlace(LocalPlace):
-    """Files in an archive, which is written anew for each change."""
+    """Input files in a zip archive, which is rewritten after each change."""
 
     def __init__(self, folder: Path) -> None:
         super().__init__(folder)
@@ -104,7 +106,7 @@ class ZipPlace(LocalPlace):
 
 
 class MemoryUrlPlace(StorePlace):
-    """Files in fsspec's memory."""
+    """Input files in fsspec's in-memory file system."""
 
     plain: Files = "local"
 
@@ -124,7 +126,7 @@ class MemoryUrlPlace(StorePlace):
 
 
 class S3Place(StorePlace):
-    """Files in a bucket."""
+    """Input files in an S3 bucket."""
 
     plain: Files = "local"
 
@@ -141,7 +143,7 @@ class S3Place(StorePlace):
 
 
 class ServedPlace(LocalPlace):
-    """Files of a web, SFTP or FTP server."""
+    """Input files on a web, SFTP or FTP server."""
 
     def __init__(self, folder: Path, address: str) -> None:
         super().__init__(folder)
@@ -152,14 +154,14 @@ class ServedPlace(LocalPlace):
 
 
 class WithoutRanges(SimpleHTTPRequestHandler):
-    """Gives whole files only, whatever is asked for."""
+    """An HTTP handler that ignores Range headers and always sends the whole file."""
 
     def log_message(self, *arguments: object) -> None:
-        """Nothing is printed."""
+        """Suppress the request log."""
 
 
 class WithRanges(WithoutRanges):
-    """Gives ranges of files too (RFC 9110, section 14)."""
+    """An HTTP handler that supports range requests (RFC 9110, section 14)."""
 
     def do_GET(self) -> None:
         path = self.translate_path(self.path)
@@ -178,7 +180,7 @@ class WithRanges(WithoutRanges):
 
 
 class WithoutLength(WithoutRanges):
-    """Does not say how long a file is: it ends with the connection."""
+    """An HTTP handler that omits Content-Length, so a file ends when the connection closes."""
 
     def send_header(self, keyword: str, value: str) -> None:
         if keyword != "Content-Length":
@@ -186,7 +188,7 @@ class WithoutLength(WithoutRanges):
 
 
 class WrongHead(WithRanges):
-    """Its answer to HEAD has the length `size_bytes`, whatever the file's is."""
+    """An HTTP handler that answers HEAD with the length `size_bytes` instead of the real size."""
 
     size_bytes = 0
 
@@ -206,7 +208,7 @@ KINDS = ["store", "keys", "local", "file", "zip", "memory", "s3", *SERVERS, *log
 
 @contextmanager
 def place_of(kind: str, folder: Path) -> Iterator[StorePlace]:
-    """A place of that kind, empty; `folder` is for its files."""
+    """Yield an empty input location of the given kind, with any local files in `folder`."""
     if kind in SERVERS:
         with served(SERVERS[kind], folder) as address:
             yield ServedPlace(folder, address)
@@ -222,7 +224,7 @@ def place_of(kind: str, folder: Path) -> Iterator[StorePlace]:
 
 @contextmanager
 def served(handler: type[WithoutRanges], folder: Path) -> Iterator[str]:
-    """A web server on this machine, and its address."""
+    """Serve `folder` from a local web server, and yield the server's URL."""
     server = ThreadingHTTPServer(("127.0.0.1", 0), partial(handler, directory=str(folder)))
     thread = threading.Thread(target=server.serve_forever, args=(0.01,))
     thread.start()

@@ -42,7 +42,7 @@ def address(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         "zip://orders.tgz::{}/outer.zip",
     ],
 )
-def test_members_keep_their_formats_and_partition_columns(address: str, url: str) -> None:
+def test_archive_members_keep_their_formats_and_partition_columns(address: str, url: str) -> None:
     orders = Dataset.read(url.format(address), infer_types=True)
     assert orders.sort("town").collect(runner="inline") == ROWS
 
@@ -53,7 +53,7 @@ def test_member_path_begins_with_the_url_and_ends_with_the_name(address: str) ->
     assert sorted(files) == [f"{url}#!/{name}" for name in MEMBERS]
 
 
-def test_join_measures_a_compressed_side_despite_a_query(address: str) -> None:
+def test_join_estimates_the_size_of_a_gzip_url_despite_a_query_string(address: str) -> None:
     def small_sides(url: str) -> Any:
         return Dataset.read().join(Dataset.read(url), on="town").small_sides()
 

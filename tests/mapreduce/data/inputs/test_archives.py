@@ -29,7 +29,7 @@ LINES += [("logs/long.txt", "end")]
 
 
 def packed(name: str, files: dict[str, bytes]) -> bytes:
-    """An archive, of the kind that its name tells."""
+    """Return a zip or tar archive of `files`, depending on the extension of `name`."""
     file = io.BytesIO()
     if name.endswith(".zip"):
         with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
@@ -47,7 +47,7 @@ def packed(name: str, files: dict[str, bytes]) -> bytes:
 
 
 def lines(place: StorePlace, name: str, split_bytes: int = 1000) -> list[tuple[str, str]]:
-    """(the file's path in the archive, line) of all records."""
+    """Read an archive, and return (member path, line) for each record."""
     given = [InputSpec(place.path(name))]
     [split] = inputs.plan(place.plain, given, place.store, split_bytes=split_bytes)
     reader = inputs.open_reader(place.store)
@@ -71,7 +71,7 @@ def place(tmp_path: Path) -> Iterator[StorePlace]:
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["store", "local", "keys", "s3", "http", "http-endless"])
 @pytest.mark.parametrize("name", ["all.zip", "all.tar", "all.tgz"])
-def test_each_file_in_an_archive_is_read_wherever_that_is(
+def test_archive_members_are_read_from_every_kind_of_source(
     kind: str, name: str, tmp_path: Path
 ) -> None:
     with place_of(kind, tmp_path) as place:
@@ -80,7 +80,7 @@ def test_each_file_in_an_archive_is_read_wherever_that_is(
 
 
 @pytest.mark.parametrize("direction", [1, -1])
-def test_a_zip_archive_is_fetched_once_in_whichever_order_its_index_is(direction: int) -> None:
+def test_zip_archive_is_fetched_once_regardless_of_its_index_order(direction: int) -> None:
     file, store = io.BytesIO(), MemoryStore()
     with zipfile.ZipFile(file, "w") as archive:
         for number in range(100):
@@ -110,7 +110,7 @@ def test_archives_in_archives_are_read_too(outer: str, place: StorePlace) -> Non
 
 
 @pytest.mark.parametrize("name", ["all.zip", "all.tar"])
-def test_an_archive_of_nothing_holds_no_records(name: str, place: StorePlace) -> None:
+def test_empty_archive_has_no_records(name: str, place: StorePlace) -> None:
     place.put(name, packed(name, {}))
     assert lines(place, name) == []
     place.put(name, b"")
@@ -118,7 +118,7 @@ def test_an_archive_of_nothing_holds_no_records(name: str, place: StorePlace) ->
 
 
 @pytest.mark.parametrize("name", ["all.zip", "all.tar"])
-def test_an_archive_with_hidden_files_only_says_so(name: str, place: StorePlace) -> None:
+def test_archive_with_only_hidden_files_is_refused(name: str, place: StorePlace) -> None:
     place.put(name, packed(name, {"__MACOSX/._a.txt": b"x"}))
     with pytest.raises(BadRecord, match="hidden, such as '__MACOSX"):
         lines(place, name)
@@ -126,7 +126,7 @@ def test_an_archive_with_hidden_files_only_says_so(name: str, place: StorePlace)
 
 @pytest.mark.parametrize("name", ["all.zip", "all.tar", "all.tgz"])
 @pytest.mark.parametrize("left", [0.2, 0.6, 0.9])
-def test_an_archive_that_is_cut_off_is_told(name: str, left: float, place: StorePlace) -> None:
+def test_truncated_archive_is_refused(name: str, left: float, place: StorePlace) -> None:
     files = {f"{number}.txt": b"%d\n" % number * 100 for number in range(99)}
     content = packed(name, files)
     size = int(len(content) * left)
@@ -136,7 +136,7 @@ def test_an_archive_that_is_cut_off_is_told(name: str, left: float, place: Store
             lines(place, name)
 
 
-def test_a_header_that_is_damaged_is_no_end(place: StorePlace) -> None:
+def test_corrupt_tar_header_is_not_mistaken_for_the_end_of_the_archive(place: StorePlace) -> None:
     content = bytearray(packed("all.tar", {"a.txt": b"1\n", "b.txt": b"2\n"}))
     content[1024 + 3] ^= 1
     place.put("all.tar", bytes(content))
@@ -144,7 +144,7 @@ def test_a_header_that_is_damaged_is_no_end(place: StorePlace) -> None:
         lines(place, "all.tar")
 
 
-def test_archives_one_behind_the_other_are_refused(place: StorePlace) -> None:
+def test_concatenated_tar_archives_are_refused(place: StorePlace) -> None:
     place.put("all.tar", packed("all.tar", {"a": b"1"}) * 2)
     with pytest.raises(BadRecord, match="another archive follows its end"):
         lines(place, "all.tar")
@@ -162,7 +162,7 @@ def test_links_in_an_archive_are_refused(place: StorePlace) -> None:
 
 
 @pytest.mark.parametrize("end", [".zip", ".tar", ".gz"])
-def test_what_is_packed_without_a_name_that_says_so_is_no_text(end: str, place: StorePlace) -> None:
+def test_archive_without_an_extension_is_not_read_as_text(end: str, place: StorePlace) -> None:
     place.put("table", gzip.compress(b"1") if end == ".gz" else packed(f"x{end}", {"a": b"1"}))
     with pytest.raises(BadRecord, match=f"/table' is not text but .* a {end} file"):
         lines(place, "table", 1 << 20)
@@ -173,7 +173,7 @@ class Names(Mapper):
         yield self.context.input, value
 
 
-def test_a_job_sees_each_file_by_its_own_path(tmp_path: Path) -> None:
+def test_job_sees_each_archive_member_under_its_own_path(tmp_path: Path) -> None:
     path = tmp_path / "all.zip"
     path.write_bytes(packed("all.zip", {"a.txt": b"1\n", "b/c.csv": b"2\n"}))
     found = dict(Job("names", mapper=Names, reducers=0).run(path, runner="inline"))
@@ -183,7 +183,7 @@ def test_a_job_sees_each_file_by_its_own_path(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["all.zip", "all.tgz"])
-def test_as_whole_bytes_an_archive_stays_as_it_is(name: str, tmp_path: Path) -> None:
+def test_archive_read_as_whole_bytes_is_not_unpacked(name: str, tmp_path: Path) -> None:
     path = tmp_path / name
     path.write_bytes(packed(name, {"a.txt": b"1\n"}))
     found = dict(Job("whole", input_format="whole:bytes=yes").run(path, runner="inline"))

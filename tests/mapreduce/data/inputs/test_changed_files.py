@@ -1,4 +1,4 @@
-"""A file that changes after a task has looked it up is never read as if it were the planned one."""
+"""Reading fails if an input file changes after a task has looked it up."""
 
 import io
 import random
@@ -33,7 +33,7 @@ def check_fails_before_the_last_byte(blocks, received=0):
 @pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("kind", ["local", "file", "memory", "http", "zip", "sftp", "ftp"])
-def test_a_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
+def test_file_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
     with place_of(kind, tmp_path) as place:
         place.put("day.log", OLD)
         blocks = blocks_of(place, place.path("day.log"))
@@ -45,7 +45,7 @@ def test_a_change_between_two_blocks_fails_the_read(kind, change, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["local", "file", "http", "store", "sftp", "ftp"])
-def test_a_file_that_is_removed_before_its_turn_fails_the_read(kind, tmp_path):
+def test_file_removed_after_planning_fails_the_read(kind, tmp_path):
     with place_of(kind, tmp_path) as place:
         place.put("day.log", OLD)
         blocks = blocks_of(place, place.path("day.log"))

@@ -1,4 +1,4 @@
-"""Hidden data gets one warning, in folders as in archives; notes about the data get none."""
+"""Hidden data files in folders and archives cause one warning; hidden metadata causes none."""
 
 import shutil
 
@@ -29,13 +29,15 @@ def folder_with(folder, *names):
         ("a.csv", "_README.txt _schema.json _SUCCESS ._a.csv _temporary/_a.csv", False),
     ],
 )
-def test_only_hidden_data_is_named(container, visible, hidden, warns, tmp_path):
+def test_warning_names_hidden_data_files_but_not_metadata_files(
+    container, visible, hidden, warns, tmp_path
+):
     folder = folder_with(tmp_path / "in", visible, *hidden.split())
     said = warnings(shutil.make_archive(str(folder), container, folder) if container else folder)
     assert [hidden in text for text in said] == [True] * warns
 
 
-def test_many_archives_inside_another_give_one_warning(tmp_path):
+def test_hidden_files_in_several_nested_archives_give_one_warning(tmp_path):
     folder = folder_with(tmp_path / "in", "a.jpg", "_b.jpg")
     for name in "12":
         shutil.make_archive(str(tmp_path / "all" / name), "zip", folder)

@@ -1,4 +1,4 @@
-"""Plain keys as input: which are meant, and what becomes of those that are none."""
+"""Store keys as job input, with `keys:PREFIX` and `scan:PREFIX`."""
 
 from collections import Counter
 
@@ -27,7 +27,7 @@ def names(splits: list[inputs.Split]) -> list[str]:
     return [part.path for split in splits for part in split.slices]
 
 
-def test_files_their_chunks_and_jobs_are_no_plain_keys() -> None:
+def test_keys_input_excludes_internal_file_and_job_keys() -> None:
     place = StorePlace()
     place.put("a.txt", b"a file\n")
     attempt = AttemptId(TaskId("wc", "map", 0), 1)
@@ -43,7 +43,7 @@ def test_files_their_chunks_and_jobs_are_no_plain_keys() -> None:
 
 
 @pytest.mark.parametrize("prefix", ["/", "/books", "job:wc", "piece:{", "file:{ab"])
-def test_to_ask_for_them_is_an_error(prefix: str) -> None:
+def test_keys_input_with_an_internal_prefix_is_refused(prefix: str) -> None:
     with pytest.raises(JobError, match="the system keeps"):
         plan(MemoryStore(), f"keys:{prefix}")
 
@@ -56,7 +56,7 @@ def test_a_key_with_siblings_is_an_error_that_names_it() -> None:
         plan(store, "keys:user-")
 
 
-def test_keys_are_of_the_store_and_not_of_this_machine() -> None:
+def test_keys_input_is_refused_without_a_cluster() -> None:
     with pytest.raises(JobError, match="on a cluster"):
         inputs.plan("local", [InputSpec("keys:user-")], MemoryStore(), split_bytes=1)
 
@@ -68,7 +68,7 @@ def test_a_prefix_without_keys_is_a_missing_input() -> None:
         plan(store, "keys:book-")
 
 
-def test_values_are_read_some_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_values_of_a_keys_input_are_fetched_in_batches(monkeypatch: pytest.MonkeyPatch) -> None:
     class Counting(MemoryStore):
         calls: list[int] = []  # noqa: RUF012
 
@@ -91,7 +91,7 @@ def test_values_are_read_some_at_a_time(monkeypatch: pytest.MonkeyPatch) -> None
     assert store.calls == [10] * 5
 
 
-def test_a_key_that_has_changed_points_to_scans() -> None:
+def test_error_for_a_changed_key_suggests_a_scan_input() -> None:
     store = MemoryStore()
     store.put("user-1", b"one")
     [split], reader = plan(store, "keys:user-"), inputs.open_reader(store)
@@ -102,7 +102,9 @@ def test_a_key_that_has_changed_points_to_scans() -> None:
 
 
 @pytest.mark.parametrize(("count", "is_many"), [(3, False), (4, True)])
-def test_many_keys_point_to_scans(count: int, is_many: bool, monkeypatch) -> None:
+def test_warning_for_many_keys_suggests_a_scan_input(
+    count: int, is_many: bool, monkeypatch
+) -> None:
     monkeypatch.setattr(key_inputs, "MANY_KEYS", 3)
     store = MemoryStore()
     store.multi_put({f"user-{number}": b"a\nb\n" for number in range(count)})

@@ -1,4 +1,4 @@
-"""Splits and partitions grow with a large input. Its files here are sparse."""
+"""Splits and partitions grow with a large input. The tests use sparse files."""
 
 from itertools import pairwise
 from pathlib import Path
@@ -38,7 +38,7 @@ def planned(path: str, **options: object) -> Layout:
     ("size_bytes", "maps", "reduces"),
     [(8 * GIB, 512, 128), (8 * GIB + 1, 257, 128), (10**11, 1491, 256), (10**12, 3726, 512)],
 )
-def test_tasks_grow_above_eight_gigabytes(tmp_path, size_bytes, maps, reduces):
+def test_task_size_grows_for_inputs_above_eight_gigabytes(tmp_path, size_bytes, maps, reduces):
     layout = planned(sparse(tmp_path, size_bytes))
     assert (len(layout.splits), layout.partitions) == (maps, reduces)
     slices = [part for split in layout.splits for part in split.slices]
@@ -51,7 +51,9 @@ def test_the_files_of_a_large_input_are_combined(tmp_path):
 
 
 @pytest.mark.parametrize("limit", [{"time_limit_s": 60}, {"memory_limit_bytes": GIB}])
-def test_tasks_with_a_limit_grow_only_if_they_would_be_too_many(tmp_path, monkeypatch, limit):
+def test_splits_under_a_time_or_memory_limit_grow_only_if_too_numerous(
+    tmp_path, monkeypatch, limit
+):
     path = sparse(tmp_path, 20 * GIB)
     layout = planned(path, **limit)
     assert (len(layout.splits), layout.partitions) == (1280, 512)
@@ -59,11 +61,11 @@ def test_tasks_with_a_limit_grow_only_if_they_would_be_too_many(tmp_path, monkey
     assert len(planned(path, **limit).splits) == 640
 
 
-def test_a_size_that_the_job_has_chosen_stays(tmp_path):
+def test_explicit_split_size_is_kept_for_a_large_input(tmp_path):
     assert len(planned(sparse(tmp_path, 20 * GIB), split_bytes=16 * MIB).splits) == 1280
 
 
-def test_stable_splits_grow_too_and_stay_when_the_input_ends_earlier(tmp_path):
+def test_stable_splits_grow_and_keep_their_boundaries_when_files_are_added(tmp_path):
     def borders(files: int) -> list[tuple[str, int]]:
         named = [InputSpec(sparse(tmp_path, *[4 * GIB] * files))]
         found = inputs.plan("local", named, MemoryStore(), split_bytes=None, stable_inputs=[0])
@@ -81,7 +83,7 @@ def test_a_large_split_is_placed_at_the_nodes_that_have_most_of_it():
 
 
 @pytest.mark.slow
-def test_the_first_lines_of_two_terabytes_can_be_taken(tmp_path):
+def test_take_returns_the_first_lines_of_a_two_terabyte_file(tmp_path):
     with (tmp_path / "large.txt").open("wb") as file:
         file.write(b"a line\n" * 1_000_000)
         file.truncate(2 * 10**12)

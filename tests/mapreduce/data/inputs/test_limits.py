@@ -1,4 +1,4 @@
-"""Input is read up to the limits of the manual, and refused by name beyond them."""
+"""Input is read up to the documented limits. Beyond a limit, the error names that limit."""
 
 import io
 import itertools
@@ -21,7 +21,7 @@ MIB = 1 << 20
 
 
 @pytest.mark.parametrize("name", ["text", "pairs", "csv", "tsv", "jsonlines"])
-def test_a_line_is_refused_before_the_rest_of_it_is_read(name):
+def test_overlong_line_is_refused_without_reading_all_of_it(name):
     blocks = itertools.repeat(b"x" * MIB, 300)
     with pytest.raises(BadRecord, match=r"'dump', byte 0: .* limit of 256 MiB.*max_line_mib"):
         list(formats.reading(name).read(whole_file("dump"), BlocksReader(blocks)))
@@ -31,7 +31,7 @@ def test_a_line_is_refused_before_the_rest_of_it_is_read(name):
 @pytest.mark.parametrize("cuts", [(), (10,), (MIB, MIB + 3)])
 @pytest.mark.parametrize("block_bytes", [70_001, MIB, 4 * MIB])
 @pytest.mark.parametrize("end", [b"", b"\nlast\n"])
-def test_the_limit_of_a_line_does_not_depend_on_splits_and_blocks(cuts, block_bytes, end):
+def test_line_length_limit_does_not_depend_on_splits_and_blocks(cuts, block_bytes, end):
     def lines(length):
         return read("text:max_line_mib=1", b"a\n" + b"x" * length + end, cuts, [block_bytes])
 
@@ -41,13 +41,13 @@ def test_the_limit_of_a_line_does_not_depend_on_splits_and_blocks(cuts, block_by
 
 
 @pytest.mark.parametrize("name", ["text:max_line_mib=0", "jsonlines:max_depth=-1"])
-def test_a_limit_must_be_positive(name):
+def test_line_length_and_depth_limits_must_be_positive(name):
     with pytest.raises(JobError, match="is at least 1"):
         formats.reading(name)
 
 
 @pytest.mark.parametrize(("opening", "closing"), [("[", "]"), ('{"a":', "}")])
-def test_json_passes_a_whole_job_up_to_its_limit(opening, closing, tmp_path):
+def test_job_handles_json_nested_up_to_the_depth_limit(opening, closing, tmp_path):
     def run(depth, input_format="jsonlines"):
         text = f"{opening * depth}1{closing * depth}"
         (tmp_path / "deep").write_text(text)
@@ -70,13 +70,13 @@ def depth_of(value):
 
 
 @given(st.recursive(TEXTS, lambda v: st.lists(v) | st.dictionaries(TEXTS, v), max_leaves=8))
-def test_brackets_in_strings_are_no_nesting(value):
+def test_brackets_in_json_strings_do_not_count_as_nesting(value):
     text = json.dumps([value]).encode()
     assert is_deeper(text, depth_of(value))
     assert not is_deeper(text, depth_of(value) + 1)
 
 
-def test_archives_are_unpacked_up_to_their_limit(tmp_path):
+def test_nested_archives_are_unpacked_up_to_the_depth_limit(tmp_path):
     def run(depth):
         name, content = "core.txt", b"core\n"
         for _ in range(depth):
@@ -91,7 +91,7 @@ def test_archives_are_unpacked_up_to_their_limit(tmp_path):
         run(17)
 
 
-def test_zstd_is_read_up_to_the_largest_window_that_it_writes():
+def test_zstd_windows_are_accepted_up_to_two_gigabytes():
     def content(window_log):
         frame = bytearray(zstandard.ZstdCompressor(write_content_size=False).compress(b"text"))
         frame[5] = (window_log - 10) << 3  # RFC 8878, Window_Descriptor

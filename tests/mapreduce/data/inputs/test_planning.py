@@ -1,4 +1,4 @@
-"""Inputs are checked, cut where it is allowed, and combined."""
+"""Planning validates the inputs, divides large files into splits, and combines small files."""
 
 import gzip
 import io
@@ -19,7 +19,7 @@ from mapreduce.errors import InputMissing, JobError
 
 
 class SpreadStore(MemoryStore):
-    """A memory store that says its keys are on three nodes."""
+    """A memory store that pretends its keys are spread over three nodes."""
 
     def locate(self, key: str, *, n: int | None = None) -> tuple[str, ...]:
         first = sum(key.encode()) % 3
@@ -57,16 +57,16 @@ def test_a_local_file_is_cut_at_split_bytes(tmp_path: Path) -> None:
     assert [split.slices[0].starts_record for split in splits] == [True, False, False]
 
 
-def test_small_files_are_read_together(tmp_path: Path) -> None:
+def test_small_files_are_combined_into_splits(tmp_path: Path) -> None:
     for number in range(10):
         (tmp_path / f"{number}.txt").write_bytes(b"x" * 3)
     splits = plan("local", [str(tmp_path)], MemoryStore(), split_bytes=10)
     counts = [len(split.slices) for split in splits]
     assert (sum(counts), max(counts)) == (10, 3)
-    assert min(map(sum, pairwise(counts))) > 3  # no neighbours would fit together
+    assert min(map(sum, pairwise(counts))) > 3  # No two adjacent splits could be combined.
 
 
-def test_folders_and_globs_name_each_file_once_without_the_marks_of_jobs(tmp_path: Path) -> None:
+def test_folders_and_globs_list_each_file_once_without_success_markers(tmp_path: Path) -> None:
     (tmp_path / "deep").mkdir()
     for name in ("a.txt", "deep/b.txt", "_SUCCESS", "__init__.py"):
         (tmp_path / name).write_text(name)
@@ -85,7 +85,7 @@ def test_a_missing_local_input_is_an_error(tmp_path: Path, missing: str) -> None
         plan("local", named, MemoryStore(), split_bytes=10)
 
 
-def test_the_splits_of_a_large_file_have_the_nodes_of_its_extents() -> None:
+def test_splits_of_a_large_file_are_placed_on_the_nodes_of_its_extents() -> None:
     store = SpreadStore()
     line = b"y" * 99 + b"\n"
     put(store, "/big", line * 400_000)
@@ -96,7 +96,7 @@ def test_the_splits_of_a_large_file_have_the_nodes_of_its_extents() -> None:
     assert [set(split.nodes) for split in splits] == places
 
 
-def test_an_extent_without_a_newline_says_that_the_next_may_begin_inside_a_record() -> None:
+def test_slices_inside_a_long_line_are_not_marked_as_starting_a_record() -> None:
     store = SpreadStore()
     put(store, "/long", b"z" * (33 << 20))
     splits = plan("store", ["/long"], store, split_bytes=16 << 20)
@@ -104,7 +104,7 @@ def test_an_extent_without_a_newline_says_that_the_next_may_begin_inside_a_recor
     assert [starts[start] for start in sorted(starts)] == [True, False, False]
 
 
-def test_small_files_of_one_node_are_read_together() -> None:
+def test_splits_of_small_stored_files_have_nodes_and_respect_the_size_limit() -> None:
     store = SpreadStore()
     for number in range(30):
         put(store, f"/books/{number:02d}", b"x\n" * 50)
@@ -120,7 +120,7 @@ def test_a_missing_input_in_the_store_is_an_error() -> None:
         plan("store", ["/books", "/book"], store, split_bytes=10)
 
 
-def test_wrong_calls_are_refused() -> None:
+def test_invalid_split_sizes_and_an_empty_input_list_are_refused() -> None:
     with pytest.raises(JobError, match="at least 1"):
         plan("store", ["/a"], MemoryStore(), split_bytes=0)
     with pytest.raises(JobError, match="from 0 to `split_bytes`"):
@@ -129,7 +129,7 @@ def test_wrong_calls_are_refused() -> None:
         plan("store", [], MemoryStore(), split_bytes=1)
 
 
-def test_splits_too_small_to_be_meant_are_refused(tmp_path: Path) -> None:
+def test_split_size_that_gives_too_many_tasks_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "a.txt"
     path.write_bytes(b"x" * 100_002)
     with pytest.raises(JobError, match=r"100,002 map tasks.*larger split_bytes"):
@@ -149,7 +149,7 @@ def one_for_each_file(
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("format", ["text", "csv", "pickle"])
-def test_each_file_can_be_a_split_however_small_or_large(tmp_path: Path, format: str) -> None:
+def test_task_per_file_gives_one_split_per_file_of_any_size(tmp_path: Path, format: str) -> None:
     sizes = {"a": 1, "b": 0, "c": 17 << 20, "d.gz": 90, "e": 1}
     store = MemoryStore()
     for name, size in sizes.items():
@@ -162,7 +162,7 @@ def test_each_file_can_be_a_split_however_small_or_large(tmp_path: Path, format:
 
 
 @pytest.mark.parametrize("kind", ["local", "store"])
-def test_files_can_be_kept_apart_though_large_ones_are_cut(tmp_path: Path, kind: Files) -> None:
+def test_large_files_are_still_split_when_combine_files_is_off(tmp_path: Path, kind: Files) -> None:
     store = SpreadStore()
     for name, size in {"a": 1, "b": 0, "c": 250, "d": 3}.items():
         (tmp_path / name).write_bytes(b"x" * size)
@@ -174,13 +174,13 @@ def test_files_can_be_kept_apart_though_large_ones_are_cut(tmp_path: Path, kind:
     assert sizes == [("a", 1), ("b", 0), ("c", 100), ("c", 100), ("c", 50), ("d", 3)]
 
 
-def test_ranges_of_numbers_stay_as_they_were_cut() -> None:
+def test_task_per_file_does_not_change_the_splits_of_a_range() -> None:
     named = [InputSpec("range:10:each=4")]
     splits = inputs.plan("local", named, MemoryStore(), split_bytes=1, task_per_file=True)
     assert [(s.slices[0].start, s.slices[0].stop) for s in splits] == [(0, 4), (4, 8), (8, 10)]
 
 
-def test_more_files_than_a_job_can_have_tasks_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_task_per_file_is_refused_beyond_the_task_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(splits, "SPLITS_LIMIT", 3)
     store = MemoryStore()
     for number in range(4):
@@ -209,7 +209,7 @@ def test_a_compressed_file_is_one_slice_and_is_read_decompressed(
     assert list(reader.read(part, part.stop, part.stop + 9)) == []
 
 
-def test_an_extent_larger_than_a_split_is_cut_and_stays_where_it_is() -> None:
+def test_large_extent_is_divided_into_splits_on_the_same_nodes() -> None:
     store = SpreadStore()
     put(store, "/big", b"y" * 99 + b"\n" + b"z" * 2400)
     splits = plan("store", ["/big"], store, split_bytes=1000)
@@ -218,7 +218,7 @@ def test_an_extent_larger_than_a_split_is_cut_and_stays_where_it_is() -> None:
     assert len({split.nodes for split in splits}) == 1
 
 
-def test_a_rest_below_the_least_size_joins_what_is_before_it(tmp_path: Path) -> None:
+def test_remainder_below_the_minimum_size_joins_the_previous_split(tmp_path: Path) -> None:
     path = tmp_path / "a.txt"
     path.write_bytes(b"x" * 2400)
     sizes = {"split_bytes": 1000, "least_split_bytes": 401}
@@ -232,8 +232,8 @@ def test_a_rest_below_the_least_size_joins_what_is_before_it(tmp_path: Path) -> 
     assert sorted(split.size_bytes for split in splits) == [800, 800, 1200]
 
 
-class RoundStore(MemoryStore):
-    """A memory store whose keys are on one node each, in turns."""
+class RoundRobinStore(MemoryStore):
+    """A memory store that assigns each located key to one node, in round-robin order."""
 
     def locate(self, key: str, *, n: int | None = None) -> tuple[str, ...]:
         self.turn = getattr(self, "turn", 0) + 1
@@ -248,7 +248,7 @@ def test_a_split_belongs_to_one_input_and_inputs_keep_their_order(tmp_path: Path
     assert [[part.input for part in split.slices] for split in splits] == [[0], [1]]
 
 
-def test_two_mappers_each_read_the_file_that_both_inputs_name(tmp_path: Path) -> None:
+def test_file_is_read_once_for_each_distinct_mapper_and_format(tmp_path: Path) -> None:
     (tmp_path / "a").write_bytes(b"x\n")
     path = str(tmp_path / "a")
     named = [InputSpec(path), InputSpec(path, mapper=1), InputSpec(path), InputSpec(path, "pickle")]
@@ -256,9 +256,9 @@ def test_two_mappers_each_read_the_file_that_both_inputs_name(tmp_path: Path) ->
     assert [part.input for split in splits for part in split.slices] == [0, 1, 3]
 
 
-@pytest.mark.parametrize("store_class", [SpreadStore, RoundStore])
+@pytest.mark.parametrize("store_class", [SpreadStore, RoundRobinStore])
 @pytest.mark.parametrize("split_bytes", [100, 500, 5000])
-def test_no_file_overtakes_another(split_bytes: int, store_class: type[MemoryStore]) -> None:
+def test_splits_keep_files_in_path_order(split_bytes: int, store_class: type[MemoryStore]) -> None:
     store = store_class()
     for number in range(30):
         put(store, f"/books/{number:02d}", b"x\n" * 50)
@@ -268,7 +268,7 @@ def test_no_file_overtakes_another(split_bytes: int, store_class: type[MemorySto
 
 
 def test_combined_files_are_read_where_most_of_their_bytes_are() -> None:
-    store = SizedStore()
+    store = NodeBySuffixStore()
     for key, size_bytes in {"k1a": 10, "k2b": 45, "k3c": 50, "k4b": 10, "k5d": 30}.items():
         store.put(key, b"x" * size_bytes)
     [split] = plan("store", ["keys:k"], store, split_bytes=8000)
@@ -288,7 +288,7 @@ def test_combined_files_are_read_where_most_of_their_bytes_are() -> None:
         ("/**/b.txt", ["/logs/may/b.txt"]),
     ],
 )
-def test_globs_over_the_store_are_those_of_the_file_system(
+def test_globs_match_the_same_files_in_the_store_and_locally(
     tmp_path: Path, glob: str, found: list[str]
 ) -> None:
     store = MemoryStore()
@@ -302,7 +302,7 @@ def test_globs_over_the_store_are_those_of_the_file_system(
         assert sorted(names) == found
 
 
-def test_inputs_are_checked_without_a_plan() -> None:
+def test_missing_inputs_are_detected_without_planning_splits() -> None:
     store = MemoryStore()
     put(store, "/a", b"a")
     inputs.check("store", [InputSpec("/a")], store)
@@ -318,8 +318,8 @@ def test_a_pipe_is_refused_and_not_taken_for_an_empty_file(tmp_path: Path) -> No
         inputs.check("local", [InputSpec(str(tmp_path / "pipe"))], MemoryStore())
 
 
-class SizedStore(MemoryStore):
-    """A store whose keys are on a node that their last letter tells."""
+class NodeBySuffixStore(MemoryStore):
+    """A memory store in which a key's last letter is the name of its node."""
 
     def locate(self, key: str, *, n: int | None = None) -> tuple[str, ...]:
         return (key[-1],)
@@ -330,10 +330,10 @@ class SizedStore(MemoryStore):
     st.integers(10, 60),
     st.integers(0, 10),
 )
-def test_splits_cover_every_byte_once_and_keep_to_their_sizes(
+def test_splits_cover_every_byte_once_and_respect_the_size_limits(
     sizes: list[tuple[int, str]], split_bytes: int, least_split_bytes: int
 ) -> None:
-    store = SizedStore()
+    store = NodeBySuffixStore()
     for number, (size_bytes, node) in enumerate(sizes):
         store.put(f"k{number:02d}{node}", b"x" * size_bytes)
     splits = plan(
@@ -343,13 +343,13 @@ def test_splits_cover_every_byte_once_and_keep_to_their_sizes(
         borders = covered(splits, f"k{number:02d}{node}")
         assert [start for start, _ in borders] == [0, *(stop for _, stop in borders[:-1])]
         assert borders[-1][1] == size_bytes
-    # A rest may join a slice, and a small neighbour may join it on each side.
+    # A split may absorb a file's remainder, and also a small neighbour on each side.
     assert max(split.size_bytes for split in splits) <= split_bytes + 3 * least_split_bytes
     assert len(splits) == 1 or min(split.size_bytes for split in splits) >= least_split_bytes
 
 
 @pytest.mark.parametrize("kind", ["local", "store"])
-def test_a_range_is_cut_as_it_says_whatever_the_sizes_and_the_format(kind: Files) -> None:
+def test_range_input_ignores_the_split_size_and_format(kind: Files) -> None:
     for format in ("text", "whole"):
         splits = plan(kind, ["range:10:each=4"], MemoryStore(), split_bytes=1000, format=format)
         assert covered(splits, "range:10:each=4") == [(0, 4), (4, 8), (8, 10)]
@@ -365,6 +365,6 @@ def test_a_range_is_cut_as_it_says_whatever_the_sizes_and_the_format(kind: Files
         ("range:1000000", "range:1000000:each=1000"),
     ],
 )
-def test_a_wrong_range_is_told_with_a_right_one(path: str, said: str) -> None:
+def test_invalid_range_input_is_refused_with_an_explanation(path: str, said: str) -> None:
     with pytest.raises(JobError, match=said):
         inputs.check("store", [InputSpec(path)], MemoryStore())

@@ -1,4 +1,4 @@
-"""A reader gets a whole output or an error, wherever the commit stands."""
+"""At every stage of a commit, a reader sees either a complete output or an error."""
 
 import io
 from itertools import count
@@ -28,7 +28,7 @@ def without_waiting(monkeypatch):
 
 
 def sizes(place, below=""):
-    """The sizes of the files that a job would read."""
+    """Return the sizes of the output's files, as a job that reads them would plan them."""
     if isinstance(place, StorePlace):
         kind, path, store = "store", "/out", place.store
     else:
@@ -50,7 +50,7 @@ def whole_or_refused(read):
 @pytest.mark.slow
 @pytest.mark.parametrize("is_replacing", [False, True])
 @pytest.mark.parametrize("kind", QUICK_KINDS)
-def test_a_commit_that_dies_at_any_write_shows_no_half(kind, is_replacing, tmp_path):
+def test_commit_interrupted_at_any_write_exposes_no_partial_output(kind, is_replacing, tmp_path):
     place, before, refusals = place_of(kind, tmp_path), [4, 4, 4] if is_replacing else [], 0
     for number in count():
         if is_replacing:
@@ -77,31 +77,31 @@ def test_a_commit_that_dies_at_any_write_shows_no_half(kind, is_replacing, tmp_p
 
 @pytest.fixture(params=QUICK_KINDS)
 def half(request, tmp_path):
-    """An output with a partition folder and a part, the mark, and no `_SUCCESS`."""
+    """Return a half-published output: two parts and `_PUBLISHING`, but no `_SUCCESS`."""
     place = place_of(request.param, tmp_path)
     place.output.commit(written(place, {"y=1/part-00000": b"a\n", "part-00000": b"b\n"}), SUMMARY)
     place.output.mark()
-    assert sizes(place) == [2, 2]  # the mark means nothing beside `_SUCCESS`
+    assert sizes(place) == [2, 2]  # `_PUBLISHING` is ignored while `_SUCCESS` exists.
     place.output.remove("_SUCCESS")
     return place
 
 
 @pytest.mark.parametrize("path", ["out", "out/part-*", "*/part-*", "**", "out/y=1", "out/y=1/*"])
-def test_every_way_into_the_folder_is_refused(half, path):
+def test_half_published_output_is_refused_through_any_folder_or_glob(half, path):
     with pytest.raises(JobError, match=f"{REFUSAL} '.*/out'.* '.*/out/_backup-"):
         sizes(half, path)
 
 
-def test_a_single_file_can_be_read_and_all_once_the_mark_is_deleted(half):
+def test_half_published_output_is_readable_by_file_or_without_its_marker(half):
     assert sizes(half, "out/part-00000") == [2]
     with pytest.raises(InputMissing):
-        sizes(half, "*")  # it reaches no file of the output
+        sizes(half, "*")  # This glob matches no file of the output.
     half.output.remove("_PUBLISHING")
     assert sizes(half) == [2, 2]
 
 
 @pytest.mark.parametrize("half", ["store"], indirect=True)
-def test_downloads_and_the_list_of_a_job_s_output_are_refused(half, tmp_path):
+def test_half_published_output_cannot_be_downloaded_or_described(half, tmp_path):
     for folder in "/out", "/", "/out/y=1":
         with pytest.raises(JobError, match=REFUSAL):
             plan_downloads(half.store, folder, tmp_path)
@@ -113,7 +113,7 @@ def test_downloads_and_the_list_of_a_job_s_output_are_refused(half, tmp_path):
 
 
 @pytest.mark.parametrize("kind", ["store", "folder", "memory"])
-def test_a_whole_exchange_just_after_the_listing_is_listed_again(kind, tmp_path, monkeypatch):
+def test_output_replaced_just_after_listing_is_listed_again(kind, tmp_path, monkeypatch):
     place = place_of(kind, tmp_path)
     place.output.commit(written(place, NEW), SUMMARY)
     parts = written(place, OLD)

@@ -1,4 +1,4 @@
-"""Small ranges of a slice are moved once, and are what the file holds there."""
+"""A slice that is read in many small ranges is fetched only once."""
 
 import io
 from itertools import pairwise

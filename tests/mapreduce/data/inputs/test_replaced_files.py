@@ -1,4 +1,4 @@
-"""In the store, a task reads the planned version of a file for as long as that is kept."""
+"""A task reads the planned version of a file for as long as the store retains that version."""
 
 from itertools import count
 
@@ -13,7 +13,7 @@ from tests.mapreduce.data.outputs.places import StorePlace
 
 
 def planned():
-    """An output, and a function that reads it as a task does."""
+    """Commit an output, and return its location and a function that reads it as a task does."""
     place = StorePlace()
     place.output.commit(written(place, {"part-00000": b"a\n", "part-00001": b"b\n"}), SUMMARY)
     [split] = inputs.plan("store", [inputs.InputSpec("/out")], place.store, split_bytes=None)
@@ -26,7 +26,7 @@ def planned():
     return place, read
 
 
-def test_a_task_waits_for_its_files_wherever_a_commit_stands(monkeypatch):
+def test_task_reads_its_planned_files_at_any_stage_of_a_replacement(monkeypatch):
     waits = []
 
     def end_commit(seconds):
@@ -44,7 +44,7 @@ def test_a_task_waits_for_its_files_wherever_a_commit_stands(monkeypatch):
     assert len(waits) > 3
 
 
-def test_the_wait_has_a_bound(monkeypatch):
+def test_waiting_for_an_unfinished_commit_times_out(monkeypatch):
     monkeypatch.setattr(replaced_files, "COMMIT_WAIT_S", 0.0)
     place, read = planned()
     place.output.mark()
@@ -53,7 +53,7 @@ def test_the_wait_has_a_bound(monkeypatch):
         read()
 
 
-def test_a_purged_file_is_gone():
+def test_reading_a_purged_file_raises_input_changed():
     place, read = planned()
     files.remove(place.store, "/out/part-00001", purge=True)
     with pytest.raises(InputChanged, match=r"part-00001.*keep_deleted_s"):

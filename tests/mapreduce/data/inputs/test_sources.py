@@ -1,4 +1,4 @@
-"""One battery over every place that input comes from."""
+"""Contract tests that run against every kind of input source."""
 
 import gzip
 from collections.abc import Iterator, Sequence
@@ -26,7 +26,7 @@ def plan(place: StorePlace, *names: str, split_bytes: int = 1 << 20) -> list[Spl
 
 
 def lines(place: StorePlace, splits: Sequence[Split]) -> list[tuple[str, int, str]]:
-    """(the file's name, position, line) of all records, read split by split as tasks do."""
+    """Read the splits as tasks do, and return (file name, position, line) for each record."""
     found = []
     for split in splits:
         reader = inputs.open_reader(place.store)
@@ -71,7 +71,7 @@ def test_every_line_is_read_once_whatever_the_size_of_splits(
     assert sorted(lines(place, splits)) == sorted(wanted)
 
 
-def test_files_are_cut_only_where_they_can_be_read_from_their_middle(
+def test_files_are_split_only_if_the_source_supports_range_reads(
     place: StorePlace, request: pytest.FixtureRequest
 ) -> None:
     place.put("d.txt", CONTENTS["d.txt"])
@@ -81,13 +81,13 @@ def test_files_are_cut_only_where_they_can_be_read_from_their_middle(
     assert {part.splittable for part in slices} == {not in_one}
 
 
-def test_one_file_alone_is_read(place: StorePlace) -> None:
+def test_input_that_names_a_file_reads_only_that_file(place: StorePlace) -> None:
     place.put("a.txt", CONTENTS["a.txt"])
     place.put("b.txt", b"something else\n")
     assert lines(place, plan(place, "a.txt")) == expected("a.txt", CONTENTS["a.txt"])
 
 
-def test_a_glob_names_files_below_but_not_the_marks_of_jobs(place: StorePlace) -> None:
+def test_glob_matches_data_files_but_not_success_markers(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
         pytest.skip("does not apply: keys have prefixes")
     for name in ("a.txt", "c.txt", "c.csv", "_SUCCESS"):
@@ -100,7 +100,7 @@ HIDDEN = ["_SUCCESS", ".a.txt.crc", "b/._c.txt", ".ipynb_checkpoints/a.txt", "_t
 
 
 def read_names(place: StorePlace, name: str) -> list[str]:
-    """The ends of the paths of the files that are read."""
+    """Return the base names of the files that the input `name` reads."""
     return [path for path, _, _ in lines(place, plan(place, name))]
 
 
@@ -119,7 +119,7 @@ def test_hidden_files_are_read_only_where_an_input_names_them(place: StorePlace)
         plan(place, "?SUCCESS" if "http" not in place.path("") else "*SUCCESS")
 
 
-def test_a_folder_with_hidden_files_only_says_so(place: StorePlace) -> None:
+def test_folder_with_only_hidden_files_is_refused(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
         pytest.skip("does not apply: keys are no files")
     for name in HIDDEN:
@@ -136,7 +136,7 @@ def test_empty_output_with_checksum_files_is_an_empty_input(place: StorePlace) -
     assert read_names(place, "") == []
 
 
-def test_names_are_looked_up_before_they_are_taken_for_patterns(place: StorePlace) -> None:
+def test_existing_name_takes_precedence_over_a_glob_pattern(place: StorePlace) -> None:
     if place.path("").startswith("keys:"):
         pytest.skip("does not apply: keys have prefixes")
     names = ["year [2024]/a b.txt", "year 2/a b.txt", "[ab].txt", "a.txt", "100%25.txt"]
@@ -151,12 +151,12 @@ def test_names_are_looked_up_before_they_are_taken_for_patterns(place: StorePlac
         "[a].txt": "a.txt",
     }.items():
         assert [line for _, _, line in lines(place, plan(place, given))] == [name]
-    if "http" not in place.path(""):  # where %25 stands for %
+    if "http" not in place.path(""):  # In an HTTP URL, %25 means %.
         assert read_names(place, "100%25.txt") == read_names(place, "100%*") == ["100%25.txt"]
 
 
 @pytest.mark.parametrize("kind", ["store", "local", "file", "s3", "http", "sftp", "ftp"])
-def test_colons_in_names_mean_nothing(kind: str, tmp_path: Path) -> None:
+def test_double_colon_in_a_file_name_is_taken_literally(kind: str, tmp_path: Path) -> None:
     with place_of(kind, tmp_path) as place:
         place.put("std::map.txt.gz", gzip.compress(b"line"))
         for name in ("std::map.txt.gz", "", "*::*"):
@@ -169,25 +169,27 @@ def test_a_file_that_is_named_twice_is_read_once(place: StorePlace) -> None:
 
 
 @pytest.mark.parametrize("missing", ["nothing.txt", "no*.txt"])
-def test_an_input_that_is_missing_is_told(place: StorePlace, missing: str) -> None:
+def test_missing_file_or_unmatched_glob_raises_input_missing(
+    place: StorePlace, missing: str
+) -> None:
     place.put("a.txt", b"line\n")
     with pytest.raises(InputMissing, match="no input"):
         plan(place, "a.txt", missing)
 
 
-def test_a_file_that_has_changed_since_it_was_planned_is_noticed(place: StorePlace) -> None:
+def test_file_changed_after_planning_is_read_as_planned_or_refused(place: StorePlace) -> None:
     place.put("a.txt", b"one\n")
     splits = plan(place, "a.txt")
     planned = lines(place, splits)
     place.put("a.txt", b"another\n")
-    if splits[0].slices[0].source == "store":  # which keeps replaced files
+    if splits[0].slices[0].source == "store":  # The store retains replaced files.
         assert lines(place, splits) == planned
         return
     with pytest.raises(JobError, match=r"a\.txt[^ ]*' was changed"):
         lines(place, splits)
 
 
-def test_a_file_that_is_gone_since_it_was_planned_is_noticed(place: StorePlace) -> None:
+def test_file_removed_after_planning_fails_the_read(place: StorePlace) -> None:
     place.put("a.txt", b"one\n")
     splits = plan(place, "a.txt")
     place.remove("a.txt")
@@ -195,7 +197,7 @@ def test_a_file_that_is_gone_since_it_was_planned_is_noticed(place: StorePlace) 
         lines(place, splits)
 
 
-def test_a_compressed_file_is_one_slice_with_its_content(place: StorePlace) -> None:
+def test_compressed_file_is_one_slice_and_is_decompressed(place: StorePlace) -> None:
     content = CONTENTS["c.txt"]
     place.put("c.txt.gz", gzip.compress(content, mtime=0))
     splits = plan(place, "c.txt.gz", split_bytes=100)
@@ -203,14 +205,14 @@ def test_a_compressed_file_is_one_slice_with_its_content(place: StorePlace) -> N
     assert lines(place, splits) == expected("c.txt.gz", content)
 
 
-def test_empty_files_are_no_missing_input_and_give_a_job_one_map(place: StorePlace) -> None:
+def test_input_of_only_an_empty_file_gives_one_empty_split(place: StorePlace) -> None:
     place.put("a.txt", b"")
     splits = plan(place, "")
     assert len(splits) == 1
     assert lines(place, splits) == []
 
 
-def test_ranges_are_read_also_behind_the_end(place: StorePlace) -> None:
+def test_reading_past_the_end_of_a_file_returns_no_bytes(place: StorePlace) -> None:
     content = bytes(range(256)) * 4000
     place.put("a.bin", content)
     [split] = plan(place, "a.bin", split_bytes=1 << 21)

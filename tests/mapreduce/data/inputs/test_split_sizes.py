@@ -1,4 +1,4 @@
-"""Splits follow from the names and sizes of files, and most of them outlast a change."""
+"""Splits depend only on file names and sizes, and most are unaffected when one file changes."""
 
 import io
 import random
@@ -21,7 +21,7 @@ KIB, MIB = 1 << 10, 1 << 20
 
 
 class PlacedStore(MemoryStore):
-    """Each key is on three of its nodes."""
+    """A memory store that pretends each key is on three of its nodes."""
 
     def __init__(self, nodes):
         super().__init__()
@@ -33,7 +33,7 @@ class PlacedStore(MemoryStore):
 
 
 def planned(folder, sizes, **options):
-    """The splits of local files that have these sizes, and take no space."""
+    """Create sparse local files of the given sizes, and return the folder's splits."""
     for name, size_bytes in sizes.items():
         Path(folder, name).parent.mkdir(parents=True, exist_ok=True)
         with Path(folder, name).open("wb") as file:
@@ -53,7 +53,7 @@ def shapes(splits):
 
 
 def batches(splits, store):
-    """For each split, the lengths of the lines in each batch."""
+    """Return the position and length of each line, grouped by split and by batch."""
     found = []
     for split in splits:
         reader = inputs.open_reader(store)
@@ -116,38 +116,39 @@ def test_splits_batches_and_samples_are_the_same_wherever_the_files_are(contents
 
 BOOKS = [size * KIB for size in (170, 750, 440, 600, 150, 300, 80, 582)]
 SIZES = {
-    "tiny": lambda dice: dice.randrange(1, 60 * KIB),
-    "equal": lambda dice: 300 * KIB,
-    "books": lambda dice: dice.randrange(100 * KIB, MIB),
-    "mixed": lambda dice: int(2 ** dice.uniform(8, 22)),
-    "large": lambda dice: dice.randrange(40 * MIB),
+    "tiny": lambda rng: rng.randrange(1, 60 * KIB),
+    "equal": lambda rng: 300 * KIB,
+    "books": lambda rng: rng.randrange(100 * KIB, MIB),
+    "mixed": lambda rng: int(2 ** rng.uniform(8, 22)),
+    "large": lambda rng: rng.randrange(40 * MIB),
 }
 
 
 @pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @lengths.each(split_bytes=[None, 2 * MIB], kind=list(SIZES))
-def test_one_more_file_leaves_nearly_all_splits_as_they_were(tmp_path, kind, split_bytes):
-    """Filling one split after the other would change half of them, on average."""
-    dice = random.Random(kind)
-    sizes = {f"{dice.getrandbits(32):08x}": SIZES[kind](dice) for _ in range(100)}
+def test_adding_a_file_leaves_nearly_all_splits_unchanged(tmp_path, kind, split_bytes):
+    """If splits were filled sequentially, a new file would change half of them on average."""
+    rng = random.Random(kind)
+    sizes = {f"{rng.getrandbits(32):08x}": SIZES[kind](rng) for _ in range(100)}
     before = shapes(planned(tmp_path / "in", sizes, split_bytes=split_bytes))
     lost = []
     for _ in range(30):
-        added = {f"{dice.getrandbits(32):08x}": SIZES[kind](dice)}
+        added = {f"{rng.getrandbits(32):08x}": SIZES[kind](rng)}
         after = shapes(planned(tmp_path / "in", added, split_bytes=split_bytes))
         lost.append(len(set(before) - set(after)))
-        share = sum(added.values()) / sum(sizes.values())  # default splits grow by as much
+        # The default split size grows by the same fraction as the input.
+        share = sum(added.values()) / sum(sizes.values())
         assert lost[-1] <= 5 + 2 * share * len(before)
         before = after
     assert sum(lost) / len(lost) <= 2
 
 
 @pytest.mark.long
-def test_one_of_100_files_that_is_added_changed_or_removed_changes_a_tenth_at_most(tmp_path):
-    """In bytes, with files like those of benchmarks/local_jobs/reuse.py."""
-    folder, dice = tmp_path / "in", random.Random(0)
-    sizes = {f"{number:03}.txt": dice.randrange(960_000, 980_000) for number in range(100)}
+def test_changing_one_of_100_files_affects_at_most_a_tenth_of_the_bytes(tmp_path):
+    """The file sizes resemble those in benchmarks/local_jobs/reuse.py."""
+    folder, rng = tmp_path / "in", random.Random(0)
+    sizes = {f"{number:03}.txt": rng.randrange(960_000, 980_000) for number in range(100)}
     before = set(planned(folder, sizes))
     assert len(before) <= 40
 
@@ -167,18 +168,18 @@ def test_one_of_100_files_that_is_added_changed_or_removed_changes_a_tenth_at_mo
     assert sum(shares) / len(shares) <= 0.05
 
 
-def test_a_ninth_book_leaves_the_splits_of_eight(tmp_path):
+def test_adding_a_ninth_file_keeps_the_splits_of_the_other_eight(tmp_path):
     before = shapes(planned(tmp_path / "in", dict(zip("abcdfghi", BOOKS))))
     assert set(before) < set(shapes(planned(tmp_path / "in", {"e": 400 * KIB})))
 
 
-def test_a_file_that_grows_keeps_the_splits_before_its_end(tmp_path):
+def test_appending_to_a_file_changes_only_its_last_split(tmp_path):
     before = shapes(planned(tmp_path / "in", {"log": 1500 * KIB}))
     after = shapes(planned(tmp_path / "in", {"log": 1510 * KIB}))
     assert before[:-1] == after[:-1]
 
 
-def test_the_name_of_a_job_s_only_file_does_not_matter(tmp_path):
+def test_splits_of_a_single_file_do_not_depend_on_its_name(tmp_path):
     store = PlacedStore(6)
     planned(tmp_path, {"book.txt": 9 * MIB})
     files.write(store, "/input", io.BytesIO(bytes(9 * MIB)))
@@ -192,7 +193,7 @@ def test_the_name_of_a_job_s_only_file_does_not_matter(tmp_path):
     assert local == stored
 
 
-def test_files_of_one_name_in_several_inputs_give_splits_of_different_names(tmp_path):
+def test_equally_named_files_in_different_inputs_get_distinct_split_names(tmp_path):
     planned(tmp_path, {"x/a": 1, "y/a": 1, "y/b": 1})
     named = [InputSpec(str(tmp_path / name)) for name in ("y/b", "x/a", "y/a")]
     splits = inputs.plan("local", named, MemoryStore(), split_bytes=None)
@@ -220,7 +221,7 @@ def test_by_default_the_number_of_splits_suits_the_input(tmp_path, sizes, least,
     assert sum(split.size_bytes for split in splits) == sum(sizes)
 
 
-def test_sizes_that_the_job_sets_hold_for_a_small_input(tmp_path):
+def test_explicit_split_sizes_apply_to_a_small_input(tmp_path):
     def sizes(**options):
         return [split.size_bytes for split in planned(tmp_path, {"a": 3 * MIB}, **options)]
 
@@ -228,12 +229,12 @@ def test_sizes_that_the_job_sets_hold_for_a_small_input(tmp_path):
     assert sizes(split_bytes=MIB) == sizes(least_split_bytes=MIB) == [MIB] * 3
 
 
-def test_by_default_large_files_are_not_combined_as_they_are_on_different_nodes(tmp_path):
+def test_large_files_are_not_combined_by_default(tmp_path):
     splits = planned(tmp_path, {str(number): 6 * MIB for number in range(200)})
     assert len(splits) == 200
 
 
-def test_the_end_of_the_last_line_needs_no_second_fetch(monkeypatch):
+def test_reading_the_last_line_of_a_split_needs_no_second_fetch(monkeypatch):
     store, fetched = MemoryStore(), []
     files.write(store, "/in/a", io.BytesIO((b"x" * 999 + b"\n") * 900))
     splits = inputs.plan("store", [InputSpec("/in")], store, split_bytes=None)

@@ -1,4 +1,4 @@
-"""Links below an input are followed or reported, and repeat no folder."""
+"""Symbolic links in an input folder are followed or reported, and no folder is read twice."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def test_linked_folders_and_files_are_read(logs, form):
 
 
 @pytest.mark.parametrize("form", FORMS)
-def test_aliases_and_cycles_repeat_nothing(logs, form):
+def test_symlink_aliases_and_cycles_do_not_duplicate_files(logs, form):
     (logs / "latest").symlink_to("may")
     (logs / "may/all").symlink_to("..")
     (logs / "june/back").symlink_to(logs)
@@ -55,6 +55,7 @@ def test_a_link_that_cannot_be_followed_is_refused_unless_it_is_hidden(logs, tar
 
 
 def test_a_file_system_that_follows_no_links_reports_them(logs):
-    pytest.importorskip("fsspec", "2026.9")  # earlier ones double the folder of a chained dir://
+    # Earlier fsspec versions repeat the folder in the path of a chained dir:// URL.
+    pytest.importorskip("fsspec", "2026.9")
     with pytest.raises(JobError, match="june' is a link"):
         found(f"dir://logs::file://{logs.parent}")

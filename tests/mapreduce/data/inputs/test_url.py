@@ -1,4 +1,4 @@
-"""What only URLs have: libraries, servers that don't answer, requests that cost time."""
+"""URL inputs: missing libraries, failing servers, range requests and folder listings."""
 
 import gzip
 import io
@@ -32,24 +32,24 @@ from tests.support.waiting import stall
         ("http://127.0.0.1:1/a.txt", "Cannot connect to host 127.0.0.1"),
     ],
 )
-def test_what_can_not_be_opened_says_why(url: str, message: str) -> None:
+def test_error_explains_why_a_url_cannot_be_opened(url: str, message: str) -> None:
     with pytest.raises(JobError, match=message):
         plan(url)
 
 
-def test_a_missing_library_is_named_with_its_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_for_missing_s3fs_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delitem(_registry, "s3", raising=False)
     monkeypatch.setitem(sys.modules, "s3fs", None)
     with pytest.raises(JobError, match=r"Install s3fs.*pip install s3fs"):
         plan("s3://bucket/key")
 
 
-def test_a_server_that_refuses_is_told(tmp_path: Path) -> None:
+def test_http_404_is_reported_as_a_missing_input(tmp_path: Path) -> None:
     with served(WithoutRanges, tmp_path) as address, pytest.raises(InputMissing, match="404"):
         plan(f"{address}/a.txt")
 
 
-def test_a_server_that_has_gone_is_not_taken_for_a_change(tmp_path: Path) -> None:
+def test_unreachable_server_is_not_reported_as_a_changed_file(tmp_path: Path) -> None:
     (tmp_path / "a.txt").write_bytes(b"line\n")
     with served(WithRanges, tmp_path) as address:
         [split] = plan(f"{address}/a.txt")
@@ -57,7 +57,7 @@ def test_a_server_that_has_gone_is_not_taken_for_a_change(tmp_path: Path) -> Non
         inputs.open_reader(MemoryStore()).prepare(split.slices)
 
 
-def test_a_file_that_ends_too_early_is_told(tmp_path: Path) -> None:
+def test_truncated_download_is_an_error(tmp_path: Path) -> None:
     class Short(WithRanges):
         def do_GET(self) -> None:  # noqa: N802
             self.send_response(200)
@@ -78,7 +78,7 @@ def test_a_file_is_read_in_ranges_if_its_server_never_sends_it_whole(tmp_path: P
     drops = threading.Event()
 
     class Dropping(WithRanges):
-        """From a time on it sends ranges only, and of whole files the headers."""
+        """A handler that omits the body of whole-file responses once `drops` is set."""
 
         def do_GET(self) -> None:  # noqa: N802
             if not drops.is_set() or "Range" in self.headers:
@@ -100,7 +100,7 @@ def test_a_file_is_read_in_ranges_if_its_server_never_sends_it_whole(tmp_path: P
     assert len(dropped) == 1
 
 
-def test_a_slice_asks_for_its_own_bytes_only(tmp_path: Path) -> None:
+def test_slice_requests_only_its_own_byte_range(tmp_path: Path) -> None:
     asked: list[str] = []
     lock = threading.Lock()
 
@@ -114,7 +114,7 @@ def test_a_slice_asks_for_its_own_bytes_only(tmp_path: Path) -> None:
     os.utime(tmp_path / "a.txt", (1e9, 1e9))
     with served(Noting, tmp_path) as address:
         splits = plan(f"{address}/a.txt", split_bytes=400)
-        assert asked == ["bytes=1-1"]  # whether it has ranges
+        assert asked == ["bytes=1-1"]  # Planning probes whether the server supports ranges.
         asked.clear()
         reader = inputs.open_reader(MemoryStore())
         [part] = splits[1].slices
@@ -124,7 +124,7 @@ def test_a_slice_asks_for_its_own_bytes_only(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_query_does_not_hide_the_codec_nor_is_it_a_glob(tmp_path: Path) -> None:
+def test_query_string_neither_hides_the_codec_nor_acts_as_a_glob(tmp_path: Path) -> None:
     (tmp_path / "a.gz").write_bytes(b"\x1f\x8b" + b"x" * 1000)
     with served(WithRanges, tmp_path) as address:
         splits = plan(f"{address}/a.gz?version=2", split_bytes=10)
@@ -132,7 +132,7 @@ def test_a_query_does_not_hide_the_codec_nor_is_it_a_glob(tmp_path: Path) -> Non
 
 
 @pytest.mark.parametrize("name", ["a.txt.gz", "a.txt"])
-def test_a_file_that_its_server_calls_encoded_is_unpacked_once(name: str, tmp_path: Path) -> None:
+def test_file_with_gzip_content_encoding_is_decompressed_once(name: str, tmp_path: Path) -> None:
     class Encoded(WithRanges):
         def end_headers(self) -> None:
             self.send_header("Content-Encoding", "gzip")
@@ -143,11 +143,11 @@ def test_a_file_that_its_server_calls_encoded_is_unpacked_once(name: str, tmp_pa
         assert content(f"{address}/{name}") == b"line\n" * 9
 
 
-def test_a_stream_may_take_longer_than_requests_do(
+def test_streamed_download_may_outlast_the_default_request_timeout(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("aiohttp.client.DEFAULT_TIMEOUT", aiohttp.ClientTimeout(total=0.1))
-    HTTPFileSystem.clear_instance_cache()  # which hold the sessions of other tests
+    HTTPFileSystem.clear_instance_cache()  # Cached instances hold other tests' sessions.
     (tmp_path / "a.txt").write_bytes(b"line\n" * 2_000_000)
     with served(WithoutRanges, tmp_path) as address:
         [split] = plan(f"{address}/a.txt")
@@ -155,11 +155,11 @@ def test_a_stream_may_take_longer_than_requests_do(
         reader.prepare(split.slices)
         blocks = reader.read(split.slices[0], 0, 10_000_000)
         size_bytes = len(next(blocks))
-        stall(0.2)  # what a slow mapper does
+        stall(0.2)  # Simulate a slow mapper.
         assert size_bytes + sum(map(len, blocks)) == 10_000_000
 
 
-def test_a_connection_that_breaks_is_told_with_its_url(tmp_path: Path) -> None:
+def test_error_for_a_broken_connection_names_the_url(tmp_path: Path) -> None:
     class Breaking(WithoutRanges):
         def copyfile(self, source: Any, outputfile: Any) -> None:
             outputfile.write(source.read(100))
@@ -170,7 +170,7 @@ def test_a_connection_that_breaks_is_told_with_its_url(tmp_path: Path) -> None:
         content(f"{address}/a.txt")
 
 
-def test_a_file_is_read_on_after_its_server_has_closed_an_idle_connection(tmp_path: Path) -> None:
+def test_download_resumes_after_the_server_closes_the_connection(tmp_path: Path) -> None:
     class Closing(WithRanges):
         def copyfile(self, source: Any, outputfile: Any) -> None:
             outputfile.write(source.read(100_001))
@@ -190,7 +190,7 @@ APACHE = """<html><head><title>Index of /logs</title></head><body><pre>
 </pre></body></html>"""
 
 
-def test_links_that_sort_a_web_index_or_lead_up_are_no_data(tmp_path: Path) -> None:
+def test_sort_and_parent_links_in_a_web_index_are_ignored(tmp_path: Path) -> None:
     class Index(WithRanges):
         def list_directory(self, path: str | os.PathLike[str]) -> io.BytesIO:
             name = "b.txt" if "may" in str(path) else "a%20b.txt"
@@ -211,7 +211,7 @@ def test_links_that_sort_a_web_index_or_lead_up_are_no_data(tmp_path: Path) -> N
             assert [part.path.rpartition("/")[2] for part in split.slices] == ["a%20b.txt", "b.txt"]
 
 
-def test_a_folder_of_the_web_that_cannot_be_listed_is_told(tmp_path: Path) -> None:
+def test_web_folder_that_cannot_be_listed_is_an_error(tmp_path: Path) -> None:
     class Closed(WithRanges):
         def do_GET(self) -> None:  # noqa: N802
             if "closed" in self.path:
@@ -226,7 +226,7 @@ def test_a_folder_of_the_web_that_cannot_be_listed_is_told(tmp_path: Path) -> No
 
 
 @pytest.mark.slow
-def test_objects_that_stand_for_empty_folders_are_no_data() -> None:
+def test_s3_folder_marker_objects_are_not_read_as_data() -> None:
     folder = s3.new_folder()
     bucket, _, key = folder.removeprefix("s3://").partition("/")
     for name in "", "may/", "june/":
@@ -238,7 +238,7 @@ def test_objects_that_stand_for_empty_folders_are_no_data() -> None:
     assert plan(f"{folder}/june/") == [inputs.Split(())]
 
 
-def test_a_url_as_programs_write_it_names_the_same_file(tmp_path: Path) -> None:
+def test_percent_encoded_and_literal_urls_name_the_same_file(tmp_path: Path) -> None:
     path = tmp_path / "year [2024]" / "50% ü.txt"
     path.parent.mkdir()
     path.write_bytes(b"line\n")
@@ -259,5 +259,5 @@ def test_a_url_as_programs_write_it_names_the_same_file(tmp_path: Path) -> None:
         ("books/a.txt", False),
     ],
 )
-def test_urls_are_told_from_paths(path: str, url: bool) -> None:
+def test_is_url_distinguishes_urls_from_paths(path: str, url: bool) -> None:
     assert is_url(path) is url

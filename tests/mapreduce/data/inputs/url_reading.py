@@ -10,7 +10,7 @@ def plan(url: str, split_bytes: int = 1 << 20) -> list[inputs.Split]:
 
 
 def content(url: str) -> bytes:
-    """What a job reads of a file."""
+    """Return the bytes that a job reads from `url`."""
     [split] = plan(url)
     reader = inputs.open_reader(MemoryStore())
     reader.prepare(split.slices)

@@ -10,7 +10,7 @@ def written(place, contents):
 
 
 def is_cut(place, number, forever, method, *arguments):
-    """Call a method of the output, whose write `number` fails. False if it makes fewer."""
+    """Call an output method with a fault at write `number`; return whether the fault occurred."""
     faults = place.faulty(number, forever=forever)
     try:
         getattr(place.output, method)(*arguments)

@@ -1,4 +1,4 @@
-"""Places that output goes to, each with a way to let any of its operations fail."""
+"""Output locations of every kind for tests, with fault injection for their operations."""
 
 import errno
 import io
@@ -25,13 +25,14 @@ from tests.mapreduce import logins, s3
 
 KINDS = ["store", "folder", "file", "memory", "s3", *logins.KINDS]
 QUICK_KINDS = KINDS[:4]
-"""For tests that let each operation fail in turn."""
+"""The output kinds that are fast enough for tests that fail each operation in turn."""
 
 
 class Faults:
-    """Lets the operation number `fails_at` fail, counted from 0, and with `forever` all after it.
+    """A fault injector that fails operation number `fails_at`, counted from 0.
 
-    What `spares` names never fails: a full disk, say, takes no bytes, but moves and deletes.
+    With `forever`, all later operations fail too. Operations listed in `spares` never fail: for
+    example, a full disk rejects writes but still allows moves and deletes.
     """
 
     def __init__(self, error: Exception, fails_at: int, forever: bool, spares: str = "") -> None:
@@ -56,7 +57,7 @@ class Faults:
 
 
 class StorePlace:
-    """A folder in the store."""
+    """An output folder in the store."""
 
     kind = "store"
 
@@ -72,14 +73,14 @@ class StorePlace:
         }
 
     def held(self) -> int:
-        """How many keys or files there are in all, seen or not."""
+        """Return the total number of stored keys, including those invisible to readers."""
         return len(list(self.store.list("")))
 
     def occupy(self) -> None:
         files.write(self.store, "/out/old", io.BytesIO(b"old"))
 
     def faulty(self, fails_at: int, *, forever: bool = False, full: bool = False) -> Faults:
-        """From now on an operation fails: that of a number, or all from it on."""
+        """Make operation number `fails_at` fail, and with `forever` all later operations too."""
         error = QuorumFailed("put", "key", 2, ["n1"], ["n2", "n3"], 1.0)
         self.store.faults = Faults(error, fails_at, forever, "delete" if full else "")
         return self.store.faults
@@ -89,7 +90,7 @@ class StorePlace:
 
 
 class FaultyStore(MemoryStore):
-    """A store whose writes fail when they are told to."""
+    """A memory store whose writes and deletes can be made to fail."""
 
     faults: Faults | None = None
 
@@ -113,7 +114,7 @@ class FaultyStore(MemoryStore):
 
 
 class TreePlace:
-    """A folder of a file system: of this machine, or at a URL."""
+    """An output folder on the local file system or at a URL."""
 
     def __init__(self, kind: str, folder: Path, address: str = "") -> None:
         self.kind = kind
@@ -160,7 +161,7 @@ class TreePlace:
 
 
 class FaultyTree(TreeOutput):
-    """A tree whose operations fail when they are told to."""
+    """A `TreeOutput` wrapper whose operations can be made to fail."""
 
     def __init__(self, tree: TreeOutput, faults: Faults) -> None:
         self._tree = tree
@@ -210,7 +211,7 @@ class FaultyTree(TreeOutput):
 
 
 class FaultyFile:
-    """A file whose writes and whose close fail when they are told to."""
+    """A file wrapper whose `write` and `close` can be made to fail."""
 
     def __init__(self, file: BinaryIO, faults: Faults) -> None:
         self._file = file
@@ -235,13 +236,13 @@ Place = StorePlace | TreePlace
 
 
 def place_of(kind: str, folder: Path) -> Place:
-    """An output of that kind, with nothing in it; `folder` is for its files."""
+    """Return an empty output location of the given kind, with any local files in `folder`."""
     return StorePlace() if kind == "store" else TreePlace(kind, folder)
 
 
 @contextmanager
 def served_place(kind: str, folder: Path) -> Iterator[Place]:
-    """The same for all kinds: some have a server, which ends with the block."""
+    """Yield an empty output location, running an SFTP or FTP server if the kind needs one."""
     if kind not in logins.KINDS:
         yield place_of(kind, folder)
         return

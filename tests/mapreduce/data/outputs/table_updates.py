@@ -37,7 +37,7 @@ def with_old_rows(place):
 
 
 def rows_in(place):
-    """Those of a complete table."""
+    """Assert that the table is complete, and return its rows."""
     folder = folder_for(place)
     assert folder.exists("_SUCCESS")
     names = filter(is_main, folder.names())

@@ -1,4 +1,4 @@
-"""Runs that share an output folder: the dead are not in the way, and the living are not harmed."""
+"""In a shared output folder, dead runs' files are removed and live runs' files are kept."""
 
 import errno
 import fcntl
@@ -13,7 +13,7 @@ from mapreduce.errors import OutputExists
 from tests.support.hosts import on_another_host
 
 
-def of_run(path, writer, update=""):
+def output_of_run(path, writer, update=""):
     return open_output("local", str(path), MemoryStore(), writer=writer, update=update)
 
 
@@ -26,9 +26,12 @@ def write(folder, **how):
     return sorted(path.name[:10] for path in folder.iterdir())
 
 
-def dead(tmp_path, update=""):
-    """A copy of a running job's folder has its files, and not its lock."""
-    with (output := of_run(tmp_path / "living", "old", update)).claimed():
+def folder_of_dead_run(tmp_path, update=""):
+    """Return the output folder of a simulated dead run.
+
+    A copy of a running job's folder contains the job's files, but its lock is not held.
+    """
+    with (output := output_of_run(tmp_path / "living", "old", update)).claimed():
         part_of(output)
         return shutil.copytree(tmp_path / "living", tmp_path / "dead")
 
@@ -36,12 +39,12 @@ def dead(tmp_path, update=""):
 @pytest.mark.parametrize("update", ["", "old"])
 @pytest.mark.parametrize("how", [{}, {"overwrite": True}, {"append": True}], ids=str)
 def test_the_files_of_a_dead_run_are_removed(tmp_path, update, how):
-    assert write(dead(tmp_path, update), **how) == ["_SUCCESS", "part-00000"]
+    assert write(folder_of_dead_run(tmp_path, update), **how) == ["_SUCCESS", "part-00000"]
 
 
 @pytest.mark.parametrize("other", ["notes.txt", "_PUBLISHING", "_temporary/map-00000.1-0a1b"])
-def test_a_folder_with_anything_else_is_refused_unchanged(tmp_path, other):
-    ((folder := dead(tmp_path)) / other).touch()
+def test_dead_runs_folder_with_other_files_is_refused_and_unchanged(tmp_path, other):
+    ((folder := folder_of_dead_run(tmp_path)) / other).touch()
     before = set(folder.rglob("*"))
     with pytest.raises(OutputExists):
         write(folder)
@@ -49,8 +52,8 @@ def test_a_folder_with_anything_else_is_refused_unchanged(tmp_path, other):
 
 
 def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
-    part = part_of(output := of_run(tmp_path, "first"))
-    with pytest.raises(OutputExists):  # without a claim, as on a standing cluster
+    part = part_of(output := output_of_run(tmp_path, "first"))
+    with pytest.raises(OutputExists):  # The run has no claim yet, like a run on a standing cluster.
         write(tmp_path)
     with output.claimed():
         with pytest.raises(OutputExists):
@@ -61,10 +64,10 @@ def test_a_run_that_may_be_alive_keeps_its_files(tmp_path):
 
 @pytest.mark.parametrize("update", ["", "first"])
 @pytest.mark.parametrize("how", [{}, {"overwrite": True}, {"append": True}], ids=str)
-def test_a_free_claim_of_another_host_keeps_its_files_and_blocks_no_run(
+def test_unlocked_claim_of_another_host_keeps_its_files_and_blocks_no_run(
     tmp_path, update, how, capsys
 ):
-    with (output := of_run(tmp_path, "first", update)).claimed():
+    with (output := output_of_run(tmp_path, "first", update)).claimed():
         part = part_of(output)
         with on_another_host():
             assert write(tmp_path, **how) == ["_SUCCESS", "_temporary", "part-00000"]
@@ -73,8 +76,8 @@ def test_a_free_claim_of_another_host_keeps_its_files_and_blocks_no_run(
         assert Dataset.read(tmp_path).collect(runner="inline") == ["0"]
 
 
-def test_of_two_hosts_that_create_one_output_the_later_commit_fails(tmp_path):
-    with (output := of_run(tmp_path, "first")).claimed():
+def test_later_commit_fails_when_two_hosts_create_the_same_output(tmp_path):
+    with (output := output_of_run(tmp_path, "first")).claimed():
         part = part_of(output)
         with on_another_host(shares_locks=True), pytest.raises(OutputExists):
             write(tmp_path)
@@ -84,8 +87,8 @@ def test_of_two_hosts_that_create_one_output_the_later_commit_fails(tmp_path):
             output.commit([part], {})
 
 
-def test_a_free_claim_of_0_4_has_no_host_and_is_deleted_as_before(tmp_path):
-    [claim] = (folder := dead(tmp_path)).rglob("*.lock")
+def test_unlocked_claim_of_release_0_4_without_a_host_is_deleted(tmp_path):
+    [claim] = (folder := folder_of_dead_run(tmp_path)).rglob("*.lock")
     claim.write_bytes(b"")
     assert write(folder) == ["_SUCCESS", "part-00000"]
 
@@ -94,7 +97,7 @@ def test_without_locks_jobs_run_and_leftovers_are_refused(tmp_path, monkeypatch)
     def refuse(*_):
         raise OSError(errno.ENOSYS, "no locks")
 
-    folder = dead(tmp_path)
+    folder = folder_of_dead_run(tmp_path)
     monkeypatch.setattr(fcntl, "flock", refuse)
     with pytest.raises(OutputExists):
         write(folder)
@@ -103,8 +106,10 @@ def test_without_locks_jobs_run_and_leftovers_are_refused(tmp_path, monkeypatch)
 
 @pytest.mark.parametrize("scheme", ["file://", "local://", "memory://"])
 @pytest.mark.parametrize("began_by", ["new", ""], ids=["this release", "0.3.0"])
-def test_a_run_commits_after_the_late_cleanup_of_another(tmp_path, scheme, began_by):
-    killed, tasks, master = (of_run(f"{scheme}{tmp_path}", one) for one in ("old", began_by, "new"))
+def test_late_cleanup_of_a_killed_run_does_not_break_a_new_runs_commit(tmp_path, scheme, began_by):
+    killed, tasks, master = (
+        output_of_run(f"{scheme}{tmp_path}", one) for one in ("old", began_by, "new")
+    )
     part_of(killed)
     _, winner = part_of(tasks), part_of(tasks)
     if began_by:

@@ -1,4 +1,4 @@
-"""One commit at a time changes a folder, and only a dead one is undone."""
+"""Only one commit at a time changes a folder, and a commit is undone only if its process died."""
 
 import errno
 import fcntl
@@ -34,14 +34,16 @@ def with_a_dead_replacement(kind, tmp_path):
     return place
 
 
-def test_a_dead_replacement_is_undone(tmp_path):
+def test_replacement_is_undone_if_its_process_died(tmp_path):
     place = with_a_dead_replacement("folder", tmp_path)
     commit_locking.settle_dead(folder_for(place))
     assert rows_in(place) == OLD
 
 
 @pytest.mark.parametrize("kind", ["folder", "memory"])
-def test_without_locks_it_is_left_alone_and_its_backup_is_named(kind, tmp_path, monkeypatch):
+def test_unfinished_replacement_is_reported_but_not_undone_without_locks(
+    kind, tmp_path, monkeypatch
+):
     def unsupported(*arguments):
         raise OSError(errno.ENOLCK, "no locks")
 
@@ -55,7 +57,7 @@ def test_without_locks_it_is_left_alone_and_its_backup_is_named(kind, tmp_path, 
     assert place.output.files() == before
 
 
-def test_the_lock_holds_where_only_files_for_writing_can_be_locked(tmp_path, monkeypatch):
+def test_commit_lock_works_where_only_writable_files_can_be_locked(tmp_path, monkeypatch):
     flock, is_waiting = fcntl.flock, threading.Event()
 
     def as_on_nfs(descriptor, how):
@@ -73,5 +75,6 @@ def test_the_lock_holds_where_only_files_for_writing_can_be_locked(tmp_path, mon
     with ThreadPoolExecutor() as threads, FolderOutput(tmp_path).locked():
         names = threads.submit(second)
         assert is_waiting.wait(DEADLINE_S)
-    assert names.result() == ["_LOCK"]  # a new one, for which a third would wait
+    # The second commit creates a new lock file, on which a third commit would wait.
+    assert names.result() == ["_LOCK"]
     assert not any(tmp_path.iterdir())

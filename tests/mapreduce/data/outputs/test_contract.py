@@ -1,4 +1,7 @@
-"""One battery over every place that output goes to: all parts or none, none of the losers."""
+"""Contract tests that run against every kind of output.
+
+A commit publishes either all parts or none, and never a part of a discarded attempt.
+"""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -31,7 +34,7 @@ def blocks(*texts: bytes) -> Iterator[tuple[bytes, int]]:
     return ((text, text.count(b"\n")) for text in texts)
 
 
-def test_parts_are_seen_after_the_commit_and_not_before(place: Place) -> None:
+def test_parts_are_visible_only_after_the_commit(place: Place) -> None:
     output = place.output
     output.check_absent()
     parts = [
@@ -46,14 +49,15 @@ def test_parts_are_seen_after_the_commit_and_not_before(place: Place) -> None:
     assert seen == {"part-00000": b"a\t1\nb\t2\n", "part-00001": b""}
 
 
-def test_of_two_attempts_only_the_winner_is_seen_and_nothing_else_is_left(place: Place) -> None:
+def test_only_the_winning_attempts_part_remains_after_the_commit(place: Place) -> None:
     loser = place.output.write("part-00000", "reduce-00000.1", blocks(b"x\n" * 1000))
     winner = place.output.write("part-00000", "reduce-00000.2", blocks(b"x\n" * 1000))
     place.output.discard(loser)
     place.output.discard(loser)
     place.output.commit([winner], {})
     assert place.visible().keys() == {"part-00000", "_SUCCESS"}
-    assert place.held() == (3 if place.kind == "store" else 2)  # with its chunk
+    # In the store, the part's chunk is a third key.
+    assert place.held() == (3 if place.kind == "store" else 2)
 
 
 def test_an_attempt_that_fails_in_the_middle_leaves_nothing(place: Place) -> None:
@@ -66,7 +70,7 @@ def test_an_attempt_that_fails_in_the_middle_leaves_nothing(place: Place) -> Non
     assert place.held() == 0
 
 
-def test_output_that_is_there_already_is_an_error_and_stays(place: Place) -> None:
+def test_existing_output_is_refused_and_left_unchanged(place: Place) -> None:
     place.occupy()
     with pytest.raises(OutputExists, match="exists already"):
         place.output.check_absent()
@@ -83,7 +87,7 @@ def test_a_commit_may_be_repeated(place: Place) -> None:
 
 @pytest.mark.parametrize("place", [kind for kind in KINDS if kind != "store"], indirect=True)
 def test_the_outputs_of_two_jobs_are_not_mixed(place: Place) -> None:
-    """Both began when the folder was empty. In the store, the master prevents this."""
+    """Both jobs start with an empty folder. In the store, the master prevents this race."""
     slow = [place.output.write(f"part-0000{n}", "reduce.1", blocks(b"a\n")) for n in range(2)]
     place.output.commit([place.output.write("part-00000", "reduce.1", blocks(b"b\n"))], {"job": 2})
     seen = place.visible()
@@ -94,7 +98,7 @@ def test_the_outputs_of_two_jobs_are_not_mixed(place: Place) -> None:
 
 
 def test_a_job_waits_while_another_one_commits_to_its_folder(tmp_path: Path) -> None:
-    """It then finds that output, where it would otherwise have mixed its files with it."""
+    """After waiting, the job finds the other job's output and fails instead of mixing files."""
     output, other = FolderOutput(tmp_path / "out"), FolderOutput(tmp_path / "out")
     part = output.write("part-00000", "reduce.1", blocks(b"a\n"))
     with ThreadPoolExecutor(1) as thread, other.locked():
@@ -113,7 +117,7 @@ def test_an_abandoned_folder_is_removed(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_part_that_somebody_has_removed_is_told(tmp_path: Path) -> None:
+def test_commit_fails_if_a_part_was_removed(tmp_path: Path) -> None:
     output = FolderOutput(tmp_path / "out")
     part = output.write("part-00000", "map-00000.1", blocks(b"a\n"))
     output.discard(part)
@@ -127,12 +131,12 @@ def test_a_file_where_the_folder_should_be_is_an_error(tmp_path: Path) -> None:
         FolderOutput(tmp_path / "out").check_absent()
 
 
-def test_a_wrong_path_in_the_store_is_refused() -> None:
+def test_relative_output_path_in_the_store_is_refused() -> None:
     with pytest.raises(RequestError, match="can't name a file"):
         StoreOutput(MemoryStore(), "out")
 
 
-def test_of_a_commit_that_fails_nothing_is_seen_and_it_can_be_repeated(tmp_path: Path) -> None:
+def test_failed_commit_publishes_nothing_and_can_be_retried(tmp_path: Path) -> None:
     place = place_of("folder", tmp_path)
     good = place.output.write("part-00000", "reduce-00000.1", blocks(b"a\n"))
     other = place.output.write("part-00001", "reduce-00001.1", blocks(b"b\n"))
@@ -148,14 +152,14 @@ NAMES = ["part-00000", "part-00001", "part-00002", "errors-m-00000.csv"]
 
 
 def stored(output: Output, contents: Sequence[bytes], number: int = 1) -> list[Part]:
-    """Parts of those contents, the last one of a named output."""
+    """Write a part for each of `contents`. The fourth part belongs to a named output."""
     return [
         output.write(name, f"reduce-{index}.{number}", blocks(content))
         for index, (name, content) in enumerate(zip(NAMES, contents))
     ]
 
 
-def test_merged_parts_are_one_file_in_order_and_named_outputs_stay_apart(place: Place) -> None:
+def test_merging_concatenates_parts_in_order_and_excludes_named_outputs(place: Place) -> None:
     parts = stored(place.output, [b"a\nb\n", b"", b"c", b"bad\n"])
     place.output.commit(parts, {"records": 4}, merged="merged.txt")
     assert place.output.files().keys() == {"_SUCCESS", "errors-m-00000.csv", "merged.txt"}
@@ -166,14 +170,12 @@ def test_merged_parts_are_one_file_in_order_and_named_outputs_stay_apart(place: 
     assert place.visible()["merged.txt"] == b"a\nb\nc"
 
 
-def test_merging_copies_nothing_in_the_store_and_its_extents_are_still_read_record_by_record() -> (
-    None
-):
+def test_merging_in_the_store_copies_no_data_and_keeps_records_intact() -> None:
     place = StorePlace()
     parts = stored(place.output, [b"one li", b"ne\n" + b"two\n" * 1000, b"three", b""])
-    assert place.held() == 1  # the chunk of the second part; the others are small
+    assert place.held() == 1  # Only the second part is large enough to need a chunk.
     place.output.commit(parts, {}, merged="merged")
-    assert place.held() == 4  # and the manifests of both files and of _SUCCESS
+    assert place.held() == 4  # The commit adds the manifests of both files and of _SUCCESS.
     splits = inputs.plan("store", [InputSpec("/out/merged")], place.store, split_bytes=1)
     reader = inputs.open_reader(place.store)
     lines = []
@@ -188,7 +190,7 @@ def test_merging_copies_nothing_in_the_store_and_its_extents_are_still_read_reco
 
 
 @pytest.mark.parametrize("merged", ["", "merged"])
-def test_what_a_commit_has_made_is_retracted_and_nothing_else(place: Place, merged: str) -> None:
+def test_retract_removes_only_the_committed_files(place: Place, merged: str) -> None:
     parts = stored(place.output, [b"a\n", b"b\n", b"c\n", b"bad\n"])
     place.output.commit(parts, {}, merged=merged)
     place.occupy()

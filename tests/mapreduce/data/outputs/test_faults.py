@@ -1,4 +1,4 @@
-"""Whatever fails, and wherever: no attempt leaves a trace, no commit half an output."""
+"""After a fault at any step, an attempt leaves no files and a commit leaves no partial output."""
 
 import resource
 from itertools import count
@@ -29,7 +29,7 @@ MERGED = {
 EXPECTED = {"": CONTENTS, "merged.tsv": MERGED}
 
 
-# Without S3: there each of thousands of operations takes milliseconds.
+# S3 is left out because it takes milliseconds for each of thousands of operations.
 @pytest.fixture(params=QUICK_KINDS)
 def place(request: pytest.FixtureRequest, tmp_path: Path) -> Place:
     return place_of(request.param, tmp_path)
@@ -71,14 +71,14 @@ def test_an_attempt_that_fails_at_any_step_leaves_nothing(place: Place, forever:
 def test_a_commit_that_fails_at_any_step_can_be_repeated(
     place: Place, merged: str, full: bool
 ) -> None:
-    """With `full` no bytes are taken from that step on; else one operation fails, and only it."""
+    """With `full`, all writes fail from the chosen step on. Otherwise only that step fails."""
     for number in count():
         parts = stored(place)
         faults = place.faulty(number, forever=full, full=full)
         try:
             place.output.commit(parts, {"records": 2}, merged)
         except FAILURES:
-            if "_SUCCESS" in place.visible():  # only the mark could not be deleted
+            if "_SUCCESS" in place.visible():  # Only the deletion of `_PUBLISHING` failed.
                 assert without_success(place.visible()) == EXPECTED[merged]
             if not isinstance(place, StorePlace):
                 assert full is False or place.visible() == {}
@@ -94,8 +94,8 @@ def test_a_commit_that_fails_at_any_step_can_be_repeated(
     assert number >= 2
 
 
-def test_a_commit_that_is_cut_off_at_any_step_can_be_retracted(place: Place, merged: str) -> None:
-    """As when its process dies: nothing is done any more, and another process cleans up."""
+def test_commit_interrupted_at_any_step_can_be_retracted(place: Place, merged: str) -> None:
+    """Simulate the death of the committing process, followed by cleanup in another process."""
     for number in count():
         parts = stored(place)
         faults = place.faulty(number, forever=True)
@@ -116,7 +116,7 @@ def test_a_commit_that_is_cut_off_at_any_step_can_be_retracted(place: Place, mer
     assert number >= 2
 
 
-def test_of_many_attempts_nothing_is_left_but_the_winners(place: Place, merged: str) -> None:
+def test_parts_of_losing_and_late_attempts_leave_nothing_behind(place: Place, merged: str) -> None:
     losers, winners, late = (stored(place, number) for number in (1, 2, 3))
     for part in losers:
         place.output.discard(part)
@@ -132,10 +132,8 @@ def test_of_many_attempts_nothing_is_left_but_the_winners(place: Place, merged: 
 
 
 @pytest.mark.parametrize("kind", ["folder", "file"])
-def test_a_file_system_that_takes_no_more_bytes_is_told_and_nothing_is_left(
-    kind: str, tmp_path: Path
-) -> None:
-    """The system's own refusal: no file may become larger than a limit."""
+def test_exceeding_the_file_size_limit_raises_and_leaves_nothing(kind: str, tmp_path: Path) -> None:
+    """The write errors come from the operating system, through RLIMIT_FSIZE."""
     place = place_of(kind, tmp_path)
     parts = [place.output.write(f"part-0000{n}", "a", [(b"x" * 600_000, 1)]) for n in range(2)]
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)

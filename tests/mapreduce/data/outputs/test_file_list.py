@@ -1,4 +1,4 @@
-"""Wherever the commit of named files stops, the old files or the new ones are left."""
+"""An interrupted commit of user-named files leaves either the old files or the new files."""
 
 from itertools import count
 
@@ -16,7 +16,7 @@ NEW = {"a": b"new", "c/_d.png": b"new", "same": b"new"}
 
 
 def is_cut(place, number, method, *arguments):
-    """Call a method of the output, whose writes fail from `number` on."""
+    """Call an output method with faults from write `number` on; return whether any occurred."""
     faults = place.faulty(number, forever=True)
     place.output.file_list = file_list.encoded(NEW)
     try:
@@ -30,7 +30,7 @@ def is_cut(place, number, method, *arguments):
 @pytest.mark.slow
 @pytest.mark.parametrize("then", ["repeat", "recover"])
 @pytest.mark.parametrize("kind", ["store", "folder"])
-def test_a_failure_of_any_write_loses_nothing(kind, then, tmp_path):
+def test_commit_failing_at_any_write_leaves_the_old_or_the_new_files(kind, then, tmp_path):
     for number in count():
         place = place_of(kind, tmp_path / str(number))
         place.output.file_list = file_list.encoded(OLD)
@@ -56,7 +56,7 @@ def commit(place, run, contents):
     place.output.replace(run, written(place, contents), SUMMARY)
 
 
-def test_a_listing_that_meets_a_commit_has_the_files_of_one_run(monkeypatch):
+def test_listing_during_a_commit_returns_the_files_of_a_single_run(monkeypatch):
     commit(place := StorePlace(), "first", {"a/1": b"old"})
 
     def after_a_commit(*arguments):

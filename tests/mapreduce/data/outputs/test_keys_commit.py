@@ -1,4 +1,4 @@
-"""The commit of a `keys:PREFIX` output beside an application, with timeouts and takeovers."""
+"""Committing a `keys:PREFIX` output amid application writes, timeouts and leader changes."""
 
 import random
 from collections import Counter
@@ -18,7 +18,7 @@ RUN = "job-0123abcd"
 
 
 class FaultyStore(MemoryStore):
-    """A store on a simulated clock. `fate` decides what becomes of each write of a master."""
+    """A store on a simulated clock, where `fate` decides the outcome of each write by a master."""
 
     def __init__(self):
         super().__init__(self.tick)
@@ -102,13 +102,16 @@ def finish(commit):
 
 
 @pytest.mark.parametrize("first_seed", lengths.first(range(0, 2000, 25), in_ci=2))
-def test_random_histories_undo_no_write_of_the_application(store, first_seed):
+def test_commit_with_random_faults_never_undoes_an_application_write(store, first_seed):
     for seed in range(first_seed, first_seed + 25):
         check_history(FaultyStore(), seed)
 
 
 def check_history(store, seed):
-    """Compare with dicts: first the old values, then the result, then the application's writes."""
+    """Run a commit with random faults, and compare the store with a dict model.
+
+    The model applies the old values, then the job's result, then the application's writes.
+    """
     rng = random.Random(seed)
     names = [str(number) for number in range(40)]
     old = dict.fromkeys(rng.sample(names, 25), b"old")
@@ -155,7 +158,7 @@ def check_history(store, seed):
     assert contents == {name: (value,) for name, value in expected.items() if value}, seed
 
 
-def test_a_retry_sends_only_failed_keys_and_a_successor_only_the_last_frame(store):
+def test_retry_resends_only_failed_keys_and_new_leader_only_the_last_frame(store):
     parts = [store.part({"a": b"", "b": b""}, {"c": b""}, {"d": b""})]
     store.fate = lambda key: "lost" if (key, store.sent[key]) == ("n:b", 1) else "stored"
     first = store.elect(parts)
@@ -169,7 +172,7 @@ def test_a_retry_sends_only_failed_keys_and_a_successor_only_the_last_frame(stor
     assert [is_own(key) for key in store.list("job:")] == [True, True]
 
 
-def test_a_former_leader_does_not_retry(store):
+def test_former_leader_does_not_retry_a_keys_commit(store):
     parts = [store.part({"a": b""})]
     store.fate = lambda key: "lost" if key == "n:a" else "stored"
     first = store.elect(parts)
@@ -184,7 +187,7 @@ def test_a_former_leader_does_not_retry(store):
 @pytest.mark.parametrize("leaders", [1, 2])
 @pytest.mark.parametrize("pause_s", [0, 100])
 @pytest.mark.parametrize("fate", ["stored", "sent twice"])
-def test_the_last_pair_replaces_a_value_from_a_fast_clock(store, leaders, pause_s, fate):
+def test_commit_overwrites_an_older_value_written_with_a_fast_clock(store, leaders, pause_s, fate):
     parts = [store.part(*({"a": b"%d" % number} for number in range(20)))]
     store.put_with_fast_clock("a", b"old")
     store.fate = lambda key: fate
@@ -197,7 +200,7 @@ def test_the_last_pair_replaces_a_value_from_a_fast_clock(store, leaders, pause_
 
 
 @pytest.mark.parametrize("leaders", [1, 2])
-def test_a_retry_keeps_a_value_from_a_fast_clock(store, leaders):
+def test_retry_keeps_a_newer_value_written_with_a_fast_clock(store, leaders):
     parts = [store.part({"a": b"result"})]
     store.fate = lambda key: "unanswered" if (key, store.sent[key]) == ("n:a", 1) else "stored"
     commit = store.elect(parts)

@@ -1,4 +1,4 @@
-"""A commit deletes only what a job has written."""
+"""A commit deletes only files that a job has written."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def output_with(request, tmp_path):
         "day=1/notes.txt _SUCCESS",
     ],
 )
-def test_a_file_of_the_user_is_refused_by_name(output_with, names):
+def test_overwriting_a_folder_with_a_users_file_is_refused_with_its_name(output_with, names):
     with pytest.raises(JobError, match=names.split()[0]):
         output_with(names).check_free(overwrite=True)
 
@@ -58,23 +58,23 @@ def test_whole_and_interrupted_outputs_are_replaced(output_with, names, staying)
     assert output.names() == ["_SUCCESS", *staying]
 
 
-def test_an_export_that_appears_during_the_job_stays(output_with):
+def test_users_merged_file_is_kept_when_the_output_is_replaced(output_with):
     output = output_with("merged.parquet part-00000.parquet _SUCCESS")
     output.replace("run", [], {"job": "new"}, of_any_job=True)
     assert output.names() == ["_SUCCESS", "merged.parquet"]
 
 
-def test_a_table_that_was_merged_by_hand_can_grow(output_with):
+def test_manually_merged_table_can_be_updated(output_with):
     output = output_with("merged.parquet _SUCCESS")
     output.update = "run"
     assert "merged.parquet" in output.check_free(overwrite=True)
 
 
-def test_a_delta_table_is_refused(output_with):
+def test_overwriting_a_delta_table_is_refused(output_with):
     with pytest.raises(JobError, match="Delta table"):
         output_with("part-00000.parquet _delta_log/0.json").check_free(overwrite=True)
 
 
-def test_the_extensions_of_all_formats_and_codecs_are_ours():
+def test_part_files_of_all_formats_and_codecs_are_recognized_as_job_output():
     names = [*formats.OUTPUT_FORMATS, *(f"csv:compress={one}" for one in codecs.SUFFIXES.values())]
     assert all(is_main(part_name(0, formats.writing(name).extension)) for name in names)

@@ -1,4 +1,4 @@
-"""Outputs with `partition_by`, against what pyarrow and DuckDB read."""
+"""Outputs with `partition_by`, checked by reading them with pyarrow and DuckDB."""
 
 import datetime
 from collections.abc import Iterable
@@ -44,7 +44,7 @@ class Rows(Mapper):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("form", FORMATS)
-def test_all_readers_get_the_rows_back(
+def test_partitioned_output_is_read_back_by_jobs_pyarrow_and_duckdb(
     form: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(partitions, "BLOCK_BYTES", 500)
@@ -62,20 +62,20 @@ def test_all_readers_get_the_rows_back(
     assert by_name(dict(zip(found.columns, row)) for row in found.fetchall()) == ROWS
 
 
-def test_all_folders_get_one_schema(tmp_path: Path) -> None:
+def test_all_partition_folders_share_one_schema(tmp_path: Path) -> None:
     write(tmp_path / "out", [{"y": 1, "x": 6}, {"y": 2, "x": 0.5}], by="y")
     table = pyarrow.dataset.dataset(tmp_path / "out", partitioning="hive").to_table()
     assert table.to_pylist() == [{"x": 6.0, "y": 1}, {"x": 0.5, "y": 2}]
 
 
-def test_values_are_named_as_other_programs_name_them(tmp_path: Path) -> None:
+def test_partition_folder_names_follow_the_hive_convention(tmp_path: Path) -> None:
     values = [True, 1, 1.5, datetime.date(2024, 5, 1), ""]
     result = write(tmp_path / "out", [{"v": value, "x": 0} for value in values], by="v")
     folders = {name.partition("/")[0] for name in result.parts}
     assert folders == {"v=true", "v=1", "v=1.5", "v=2024-05-01", "v="}
 
 
-def test_no_rows_are_a_complete_output(tmp_path: Path) -> None:
+def test_empty_partitioned_output_contains_only_the_success_marker(tmp_path: Path) -> None:
     assert list(write(tmp_path / "out", [])) == []
     assert [path.name for path in (tmp_path / "out").iterdir()] == ["_SUCCESS"]
 
@@ -109,7 +109,9 @@ def test_a_bad_row_fails_the_job_and_leaves_nothing(row: Any, message: str, tmp_
         ({"partition_by": "../x"}, "different columns"),
     ],
 )
-def test_what_cannot_be_partitioned_is_refused(options: dict[str, Any], message: str) -> None:
+def test_options_incompatible_with_partition_by_are_refused(
+    options: dict[str, Any], message: str
+) -> None:
     with pytest.raises(JobError, match=message):
         Job("rows", **{"partition_by": "year", **options})
 
@@ -118,7 +120,7 @@ def test_what_cannot_be_partitioned_is_refused(options: dict[str, Any], message:
 @pytest.mark.parametrize(
     "place", ["local", "store", "url", pytest.param("s3", marks=pytest.mark.slow)]
 )
-def test_folders_are_replaced_restored_and_retracted(place: Any, tmp_path: Path) -> None:
+def test_partition_folders_are_replaced_restored_and_retracted(place: Any, tmp_path: Path) -> None:
     path = {"local": f"{tmp_path}/o", "store": "/o", "url": f"local://{tmp_path}/o"}.get(place)
     path = path or s3.new_folder()
     output = outputs.open_output(place, path, MemoryStore(), "run")
@@ -145,7 +147,7 @@ def test_folders_are_replaced_restored_and_retracted(place: Any, tmp_path: Path)
     assert folders() == output.names() == []
 
 
-def test_a_failed_commit_shows_no_folder(tmp_path: Path) -> None:
+def test_failed_commit_leaves_no_partition_folder(tmp_path: Path) -> None:
     output = outputs.open_output("local", str(tmp_path), MemoryStore())
     kept, lost = (output.write(f"a={n}/part-00000", "a", [(b"x", 1)]) for n in (1, 2))
     output.discard(lost)

@@ -1,4 +1,4 @@
-"""Wherever a replacement stops, the old output or the new one is left, and nothing else."""
+"""An interrupted replacement leaves either the old output or the new output, and nothing else."""
 
 from itertools import count
 
@@ -42,7 +42,9 @@ def complete(place):
 @lengths.pairs(
     then=["repeat", "recover"], forever=[False, True], merged=list(EXPECTED), kind=QUICK_KINDS
 )
-def test_a_failure_of_any_write_loses_nothing(kind, merged, forever, then, tmp_path):
+def test_replacement_failing_at_any_write_leaves_the_old_or_the_new_output(
+    kind, merged, forever, then, tmp_path
+):
     place = place_of(kind, tmp_path)
     for number in count():
         parts = prepared(place)
@@ -76,7 +78,7 @@ def place(request, tmp_path):
 
 
 @pytest.mark.slow
-def test_other_files_stay_and_the_output_of_another_job_is_refused(place):
+def test_replacement_keeps_unrelated_files_and_refuses_another_jobs_output(place):
     parts = prepared(place)
     place.occupy()
     with pytest.raises(OutputExists):
@@ -117,7 +119,7 @@ def test_a_master_that_pauses_before_any_write_does_not_harm_its_successor():
 
         def check(self, operation):
             if next(self.left) == 0:
-                self.replace()  # the successor
+                self.replace()  # A new master commits while the old master is paused.
 
         def replace(self):
             self.place.output.replace("run", self.parts, SUMMARY)
@@ -132,14 +134,14 @@ def test_a_master_that_pauses_before_any_write_does_not_harm_its_successor():
     assert writes > 8
 
 
-def test_a_file_is_not_replaced_by_a_folder_of_outputs():
+def test_output_path_below_a_stored_file_is_refused():
     place = StorePlace()
     place.occupy()
     with pytest.raises(JobError, match="can't be written"):
         StoreOutput(place.store, "/out/old/more/wc").check_absent()
 
 
-def test_a_commit_leaves_the_output_that_another_job_has_made_meanwhile():
+def test_commit_does_not_overwrite_another_jobs_concurrent_output():
     place = StorePlace()
     parts = prepared(place)
     with pytest.raises(OutputExists):

@@ -1,4 +1,4 @@
-"""A local output is on the disk before the one that it replaces is deleted."""
+"""A new local output is synced to disk before the old output is deleted."""
 
 import errno
 import os
@@ -18,7 +18,7 @@ def write(output, rows=ROWS, **how):
 
 @pytest.mark.parametrize("scheme", ["", "file://"])
 @pytest.mark.parametrize("how", [{}, {"merged": True}, {"partition_by": "day"}], ids=str)
-def test_all_files_and_folders_are_synced_before_the_backup_goes(
+def test_all_files_and_folders_are_synced_before_the_backup_is_deleted(
     scheme, how, tmp_path, monkeypatch
 ):
     out, synced, unsynced = tmp_path / "out", set(), []

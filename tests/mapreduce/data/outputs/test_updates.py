@@ -1,4 +1,4 @@
-"""Wherever an update of a table stops, the table has all of it or nothing, and its other rows."""
+"""An interrupted table update is applied completely or not at all, and keeps all other rows."""
 
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
@@ -26,7 +26,7 @@ NEW = [("day=2", b"corrected"), ("day=3", b"three")]
 
 
 def is_cut(place, number, parts, replaces):
-    """Commit in a process that dies at its write `number`. False if it makes fewer."""
+    """Commit as a process that dies at write `number`; return whether that write was reached."""
     faults = place.faulty(number, forever=True)
     folder = folder_for(place, "run") if place.kind == "store" else place.output
     assert place.kind == "store" or isinstance(folder, FaultyTree)
@@ -61,7 +61,7 @@ def test_an_update_is_complete_or_absent_wherever_its_process_dies(kind, replace
             commit_locking.recover(folder, "run")
         else:
             update(place, "later", LATER)
-            commit_locking.recover(folder, "run")  # too late to matter
+            commit_locking.recover(folder, "run")  # Recovery after a later update has no effect.
             expected = expected + LATER
         folder.abandon()
         assert rows_in(place) == expected
@@ -79,7 +79,7 @@ def test_a_master_that_pauses_before_any_write_adds_no_row_twice():
 
         def check(self, operation):
             if next(self.left) == 0:
-                self.append()  # the successor
+                self.append()  # A new master commits while the old master is paused.
 
         def append(self):
             commit(folder_for(self.place, "run"), self.parts, replaces=False)
@@ -95,10 +95,10 @@ def test_a_master_that_pauses_before_any_write_adds_no_row_twice():
 
 
 @pytest.mark.parametrize("kind", ["folder", "file"])
-def test_updates_of_different_days_all_succeed_at_once(kind, tmp_path, monkeypatch):
+def test_concurrent_updates_of_different_partitions_all_succeed(kind, tmp_path, monkeypatch):
     monkeypatch.setattr(url, "_LOCK_RETRY_S", 0.02)
     place = with_old_rows(place_of(kind, tmp_path))
-    if kind == "file":  # as at any other URL
+    if kind == "file":  # Use local://, which is treated like any remote URL.
         place.path = place.path.replace("file://", "local://")
     days = [(f"day={day}", b"more") for day in range(3, 8)]
     with ThreadPoolExecutor(len(days)) as threads:
@@ -106,7 +106,7 @@ def test_updates_of_different_days_all_succeed_at_once(kind, tmp_path, monkeypat
     assert rows_in(place) == OLD + days
 
 
-def test_the_lock_of_a_dead_update_at_a_url_is_named(tmp_path, monkeypatch):
+def test_error_names_the_stale_lock_of_a_table_at_a_url(tmp_path, monkeypatch):
     monkeypatch.setattr(url, "LOCK_WAIT_S", 0.0)
     place = with_old_rows(place_of("memory", tmp_path))
     folder_for(place).mark("_lock-dead")
@@ -117,7 +117,7 @@ def test_the_lock_of_a_dead_update_at_a_url_is_named(tmp_path, monkeypatch):
     assert rows_in(place) == OLD + LATER
 
 
-def test_half_an_output_of_another_job_does_not_become_a_complete_table():
+def test_update_of_another_jobs_half_published_output_is_refused():
     place = with_old_rows(StorePlace())
     folder_for(place).mark()
     folder_for(place).remove("_SUCCESS")

@@ -1,4 +1,4 @@
-"""Object stores. S3 is a real server; for the others a file system has their libraries' fields."""
+"""Object stores. S3 tests use a real server, and the other services are simulated."""
 
 import gzip
 from types import SimpleNamespace
@@ -17,7 +17,7 @@ def read(url, format="text"):
 
 
 @pytest.mark.slow
-def test_an_empty_object_with_the_name_of_a_folder_only_marks_it():
+def test_empty_object_named_like_a_folder_is_a_folder_marker():
     folder = s3.new_folder()
     files = {"logs": b"", "logs/a": b"a", "logs/may": b"", "logs/may/b": b"b", "logs/none": b""}
     s3.client().pipe({f"{folder}/{name}": content for name, content in files.items()})
@@ -33,7 +33,7 @@ def test_an_empty_object_with_the_name_of_a_folder_only_marks_it():
 @pytest.mark.parametrize(
     "field", [{"contentEncoding": "gzip"}, {"content_settings": {"content_encoding": "gzip"}}]
 )
-def test_an_encoded_object_is_read_whole(name, is_decoded, field, monkeypatch):
+def test_object_with_gzip_content_encoding_is_read_whole(name, is_decoded, field, monkeypatch):
     text, info = b"line\n" * 10_000, MemoryFileSystem.info
     stored = gzip.compress(text)
     told = {**field, "size": len(stored)}
@@ -44,7 +44,7 @@ def test_an_encoded_object_is_read_whole(name, is_decoded, field, monkeypatch):
 
 
 class Azure:
-    """Its copy has one of these states after the other."""
+    """A fake Azure file system whose copy operation reports each of `states` in turn."""
 
     protocol = "abfs", "az"
 
@@ -69,7 +69,7 @@ class Azure:
         self.deleted_before = list(self.states)
 
 
-def test_on_azure_the_original_stays_until_its_copy_has_succeeded(monkeypatch):
+def test_azure_move_deletes_the_original_only_after_the_copy_succeeds(monkeypatch):
     monkeypatch.setattr(buckets, "_POLL_S", 0)
     buckets.move(azure := Azure("pending", "pending", "success"), "out/new", "out/part")
     assert azure.deleted_before == []
@@ -79,6 +79,6 @@ def test_on_azure_the_original_stays_until_its_copy_has_succeeded(monkeypatch):
 
 
 @pytest.mark.parametrize("field", ["blob_id", "xet_hash"])
-def test_a_file_at_hugging_face_has_a_version(field):
+def test_hugging_face_file_version_depends_on_its_hash(field):
     old, new = (versions.version_of({"size": 5, "lfs": None, field: one}) for one in "ab")
     assert not versions.is_same(old, new)

@@ -1,4 +1,4 @@
-"""Whole jobs read from and write to each kind of server, with the results of local files."""
+"""Jobs give the same results with each kind of remote server as with local files."""
 
 import contextlib
 import gzip
@@ -65,7 +65,7 @@ def test_tasks_in_several_processes_write_one_output(kind, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [*WRITTEN, *SERVERS])
-def test_cut_compressed_and_empty_files_give_all_their_rows(kind, tmp_path):
+def test_split_compressed_and_empty_files_are_read_completely(kind, tmp_path):
     lines = [b'{"sold": %d}\n' % number for number in range(600)]
     with place_of(kind, tmp_path) as place:
         place.put("a #1.jsonl", b"".join(lines[:400]))

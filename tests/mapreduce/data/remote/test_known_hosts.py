@@ -23,7 +23,7 @@ def server():
 
 @pytest.fixture
 def known(server):
-    """The file known_hosts, and what its lines are made of."""
+    """Return the known_hosts file, and the host name and keys for building its lines."""
     file = Path(known_hosts.FILES[0])
     name, right = file.read_text().split(" ", 1)
     return file, {"name": name, "right": right, "other": file.with_name("user_key.pub").read_text()}
@@ -43,7 +43,9 @@ def write(server, folder):
         ("*,!{name} {other}", "unknown"),
     ],
 )
-def test_an_output_goes_only_to_the_right_server(lines, outcome, server, known, tmp_path, caplog):
+def test_sftp_output_is_refused_if_the_host_key_differs_or_is_revoked(
+    lines, outcome, server, known, tmp_path, caplog
+):
     file, parts = known
     file.write_text(lines.format(**parts))
     if outcome in ("known", "unknown"):
@@ -56,7 +58,7 @@ def test_an_output_goes_only_to_the_right_server(lines, outcome, server, known, 
 
 
 @pytest.mark.slow
-def test_backups_and_archives_check_hashed_names_too(server, known, tmp_path):
+def test_backups_and_archives_check_hashed_known_hosts_entries(server, known, tmp_path):
     file, parts = known
     file.write_text("{name} {other}".format(**parts))
     subprocess.run(["ssh-keygen", "-H", "-f", file], check=True, capture_output=True)
@@ -69,6 +71,6 @@ def test_backups_and_archives_check_hashed_names_too(server, known, tmp_path):
 
 
 @given(st.text("|1=ab*?!,[]:\\é"))
-def test_any_field_of_hosts_matches_or_not(hosts):
+def test_host_matching_accepts_any_pattern_and_honours_negation(hosts):
     assert known_hosts.matches(hosts, "[ab]:1") in (True, False)
     assert not known_hosts.matches(f"!*,{hosts}", "[ab]:1")

@@ -1,4 +1,4 @@
-"""SFTP and FTP: threads share one connection, and servers drop it, refuse or break off."""
+"""SFTP and FTP: shared connections, dropped connections, refusals and truncated transfers."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor
@@ -27,7 +27,7 @@ def read(url):
 
 
 @pytest.mark.slow
-def test_threads_get_their_own_replies(server, tmp_path):
+def test_threads_sharing_a_connection_receive_their_own_replies(server, tmp_path):
     fs, folder = remote.opened(f"{server.address}{tmp_path}")
 
     def write_and_read(number):
@@ -41,7 +41,7 @@ def test_threads_get_their_own_replies(server, tmp_path):
 
 
 @pytest.mark.slow
-def test_an_output_outlives_its_connections(server, tmp_path):
+def test_output_is_written_despite_dropped_connections(server, tmp_path):
     content = random.Random(1).randbytes(9 << 20)
     output = open_output("local", f"{server.address}{tmp_path}/out", MemoryStore())
     writer = output.open("part-00000", "reduce.1")

@@ -1,4 +1,4 @@
-"""What only object stores have: buckets, folders that are but parts of names, marks of folders."""
+"""S3-specific behaviour: buckets, folders that are only key prefixes, and folder markers."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def put(url: str, content: bytes = b"line\n") -> str:
     return url
 
 
-def test_a_folder_is_not_one_whose_name_goes_on() -> None:
+def test_s3_folder_does_not_match_longer_names_with_the_same_prefix() -> None:
     folder = s3.new_folder()
     put(f"{folder}/log-old/a.txt")
     mine = [put(f"{folder}/log/{name}.txt") for name in ("a", "b/c", "b/d")]
@@ -31,7 +31,7 @@ def test_a_folder_is_not_one_whose_name_goes_on() -> None:
 
 
 @pytest.mark.slow
-def test_the_mark_of_an_empty_folder_is_no_input_and_no_output() -> None:
+def test_s3_folder_marker_is_neither_input_nor_existing_output() -> None:
     folder = s3.new_folder()
     put(f"{folder}/log/", b"")
     put(f"{folder}/out/", b"")
@@ -41,7 +41,7 @@ def test_the_mark_of_an_empty_folder_is_no_input_and_no_output() -> None:
     open_output("local", f"{folder}/out", MemoryStore()).check_absent()
 
 
-def test_an_output_that_another_process_has_made_is_seen() -> None:
+def test_s3_output_created_by_another_client_is_detected() -> None:
     output = open_output("local", f"{(folder := s3.new_folder())}/out", MemoryStore())
     output.check_absent()
     put(f"{folder}/out-old/part-00000")
@@ -53,7 +53,7 @@ def test_an_output_that_another_process_has_made_is_seen() -> None:
         open_output("local", f"{folder}/out/part-00000", MemoryStore()).check_absent()
 
 
-def test_a_bucket_that_is_missing_is_told_and_not_made() -> None:
+def test_missing_bucket_is_reported_and_not_created() -> None:
     folder = s3.new_folder()
     missing = folder.replace("://", "://missing-")
     with pytest.raises(InputMissing, match="no input"):

@@ -1,4 +1,4 @@
-"""Web servers that say what is not so, check signatures, or are behind a proxy."""
+"""Reading from web servers that send wrong headers, check signatures, or are behind a proxy."""
 
 import gzip
 import itertools
@@ -34,7 +34,7 @@ def read(url):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("reported", [0, 1, 10, 2500, len(TEXT) - 1])
-def test_a_file_is_read_whole_if_head_says_less(reported, tmp_path):
+def test_file_is_read_whole_if_http_head_understates_its_size(reported, tmp_path):
     class Wrong(WrongHead):
         size_bytes = reported
 
@@ -42,7 +42,7 @@ def test_a_file_is_read_whole_if_head_says_less(reported, tmp_path):
         assert read(f"{address}/a.txt") == LINES
 
 
-def test_a_file_fails_if_head_says_more(tmp_path):
+def test_read_fails_if_http_head_overstates_the_file_size(tmp_path):
     class Wrong(WrongHead):
         size_bytes = len(TEXT) + 7
 
@@ -50,7 +50,7 @@ def test_a_file_fails_if_head_says_more(tmp_path):
         read(f"{address}/a.txt")
 
 
-def test_a_cut_file_fails_if_more_arrives_than_its_ranges_promise(tmp_path):
+def test_read_fails_if_a_range_response_is_longer_than_declared(tmp_path):
     class Longer(WithRanges):
         def do_GET(self):  # noqa: N802
             if not self.headers.get("Range", "").endswith(f"-{len(TEXT) - 1}"):
@@ -66,7 +66,7 @@ def test_a_cut_file_fails_if_more_arrives_than_its_ranges_promise(tmp_path):
 
 
 @pytest.mark.parametrize("sent", ["short", "shifted"])
-def test_only_the_range_that_was_asked_for_is_used(sent, tmp_path):
+def test_short_range_response_is_continued_and_shifted_range_is_refused(sent, tmp_path):
     class Own(WithRanges):
         def do_GET(self):  # noqa: N802
             if self.headers.get("Range", "bytes=1-1") != "bytes=1-1":
@@ -84,7 +84,7 @@ def test_only_the_range_that_was_asked_for_is_used(sent, tmp_path):
 
 
 @pytest.mark.parametrize("status", [202, 206])
-def test_a_response_that_is_not_the_file_is_not_read(status, tmp_path):
+def test_unexpected_202_or_206_response_is_refused(status, tmp_path):
     class Other(WithoutRanges):
         def send_response(self, code, message=None):
             super().send_response(status)
@@ -95,7 +95,7 @@ def test_a_response_that_is_not_the_file_is_not_read(status, tmp_path):
 
 @pytest.mark.parametrize("status", [403, 404, 410, 500, 503])
 @pytest.mark.parametrize("form", ["{}/a.txt", "{}/a?v=1", "{}/", "{}/*.txt", "zip://a::{}/a.zip"])
-def test_an_error_names_the_status_and_only_a_missing_file_is_no_input(status, form, tmp_path):
+def test_http_error_names_the_status_unless_the_file_is_missing(status, form, tmp_path):
     class Failing(WithoutRanges):
         def send_head(self):
             self.send_error(status)
@@ -108,7 +108,10 @@ def test_an_error_names_the_status_and_only_a_missing_file_is_no_input(status, f
 
 
 def with_clock(modified_at):
-    """A server whose clock advances with each request. `modified_at` gets that time."""
+    """Return an HTTP handler whose clock advances with each request.
+
+    `modified_at` computes the Last-Modified time from the handler's current time.
+    """
     seconds = itertools.count(2_000_000_000)
 
     class Clocked(WithRanges):
@@ -126,7 +129,7 @@ def with_clock(modified_at):
 @pytest.mark.parametrize(
     ("modified_at", "splits"), [(lambda now: now, 1), (lambda now: 2_000_000_000, 3)]
 )
-def test_a_generated_page_is_one_split_and_a_new_file_is_cut(
+def test_recently_modified_file_is_split_but_a_generated_page_is_not(
     modified_at, splits, tmp_path, monkeypatch
 ):
     monkeypatch.setattr(url_source, "SETTLE_S", 0)
@@ -135,7 +138,7 @@ def test_a_generated_page_is_one_split_and_a_new_file_is_cut(
         assert read(f"{address}/a.txt") == LINES
 
 
-def test_a_new_file_is_resumed_when_it_is_no_longer_recent(tmp_path):
+def test_download_resumes_after_a_files_timestamp_stops_being_recent(tmp_path):
     class Closing(WithRanges):
         now = 1e9
 
@@ -151,7 +154,7 @@ def test_a_new_file_is_resumed_when_it_is_no_longer_recent(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_new_file_that_is_replaced_later_has_changed(tmp_path):
+def test_change_to_a_recently_modified_web_file_fails_the_job(tmp_path):
     def replaces(line):
         os.utime(tmp_path / "a.txt", (time.time() - 100,) * 2)
         return []
@@ -166,7 +169,7 @@ def test_a_new_file_that_is_replaced_later_has_changed(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("query", ["?type=text%2Fplain&at=00%3a00&x=%7E", "?key=*[a/b]/"])
 @pytest.mark.parametrize("form", ["{}", "zip://a.txt::{}"])
-def test_a_signed_url_is_sent_as_it_is_also_after_a_redirect(query, form, tmp_path):
+def test_signed_url_is_sent_unchanged_even_after_a_redirect(query, form, tmp_path):
     signed = ("/%61.txt" if form == "{}" else "/%61.zip") + query
     with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
         archive.writestr("a.txt", TEXT)
@@ -200,7 +203,7 @@ def test_the_proxy_is_used_unless_the_server_is_exempt(tmp_path, monkeypatch):
             read(f"{address}/behind.txt")
 
 
-def test_a_listing_names_its_files_in_any_way_that_html_allows(tmp_path):
+def test_web_index_links_are_found_in_any_html_syntax(tmp_path):
     names = ["R&D.txt", "bare.txt", "it's.txt", "part.txt"]
     (folder := tmp_path / "data").mkdir()
     for name in [*names, "year=1_$folder$"]:
@@ -214,7 +217,7 @@ def test_a_listing_names_its_files_in_any_way_that_html_allows(tmp_path):
 
 
 def busy(status, retry_after):
-    """A server that sends away the first request of each kind."""
+    """Return an HTTP handler that sends Retry-After once for each method and path."""
 
     seen = set()
 
@@ -241,18 +244,18 @@ def busy(status, retry_after):
     ],
 )
 @pytest.mark.slow
-def test_a_server_that_asks_to_wait_is_asked_again(status, retry_after, form, tmp_path):
+def test_request_is_retried_after_a_retry_after_response(status, retry_after, form, tmp_path):
     with served(busy(status, retry_after), tmp_path) as address:
         assert read(form.format(address)) == LINES
 
 
-def test_too_long_a_wait_fails_with_both_numbers(tmp_path):
+def test_excessive_retry_after_fails_with_the_delay_and_the_limit(tmp_path):
     said = f"429 Too Many Requests, and asks to wait 3,600 s .* at most {web.RETRY_AFTER_S} s"
     with served(busy(429, "3600"), tmp_path) as address, pytest.raises(JobError, match=said):
         read(f"{address}/a.txt")
 
 
-def labelled(encoding):
+def with_content_encoding(encoding):
     class Labelled(WithRanges):
         def end_headers(self):
             self.send_header("Content-Encoding", encoding)
@@ -262,24 +265,24 @@ def labelled(encoding):
 
 
 @pytest.mark.parametrize("name", ["all.tgz", "all.tar.gz"])
-def test_an_archive_that_is_called_encoded_is_decompressed_once(name, tmp_path):
+def test_archive_with_gzip_content_encoding_is_decompressed_once(name, tmp_path):
     with tarfile.open(tmp_path / name, "w:gz") as archive:
         archive.add(tmp_path / "a.txt", "a.txt")
-    with served(labelled("x-gzip"), tmp_path) as address:
+    with served(with_content_encoding("x-gzip"), tmp_path) as address:
         assert read(f"{address}/{name}") == LINES
 
 
 @pytest.mark.parametrize("label", ["UTF-8", "aws-chunked", "UTF-8, gzip"])
-def test_a_label_that_is_not_a_compression_is_ignored(label, tmp_path):
+def test_content_encoding_that_is_not_a_compression_is_ignored(label, tmp_path):
     if "gzip" in label:
         (tmp_path / "a.txt").write_bytes(gzip.compress(TEXT))
-    with served(labelled(label), tmp_path) as address:
+    with served(with_content_encoding(label), tmp_path) as address:
         assert read(f"{address}/a.txt") == LINES
 
 
 def test_an_unknown_compression_is_not_read_as_text(tmp_path):
     with (
-        served(labelled("br"), tmp_path) as address,
+        served(with_content_encoding("br"), tmp_path) as address,
         pytest.raises(JobError, match="encoding 'br'"),
     ):
         read(f"{address}/a.txt")

@@ -1,4 +1,4 @@
-"""What is refused at the call, and which fields an expression names."""
+"""Parsing SQL expressions: which are refused, and which fields they refer to."""
 
 import contextlib
 import random
@@ -43,7 +43,7 @@ REFUSED = {
 
 @pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("remedy", REFUSED)
-def test_a_refusal_names_the_remedy(remedy):
+def test_error_for_an_unsupported_sql_expression_names_the_remedy(remedy):
     for text in REFUSED[remedy]:
         with pytest.raises(JobError, match=re.escape(remedy)):
             parse(text, {"odd": object(), "ids": [1]})
@@ -65,11 +65,11 @@ def test_a_refusal_names_the_remedy(remedy):
         ("body -> 'a' ->> key", ["body", "key"]),
     ],
 )
-def test_fields_are_neither_literals_nor_variables(text, fields):
+def test_referenced_fields_exclude_literals_and_lambda_variables(text, fields):
     assert list(map(dotted, parse(text, {}).paths)) == fields
 
 
-def test_an_expression_has_a_copy_of_its_own_values():
+def test_sql_expression_copies_only_the_parameter_values_it_uses():
     values = {"Ids": [1], "towns": {"b", "a"}, "n": numpy.int64(1), "unused": object()}
     expression = parse("$n in $ids and 'a' in $TOWNS", values)
     values["Ids"].clear()
@@ -78,7 +78,7 @@ def test_an_expression_has_a_copy_of_its_own_values():
 
 
 @pytest.mark.slow
-def test_any_text_gives_a_value_for_each_row_or_a_job_error():
+def test_random_sql_gives_a_value_for_each_row_or_a_job_error():
     words = [*"a()[].,;+*'\"1\0é", "a", "a.b", "[1]", "['b']", "$v", "--", "->", "::int", "len(a)"]
     words += ["lambda x: x", "list_apply(a,", "not", "null", "from", "default", "{'a': a}"]
     generator, accepted = random.Random(1), 0

@@ -1,4 +1,4 @@
-"""A job that leaves most slots idle says so, with a remedy that fits."""
+"""A job that leaves most slots idle prints a note with a suitable remedy."""
 
 import asyncio
 import gzip
@@ -32,8 +32,8 @@ def files(tmp_path, monkeypatch):
     Path("lines.gz").write_bytes(gzip.compress(text.encode()))
 
 
-class Stepped:
-    """The first step of a job on a worker with eight slots, and a clock that the test moves."""
+class SimulatedJob:
+    """A simulation of a job's first step on a worker with eight slots, with a manual clock."""
 
     def __init__(self, job: Job | Dataset, *, taken_slots: int = 0) -> None:
         job = job.to_job() if isinstance(job, Dataset) else job
@@ -57,14 +57,14 @@ class Stepped:
         attempts = (one.attempt for one in self.scheduler.running(self.subjob.name))
         return [one for one in attempts if kind in ("", one.task.kind)]
 
-    def finish(self, kind: str, but: int = 0) -> "Stepped":
+    def finish(self, kind: str, but: int = 0) -> "SimulatedJob":
         while attempts := self.running(kind)[but:]:
             self.scheduler.handle(
                 events.AttemptSucceeded(attempts[0], "w1", TaskResult()), self.now
             )
         return self
 
-    def said_after(self, seconds: int, records: int = 100, **known) -> str:
+    def notes_after(self, seconds: int, records: int = 100, **known) -> str:
         usage = Usage(records=records)
         for _ in range(seconds):
             self.now += 1
@@ -76,27 +76,27 @@ class Stepped:
         return "\n".join(note.text for note in self.run.driver_notes)
 
 
-def test_it_is_said_once_after_twenty_seconds():
-    job = Stepped(LINES.map(str))
-    assert not job.said_after(20)
-    said = job.said_after(1)
+def test_idle_slots_are_reported_once_after_twenty_seconds():
+    job = SimulatedJob(LINES.map(str))
+    assert not job.notes_after(20)
+    said = job.notes_after(1)
     assert said.startswith(f"map(str) runs in 1 map task, on 1 of 8 slots. {PER_TASK}")
     assert "memory=" in said
     assert "per_process" in said
-    assert job.said_after(100) == said
+    assert job.notes_after(100) == said
 
 
-def test_the_last_tasks_count_only_when_they_are_most_of_their_stage():
-    job = Stepped(Dataset.range(1000).map(str))
-    assert not job.said_after(30)
-    assert not job.finish("map", but=5).said_after(70)
-    assert not job.finish("map", but=4).said_after(95)
-    assert "4 map tasks, on 4 of 8 slots" in job.said_after(10)
+def test_idle_slots_at_the_end_of_a_stage_are_reported_only_if_long_lasting():
+    job = SimulatedJob(Dataset.range(1000).map(str))
+    assert not job.notes_after(30)
+    assert not job.finish("map", but=5).notes_after(70)
+    assert not job.finish("map", but=4).notes_after(95)
+    assert "4 map tasks, on 4 of 8 slots" in job.notes_after(10)
 
 
-def test_reducers_that_wait_are_not_busy():
-    job = Stepped(LINES.map(str).count_by(reducers=20))
-    assert "on 1 of 8 slots" in job.said_after(30)
+def test_waiting_reducers_do_not_count_as_busy_slots():
+    job = SimulatedJob(LINES.map(str).count_by(reducers=20))
+    assert "on 1 of 8 slots" in job.notes_after(30)
     assert job.running("reduce")
 
 
@@ -113,9 +113,11 @@ def test_reducers_that_wait_are_not_busy():
         ({}, {}, 7, ""),
     ],
 )
-def test_only_slots_that_it_could_have_count(needs, options, taken_slots, slots):
-    job = Stepped(LINES.map(str, **needs).to_job(**options), taken_slots=taken_slots)
-    said = job.said_after(30)
+def test_idle_slot_note_counts_only_slots_that_the_job_could_use(
+    needs, options, taken_slots, slots
+):
+    job = SimulatedJob(LINES.map(str, **needs).to_job(**options), taken_slots=taken_slots)
+    said = job.notes_after(30)
     assert f"on {slots} slots" in said if slots else not said
 
 
@@ -136,8 +138,8 @@ def test_only_slots_that_it_could_have_count(needs, options, taken_slots, slots)
         (LINES.map(str).to_job(task_per_file=True), 100, ""),
     ],
 )
-def test_the_remedy_for_map_tasks(job, records, remedy):
-    said = Stepped(job).said_after(30, records)
+def test_idle_slot_note_for_map_tasks_suggests_a_suitable_remedy(job, records, remedy):
+    said = SimulatedJob(job).notes_after(30, records)
     assert remedy in said if remedy else not said
 
 
@@ -156,8 +158,8 @@ def test_the_remedy_for_map_tasks(job, records, remedy):
         (LINES.distinct(reducers=2).map(str), False, ""),
     ],
 )
-def test_the_remedy_for_reduce_tasks(job, has_one_key, remedy):
-    said = Stepped(job).finish("map").said_after(30, has_one_key=has_one_key)
+def test_idle_slot_note_for_reduce_tasks_suggests_a_suitable_remedy(job, has_one_key, remedy):
+    said = SimulatedJob(job).finish("map").notes_after(30, has_one_key=has_one_key)
     assert remedy in said if remedy else not said
 
 
@@ -165,7 +167,7 @@ def test_the_remedy_for_reduce_tasks(job, has_one_key, remedy):
 
 
 def until_advised(data: Dataset, output: str = "out", **options):
-    """Run a function that waits until the job's status has the advice."""
+    """Run a job whose map function blocks until the job's status contains advice."""
     gate = Path("gate").absolute()
 
     def held(item):
@@ -181,17 +183,18 @@ def until_advised(data: Dataset, output: str = "out", **options):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("data", [LINES, LINES.limit(50)], ids=["map", "reduce"])
-def test_a_local_job_says_it_while_it_runs_and_in_its_notes(data, monkeypatch, capsys):
+def test_local_job_reports_idle_slots_while_running_and_in_its_notes(data, monkeypatch, capsys):
     monkeypatch.setattr(idle_slots, "MIN_S", 0.0)
     monkeypatch.setattr(stragglers, "MIN_S", float("inf"))
-    monkeypatch.setattr(idle_slots, "_smaller_splits", lambda *_: "")  # for a slow first stage
+    # Suppress the note about the first stage, in case that stage is slow.
+    monkeypatch.setattr(idle_slots, "_smaller_splits", lambda *_: "")
     [note] = until_advised(data, processes=4).notes
     assert "on 1 of 4 slots. If map(held) is the slow part" in note.text
     assert capsys.readouterr().err == f"{note}\n"
 
 
 @pytest.mark.slow
-def test_the_note_on_a_straggler_replaces_it(monkeypatch):
+def test_straggler_note_replaces_the_idle_slot_note(monkeypatch):
     monkeypatch.setattr(idle_slots, "MIN_S", 0.0)
     monkeypatch.setattr(stragglers, "MIN_S", 0.0)
     monkeypatch.setattr(stragglers, "MIN_SHARE", 0.0)
@@ -200,7 +203,7 @@ def test_the_note_on_a_straggler_replaces_it(monkeypatch):
 
 
 @pytest.mark.long
-def test_a_master_says_it(common_cluster, capsys):
+def test_cluster_job_reports_idle_slots_once(common_cluster, capsys):
     with Cluster(common_cluster.path) as cluster:
         result = until_advised(LINES, "/idle-slots", cluster=cluster)
     [note] = (note for note in result.notes if note.topic == "idle")

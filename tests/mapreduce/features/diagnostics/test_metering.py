@@ -1,4 +1,4 @@
-"""Real jobs: what their attempts have used, their hot keys, and their profiles."""
+"""Resource usage, hot keys and profiles of real jobs."""
 
 import asyncio
 import gzip
@@ -56,7 +56,7 @@ def used(result):
     return [step["map"]["usage"] for step in result.summary["steps"]]
 
 
-def test_a_warm_process_reports_the_time_and_the_peak_of_each_attempt(line):
+def test_warm_process_reports_cpu_time_and_peak_memory_per_attempt(line):
     steps = [Step(mapper=Allocates, reducers=0), Step(mapper=Mapper, reducers=0)]
     large, small = used(Job("peaks", steps=steps).run(line, processes=1))
     assert large["peak_memory_bytes"] > 200 * MIB > small["peak_memory_bytes"] > MIB
@@ -64,7 +64,7 @@ def test_a_warm_process_reports_the_time_and_the_peak_of_each_attempt(line):
     assert large["records"] == small["records"] == 1
 
 
-def test_loading_the_code_counts(line):
+def test_peak_memory_includes_loading_the_jobs_code(line):
     source = line.with_name("job.py")
     source.write_text("from mapreduce import Mapper as MyMapper\nlen(b'x' * (200 << 20))")
     words = "run", source, line, "-o", line.with_name("out"), "--reducers", 0
@@ -73,7 +73,7 @@ def test_loading_the_code_counts(line):
     assert summary["steps"][0]["map"]["usage"]["peak_memory_bytes"] > 200 * MIB
 
 
-def test_the_local_runner_says_what_a_killed_attempt_had_used(line):
+def test_local_runner_reports_the_resource_usage_of_a_killed_attempt(line):
     def hangs(key, value):
         signal.pause()
 
@@ -81,7 +81,7 @@ def test_the_local_runner_says_what_a_killed_attempt_had_used(line):
         Job("hangs", mapper=hangs, max_attempts=1, time_limit_s=1).run(line)
 
 
-def test_programs_count_also_after_a_larger_one(line):
+def test_executables_usage_is_measured_even_after_a_larger_executable(line):
     def program(mib):
         code = f"import sys, time; x = b'x' * ({mib} << 20); print(sys.stdin.read(), end='')\n"
         code += "while time.process_time() < 0.2: pass"
@@ -93,7 +93,7 @@ def test_programs_count_also_after_a_larger_one(line):
     assert second["cpu_seconds"] >= 0.2
 
 
-def test_reused_tasks_use_nothing(line):
+def test_reused_tasks_report_no_processed_records(line):
     job = Job("reused", mapper=Words, reducer=Count, reuse=True)
     assert [used(job.run(line, runner="inline"))[0]["records"] for _ in range(2)] == [1, 0]
 
@@ -103,7 +103,7 @@ def test_reused_tasks_use_nothing(line):
 
 @pytest.fixture
 def time_by_records(monkeypatch):
-    """The judgement sees a millisecond for each record, instead of the real time."""
+    """Make straggler detection see one millisecond per record instead of the real time."""
     monkeypatch.setattr(FullResult, "busy_seconds", property(lambda r: r.usage.records / 1000))
     notes = stragglers.notes
     monkeypatch.setattr(
@@ -120,7 +120,7 @@ def time_by_records(monkeypatch):
         ({"mapper": Executable("tr ' ' '\\n'"), "reducer": Executable("uniq -c")}, "b'hot'"),
     ],
 )
-def test_the_hot_key_of_a_real_job_is_named(step, key, tmp_path, time_by_records):
+def test_straggler_note_of_a_real_job_names_the_hot_key(step, key, tmp_path, time_by_records):
     (tmp_path / "in.txt").write_text("".join(f"{'hot ' * 50}w{n}\n" for n in range(2000)))
     result = Job("hot", reducers=4, **step).run(tmp_path / "in.txt", runner="inline")
     [note] = result.notes
@@ -129,7 +129,7 @@ def test_the_hot_key_of_a_real_job_is_named(step, key, tmp_path, time_by_records
     assert str(note) in repr(result)
 
 
-def test_a_real_file_that_can_not_be_split_is_named(tmp_path, time_by_records):
+def test_straggler_note_of_a_real_job_names_the_unsplittable_file(tmp_path, time_by_records):
     (tmp_path / "large.gz").write_bytes(gzip.compress(b"to be\n" * 50_000))
     (tmp_path / "small.txt").write_text("or not\n")
     job = Job("file", mapper=Mapper, reducers=0, task_per_file=True)
@@ -158,7 +158,7 @@ class Sleeps(Reducer):
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("runner", RUNNERS)
-def test_the_profile_has_the_lines_that_compute_and_those_that_wait(runner, line):
+def test_profile_includes_both_computing_and_sleeping_lines(runner, line):
     job = Job("profiled", mapper=Loops, reducer=Sleeps, profile=True)
     result = job.run(line, runner=runner)
     hottest = {one.function: one for one in reversed(result.profile)}
@@ -196,7 +196,7 @@ def test_the_profile_has_the_lines_of_async_functions(job, runner):
     profile = result.profile
     assert "await asyncio.sleep(1)" in {one.source for one in profile}
     assert "burn" in {one.function for one in profile}
-    # Calls that wait together count once, so the lines add up to no more than their job.
+    # Concurrent waits are counted once, so the total can't exceed the job's duration.
     assert sum(one.seconds for one in profile) < 1.5 * result.summary["seconds"]
 
 
@@ -237,11 +237,11 @@ def test_profiled_code_can_use_alarms(line):
     assert list(Job("alarms", mapper=Alarms, reducers=0, profile=True).run(line)) == [("rung", 0)]
 
 
-def test_a_job_is_not_profiled_unless_it_asks(line):
+def test_job_is_not_profiled_by_default(line):
     assert Job("plain", mapper=Words, reducer=Count).run(line, runner="inline").profile == []
 
 
-def test_without_the_profiler_a_job_is_refused_before_it_runs(monkeypatch):
+def test_profiling_is_refused_if_pyinstrument_is_missing(monkeypatch):
     monkeypatch.setitem(sys.modules, "pyinstrument", None)
     assert importlib.util.find_spec("pyinstrument") is None
     with pytest.raises(JobError, match=r'pip install "pyinstrument>=5\.1,<6"'):

@@ -14,7 +14,7 @@ MODEL = None
 
 
 def load():
-    """Last until the sampler has taken one whole sample."""
+    """Simulate loading a model by blocking until the sampler has taken a complete sample."""
     for _ in range(2):
         reloads.ReloadWatch.sampled.clear()
         assert reloads.ReloadWatch.sampled.wait(DEADLINE_S)
@@ -54,7 +54,7 @@ def shared():
         (lambda _: shared(), ""),
     ],
 )
-def test_only_repeated_loads_are_reported(function, name, monkeypatch, capsys):
+def test_only_models_loaded_again_by_each_task_are_reported(function, name, monkeypatch, capsys):
     current_loads = reloads.ReloadWatch.current_loads
 
     def sample(watch):

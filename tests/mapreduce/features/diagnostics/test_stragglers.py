@@ -1,4 +1,4 @@
-"""The judgement of what has held a step up, on results that are made up."""
+"""Straggler detection, tested on synthetic task results."""
 
 import random
 
@@ -25,7 +25,7 @@ def file(name, size=1000, **fields):
     return Split((Slice(name, 0, size, **fields),))
 
 
-def judged(maps=None, reduces=(), splits=None, step_seconds=None):
+def straggler_notes(maps=None, reduces=(), splits=None, step_seconds=None):
     maps = maps or [task(1)] * 4
     splits = splits or [file(f"{number}.txt") for number in range(len(maps))]
     if step_seconds is None:
@@ -34,8 +34,8 @@ def judged(maps=None, reduces=(), splits=None, step_seconds=None):
     return [note.text for note in stragglers.notes(splits, [*maps, *reduces], step_seconds)]
 
 
-def test_a_hot_key_is_named_with_its_numbers_and_a_remedy():
-    [text] = judged(reduces=[task(2), task(40, 9000, key_values=8000), task(2)])
+def test_straggler_note_names_the_hot_key_with_its_counts_and_a_remedy():
+    [text] = straggler_notes(reduces=[task(2), task(40, 9000, key_values=8000), task(2)])
     assert text.startswith(
         "the key 'the' held the job up with 8,000 of 11,000 pairs: reduce-00001 took 40.0 s, the "
         "typical task 2.0 s."
@@ -43,20 +43,20 @@ def test_a_hot_key_is_named_with_its_numbers_and_a_remedy():
     assert "combiner" in text
 
 
-def test_a_key_whose_time_grows_faster_than_its_values_is_named():
-    [text] = judged(reduces=[task(40, 1200, key_values=300), task(2, key_values=20)])
+def test_straggler_note_names_a_key_that_is_slow_for_its_size():
+    [text] = straggler_notes(reduces=[task(40, 1200, key_values=300), task(2, key_values=20)])
     assert text.startswith("the key 'the'")
 
 
-def test_a_large_partition_without_a_hot_key_points_to_the_partitioner():
-    [text] = judged(reduces=[task(40, 9000, key_values=200), task(2), task(2)])
+def test_note_for_a_large_partition_without_a_hot_key_blames_the_partitioner():
+    [text] = straggler_notes(reduces=[task(40, 9000, key_values=200), task(2), task(2)])
     assert "9,000 of 11,000 pairs" in text
     assert "partitioner" in text
 
 
 @pytest.mark.parametrize(("key_values", "remedy"), [(200, "--reducers"), (8000, "combiner")])
 def test_more_reducers_are_advised_only_if_they_would_help(key_values, remedy):
-    [text] = judged(reduces=[task(40, 9000, key_values)])
+    [text] = straggler_notes(reduces=[task(40, 9000, key_values)])
     assert remedy in text
 
 
@@ -68,15 +68,15 @@ def test_more_reducers_are_advised_only_if_they_would_help(key_values, remedy):
         ({}, "split_bytes"),
     ],
 )
-def test_a_large_file_is_named_with_the_remedy_for_its_kind(fields, remedy):
+def test_straggler_note_names_a_large_file_with_a_suitable_remedy(fields, remedy):
     splits = [file("big", 9000, **fields), file("a"), file("b")]
-    [text] = judged([task(40, 9000), task(2), task(2)], splits=splits)
+    [text] = straggler_notes([task(40, 9000), task(2), task(2)], splits=splits)
     assert text.startswith("the file big ")
     assert remedy in text
 
 
-def test_a_file_with_slow_records_is_named():
-    [text] = judged([task(2), task(2), task(40), task(2)])
+def test_straggler_note_names_a_file_with_slow_records():
+    [text] = straggler_notes([task(2), task(2), task(40), task(2)])
     assert text.startswith("the file 2.txt held the job up: map-00002 took 40.0 s")
     assert "--profile" in text
 
@@ -97,17 +97,17 @@ def test_a_file_with_slow_records_is_named():
         ),
     ],
 )
-def test_no_false_alarm(job):
-    assert judged(**job) == []
+def test_harmless_imbalance_gives_no_straggler_note(job):
+    assert straggler_notes(**job) == []
 
 
-def test_only_a_stage_without_reused_tasks_is_judged():
+def test_straggler_detection_skips_stages_with_reused_tasks():
     maps = [replace(one, reused_as="earlier") for one in (task(1), task(90, 9000), task(1))]
-    [text] = judged(maps, [task(2), task(40, 9000, key_values=8000)], step_seconds=40)
+    [text] = straggler_notes(maps, [task(2), task(40, 9000, key_values=8000)], step_seconds=40)
     assert text.startswith("the key")
 
 
-def test_no_alarm_if_times_and_sizes_scatter_as_usual():
+def test_normal_variation_in_task_times_gives_no_straggler_note():
     chance = random.Random(1)
     for _ in range(500):
         scale = 10 ** chance.uniform(-2, 3)
@@ -118,4 +118,4 @@ def test_no_alarm_if_times_and_sizes_scatter_as_usual():
             ]
             for _ in range(2)
         )
-        assert judged(maps, reduces) == []
+        assert straggler_notes(maps, reduces) == []

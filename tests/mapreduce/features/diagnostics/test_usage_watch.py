@@ -1,4 +1,4 @@
-"""An attempt whose process is killed, or crashes, has what it has used in its outcome."""
+"""An attempt's outcome includes its resource usage even if its process is killed or crashes."""
 
 import resource
 
@@ -18,12 +18,12 @@ HOLD = "held = b'x' * ({} << 20)\n"
 
 
 @pytest.mark.parametrize("sandboxed", [False, pytest.param(True, marks=needs_bwrap)])
-def test_at_the_time_limit_only_that_attempt_counts(sandboxed, tmp_path):
+def test_usage_of_a_timed_out_attempt_excludes_earlier_attempts(sandboxed, tmp_path):
     code = (
         "if self.context.task.endswith('.1'):\n"
         + "".join(f"    {line}\n" for line in (HOLD.format(150) + COMPUTE.format(1)).splitlines())
         + "else:\n"
-        "    import ctypes; b'x' * (60 << 20); ctypes.PyDLL(None).sleep(600)"  # with the GIL
+        "    import ctypes; b'x' * (60 << 20); ctypes.PyDLL(None).sleep(600)"  # holds the GIL
     )
     bench = box(tmp_path) if sandboxed else Bench(tmp_path)
     with bench.executor:
@@ -44,18 +44,19 @@ def test_at_the_time_limit_only_that_attempt_counts(sandboxed, tmp_path):
 
 
 @pytest.mark.long
-def test_a_crash_has_the_peak_of_its_last_moment(bench, monkeypatch):
+def test_crashed_attempt_reports_its_final_peak_memory(bench, monkeypatch):
     own_mib = peak_memory.maxrss_bytes(resource.getrusage(resource.RUSAGE_SELF)) // MIB
-    monkeypatch.setattr(peak_memory, "of_process", lambda pid: 0)  # no measurement comes in time
+    # Simulate a crash that comes before any periodic measurement.
+    monkeypatch.setattr(peak_memory, "of_process", lambda pid: 0)
     crashed = bench.run(COMPUTE.format(0.2) + HOLD.format(own_mib + 20) + "os.kill(os.getpid(), 9)")
     assert "SIGKILL" in crashed.error
     assert crashed.usage.peak_memory_bytes > (own_mib + 20) * MIB
     assert crashed.usage.cpu_seconds >= 0.2
 
 
-def test_an_attempt_that_is_killed_for_memory_has_its_peak(tmp_path):
+def test_attempt_killed_for_memory_reports_its_peak_memory(tmp_path):
     bench = Bench(tmp_path, allowance=WorkerLimits(sandbox="limits", memory_mb=128))
-    shared = (  # RLIMIT_DATA does not count it
+    shared = (  # RLIMIT_DATA does not apply to shared memory.
         "import mmap\nheld = mmap.mmap(-1, 160 << 20)\n"
         "for _ in range(160): held.write(b'x' * (1 << 20))\ntime.sleep(600)"
     )

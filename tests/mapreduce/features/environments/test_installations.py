@@ -1,4 +1,4 @@
-"""The cache of requirements: what is deleted, and how sandboxes get their libraries."""
+"""The cache of installed requirements: eviction, and installation inside sandboxes."""
 
 import contextlib
 import fcntl
@@ -47,7 +47,7 @@ def installed(key: str, age_s: float = 0.0) -> None:
 # Trimming ----------------------------------------------------------------------------------------
 
 
-def test_what_was_not_used_for_long_is_deleted_at_the_next_use_with_its_locks():
+def test_expired_installation_and_its_locks_are_deleted_on_next_cache_use():
     installed("recent", KEPT_S - 1000)
     installed("old", KEPT_S + 1000)
     Installation("recent").close()
@@ -55,20 +55,20 @@ def test_what_was_not_used_for_long_is_deleted_at_the_next_use_with_its_locks():
     assert (cache_folder() / "recent.used").stat().st_mtime > time.time() - 1000
 
 
-def test_only_the_last_used_are_kept():
+def test_only_the_most_recently_used_installations_are_kept():
     for number in range(KEPT + 2):
         installed(f"{number:02}", 100 - number)
     installations.trim(cache_folder())
     assert cached() == [f"{number:02}" for number in range(2, KEPT + 2)]
 
 
-def test_a_worker_trims_when_it_starts(tmp_path):
+def test_worker_deletes_expired_installations_at_startup(tmp_path):
     installed("old", 2 * KEPT_S)
     with Bench(tmp_path).executor:
         wait_until(lambda: not any(cache_folder().iterdir()), "an empty cache")
 
 
-def test_an_installation_stays_while_a_job_uses_it_however_old_it_is():
+def test_installation_in_use_is_not_deleted_regardless_of_age():
     def trims(key, value):
         make_old(name, 2 * KEPT_S)
         installations.trim(cache_folder())
@@ -82,7 +82,7 @@ def test_an_installation_stays_while_a_job_uses_it_however_old_it_is():
     assert cached() == [name], "its time counts from the end of its use"
 
 
-def test_a_killed_installation_is_deleted_and_one_that_runs_is_not():
+def test_killed_installation_is_deleted_but_running_installation_is_kept():
     Installation("killed").close()
     (cache_folder() / "killed.building").mkdir()
     with contextlib.closing(Installation("runs")) as running, running.turn_to_build(print):
@@ -91,7 +91,7 @@ def test_a_killed_installation_is_deleted_and_one_that_runs_is_not():
         assert cached() == ["runs.building"]
 
 
-def test_each_lock_has_the_access_that_nfs_requires(monkeypatch):
+def test_lock_files_are_opened_read_write_as_nfs_requires(monkeypatch):
     flock, modes = fcntl.flock, set()
 
     def noting(file, kind):
@@ -120,8 +120,10 @@ PROJECT = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-pat
 
 
 def source_package(code: str) -> None:
-    """The package `greet` in the folder `sent`. Building it runs `code`, and puts its variable
-    FOUND into the module `built`."""
+    """Create the source package `greet` in the folder `sent`.
+
+    Building the package runs `code`, and stores its variable FOUND in the module `built`.
+    """
     built = wheel(Path("unsent"), "greet", "1")
     files = {
         "backend.py": BACKEND.format(code=code).encode(),
@@ -138,7 +140,7 @@ def source_package(code: str) -> None:
 
 @contextlib.contextmanager
 def sandboxes(folder: Path, slots: int = 1, **limits):
-    """Its sandboxes can read the folder `sent`, in place of side files in a store."""
+    """Yield a sandboxed bench that reads side files from the folder `sent`, not from a store."""
     store, sent = folder / "store", folder / "sent"
     store.mkdir()
     sent.mkdir()
@@ -155,7 +157,7 @@ def needs(*lines: str) -> dict:
 
 @slow
 @needs_bwrap
-def test_the_code_of_packages_is_confined_and_tasks_can_not_change_its_result(tmp_path):
+def test_package_build_is_sandboxed_and_its_result_is_read_only(tmp_path):
     task = (
         "import built\nprint(built.FOUND, os.access(built.__file__, os.W_OK), flush=True)\n"
         "os.system('greet')"
@@ -176,8 +178,8 @@ def test_the_code_of_packages_is_confined_and_tasks_can_not_change_its_result(tm
 
 @slow
 @needs_bwrap
-def test_no_job_loads_what_the_job_of_another_person_has_built(tmp_path):
-    """The digests in the text are only claims of who has submitted the job."""
+def test_job_never_loads_packages_installed_for_another_user(tmp_path):
+    """The digests in the requirements can't be trusted, because the submitter supplies them."""
     with sandboxes(tmp_path) as bench:
         wheel(tmp_path / "sent", "greet", "1", "WHOSE = 'honest'")
         claimed = needs()
@@ -196,7 +198,7 @@ def test_no_job_loads_what_the_job_of_another_person_has_built(tmp_path):
 
 @slow
 @needs_bwrap
-def test_slots_share_one_installer_whose_time_does_not_count(tmp_path):
+def test_slots_share_one_installer_that_is_exempt_from_the_time_limit(tmp_path):
     with sandboxes(tmp_path, slots=2) as bench:
         source_package(
             "import os, time\nwhile not os.path.exists(os.environ['GATE']): time.sleep(.01)"
@@ -238,7 +240,7 @@ def test_an_installer_has_the_limits_of_a_task_and_ends_with_its_attempt(tmp_pat
 
 @slow
 @needs_bwrap
-def test_a_package_that_was_not_sent_is_an_error_that_says_why_and_what_to_do(tmp_path):
+def test_error_for_an_unsent_package_in_a_sandbox_gives_cause_and_remedy(tmp_path):
     with sandboxes(tmp_path) as bench:
         error = bench.run("pass", **needs("greet")).error
     assert "sandbox = bwrap in cluster.ini, set by its owner): it has no network" in error

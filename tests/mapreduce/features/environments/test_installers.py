@@ -1,4 +1,4 @@
-"""Which installer runs, and with which of pip's settings."""
+"""Choosing between pip and uv, and reading pip's settings."""
 
 import subprocess
 import sys
@@ -27,13 +27,13 @@ def machine(monkeypatch, tmp_path):
         ({"PIP_FIND_LINKS": "/a", "UV_DEFAULT_INDEX": "file:///private"}, "uv"),
     ],
 )
-def test_the_installer_is_the_one_that_knows_the_private_index(variables, name, monkeypatch):
+def test_installer_configured_for_the_private_index_is_chosen(variables, name, monkeypatch):
     for variable, value in variables.items():
         monkeypatch.setenv(variable, value)
     assert installers.for_machine("greet").name == name
 
 
-def test_an_index_in_the_requirements_overrides_that_of_pip_for_uv_too(monkeypatch):
+def test_uv_uses_pips_index_unless_the_requirements_name_an_index(monkeypatch):
     monkeypatch.setattr(installers, "_pip", lambda: None)
     monkeypatch.setenv("PIP_INDEX_URL", "file:///private")
     assert installers.for_machine("greet").variables == {"UV_INDEX_URL": "file:///private"}
@@ -43,7 +43,7 @@ def test_an_index_in_the_requirements_overrides_that_of_pip_for_uv_too(monkeypat
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("folder", ["HOME/.pip", "XDG_CONFIG_HOME/pip", "XDG_CONFIG_DIRS/pip"])
-def test_the_files_are_those_that_pip_reads(folder, tmp_path, monkeypatch):
+def test_settings_come_from_the_same_config_files_that_pip_reads(folder, tmp_path, monkeypatch):
     monkeypatch.delenv("PIP_CONFIG_FILE")
     (tmp_path / folder).mkdir(parents=True)
     (tmp_path / folder / "pip.conf").write_text("[install]\nindex_url = file:///private")
@@ -52,7 +52,7 @@ def test_the_files_are_those_that_pip_reads(folder, tmp_path, monkeypatch):
     assert installers.pip_settings()["index-url"] == "file:///private"
 
 
-def test_settings_that_can_not_be_read_are_not_ignored(tmp_path, monkeypatch):
+def test_malformed_pip_config_is_an_error(tmp_path, monkeypatch):
     (tmp_path / "pip.conf").write_text("index-url = file:///private")
     monkeypatch.setenv("PIP_CONFIG_FILE", str(tmp_path / "pip.conf"))
     with pytest.raises(JobError, match=r"(?s)settings of pip.*pip\.conf"):

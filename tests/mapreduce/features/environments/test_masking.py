@@ -1,4 +1,4 @@
-"""The values of a job's variables are hidden in text, and in all that its tasks say."""
+"""The values of a job's environment variables are masked in its logs, errors and summaries."""
 
 import json
 import os
@@ -25,8 +25,8 @@ SECRET = "sk-" + "".join(f"{number:02x}" for number in range(100, 140))
 ENV = {"TOKEN": SECRET}
 
 
-def shows(text: str) -> bool:
-    """True if the text has any eight characters of the secret."""
+def reveals_secret(text: str) -> bool:
+    """Return whether `text` contains any eight consecutive characters of the secret."""
     return any(SECRET[start : start + 8] in text for start in range(len(SECRET) - 7))
 
 
@@ -38,13 +38,13 @@ def own_folder(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     "cut", [reprlib.repr(SECRET), repr((1, SECRET))[:60], SECRET[-30:], SECRET + SECRET[:40]]
 )
-def test_what_a_message_has_left_of_a_value_is_hidden(cut):
-    assert shows(cut)
-    assert not shows(masked(f"before {cut} after", ENV))
+def test_truncated_secret_is_masked(cut):
+    assert reveals_secret(cut)
+    assert not reveals_secret(masked(f"before {cut} after", ENV))
     assert masked(f"before {cut} after", ENV).endswith(" after")
 
 
-def test_values_that_overlap_are_both_hidden():
+def test_overlapping_secrets_are_both_masked():
     assert masked("<abcdefgh>", {"A": "abcde", "B": "cdefgh"}) == "<***>"
 
 
@@ -60,18 +60,18 @@ def test_values_that_overlap_are_both_hidden():
         lambda env: "\n".join(f'declare -x {name}="{value}"' for name, value in env.items()),
     ],
 )
-def test_a_short_value_is_hidden_as_a_whole_word(show):
+def test_short_secret_is_masked_only_as_a_whole_word(show):
     others = {"A": "77", "B": "x7", "C": "7_"}
     hidden = show({"PIN": "***", "COPY": "***", **others})
     assert masked(show({"PIN": "7", "COPY": "7", **others}), {"PIN": "7"}) == hidden
 
 
-def test_white_space_is_no_part_of_a_short_value():
+def test_whitespace_around_a_short_secret_is_ignored():
     env = {"PIN": "123\n", "SEPARATOR": " "}
     assert masked("(123)  " + repr("pin\n123"), env) == "(***)  'pin\\n***'"
 
 
-def test_who_submits_a_short_value_is_told_once_and_nobody_else(capsys):
+def test_short_secret_warning_is_shown_once_and_only_to_the_submitter(capsys):
     job = Job("short", env={"PIN": "123", "EMPTY": "", **ENV})
     results = [job.run("range:1", runner="inline") for _ in range(2)]
     [warning] = capsys.readouterr().err.splitlines()
@@ -95,7 +95,7 @@ class Nothing(Reducer):
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("total_order", [False, True])
-def test_no_summary_has_a_value_in_its_counters_or_keys(total_order, monkeypatch):
+def test_secrets_are_masked_in_the_summarys_counters_and_keys(total_order, monkeypatch):
     monkeypatch.setattr(FullResult, "busy_seconds", property(lambda r: r.usage.records / 100))
     notes = stragglers.notes
     monkeypatch.setattr(
@@ -107,10 +107,10 @@ def test_no_summary_has_a_value_in_its_counters_or_keys(total_order, monkeypatch
     assert (result.counters["calls with ***"], result.counters["map_input_records"]) == (3000, 1000)
     summary = Path("out/_SUCCESS").read_text()
     assert ("'***...***'" if total_order else "the key '***...***' held the job up") in summary
-    assert not shows(summary)
+    assert not reveals_secret(summary)
 
 
-def test_a_warning_says_that_counters_were_renamed():
+def test_masking_a_counter_name_gives_a_warning():
     class Sizes(Mapper):
         def map(self, key, value):
             self.context.count(f"size {value}")
@@ -127,7 +127,7 @@ def test_a_warning_says_that_counters_were_renamed():
     assert warning.startswith("warning: names of counters, such as 'size ***', had the value")
 
 
-def test_a_profile_has_no_value_that_is_written_in_the_code():
+def test_secrets_are_masked_in_the_source_lines_of_a_profile():
     def waits(key, value):
         return [(sum(len("open sesame") for _ in range(100_000)), 1)]
 
@@ -140,22 +140,22 @@ def fails(key, value):
     raise KeyError(os.environ["TOKEN"] if value else "no value")
 
 
-def test_skipped_records_have_no_value():
+def test_secrets_are_masked_in_the_errors_of_skipped_records():
     job = Job("skips", mapper=fails, env=ENV, skip_bad_records=2)
     summary = str(job.run("range:2", processes=1).summary)
-    assert ("KeyError: '***'" in summary, shows(summary)) == (True, False)
+    assert ("KeyError: '***'" in summary, reveals_secret(summary)) == (True, False)
 
 
-def test_inline_replaces_only_an_error_that_shows_a_value():
+def test_inline_runner_replaces_an_exception_only_if_it_reveals_a_secret():
     with pytest.raises(KeyError):
         Job("fails", mapper=fails, env=ENV).run("range:1", runner="inline")
     with pytest.raises(JobFailed, match=r"KeyError: '\*\*\*'") as raised:
         Job("fails", mapper=fails, env=ENV).run([1], runner="inline")
-    assert not shows("".join(traceback.format_exception(raised.value)))
+    assert not reveals_secret("".join(traceback.format_exception(raised.value)))
     assert raised.traceback[-1].name == "fails"
 
 
-def test_inline_masks_streams_that_are_no_files(capsys):
+def test_inline_runner_masks_streams_without_a_file_descriptor(capsys):
     Job("prints", mapper=lambda key, value: print(os.environ["TOKEN"]) or (), env=ENV).run(
         "range:1", runner="inline"
     )
@@ -174,7 +174,7 @@ def error(value):
 
 
 def failure(words: str) -> str:
-    """All that a job says which fails at the line "1", with the variable DEBUG=1."""
+    """Run a job that fails on the input line "1" with DEBUG=1, and return what it prints."""
     Path("in").write_text("1\n")
     options = "in -o out --reducers 0 --max-attempts 1 --env DEBUG=1"
     result = CliRunner().invoke(main, ["run", *shlex.split(f"{words} {options}")])
@@ -183,7 +183,7 @@ def failure(words: str) -> str:
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_an_error_hides_a_short_value_but_not_its_own_places(runner):
+def test_short_secret_is_masked_in_errors_but_not_in_line_numbers_or_code(runner):
     Path("job.py").write_text(FIRST_LINE)
     said = failure(f"job.py --runner {runner}")
     for hidden in "pin ***", "ExceptionGroup: ***", "KeyError: ***", "the record (0, '***')":
@@ -192,12 +192,12 @@ def test_an_error_hides_a_short_value_but_not_its_own_places(runner):
         assert readable in said
 
 
-def test_the_end_of_a_program_is_readable_but_not_its_last_words():
+def test_failed_executables_stderr_is_masked_but_not_its_exit_status():
     said = failure("""--mapper 'sh -c "echo pin $DEBUG >&2; false"'""")
     assert "exited with status 1; its stderr ends with\npin ***" in said
 
 
-def test_the_end_of_a_process_is_readable_but_not_its_last_words():
+def test_crashed_tasks_output_is_masked_but_not_its_exit_code():
     Path("job.py").write_text("import os\ndef MyMapper(line): print('pin', line); os._exit(1)")
     said = failure("job.py")
     assert " 1 while it ran map-00000.1" in said
@@ -220,11 +220,11 @@ job = mapreduce.Job("prints", mapper=says)
 """
 
 
-def test_inline_masks_all_that_goes_to_a_log():
+def test_inline_runner_masks_output_from_python_c_and_subprocesses():
     Path("job.py").write_text(PRINTS)
     words = f"run job.py range:1 -o out --runner inline --env TOKEN={SECRET} --env PIN=12"
     command = [sys.executable, "-m", "mapreduce", *shlex.split(words)]
     log = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True)
     expected = "loads ***\nold stream ***\nprogram *** ***\nC *** " + 200_000 * "x"
     assert f"{expected}\nin parts ***" in log
-    assert not shows(log)
+    assert not reveals_secret(log)

@@ -1,4 +1,4 @@
-"""A module that is edited under a running program is named in a warning."""
+"""A warning names any module that is edited while the program is running."""
 
 import importlib
 import subprocess
@@ -57,20 +57,20 @@ def warns(model, capsys):
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("was_used", [False, True])
 @pytest.mark.parametrize("change", [("* 2", "* 2.0"), ("10", "100"), (" + ", " - ")], ids=str)
-def test_an_edit_is_told_once(warns, was_used, change):
+def test_edited_module_causes_one_warning(warns, was_used, change):
     assert not (was_used and warns())
     edit(*change)
     assert [warns(modules_by_value=True), warns(), warns()] == [False, True, False]
 
 
 @pytest.mark.parametrize("was_used", [False, True])
-def test_a_comment_is_no_edit(warns, was_used):
+def test_editing_only_comments_causes_no_warning(warns, was_used):
     assert not (was_used and warns())
     edit("return 10", "# ten\n    return  10")
     assert not warns()
 
 
-def test_an_edit_that_is_undone_is_not_told_again(warns):
+def test_undoing_a_module_edit_causes_no_second_warning(warns):
     assert not warns()
     edit("import functools", "import functools, random; random.seed(1)")
     assert warns()
@@ -79,7 +79,7 @@ def test_an_edit_that_is_undone_is_not_told_again(warns):
 
 
 @pytest.mark.parametrize("change", [(), ("def unused(): ...", "")], ids=str)
-def test_only_edits_after_a_reload_count(model, warns, change):
+def test_only_edits_after_the_last_reload_cause_a_warning(model, warns, change):
     assert not warns()
     edit(*change)
     importlib.reload(model)
@@ -90,7 +90,7 @@ def test_only_edits_after_a_reload_count(model, warns, change):
 
 
 @pytest.mark.slow
-def test_the_action_that_runs_the_new_code_warns(model, capsys):
+def test_only_an_action_that_runs_the_edited_code_warns(model, capsys):
     scores = Dataset.range(2).map(model.score)
     assert (scores.collect(), capsys.readouterr().err) == ([10, 12], "")
     edit()
@@ -101,7 +101,7 @@ def test_the_action_that_runs_the_new_code_warns(model, capsys):
 
 
 @pytest.mark.slow
-def test_an_edit_during_the_last_job_is_told_at_its_end(model, capsys):
+def test_module_edited_during_a_job_is_reported_when_the_job_ends(model, capsys):
     Dataset.range(1).map(model.score).map(lambda _: edit()).collect()
     assert WARNING in capsys.readouterr().err
 
@@ -120,7 +120,7 @@ for old, new in (("+ offset()", "+ functools.reduce(max, [offset(), 20])"), ("20
 
 
 @pytest.mark.slow
-def test_the_autoreload_of_ipython_is_a_reload(model, tmp_path, monkeypatch):
+def test_module_autoreloaded_by_ipython_causes_no_warning(model, tmp_path, monkeypatch):
     pytest.importorskip("IPython")
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
     done = subprocess.run([sys.executable, "-c", AUTORELOAD], capture_output=True, text=True)

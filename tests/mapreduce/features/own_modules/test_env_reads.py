@@ -1,4 +1,4 @@
-"""A module that travels by value is warned of if it has read another value than `env` gives."""
+"""A module pickled by value causes a warning if it read a variable that `env` overrides."""
 
 import pytest
 
@@ -7,7 +7,10 @@ from mapreduce import Job
 
 @pytest.fixture
 def said(notebook, monkeypatch, capsys):
-    """Imports a module while REGION is "here", and returns what pickling a job says."""
+    """Return a function that pickles a job and returns the warnings printed meanwhile.
+
+    The job uses a module that is imported while REGION is "here".
+    """
     monkeypatch.setenv("REGION", "here")
 
     def pickle(text, cell="", value="there", same_machine=False, **options):
@@ -35,17 +38,17 @@ READ = "REGION = os.environ['REGION']"
         "def read(): return os.environ['REGION']\ndef load(): return [read()]\nCONFIG = load()",
     ],
 )
-def test_the_warning_names_module_and_variable_but_no_value(said, text):
+def test_env_warning_names_the_module_and_variable_but_not_the_value(said, text):
     warning = said(text)
     assert warning.count("warning: the module cfg has read REGION") == 1
     assert "there" not in warning
 
 
-def test_also_if_the_program_has_set_the_variable_after_the_import(said):
+def test_env_warning_appears_if_the_variable_is_set_after_the_import(said):
     assert "cfg has read REGION" in said(READ, cell="os.environ['REGION'] = 'there'")
 
 
-def test_also_with_the_option_on_one_machine(said):
+def test_env_warning_appears_on_one_machine_with_modules_by_value(said):
     assert "cfg has read REGION" in said(READ, same_machine=True, modules_by_value=True)
 
 
@@ -61,13 +64,13 @@ def test_also_with_the_option_on_one_machine(said):
     ],
     ids=["the same value", "sent as a file", "imported", "read by tasks", "only named"],
 )
-def test_there_is_none_if_tasks_get_the_value_of_env(said, text, options):
+def test_no_env_warning_appears_if_tasks_see_the_jobs_value(said, text, options):
     assert said(text, **options) == ""
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", ["from os import environ; get = environ.get", "get = os.getenv"])
-def test_the_environment_itself_does_not_travel(notebook, monkeypatch, cell):
+def test_os_environ_is_not_pickled_with_the_job(notebook, monkeypatch, cell):
     monkeypatch.setenv("REGION", "here")
     monkeypatch.setenv("PASSWORD", "open sesame")
     notebook.cell(cell)

@@ -1,4 +1,4 @@
-"""Users' tests of jobs with `modules=` keep their mocks and catch their errors."""
+"""With `modules=`, users' own tests can still apply mocks and catch their exception classes."""
 
 import contextlib
 import sys
@@ -38,7 +38,7 @@ BANK = """
 
 @pytest.fixture
 def run(tmp_path, monkeypatch):
-    """Evaluates an expression in a task."""
+    """Yield a function that evaluates an expression inside a task."""
 
     def run(expression):
         numbers = Dataset.from_items([7]).map(eval(f"lambda n: {expression}", notebook.names))
@@ -56,7 +56,7 @@ def run(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     "name", ["bank.charge", "bank.Gateway().charge", "bank.client.session.charge", "till.charge"]
 )
-def test_a_mock_gets_the_calls(run, name, autospec):
+def test_inline_task_calls_a_mock_patched_into_its_module(run, name, autospec):
     with mock.patch(name.replace("()", ""), autospec=autospec, return_value="mock") as charge:
         assert run(f"bank.FEE and {name}()") == "mock"
     charge.assert_called_once()
@@ -69,7 +69,7 @@ def test_modules_are_imported_again_once_the_mock_is_gone(run):
     assert run("(bank.WAYS['card'](), bank.FEE)") == ("real", 1)
 
 
-def test_an_error_has_the_classes_of_the_program(run):
+def test_task_exception_uses_the_calling_programs_classes(run):
     bank = sys.modules["bank"]
     with pytest.raises(bank.Declined) as raised:
         run("bank.decline(n)")
@@ -77,7 +77,7 @@ def test_an_error_has_the_classes_of_the_program(run):
     assert raised.traceback[-1].name == "decline"
 
 
-def test_so_have_its_cause_and_the_members_of_a_group(run):
+def test_exception_cause_and_group_members_use_the_calling_programs_classes(run):
     with pytest.raises(ExceptionGroup) as raised:
         run("bank.decline_all(n)")
     inner = raised.value.__cause__, *raised.value.exceptions

@@ -1,4 +1,4 @@
-"""Tasks that import the program's modules say so if they miss what the program has set there."""
+"""Tasks that import a module warn if its variables differ from those in the calling program."""
 
 import sys
 
@@ -72,12 +72,12 @@ CELL = """
         return functools.wraps(function)(lambda *_: 5)
 """
 IMPORTING = {"runner": "inline", "modules": ["cfg.py"]}
-"""Tasks import the module as with any runner, and need no process."""
+"""Options that make inline tasks import `cfg` afresh, as tasks in other processes do."""
 
 
 @pytest.fixture
 def action(notebook, capsys):
-    """Runs a cell and then an action, and returns what that has said."""
+    """Return a function that runs a notebook cell and a dataset action, and returns stderr."""
     notebook.write(notebook.home / "cfg.py", SETTINGS)
     notebook.write(notebook.home / "helper.py", "import cfg\ndef ask(): return cfg.limit()")
     notebook.cell(CELL)
@@ -125,7 +125,7 @@ def action(notebook, capsys):
         ("pathlib.Path('cfg.py').write_text('LIMIT = 2')", "cfg.LIMIT", "cfg.LIMIT"),
     ],
 )
-def test_one_warning_names_the_variable(action, cell, value, name):
+def test_changed_module_variable_is_named_in_one_warning(action, cell, value, name):
     said = action(cell, value)
     assert said.count("warning: ") == 1
     assert f"value of {name}. Give modules_by_value=True, and leave cfg out of modules=" in said
@@ -153,24 +153,24 @@ ORDINARY = (
     ],
     ids=["ordinary", "unused", "caches", "a copy", "order", "too large", "changed by the task"],
 )
-def test_there_is_none_if_tasks_miss_nothing(action, cell, value):
+def test_harmless_or_undetectable_module_changes_cause_no_warning(action, cell, value):
     assert action(cell, value) == ""
 
 
-def test_local_tasks_import_all_modules_and_warn(action):
+def test_local_runner_warns_about_a_changed_module_variable(action):
     said = action(f"cfg.LIMIT = 2; {ORDINARY}", ORDINARY, {"processes": 1})
     assert "the program's value of cfg.LIMIT. Give modules_by_value=True; or" in said
 
 
-def test_inline_tasks_have_the_program_s_modules_by_default(action):
+def test_inline_tasks_share_the_programs_modules_by_default(action):
     assert action("cfg.LIMIT = 2", "ask()", {"runner": "inline"}) == ""
 
 
-def test_what_env_sets_is_no_difference(action):
+def test_module_variable_derived_from_the_env_option_causes_no_warning(action):
     assert action("", "cfg.URL", {**IMPORTING, "env": {"CFG_REGION": "europe"}}) == ""
 
 
-def test_no_module_is_imported_to_compare_it(action, notebook):
+def test_comparing_module_variables_imports_no_extra_module(action, notebook):
     notebook.write(notebook.home / "noisy.py", "import sys; print('ran', file=sys.stderr); N = 1")
     cell = "import noisy\ndef never():\n import noisy\n return noisy.N"
     assert action(cell, "cfg.LIMIT or never()") == "ran"
@@ -188,7 +188,7 @@ def test_no_module_is_imported_to_compare_it(action, notebook):
     ],
     ids=["write", "persist", "take in several runs", "two steps", "a job"],
 )
-def test_every_action_warns_once(action, notebook, capsys, act):
+def test_every_action_warns_once_about_a_changed_module_variable(action, notebook, capsys, act):
     notebook.cell("cfg.LIMIT = 2")
     act(Dataset.range(3, per_task=1).map(sys.modules["cfg"].limit))
     assert capsys.readouterr().err.count("the program's value of cfg.LIMIT") == 1
@@ -196,14 +196,16 @@ def test_every_action_warns_once(action, notebook, capsys, act):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("value", ["ask()", "late()"])
-def test_reuse_neither_hides_a_warning_nor_keeps_an_old_one(action, monkeypatch, tmp_path, value):
+def test_reuse_neither_hides_a_warning_nor_repeats_a_stale_warning(
+    action, monkeypatch, tmp_path, value
+):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     reusing = {**IMPORTING, "reuse": True}
     said = [action(f"cfg.LIMIT = {limit}", value, reusing) for limit in (1, 2, 2, 1)]
     assert ["cfg.LIMIT" in one for one in said] == [False, True, True, False]
 
 
-def test_a_checksum_does_not_depend_on_a_value_of_env(action, notebook):
+def test_module_variable_checksum_does_not_depend_on_secrets_in_env(action, notebook):
     def compared(token):
         notebook.cell(f"cfg.TOKEN = 'Bearer {token}'; mapper = lambda key, value: cfg.TOKEN")
         job = Job(
@@ -214,7 +216,7 @@ def test_a_checksum_does_not_depend_on_a_value_of_env(action, notebook):
     assert compared("sesame") == compared("open up") != {}
 
 
-def test_large_values_count_by_type_and_length():
+def test_checksum_of_a_large_value_uses_only_its_type_and_length():
     def differ(one, other):
         return checksums.checksum(one, {}) != checksums.checksum(other, {})
 

@@ -1,4 +1,4 @@
-"""Records of a job, for the tests of those who read them."""
+"""Build job records for tests of the code that reads them."""
 
 from typing import Any
 
@@ -7,7 +7,7 @@ from mapreduce.features.report.record import JobRecord, TaskRecord
 
 
 def record(state: str, *running: str, **others: Any) -> JobRecord:
-    """That of the run wc-1, with these `running` attempts."""
+    """Return a job record for the run wc-1, with the given `running` attempts."""
     return JobRecord(
         name="wc",
         state=JobState(state),

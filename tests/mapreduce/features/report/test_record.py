@@ -1,4 +1,4 @@
-"""Records of earlier versions load, show, and keep their summaries as they are."""
+"""Job records from earlier releases can be loaded and displayed, with unchanged summaries."""
 
 import json
 from typing import Any
@@ -39,7 +39,7 @@ RECORD = {
 
 
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
-def test_a_stored_step_gains_and_loses_no_key(step: dict[str, Any]) -> None:
+def test_stored_step_summary_round_trips_and_is_displayed(step: dict[str, Any]) -> None:
     stored = json.dumps(RECORD | {"told": [step], "skipped": SKIPPED})
     reply = msgspec.to_builtins(msgspec.json.decode(stored, type=JobRecord))
     assert json.dumps([reply["told"], reply["skipped"]]) == json.dumps([[step], SKIPPED])

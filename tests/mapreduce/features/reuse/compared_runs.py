@@ -13,7 +13,7 @@ from tests.mapreduce.features.reuse.rows import Ran
 
 
 class Telling(Mapper):
-    """Its output shows all that a mapper can see, except for the number of its task."""
+    """A mapper whose output reveals everything it can observe, except its task number."""
 
     def map(self, key: Any, line: Any) -> Iterator[tuple[str, str]]:
         context = self.context
@@ -42,7 +42,7 @@ class Runs:
         (self.books / f"{name}.txt").write_text(f"to be\t{name}\nor not\tto be\n")
 
     def run(self, *inputs: Any, **options: Any) -> Ran:
-        """Run with reuse and without, and compare."""
+        """Run the job with and without reuse, and assert that the results are equal."""
         job, ran = self.job(**options), []
         for reuse in (True, False):
             output = next(self._outputs)

@@ -1,4 +1,4 @@
-"""`mapreduce run` as a `Place` for the rows."""
+"""Run job files locally with `mapreduce run`, for the reuse tests."""
 
 import json
 import tempfile

@@ -1,8 +1,8 @@
-"""What runs again after each change: the table of docs/guides/reuse.md, as tests for any runner.
+"""Tests, for any runner, of the table in docs/guides/reuse.md that says which tasks rerun.
 
-A module subclasses `Rows` and has a fixture `place`. The job has two steps, and is written with
-classes and as a pipeline. After each run with reuse, output and counters are compared with those
-that plain Python computes.
+A test module subclasses `Rows` and provides a `place` fixture. The job has two steps, and is
+written both with classes and as a pipeline. After each run with reuse, its output and counters are
+compared with a plain Python computation.
 """
 
 import os
@@ -17,14 +17,14 @@ FILES = 6
 
 
 class Ran(NamedTuple):
-    """`summary` is the content of `_SUCCESS`; `files` are the other files of the output."""
+    """A run's result: the `summary` from `_SUCCESS`, and the output's other `files`."""
 
     summary: dict[str, Any]
     files: dict[str, bytes]
 
     @property
     def tasks(self) -> list[int]:
-        """How many tasks have run in each stage, in order."""
+        """The number of tasks in each stage that ran instead of being reused."""
         stages = (stage for step in self.summary["steps"] for stage in _in_order(step))
         return [stage["tasks"] - stage.get("reused", 0) for stage in stages]
 
@@ -38,13 +38,15 @@ def _in_order(step: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 class Failed(Exception):
-    """With what the command has printed."""
+    """Raised when a job fails. The message is the command's output."""
 
 
 class Place(Protocol):
     def run(self, source: Path, inputs: Path, flags: Sequence[str]) -> Ran:
-        """Run a job file over a local folder into a new output, one task at a time and in their
-        order. Raises `Failed`. No test sees what another one has left in the cache."""
+        """Run a job file on a local folder, and return its new output or raise `Failed`.
+
+        Tasks run one at a time, in order. Each test has its own reuse cache.
+        """
 
 
 COMMON = """
@@ -118,7 +120,7 @@ class Project:
             last = "last\n" * (number == FILES - 1)
             self.book(f"b{number}").write_text(f"to be w{number}\n" * (number + 1) + last)
         self.times, self.separator = 1, " "
-        """What the job's code does now."""
+        """The multiplier and separator that the job's code currently uses."""
 
     def book(self, name: str) -> Path:
         return self.inputs / f"{name}.txt"
@@ -160,13 +162,13 @@ class Rows:
         again = project.run()
         assert again.tasks == NONE
         assert "8 of 8 tasks reused, which saved" in again.notes
-        assert _without_places(again) == _without_places(first)
+        assert _counters_without_locality(again) == _counters_without_locality(first)
         project.edit("def total", "# A comment that moves all lines.\n\ndef total")
         limits = "--time-limit", "500", "--priority", "3", "--max-attempts", "2"
         memory = "--memory-mib", "64", "--memory-limit", "4000"
         assert project.run(*limits, *memory).tasks == NONE
 
-    def test_without_the_option_nothing_is_reused(self, project: Project) -> None:
+    def test_nothing_is_reused_without_the_reuse_option(self, project: Project) -> None:
         project.run()
         assert project.checked(project.run_plainly()).tasks == ALL
 
@@ -177,7 +179,7 @@ class Rows:
         project.outage.unlink()
         assert project.run().tasks == [1, 2, 1, 1]
 
-    def test_an_edited_reducer_runs_with_what_follows_it(self, project: Project) -> None:
+    def test_edited_reducer_and_later_stages_are_rerun(self, project: Project) -> None:
         project.run()
         project.edit('" ".join', '",".join')
         project.separator = ","
@@ -188,7 +190,9 @@ class Rows:
         project.times = 2
         assert project.run().tasks == [0, 2, 1, 1]
 
-    def test_an_edited_function_of_the_mapper_runs_everything(self, project: Project) -> None:
+    def test_editing_a_function_of_the_first_mapper_reruns_all_tasks(
+        self, project: Project
+    ) -> None:
         project.run()
         project.edit("line.split()", "3 * line.split()")
         project.times = 3
@@ -196,7 +200,7 @@ class Rows:
         assert ran.tasks == ALL
         assert "`tokenize` in words.py changed" in ran.notes
 
-    def test_a_file_that_is_added_changed_or_removed_runs_only_its_map(
+    def test_added_changed_or_removed_file_reruns_no_other_files_map(
         self, project: Project
     ) -> None:
         project.run()
@@ -214,7 +218,7 @@ class Rows:
         assert ran.tasks == [0, 2, 1, 1]
         assert "b2.txt is gone" in ran.notes
 
-    def test_a_file_that_maps_open_counts_for_them_and_for_all_that_follows(
+    def test_changing_a_file_that_maps_open_reruns_them_and_later_stages(
         self, project: Project
     ) -> None:
         (times := project.outage.with_name("times.txt")).write_text("1")
@@ -228,7 +232,7 @@ class Rows:
         assert ran.tasks == ALL
         assert "times.txt changed" in ran.notes
 
-    def test_despite_changes_a_mended_mapper_keeps_finished_tasks_and_that_is_recorded(
+    def test_reuse_despite_changes_keeps_and_reports_tasks_of_an_old_mapper(
         self, project: Project
     ) -> None:
         project.outage.touch()
@@ -239,10 +243,13 @@ class Rows:
         assert ran.tasks == [1, 2, 1, 1]
         assert ran.summary["steps"][0]["map"]["reused_despite_changes"] == FILES - 1
         ran = project.run()
-        assert ran.tasks[:2] == [FILES - 1, 2]  # these results never pass for new ones
+        # Results of the old code are not cached as results of the new code.
+        assert ran.tasks[:2] == [FILES - 1, 2]
         assert "the last run kept results of older code" in ran.notes
 
-    def test_a_check_runs_a_sample_and_finds_what_reuse_cannot_see(self, project: Project) -> None:
+    def test_reuse_check_reruns_a_sample_and_detects_untracked_changes(
+        self, project: Project
+    ) -> None:
         unseen = exists(project.outage.with_name("unseen"))
         project.edit("return line.split()", f"return line.split() * (1 + {unseen})")
         project.run()
@@ -253,15 +260,15 @@ class Rows:
 
 
 def unnamed(path: Path) -> str:
-    """An expression for a path that is no text in the code."""
+    """Return an expression for `path` that hides it from the search for paths in job code."""
     return f"bytes.fromhex({bytes(path).hex()!r}).decode()"
 
 
 def exists(path: Path) -> str:
-    """A test that reuse does not see."""
+    """Return an expression that checks whether `path` exists, undetected by reuse."""
     return f"os.path.exists({unnamed(path)})"
 
 
-def _without_places(ran: Ran) -> dict[str, int]:
-    """The counters, but for those that tell where tasks have run."""
+def _counters_without_locality(ran: Ran) -> dict[str, int]:
+    """Return a run's counters, except for the task locality counters."""
     return {name: n for name, n in ran.summary["counters"].items() if "_tasks_" not in name}

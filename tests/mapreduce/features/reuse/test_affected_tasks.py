@@ -1,4 +1,4 @@
-"""Lists, outputs of earlier jobs and skipped records: just the tasks that a change affects run."""
+"""Only the affected tasks rerun when a list, an earlier job's output or a limit changes."""
 
 import os
 import resource
@@ -18,7 +18,7 @@ def folder(tmp_path, monkeypatch):
 
 
 def written(items, output="out", **options):
-    """The lines, and how many map tasks of the first step have run."""
+    """Write a dataset, and return its joined lines and how many first-step map tasks ran."""
     result = items.write(
         output, **{"reuse": True, "overwrite": True, "runner": "inline", **options}
     )
@@ -32,16 +32,16 @@ def check_list(output, **how):
         assert written(items.map(min), output, **how) == (letters, tasks)
 
 
-def test_only_the_changed_blocks_of_a_list_run():
+def test_only_changed_blocks_of_a_list_input_rerun_locally():
     check_list("out", runner="local", processes=1)
 
 
-def test_the_same_on_a_cluster(common_cluster):
+def test_only_changed_blocks_of_a_list_input_rerun_on_a_cluster(common_cluster):
     with Cluster(common_cluster.path) as cluster:
         check_list("/out", runner="cluster", cluster=cluster)
 
 
-def test_an_output_that_is_written_again_counts_by_its_bytes(monkeypatch):
+def test_rewritten_output_reruns_its_readers_only_if_its_bytes_changed(monkeypatch):
     second = Dataset.read("first").map(str.upper)
     for tasks in 1, 0:
         written(Dataset.from_items(["a"]), "first")
@@ -50,7 +50,7 @@ def test_an_output_that_is_written_again_counts_by_its_bytes(monkeypatch):
     part.write_text("b\n")
     os.utime(part, ns=(status.st_atime_ns, status.st_mtime_ns))
     assert written(second) == ("B", 1)
-    monkeypatch.delattr(versions, "content_digest")  # an untouched file is not read
+    monkeypatch.delattr(versions, "content_digest")  # An untouched file must not be hashed again.
     assert written(second) == ("B", 0)
 
 
@@ -61,7 +61,7 @@ def needing_memory(letter):
     return letter
 
 
-def test_a_raised_limit_brings_a_skipped_record_to_all_later_stages(capsys):
+def test_raising_the_memory_limit_restores_a_skipped_record_in_all_stages(capsys):
     letters = Dataset.from_items(["a", "b"]).map(needing_memory).repartition(1).distinct()
     how = {"runner": "local", "processes": 1, "skip_bad_records": 1, "max_attempts": 1}
     for limit_gib, expected in (8, ("a", 2)), (8, ("a", 0)), (128, ("ab", 1)):
@@ -69,7 +69,7 @@ def test_a_raised_limit_brings_a_skipped_record_to_all_later_stages(capsys):
         assert ("skipped records: 1" in capsys.readouterr().err) == (limit_gib == 8)
 
 
-def test_the_note_says_why_a_new_file_runs_the_later_ones_again():
+def test_reuse_note_explains_that_a_new_file_renumbers_later_tasks():
     Path("in").mkdir()
     for name in "ba":
         Path("in", name).write_text(name)
@@ -79,7 +79,7 @@ def test_the_note_says_why_a_new_file_runs_the_later_ones_again():
 
 
 @pytest.mark.parametrize(("added", "expected"), [("3", ("2", 0)), ("x", ("'2'", 1))])
-def test_a_partition_that_is_not_read_counts_only_if_it_changes_a_type(added, expected):
+def test_unread_partition_causes_a_rerun_only_if_it_changes_a_column_type(added, expected):
     shops = Dataset.read("t", partitions={"shop": 2}).map(lambda row: repr(row["shop"]))
     for shop, result in ("2", ("2", 1)), (added, expected):
         Path(f"t/shop={shop}").mkdir(parents=True)
@@ -87,7 +87,7 @@ def test_a_partition_that_is_not_read_counts_only_if_it_changes_a_type(added, ex
         assert written(shops) == result
 
 
-def test_a_mark_that_changes_how_a_file_is_read_counts():
+def test_success_marker_that_changes_tsv_parsing_causes_a_rerun():
     Path("t").mkdir()
     Path("t/part-00000.tsv").write_text("a\n1\n\n2\n")
     rows = Dataset.read("t").map(lambda row: row["a"] or "-")

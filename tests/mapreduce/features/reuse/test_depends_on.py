@@ -17,7 +17,7 @@ def files(tmp_path, monkeypatch):
 
 
 def reasons(depends_on):
-    """What a run says about reuse."""
+    """Run a job with `depends_on`, and return its notes about reuse."""
     result = Dataset.range(1).write(
         "out", runner="inline", reuse=True, overwrite=True, depends_on=depends_on
     )
@@ -36,7 +36,7 @@ def reasons(depends_on):
         (Path("optional"), "optional"),
     ],
 )
-def test_a_changed_path_runs_the_tasks_again(given, changed):
+def test_changed_file_in_depends_on_reruns_the_tasks(given, changed):
     reasons(given)
     assert "had to run" not in reasons(given)
     Path(changed).write_text("new")
@@ -52,13 +52,13 @@ def test_a_changed_path_runs_the_tasks_again(given, changed):
         ({"day": 1}, {"day": 2}, "day"),
     ],
 )
-def test_so_does_a_changed_value(old, new, name):
+def test_changed_value_in_depends_on_reruns_the_tasks(old, new, name):
     reasons(old)
     assert "had to run" not in reasons(old)
     assert f"{name} of depends_on changed" in reasons(new)
 
 
-def test_a_stored_job_sees_the_path_where_its_tasks_run():
+def test_pickled_job_checks_its_depends_on_paths_at_run_time():
     job = Job("stored", reuse=True, overwrite=True, depends_on=Path("tables"))
     spec, code = job.pickled("range:1", output="out", as_objects=True)
 
@@ -75,6 +75,6 @@ def test_a_stored_job_sees_the_path_where_its_tasks_run():
     ("given", "error"),
     [(reasons, "the function reasons: give its result"), ([1, (n for n in ())], "number 2")],
 )
-def test_what_can_not_be_compared_is_refused(given, error):
+def test_function_or_generator_in_depends_on_is_refused(given, error):
     with pytest.raises(JobError, match=error):
         reasons(given)

@@ -26,7 +26,7 @@ def fingerprint(
     combiner: str | None = None,
     **options: Any,
 ) -> str:
-    """Of a map that reads the first step, and has `before` others before it."""
+    """Return the fingerprint of a second-step map task that follows `before` other map tasks."""
     steps = StepSpec(), StepSpec(reducers="auto", total_order=True, combiner=combiner)
     spec = JobSpec(name="job", inputs=(InputSpec("/in"),), output="/out", steps=steps, **options)
     run = Run("job", spec, Scheduler(), "store", "/work")
@@ -62,18 +62,20 @@ UNNAMED = {"split": replace(SPLIT, name="")}
     ],
     ids=lambda values: ",".join(values),
 )
-def test_it_changes_with(common: dict[str, Any], change: dict[str, Any]) -> None:
+def test_map_fingerprint_changes_with_each_ingredient(
+    common: dict[str, Any], change: dict[str, Any]
+) -> None:
     assert fingerprint(**common) != fingerprint(**common | change)
 
 
-def test_it_stays_when_the_task_gets_another_number_or_its_data_other_nodes() -> None:
+def test_map_fingerprint_ignores_the_task_number_and_data_location() -> None:
     moved = replace(SPLIT, slices=(replace(SPLIT.slices[0], nodes=("n2",), version="new"),))
     assert fingerprint() == fingerprint(moved, before=3) != ""
 
 
-def test_it_stays_with_other_memory_if_there_is_no_combiner() -> None:
+def test_map_fingerprint_ignores_the_memory_size_without_a_combiner() -> None:
     assert fingerprint() == fingerprint(memory_bytes=1 << 20) != ""
 
 
-def test_there_is_none_after_a_step_whose_code_has_none() -> None:
+def test_map_has_no_fingerprint_after_a_step_that_cannot_be_reused() -> None:
     assert fingerprint(never="it reads context.run") == ""

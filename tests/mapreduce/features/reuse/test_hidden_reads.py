@@ -1,4 +1,4 @@
-"""Changes that reach a task where Python can't see it: in C, or in the state of a library."""
+"""Reuse detects changes that reach a task through C code or through a library's state."""
 
 import contextlib
 import json
@@ -34,7 +34,7 @@ def from_sqlite(_):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rate", [by_variable, by_query_file, by_settings, from_sqlite])
-def test_a_changed_table_is_seen(rate, tmp_path, monkeypatch):
+def test_reuse_detects_a_changed_table_read_by_duckdb_or_sqlite(rate, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RATES", "r.csv")
     Path("rates.sql").write_text("select rate from 'r.csv'")
@@ -60,7 +60,7 @@ print(*result, result.summary["steps"][0]["map"].get("reused", 0))
 
 
 @pytest.mark.long
-def test_inline_tasks_have_the_settings_of_their_program_and_not_its_comments(tmp_path):
+def test_inline_tasks_rerun_if_program_settings_change_but_not_comments(tmp_path):
     def printed(*edits):
         (tmp_path / "program.py").write_text(PROGRAM.format(*edits))
         return subprocess.check_output([sys.executable, "program.py"], cwd=tmp_path, text=True)
@@ -71,7 +71,7 @@ def test_inline_tasks_have_the_settings_of_their_program_and_not_its_comments(tm
 
 
 @pytest.mark.slow
-def test_parts_of_a_package_that_only_the_program_imports_do_not_count(tmp_path):
+def test_editing_a_module_that_only_the_program_imports_causes_no_rerun(tmp_path):
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/__init__.py").touch()
     (tmp_path / "shop/rates.py").write_text("def doubled(n): return 2 * n")

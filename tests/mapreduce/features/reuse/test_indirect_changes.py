@@ -22,18 +22,18 @@ def test_a_new_file_may_change_the_number_of_automatic_reducers(
     assert runs.run(reducers="auto").tasks == [4, 2]
 
 
-def test_maps_write_other_named_outputs_if_these_are_merged(tmp_path: Path) -> None:
+def test_reuse_rewrites_named_outputs_when_merging_is_turned_on(tmp_path: Path) -> None:
     runs, named = Runs(tmp_path), {**NAMED, "outputs": {"extra": "csv:header=a,b"}}
     assert runs.run(**named).files != runs.run(**named, merged=True).files
 
 
-def test_a_changed_parameter_is_named(tmp_path: Path) -> None:
+def test_reuse_note_names_a_changed_parameter(tmp_path: Path) -> None:
     runs = Runs(tmp_path)
     runs.run(params={"least": 1})
     assert "run: the parameter least changed" in runs.run(params={"least": 2}).notes
 
 
-def test_the_arguments_of_the_program_count_or_are_not_there(monkeypatch) -> None:
+def test_changed_argv_reruns_inline_tasks_and_is_hidden_from_local_tasks(monkeypatch) -> None:
     arguments = Dataset.range(1).flat_map(lambda _: sys.argv[1:])
     for word in ("one", "two"):
         monkeypatch.setattr(sys, "argv", ["program", word])

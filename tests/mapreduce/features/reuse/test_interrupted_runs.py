@@ -1,4 +1,4 @@
-"""Runs that fail, are interrupted or lose their machine keep what they have finished."""
+"""Runs that fail, are interrupted or crash keep their finished tasks for reuse."""
 
 import signal
 import subprocess
@@ -27,7 +27,9 @@ def project(request: pytest.FixtureRequest, tmp_path: Path) -> Project:
     return Project(tmp_path, Here(*request.param), CLASSES)
 
 
-def test_a_short_run_stores_nothing_even_if_it_fails(project: Project, cache: Path) -> None:
+def test_short_run_without_reuse_caches_nothing_even_if_it_fails(
+    project: Project, cache: Path
+) -> None:
     project.outage.touch()
     with pytest.raises(Failed) as failure:
         project.run_plainly()
@@ -36,7 +38,9 @@ def test_a_short_run_stores_nothing_even_if_it_fails(project: Project, cache: Pa
 
 
 @pytest.mark.usefixtures("all_work_is_much")
-def test_a_long_run_stores_nothing_if_it_succeeds(project: Project, cache: Path) -> None:
+def test_long_run_without_reuse_caches_nothing_if_it_succeeds(
+    project: Project, cache: Path
+) -> None:
     project.run_plainly()
     assert not cache.parents[1].exists()
 
@@ -54,7 +58,7 @@ def test_a_long_run_that_fails_keeps_its_maps_for_a_day(project: Project, cache:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("all_work_is_much")
-def test_a_typing_error_in_the_last_reducer_costs_only_that_reducer(project: Project) -> None:
+def test_fixing_a_typo_in_the_last_reducer_reruns_only_that_reducer(project: Project) -> None:
     project.edit("sorted(words)", "sortde(words)")
     with pytest.raises(Failed, match=LAST_LINE):
         project.run_plainly()
@@ -94,7 +98,7 @@ def test_work_is_not_kept_if_a_side_file_was_edited_during_the_run(
     assert project.run("--file", str(side)).tasks == ALL
 
 
-def test_a_run_over_some_records_neither_reuses_nor_keeps(
+def test_run_with_a_record_limit_neither_reuses_nor_caches_results(
     tmp_path: Path, cache: Path, all_work_is_much: None
 ) -> None:
     project = Project(tmp_path, Here("--runner", "inline", "--limit", "2"), CLASSES)
@@ -120,7 +124,7 @@ main()
 def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ending: int, flags: tuple[str, ...]
 ) -> None:
-    monkeypatch.setenv("TMPDIR", str(tmp_path))  # a crash leaves its folders
+    monkeypatch.setenv("TMPDIR", str(tmp_path))  # A crashed run leaves temporary folders behind.
     project = Project(tmp_path, Here("--processes", "1"), CLASSES)
     hanging = tmp_path / "hanging"
     project.edit("import os", "import os, time")

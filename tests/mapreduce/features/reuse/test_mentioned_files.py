@@ -74,53 +74,53 @@ def run_program(setup, expression):
         ("file://{}/a/b/r.csv", "a/b/r.csv"),
     ],
 )
-def test_path_in_a_query_is_checked(mention, file):
+def test_reuse_tracks_a_path_in_a_sql_query(mention, file):
     sql = f"select rate from read_csv('{mention.format(Path.cwd())}')"
     assert_follows(file, JOB.format(f"query({sql!r})"))
 
 
 @pytest.mark.parametrize("url", ["sqlite:///r.csv", "duckdb:///{}/r.csv?mode=ro"])
-def test_file_in_a_database_url_is_checked(url):
+def test_reuse_tracks_a_file_in_a_database_url(url):
     path = f"{url.format(Path.cwd())!r}.partition(':///')[2].partition('?')[0]"
     assert_follows("r.csv", JOB.format(f"query('from ' + repr({path}))"))
 
 
-def test_glob_in_a_variable_is_checked(monkeypatch):
+def test_reuse_tracks_a_glob_in_an_environment_variable(monkeypatch):
     monkeypatch.setenv("RATES", "tables/*.csv")
     assert_follows("tables/r.csv", JOB.format("query('from ' + repr(os.environ['RATES']))"))
 
 
-def test_path_in_a_side_file_is_checked():
+def test_reuse_tracks_a_path_in_a_side_file():
     Path("rates.sql").write_text("from 'r.csv'")
     source = JOB.format("query(Path(self.context.file('rates.sql')).read_text())")
     assert_follows("r.csv", source, "--file", "rates.sql")
 
 
-def test_path_in_the_script_of_an_executable_is_checked():
+def test_reuse_tracks_a_path_in_an_executables_script():
     Path("map.sh").write_text(f"#!/bin/sh\ncat - {Path.cwd()}/r.csv\n")
     Path("map.sh").chmod(0o755)
     source = "from mapreduce import Executable, Job\njob = Job('j', mapper=Executable('./map.sh'))"
     assert_follows("r.csv", source)
 
 
-def test_file_above_a_symbolic_link_is_checked():
+def test_reuse_tracks_a_path_through_the_parent_of_a_symlink():
     Path("releases/first").mkdir(parents=True)
     Path("current").symlink_to("releases/first")
     assert_follows("releases/rates", JOB.format("Path('current', '..', 'rates').read_text()"))
 
 
-def test_input_that_a_per_process_function_reads_is_checked_for_all_tasks():
+def test_reuse_tracks_an_input_read_by_a_per_process_function_for_all_tasks():
     assert_follows("in/first", JOB.format("first_input()"), "--task-per-file")
 
 
-def test_path_among_many_settings_of_a_program_is_checked():
+def test_reuse_tracks_a_path_in_a_large_settings_dict():
     setup = "import duckdb\nSETTINGS = dict.fromkeys(range(50)) | {'rates': ['r.csv']}"
     for rate in "111", "222":
         Path("r.csv").write_text(f"rate\n{rate}\n")
         assert run_program(setup, "duckdb.read_csv(SETTINGS['rates']).fetchall()[0][0]") == rate
 
 
-def test_word_list_does_not_mention_a_folder_that_is_named_like_a_word():
+def test_reuse_ignores_a_folder_named_like_an_entry_of_a_word_list():
     setup = "import time\nSTOP_WORDS = {'out', *map(str, range(50))}"
     Path("out").mkdir()
     computed_at = run_program(setup, "len(STOP_WORDS) + time.time()")

@@ -36,7 +36,7 @@ def test_after_any_edit_reuse_equals_a_fresh_run(tmp_path: Path, version: str) -
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_each_constant_operator_and_number_in_data_is_changed_alone() -> None:
+def test_each_mutant_changes_one_constant_operator_or_data_value() -> None:
     found = mutants.of_project({"job.py": "f(True, 'a') + 2", "rates": "3 4"})
     assert {one.text for one in found} == {
         *("f(False, 'a') + 2", "f(True, 'A') + 2", "f(True, 'a') - 2", "f(True, 'a') + 3"),

@@ -1,7 +1,7 @@
-"""Programs and notebooks that start jobs: after an edit they get the new result, and without one
-they run no task, although each run is a new process with another hash seed.
+"""Programs that start jobs with reuse rerun their tasks only after an edit.
 
-In each program `«old|new»` marks the edit, and `result` is what it has computed.
+This holds although each run is a new process with a different hash seed. In each program,
+`«old|new»` marks the edit, and `result` is the computed value.
 """
 
 import itertools
@@ -90,13 +90,13 @@ result = Dataset.range(1).map(fetch).collect(reuse=True, runner="inline")
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("name", PROGRAMS)
-def test_a_program_runs_tasks_only_after_an_edit(tmp_path: Path, name: str) -> None:
+def test_program_with_reuse_reruns_tasks_only_after_an_edit(tmp_path: Path, name: str) -> None:
     files = {**PROGRAMS[name], "main.py": MAIN.format(PROGRAMS[name]["main.py"])}
     write(tmp_path, {"book.txt": "to be or not\n"})
     seeds = itertools.count(1)
 
     def run(version: int) -> tuple[Any, bool]:
-        """The result, and whether tasks ran."""
+        """Run a version of the program, and return its result and whether any task ran."""
         edited = (re.sub(r"«(.*?)\|(.*?)»", rf"\{version}", text) for text in files.values())
         write(tmp_path, {**dict(zip(files, edited)), "calls": ""})
         variables = {"PYTHONHASHSEED": str(next(seeds)), "PYTHONDONTWRITEBYTECODE": "1"}

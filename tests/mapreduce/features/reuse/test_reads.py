@@ -1,4 +1,4 @@
-"""What tasks read besides their input: files, variables, and the names of their job and run."""
+"""Reuse tracks the files, environment variables, and job and run names that tasks read."""
 
 import os
 import textwrap
@@ -29,7 +29,7 @@ class MyReducer(mapreduce.Reducer):
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The inputs have the lines "a" and "b"."""
+    """Create two input files with the lines "a" and "b", and a lookup file for each line."""
     monkeypatch.chdir(tmp_path)
     Path("in").mkdir()
     for name in "ab":
@@ -48,7 +48,7 @@ def keys(ran: Ran) -> list[str]:
 
 
 @pytest.mark.slow
-def test_a_changed_file_runs_the_tasks_that_have_opened_it() -> None:
+def test_changed_file_reruns_only_the_tasks_that_opened_it() -> None:
     code = "def mapped(context, line): return opened(line)"
     run(code)
     Path("a.txt").write_text("old a")
@@ -61,7 +61,7 @@ def test_a_changed_file_runs_the_tasks_that_have_opened_it() -> None:
     assert "had to run: b.txt changed" in ran.notes
 
 
-def test_a_file_of_the_reducer_leaves_the_maps() -> None:
+def test_changing_a_file_that_the_reducer_reads_reruns_no_maps() -> None:
     code = "def reduced(context): return opened('a')"
     run(code)
     Path("a.txt").write_text("new")
@@ -70,7 +70,7 @@ def test_a_file_of_the_reducer_leaves_the_maps() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shared", [0, watching.SHARED])
-def test_a_file_counts_for_all_tasks_that_share_a_result_of_per_process(
+def test_changed_file_reruns_all_tasks_that_share_a_per_process_result(
     monkeypatch: pytest.MonkeyPatch, shared: int
 ) -> None:
     monkeypatch.setattr(watching, "SHARED", shared)
@@ -84,7 +84,7 @@ def test_a_file_counts_for_all_tasks_that_share_a_result_of_per_process(
     assert keys(run(code)) == ["new a", "new b"]
 
 
-def test_a_file_that_was_missing_counts_when_it_appears() -> None:
+def test_creating_a_file_that_tasks_failed_to_open_reruns_them() -> None:
     code = """
         def mapped(context, line):
             try: return opened("c")
@@ -98,7 +98,7 @@ def test_a_file_that_was_missing_counts_when_it_appears() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("root", ["cwd().parent", "home()"])
-def test_a_path_counts_that_is_joined_from_several_texts(
+def test_reuse_tracks_a_path_joined_from_several_strings(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, root: str
 ) -> None:
     home = tmp_path / "people/me"
@@ -117,7 +117,7 @@ def test_a_path_counts_that_is_joined_from_several_texts(
         assert run(code).tasks == [0, 0]
 
 
-def test_a_relative_path_means_the_file_in_the_current_folder(
+def test_reuse_resolves_relative_paths_against_the_current_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     Path("job.py").write_text(JOB.format("def mapped(context, line): return opened('a')"))
@@ -131,7 +131,7 @@ def test_a_relative_path_means_the_file_in_the_current_folder(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("exists", [False, True])
-def test_logs_temporary_files_and_the_own_input_do_not_count(exists: bool) -> None:
+def test_opening_logs_temporary_files_or_the_own_input_does_not_prevent_reuse(exists: bool) -> None:
     code = """
         import tempfile
         def mapped(context, line):
@@ -148,7 +148,7 @@ def test_logs_temporary_files_and_the_own_input_do_not_count(exists: bool) -> No
     assert run(code).tasks == [1, 1]
 
 
-def test_a_wrong_path_raises_only_where_the_code_opens_it() -> None:
+def test_invalid_path_raises_in_user_code_and_not_in_read_tracking() -> None:
     code = """
         def mapped(context, line):
             try: open(line * 999, "w")
@@ -157,7 +157,7 @@ def test_a_wrong_path_raises_only_where_the_code_opens_it() -> None:
     assert keys(run(code)) == ["refused"]
 
 
-def test_a_module_from_a_folder_that_a_task_chooses_counts() -> None:
+def test_reuse_tracks_a_module_that_a_task_imports_from_an_added_path() -> None:
     code = """
         import sys
         def mapped(context, line):
@@ -171,7 +171,7 @@ def test_a_module_from_a_folder_that_a_task_chooses_counts() -> None:
         assert keys(run(code)) == [word]
 
 
-def test_a_private_file_leaves_no_digest_of_its_content() -> None:
+def test_rewriting_a_private_file_with_the_same_content_causes_a_rerun() -> None:
     code = "def reduced(context): return len(opened('a'))"
     Path("a.txt").chmod(0o600)
     run(code)
@@ -180,7 +180,9 @@ def test_a_private_file_leaves_no_digest_of_its_content() -> None:
     assert run(code).tasks == [0, 1]
 
 
-def test_a_named_variable_counts_and_others_do_not(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reuse_tracks_only_environment_variables_that_the_code_names(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     code = "def reduced(context): return os.getenv('SHOP_FEE')"
     run(code)
     monkeypatch.setitem(os.environ, "SHOP_NAME", "1")
@@ -195,7 +197,7 @@ def test_a_named_variable_counts_and_others_do_not(monkeypatch: pytest.MonkeyPat
 @pytest.mark.parametrize(
     "read", ["'{0.ru'.__add__('n}').format(context)", "pickle.loads(pickle.dumps(context)).run"]
 )
-def test_a_task_that_reads_its_run_in_any_way_is_not_reused_by_another(read: str) -> None:
+def test_task_that_reads_context_run_in_any_way_is_not_reused(read: str) -> None:
     program: dict[str, Any] = {"__name__": "__main__"}
     exec(JOB.format(f"import pickle\ndef reduced(context): return {read}"), program)
     for name in ("monday", "tuesday"):
@@ -205,7 +207,7 @@ def test_a_task_that_reads_its_run_in_any_way_is_not_reused_by_another(read: str
     assert "the code reads `context.run`" in ran.notes
 
 
-def test_another_attribute_of_that_name_does_not_matter() -> None:
+def test_unrelated_attribute_named_run_does_not_prevent_reuse() -> None:
     code = "import asyncio\ndef reduced(context): return asyncio.run(asyncio.sleep(0))"
     run(code)
     assert run(code).tasks == [0, 0]

@@ -13,7 +13,9 @@ from tests.support.paths import ROOT
 
 
 @pytest.mark.slow
-def test_the_commands_of_the_page(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reuse_guide_commands_print_the_documented_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     shutil.copy(ROOT / "examples" / "wordcount.py", ".")
     Path("books").mkdir()

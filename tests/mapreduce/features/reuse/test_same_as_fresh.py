@@ -1,6 +1,7 @@
-"""Each change of an ingredient, and each feature of jobs: the files of a run with reuse are those
-of a fresh run. Every change here alters the output, so it would show if it were not in the
-fingerprint."""
+"""A run with reuse writes the same files as a fresh run, for every job feature and change.
+
+Every change here alters the output, so a test fails if the fingerprint misses the change.
+"""
 
 import os
 import threading
@@ -82,14 +83,14 @@ def test_a_changed_variable_runs_tasks_again(runs: Runs) -> None:
 
 
 @pytest.mark.slow
-def test_a_new_output_format_leaves_the_maps(runs: Runs) -> None:
+def test_changing_the_output_format_reruns_no_maps(runs: Runs) -> None:
     runs.run()
     ran = runs.run(output_format="jsonlines")
     assert ran.tasks == [0, 2]
     assert "the output format changed" in ran.notes
 
 
-def test_only_fields_that_exist_are_left_out_of_fingerprints() -> None:
+def test_fingerprint_exclusion_lists_name_only_existing_fields() -> None:
     fields = {one.name for kind in (JobSpec, StepSpec) for one in msgspec.structs.fields(kind)}
     assert fields >= fingerprints.HARMLESS | fingerprints.IN_CODE | fingerprints.OF_SPLITS
 
@@ -117,7 +118,7 @@ def test_each_field_of_an_input_is_in_the_fingerprint(field: str) -> None:
         ({"steps": [Step(mapper=Telling, reducers=0), Step(reducer=InOrder)]}, [1, 0, 1, 1]),
     ],
 )
-def test_a_file_before_the_others_shifts_their_tasks(
+def test_reuse_matches_a_fresh_run_when_a_new_file_renumbers_tasks(
     runs: Runs, options: dict[str, Any], tasks: list[int] | None
 ) -> None:
     runs.run(**options)
@@ -128,19 +129,19 @@ def test_a_file_before_the_others_shifts_their_tasks(
 
 
 @pytest.mark.slow
-def test_a_renamed_folder_is_another_input(runs: Runs) -> None:
+def test_renamed_input_folder_is_treated_as_a_new_input(runs: Runs) -> None:
     before = runs.run()
     assert runs.run(runs.books.rename(runs.books.with_name("moved"))).files != before.files
 
 
 @pytest.mark.slow
-def test_a_total_order_keeps_its_sample_when_the_reducer_changes(runs: Runs) -> None:
+def test_total_order_sample_is_reused_when_the_output_format_changes(runs: Runs) -> None:
     runs.run(total_order=True)
     assert runs.run(total_order=True, output_format="jsonlines").tasks == [0, 0, 2]
 
 
 @pytest.mark.slow
-def test_a_later_step_sees_a_change_of_its_own_files(runs: Runs, tmp_path: Path) -> None:
+def test_changing_a_later_steps_input_reruns_only_that_step(runs: Runs, tmp_path: Path) -> None:
     other = tmp_path / "other.txt"
     other.write_text("to\n")
     first = Step(mapper=Telling, reducer=InOrder)
@@ -153,7 +154,7 @@ def test_a_later_step_sees_a_change_of_its_own_files(runs: Runs, tmp_path: Path)
 
 
 @pytest.mark.slow
-def test_a_step_sees_a_change_of_what_is_broadcast_to_it(runs: Runs, tmp_path: Path) -> None:
+def test_changed_broadcast_data_reruns_the_receiving_step(runs: Runs, tmp_path: Path) -> None:
     class Looking(Mapper):
         def map(self, key: Any, line: str) -> Iterator[tuple[str, str]]:
             yield line, repr(self.context.broadcast())
@@ -168,7 +169,7 @@ def test_a_step_sees_a_change_of_what_is_broadcast_to_it(runs: Runs, tmp_path: P
 
 
 @pytest.mark.slow
-def test_parquet_parts_with_different_schemas_get_one(runs: Runs) -> None:
+def test_reused_parquet_parts_get_the_same_schema_as_in_a_fresh_run(runs: Runs) -> None:
     pytest.importorskip("pyarrow")
 
     class Mixed(Mapper):
@@ -196,7 +197,7 @@ def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(tmp_pa
         project.run()
 
 
-def test_a_later_step_sees_new_methods_of_objects_with_the_same_bytes(tmp_path: Path) -> None:
+def test_editing_a_method_of_intermediate_objects_reruns_the_later_step(tmp_path: Path) -> None:
     project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
     project.edit("total(counts)\n\nclass", "Count(total(counts))\n\nclass")
     project.edit("yield count, word", "yield count.number(), word")
@@ -207,7 +208,7 @@ def test_a_later_step_sees_new_methods_of_objects_with_the_same_bytes(tmp_path: 
     assert project.run().tasks == [0, 2, 1, 1]
 
 
-def test_despite_changes_of_shared_code_a_later_step_keeps_its_tasks(
+def test_reuse_despite_changes_keeps_later_steps_that_share_edited_code(
     tmp_path: Path,
 ) -> None:
     project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
@@ -227,22 +228,23 @@ class InStep(Mapper):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mapper", [Telling, InStep])
-def test_a_step_in_another_place_has_another_number_and_other_random_numbers(
+def test_reordering_steps_changes_step_numbers_and_seeds_despite_reuse(
     runs: Runs, mapper: type[Mapper]
 ) -> None:
     own = Step(inputs=JOB_INPUTS, mapper=mapper, reducers=0)
-    other = Step(inputs="range:1", mapper=mapper, reducers=0)  # either way step 1 has a mapper
+    # This way, step 1 has a mapper in either order.
+    other = Step(inputs="range:1", mapper=mapper, reducers=0)
     last = Step(inputs=[own, other], reducers=0)
     assert runs.run(steps=[own, other, last]).files != runs.run(steps=[other, own, last]).files
 
 
 @pytest.mark.slow
-def test_random_numbers_follow_from_the_name_of_a_split(runs: Runs) -> None:
+def test_random_numbers_depend_on_the_split_name_despite_reuse(runs: Runs) -> None:
     assert runs.run(runs.books).files != runs.run(runs.books.parent / "bo*" / "*").files
 
 
 @pytest.mark.slow
-def test_a_step_that_missed_a_file_does_not_stand_for_one_that_has_it(
+def test_step_that_missed_a_file_is_not_reused_once_the_file_is_back(
     runs: Runs, tmp_path: Path
 ) -> None:
     (folder := tmp_path / "others" / "folder").mkdir(parents=True)
@@ -264,7 +266,7 @@ def test_a_step_that_missed_a_file_does_not_stand_for_one_that_has_it(
 
 
 @pytest.mark.slow
-def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
+def test_job_that_reads_its_name_is_not_reused_under_another_name(runs: Runs) -> None:
     class Signing(Reducer):
         def reduce(self, key: Any, values: Any) -> Iterator[tuple[Any, str]]:
             yield key, self.context.job
@@ -276,7 +278,9 @@ def test_a_job_that_reads_its_name_depends_on_it(runs: Runs) -> None:
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("read", ["parquet", "auto"])
-def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs, read: str) -> None:
+def test_reuse_matches_a_fresh_run_when_a_new_file_changes_parquet_types(
+    runs: Runs, read: str
+) -> None:
     arrow, parquet = pytest.importorskip("pyarrow"), pytest.importorskip("pyarrow.parquet")
 
     def write(name: str, kind: str) -> None:
@@ -290,7 +294,9 @@ def test_a_parquet_output_has_the_column_types_of_the_first_file(runs: Runs, rea
 
 
 @pytest.mark.slow
-def test_a_pipeline_with_a_join_and_a_sort_in_a_program(runs: Runs, tmp_path: Path) -> None:
+def test_reuse_matches_a_fresh_run_for_a_pipeline_with_join_and_sort(
+    runs: Runs, tmp_path: Path
+) -> None:
     def written(name: str, reuse: bool, **prices: int) -> Ran:
         counts = Dataset.read(runs.books).flat_map(str.split).count_by()
         joined = counts.join(Dataset.from_items(prices.items())).sort(reducers=2)
@@ -304,14 +310,14 @@ def test_a_pipeline_with_a_join_and_a_sort_in_a_program(runs: Runs, tmp_path: Pa
 
 
 @pytest.mark.slow
-def test_numbers_and_lists_are_inputs_like_files(runs: Runs) -> None:
+def test_range_and_list_inputs_are_reused_only_if_unchanged(runs: Runs) -> None:
     options: dict[str, Any] = {"mapper": None, "reducer": "sum"}
     for first, second in (("range:4", "range:5"), ([1, 2], [1, 3])):
         assert runs.run(first, **options).files != runs.run(second, **options).files
         assert not any(runs.run(second, **options).tasks)
 
 
-def test_a_pipe_counts_by_its_content(runs: Runs, tmp_path: Path) -> None:
+def test_pipe_input_is_reused_only_if_its_content_is_unchanged(runs: Runs, tmp_path: Path) -> None:
     os.mkfifo(pipe := tmp_path / "pipe")
 
     def piped(text: str) -> tuple[list[Any], int]:
@@ -325,7 +331,7 @@ def test_a_pipe_counts_by_its_content(runs: Runs, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_local_file_at_a_url_with_its_old_size_and_time_has_changed(runs: Runs) -> None:
+def test_reuse_detects_a_changed_file_url_with_the_same_size_and_mtime(runs: Runs) -> None:
     book = runs.books / "b0.txt"
     before, status = runs.run(f"file://{book}"), book.stat()
     book.write_text(book.read_text().upper())
@@ -345,7 +351,7 @@ def in_memory() -> Iterator[Callable[[bytes], str]]:
 
 
 @pytest.mark.slow
-def test_a_file_at_a_url_counts_by_the_version_that_its_server_tells(
+def test_url_input_is_reused_only_if_its_reported_version_is_unchanged(
     runs: Runs, in_memory: Callable[[bytes], str]
 ) -> None:
     before = runs.run(in_memory(b"to\n"))

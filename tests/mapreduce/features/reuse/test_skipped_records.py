@@ -10,7 +10,8 @@ from mapreduce import Job, Mapper, Step
 def test_later_stages_run_again_with_the_record_that_was_skipped(tmp_path, later_steps):
     class Fetch(Mapper):
         def map(self, key, line):
-            if (tmp_path / f"outage-{line}").exists():  # Like a web service, this is not compared.
+            # Reuse can't detect this outage, just as with a real web service.
+            if (tmp_path / f"outage-{line}").exists():
                 raise ConnectionError
             yield "lines", 1
 

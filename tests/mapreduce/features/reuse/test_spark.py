@@ -22,7 +22,7 @@ def spark() -> Iterator[None]:
 
 
 @pytest.mark.long
-def test_only_steps_that_have_changed_or_failed_run(tmp_path: Path) -> None:
+def test_spark_reruns_only_changed_or_failed_steps(tmp_path: Path) -> None:
     project = Project(tmp_path, Here("--runner", "spark"), CLASSES)
     project.edit("reducer=Listed", "reducer=Listed, reducers=2, total_order=True")
     project.edit("sorted(words)", "sortde(words)")
@@ -37,7 +37,7 @@ def test_only_steps_that_have_changed_or_failed_run(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_a_step_with_a_new_file_runs_whole_and_shares_nothing_with_local_runs(
+def test_spark_reruns_whole_steps_and_shares_no_cache_with_local_runs(
     tmp_path: Path,
 ) -> None:
     project = Project(tmp_path, Here("--runner", "spark"), CLASSES)

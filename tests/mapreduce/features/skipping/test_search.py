@@ -1,4 +1,4 @@
-"""Bad records are found, whatever they do, and nothing else is left out."""
+"""Skipping finds the bad records, however they fail, and skips no other records."""
 
 import json
 from collections.abc import Callable
@@ -22,8 +22,10 @@ ATTEMPT = AttemptId(TaskId("job.1", "map", 0), 3)
 TASK = ReduceTask(attempt=ATTEMPT)
 
 
-def found(count: int, fails: Callable[[range], bool], most: int = 1000) -> tuple[list[int], int]:
-    """What the search finds, and how many ranges it tries."""
+def run_search(
+    count: int, fails: Callable[[range], bool], most: int = 1000
+) -> tuple[list[int], int]:
+    """Return the bad records that the search finds, and the number of ranges that it tries."""
     halving = search(count, most)
     tried = 0
     try:
@@ -38,23 +40,23 @@ def found(count: int, fails: Callable[[range], bool], most: int = 1000) -> tuple
 @given(st.integers(1, 300), st.sets(st.integers(0, 299), max_size=8))
 def test_all_bad_records_are_found_and_no_others(count: int, bad: set[int]) -> None:
     bad = {number for number in bad if number < count}
-    what, tried = found(count, lambda tried: not bad.isdisjoint(tried))
+    what, tried = run_search(count, lambda tried: not bad.isdisjoint(tried))
     assert what == sorted(bad)
     assert tried <= 1 + len(bad) * 2 * count.bit_length()
 
 
-def test_records_that_fail_only_together_are_not_bad() -> None:
-    assert found(64, lambda tried: 3 in tried and 60 in tried)[0] == []
+def test_records_that_fail_only_together_are_not_skipped() -> None:
+    assert run_search(64, lambda tried: 3 in tried and 60 in tried)[0] == []
 
 
-def test_the_search_ends_with_the_first_record_too_many() -> None:
-    what, tried = found(1 << 20, lambda tried: len(tried) > 0, most=2)
+def test_search_stops_once_bad_records_exceed_the_limit() -> None:
+    what, tried = run_search(1 << 20, lambda tried: len(tried) > 0, most=2)
     assert len(what) == 3
     assert tried < 100
 
 
-class Done:
-    """A task of some records, of which some are bad; and how it was tried."""
+class FakeTask:
+    """A fake task that fails on the records in `bad`, and logs each call in `tried`."""
 
     def __init__(self, count: int, bad: dict[int, str]) -> None:
         self.count, self.bad = count, bad
@@ -71,8 +73,10 @@ class Done:
         return Outcome(attempt=order.attempt, result=result)
 
 
-def test_the_last_run_is_the_task_itself_without_the_bad_records() -> None:
-    done = Done(100, {7: "Traceback (most recent call last):\n  File\nValueError: 7", 50: "killed"})
+def test_search_ends_by_running_the_task_without_the_bad_records() -> None:
+    done = FakeTask(
+        100, {7: "Traceback (most recent call last):\n  File\nValueError: 7", 50: "killed"}
+    )
     outcome = skip_bad_records(TASK, 2, done)
     assert done.tried[-1] == SelectedTask(attempt=ATTEMPT, task=TASK, without=(7, 50))
     assert outcome.result is not None
@@ -83,13 +87,13 @@ def test_the_last_run_is_the_task_itself_without_the_bad_records() -> None:
 
 
 def test_more_bad_records_than_may_be_skipped_fail_the_task() -> None:
-    outcome = skip_bad_records(TASK, 1, Done(100, {7: "seven", 50: "fifty"}))
+    outcome = skip_bad_records(TASK, 1, FakeTask(100, {7: "seven", 50: "fifty"}))
     assert outcome.result is None
     assert "more bad records than the 1" in outcome.error
     assert "fifty" in outcome.error
 
 
-def test_a_task_that_fails_without_any_record_says_so_at_once() -> None:
+def test_task_that_fails_in_setup_is_not_searched_for_bad_records() -> None:
     tried = []
 
     def fails(order: SelectedTask) -> Outcome:
@@ -111,7 +115,7 @@ def test_a_task_that_fails_without_any_record_says_so_at_once() -> None:
         ((9, 10), (), [9]),
     ],
 )
-def test_chosen_records_keep_their_keys(sizes, probe, without, chosen) -> None:
+def test_records_selected_for_a_retry_keep_their_keys(sizes, probe, without, chosen) -> None:
     selection = SomeRecords(SelectedTask(attempt=ATTEMPT, task=TASK, probe=probe, without=without))
     seen, first = [], 0
     for size in sizes:
@@ -151,7 +155,7 @@ def fragile(folder: Path, skip: int) -> Job:
 
 
 @pytest.mark.slow
-def test_a_job_leaves_out_records_that_raise_crash_or_poison_a_reducer(tmp_path: Path) -> None:
+def test_job_skips_records_that_raise_or_crash_in_map_or_reduce(tmp_path: Path) -> None:
     result = fragile(tmp_path, 2).run(tmp_path / "in", output=tmp_path / "out", processes=1)
     assert sorted(result) == [("a", "23"), ("b", "8"), ("c", "25")]
     path = str(tmp_path / "in")
@@ -173,7 +177,7 @@ class Numbers(Mapper):
 
 
 @pytest.mark.slow
-def test_records_of_tables_are_left_out_alone(tmp_path: Path) -> None:
+def test_map_table_skips_only_the_bad_row(tmp_path: Path) -> None:
     (tmp_path / "in").write_text("1\n22\nx\n4\n5\n")
     job = Job("numbers", mapper=Numbers, skip_bad_records=1, max_attempts=2)
     result = job.run(tmp_path / "in", processes=1)
@@ -183,6 +187,6 @@ def test_records_of_tables_are_left_out_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_job_with_more_bad_records_fails(tmp_path: Path) -> None:
+def test_job_fails_if_bad_records_exceed_the_limit(tmp_path: Path) -> None:
     with pytest.raises(JobFailed, match="more bad records than the 1"):
         fragile(tmp_path, 1).run(tmp_path / "in", processes=1)

@@ -1,4 +1,4 @@
-"""numpy's arrays become columns as a whole, with the result of their rows one by one."""
+"""Converting whole numpy arrays to columns gives the same result as converting row by row."""
 
 import tracemalloc
 
@@ -24,16 +24,16 @@ def picture(*shape):
     ],
 )
 @pytest.mark.parametrize("name", ["", "list<list<fixed_size_list<int32>[3]>>"])
-def test_arrays_of_several_dimensions_are_nested_lists(pictures, name) -> None:
+def test_multidimensional_arrays_become_nested_list_columns(pictures, name) -> None:
     [kind] = parse_types(name or "list<list<list<uint8>>>")
     column = array(pictures, kind, fit=Fit.DECLARED) if name else array(pictures)
     assert column.type == kind
     assert column.to_pylist() == [None if one is None else one.tolist() for one in pictures]
 
 
-def test_pixels_do_not_become_python_objects() -> None:
+def test_image_arrays_are_converted_without_a_python_object_per_pixel() -> None:
     pictures = [picture(300, 300, 3), picture(300, 200, 3)]
-    array([picture(1, 1, 3)])  # pyarrow imports modules at first
+    array([picture(1, 1, 3)])  # Warm up, because pyarrow imports modules on first use.
     tracemalloc.start()
     try:
         array(pictures)

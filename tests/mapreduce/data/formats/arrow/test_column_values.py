@@ -1,4 +1,4 @@
-"""Values of numpy, pandas and pyarrow, and nested ones, reach an output unchanged."""
+"""Nested values and numpy, pandas and pyarrow values are written to an output unchanged."""
 
 import re
 import subprocess
@@ -38,7 +38,7 @@ def written(values, options=""):
         ([None] * 4096 + [1] * 4096 + [0.5], pa.array([None] * 4096 + [1] * 4096 + [0.5])),
     ],
 )
-def test_values_keep_their_types(values, wanted):
+def test_numpy_and_pandas_values_keep_their_types_in_parquet(values, wanted):
     assert written(values)["value"].combine_chunks() == wanted
 
 
@@ -52,13 +52,13 @@ def test_values_keep_their_types(values, wanted):
         ("timestamp[ns,tz=+05:30]", pd.Timestamp(1, tz="UTC"), pa.timestamp("ns", "+05:30")),
     ],
 )
-def test_types_may_be_nested(name, value, kind):
+def test_parquet_types_option_accepts_nested_types(name, value, kind):
     column = written([value], f":types={name}:keys=no")["value"]
     assert column.combine_chunks() == pa.array([value], kind)
 
 
 @pytest.mark.parametrize("name", ["list<int32", "list<>", "map<int8>", "struct<a:bool,a:bool>"])
-def test_a_wrong_type_is_refused_before_the_job_starts(name):
+def test_malformed_parquet_type_is_refused_before_the_job_starts(name):
     with pytest.raises(JobError, match="does not exist"):
         formats.writing(f"parquet:types=int64,{name}")
 
@@ -81,12 +81,12 @@ def test_a_wrong_type_is_refused_before_the_job_starts(name):
         (pd.DataFrame({"a": [1]}), ""),
     ],
 )
-def test_a_value_that_would_change_is_refused(value, options):
+def test_value_that_parquet_cannot_store_exactly_is_refused(value, options):
     with pytest.raises(BadRecord, match=r"types=|columns="):
         written([value], options)
 
 
-def test_dict_rows_keep_a_late_field_or_are_refused(monkeypatch):
+def test_new_dict_field_is_accepted_only_in_the_first_row_group(monkeypatch):
     rows = [{"a": 1}] * 4096 + [{"b": "x"}]
     assert written(rows, ":keys=no")[-2:].to_pydict() == {"a": [1, None], "b": [None, "x"]}
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)
@@ -96,7 +96,7 @@ def test_dict_rows_keep_a_late_field_or_are_refused(monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("as_frame", [False, True])
-def test_what_map_table_returns_keeps_its_types(as_frame, tmp_path):
+def test_table_returned_by_map_table_keeps_its_column_types(as_frame, tmp_path):
     table = pa.table({"key": pa.array([4, 5], "int32"), "value": pa.array([1, 2], "timestamp[ns]")})
 
     class Typed(Mapper):
@@ -112,7 +112,7 @@ def test_what_map_table_returns_keeps_its_types(as_frame, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["text", "csv", "tsv", "jsonlines"])
 @pytest.mark.parametrize("wrap", [np.copy, lambda a: {"a": [a]}, lambda a: a.reshape(2, 3, -1)])
-def test_text_has_every_item_and_digit_of_an_array(name, wrap):
+def test_text_output_contains_every_item_and_digit_of_an_array(name, wrap):
     numbers, before = np.arange(1200) / 7 + 1, np.get_printoptions()
     content = encoded(f"{name}:keys=no", [(None, wrap(numbers))])
     assert list(map(float, re.findall(rb"[\d.]+", content))) == numbers.tolist()
@@ -121,7 +121,7 @@ def test_text_has_every_item_and_digit_of_an_array(name, wrap):
 
 
 @pytest.mark.parametrize("wrap", [pd.Series, pd.Index, lambda items: pd.DataFrame([items])])
-def test_text_has_every_item_of_a_value_of_pandas(wrap):
+def test_text_output_contains_every_item_of_a_pandas_object(wrap):
     words = [f"word{number}" for number in range(200)]
     content = encoded("text:keys=no", [(None, wrap(words))])
     assert re.findall(r"word\d+", content.decode()) == words
@@ -137,13 +137,13 @@ def test_to_pandas_keeps_large_integers(other):
     assert list(map(int, frame.iloc[0])) == [2**60 + 1, -(2**60) - 1]
 
 
-def test_columns_without_names_keep_their_fields():
+def test_unnamed_tsv_columns_are_read_under_distinct_names():
     [(_, row)] = read("tsv:header=yes", b"\ta\t\t\n1\t2\t3\t\n")
     assert row == {"": "1", "a": "2", "Unnamed: 2": "3", "Unnamed: 3": ""}
 
 
 @pytest.mark.slow
-def test_pyarrow_finds_pandas_in_a_task_with_tables():
+def test_pyarrow_can_use_pandas_after_the_tables_module_is_imported():
     program = "import mapreduce.data.formats.arrow.tables, pyarrow; "
     program += "pyarrow.scalar(1, 'duration[ns]').as_py()"
     subprocess.run([sys.executable, "-c", program], check=True, timeout=DEADLINE_S)

@@ -1,4 +1,4 @@
-"""pyarrow reads the rows that pass the check as Python does."""
+"""pyarrow parses the CSV blocks that pass validation just as the csv module does."""
 
 import csv
 import io
@@ -29,7 +29,7 @@ PIECES = [
 
 @pytest.mark.slow
 @lengths.seeds(quick=1, in_ci=1, long=50)
-def test_checked_rows_are_those_of_python(seeds):
+def test_accepted_csv_block_gives_the_same_rows_as_the_csv_module(seeds):
     for draw in map(random.Random, seeds):
         compared = 0
         for _ in range(1000):
@@ -44,7 +44,7 @@ def test_checked_rows_are_those_of_python(seeds):
         assert compared > 200
 
 
-def test_columns_that_are_not_wanted_are_checked_too():
+def test_unselected_csv_columns_are_still_validated():
     def parse(data):
         return csv_blocks.parse(data, ["x", "y"], [], ",", quotes=True)
 

@@ -1,4 +1,4 @@
-"""Tables of JSON lines hold the values that `map` gets, or are refused."""
+"""JSON lines read as Arrow tables give the values that `map` receives, or are refused."""
 
 import itertools
 import json
@@ -21,14 +21,14 @@ ANY = st.recursive(
     max_leaves=4,
 )
 KINDS = [NUMBERS, TEXTS, st.booleans(), st.integers(), st.floats(), st.lists(NUMBERS), ANY]
-"""Values of one kind are likely to fit into one column."""
+"""Strategies for one kind of value each, so that the values are likely to fit one column."""
 FILES = st.sampled_from(KINDS).flatmap(
     lambda kind: st.lists(st.dictionaries(NAMES, st.none() | kind, max_size=3), max_size=9)
 )
 
 
 def assert_same(found: Any, wanted: Any) -> None:
-    """`found` is `wanted`, except that missing keys are null and numbers may be floats."""
+    """Assert that `found` equals `wanted`, allowing null for missing keys and floats for ints."""
     if isinstance(wanted, dict):
         assert wanted.keys() <= found.keys()
         for name in found:
@@ -53,7 +53,7 @@ def assert_same(found: Any, wanted: Any) -> None:
 @example([{"a": 0.5}, {"a": 2**53 + 1}], ["\n"], True, [])
 @example([{"a": 2**63}, {"a": 1}], ["\n"], True, [])
 @example([{}, {}], ["\n"], True, [])
-def test_objects_are_those_that_map_gets(
+def test_json_tables_contain_the_same_objects_that_map_receives(
     records: list[Any], ends: list[str], is_ascii: bool, cuts: list[int]
 ) -> None:
     lines = [json.dumps(record, ensure_ascii=is_ascii) for record in records]
@@ -85,12 +85,14 @@ def test_objects_are_those_that_map_gets(
         (['{"a": "\\ud800"}'], r"byte 0: the value '\\ud800' does not fit"),
     ],
 )
-def test_what_no_column_can_hold_is_refused_with_its_place(lines: list[str], says: str) -> None:
+def test_json_value_that_fits_no_column_is_refused_with_its_position(
+    lines: list[str], says: str
+) -> None:
     with pytest.raises(BadRecord, match=f"'file', {says}.*; define map or map_batch"):
         tables("jsonlines", "".join(f"{line}\n" for line in lines).encode())
 
 
-def test_a_key_that_some_objects_lack_is_null_there() -> None:
+def test_missing_json_key_becomes_null_in_the_table() -> None:
     [batch] = tables("jsonlines", b'{"a":1}\n\n{"b":{"c":"x"}}\n{"b":{"d":2.5}}\n')
     assert list(batch.keys()) == [0, 9, 25]
     assert batch.table.to_pydict() == {
@@ -99,7 +101,7 @@ def test_a_key_that_some_objects_lack_is_null_there() -> None:
     }
 
 
-def test_columns_stay_in_later_tables_with_their_types(monkeypatch) -> None:
+def test_later_json_tables_keep_earlier_columns_and_their_types(monkeypatch) -> None:
     monkeypatch.setattr(json_tables, "HEAD_BYTES", 1)
     content = b'{"a":0.5}\n{"b":{"c":"x"}}\n{"a":1,"d":[2]}'  # the last line is a table of its own
     [first, last] = tables("jsonlines", content)
@@ -117,7 +119,7 @@ ORDERS = st.fixed_dictionaries(
 
 @pytest.mark.slow
 @given(st.lists(ORDERS, max_size=8), st.lists(st.integers(1, 300), max_size=4), st.integers(1, 150))
-def test_whether_a_number_is_a_float_does_not_depend_on_splits(records, cuts, head_bytes) -> None:
+def test_json_number_types_do_not_depend_on_splits(records, cuts, head_bytes) -> None:
     content = "".join(f"{json.dumps(record)}\n" for record in records).encode()
 
     def rows(cuts):

@@ -1,4 +1,4 @@
-"""Tables between steps."""
+"""Passing Arrow tables from one step of a job to the next."""
 
 import decimal
 import itertools
@@ -45,7 +45,7 @@ def read_tables(data, cuts=(), **options):
 
 
 @pytest.mark.slow
-def test_each_row_is_read_once_wherever_the_file_is_cut(monkeypatch):
+def test_each_table_row_is_read_once_wherever_the_file_is_split(monkeypatch):
     monkeypatch.setattr(pickled, "TABLE_BYTES", 1)
     data = frames(TABLE)
     assert len(read_tables(data)) == 3
@@ -53,7 +53,7 @@ def test_each_row_is_read_once_wherever_the_file_is_cut(monkeypatch):
         assert pyarrow.concat_tables(read_tables(data, [cut])) == TABLE
 
 
-def test_adjacent_pairs_become_one_table_in_their_place():
+def test_adjacent_pairs_are_read_as_one_table_in_file_order():
     encoder = StepEncoder()
     data = encoder.add([("a", 1)]) + encoder.add([("b", None)]) + frames(TABLE)
     first, second, third = read_tables(data + encoder.add([("c", {"x": 0.5})]))
@@ -63,12 +63,12 @@ def test_adjacent_pairs_become_one_table_in_their_place():
 
 
 @pytest.mark.parametrize("values", [[True, 0.5], ["a", b"b"], [("a", 1)], [2**53 + 1, 0.5]])
-def test_values_that_a_column_would_change_are_refused(values):
+def test_values_that_do_not_fit_one_arrow_column_exactly_are_refused(values):
     with pytest.raises(BadRecord, match="needs the values from here on as one column"):
         read_tables(StepEncoder().add(list(enumerate(values))))
 
 
-def test_a_table_in_a_file_that_is_not_trusted_is_refused():
+def test_table_in_an_untrusted_pickle_file_is_refused():
     with pytest.raises(BadRecord):
         read_tables(frames(TABLE), trust=False)
 
@@ -118,7 +118,7 @@ def test_tables_keep_their_types_through_steps(line, tmp_path, no_python_objects
     assert pyarrow.parquet.read_table(tmp_path / "out") == TABLE.select(["small", "time"])
 
 
-def test_what_is_reduced_in_columns_stays_a_table(line, no_python_objects):
+def test_columnar_reduce_passes_a_table_to_the_next_step(line, no_python_objects):
     job = Job("tables", steps=[Step(mapper=Small, reducer="max"), Step(mapper=Types)])
     assert list(job.run(line, runner="inline")) == [("key", "int64"), ("value", "int64")]
 
@@ -129,7 +129,7 @@ def test_map_table_reads_the_result_of_another_job():
 
 
 @pytest.mark.slow
-def test_map_is_told_that_a_wide_table_has_no_pairs(line):
+def test_map_refuses_a_table_with_more_than_two_columns(line):
     job = Job("tables", steps=[Step(mapper=Makes), Step()])
     with pytest.raises(BadRecord, match=r"only map_table can read it .* columns small, time"):
         job.run(line, runner="inline")

@@ -1,4 +1,4 @@
-"""Tables hold the records that `map` gets, and give the pairs that it would give."""
+"""Reading a file as Arrow tables gives the same records that `map` receives."""
 
 import datetime
 import itertools
@@ -29,7 +29,10 @@ from tests.mapreduce.data.formats.reads import encoded, read, tables
 def read_or_same_error(
     name: str, content: bytes, cuts: list[int], block_sizes: list[int]
 ) -> list[Pair] | None:
-    """The records that `map` gets. None if it gets an error; then tables give the same error."""
+    """Return the records that `map` receives, or None if reading them fails.
+
+    After a failure, assert that reading the file as tables raises the same error.
+    """
     try:
         return read(name, content, cuts, block_sizes)
     except BadRecord as error:
@@ -74,9 +77,9 @@ PARTS = st.sampled_from(
     cuts=st.lists(st.integers(1, 100), max_size=4),
     block_sizes=st.lists(st.integers(1, 60), min_size=1, max_size=3),
 )
-@example("text:errors=ignore", b"a\n\xff", [], [1])  # the last line has no character left
+@example("text:errors=ignore", b"a\n\xff", [], [1])  # The last line decodes to an empty string.
 @example("text:errors=ignore", b"\xff", [], [1])
-def test_lines_are_those_that_map_gets(
+def test_text_tables_contain_the_same_lines_that_map_receives(
     name: str, content: bytes, cuts: list[int], block_sizes: list[int]
 ) -> None:
     expected = read_or_same_error(name, content, cuts, block_sizes)
@@ -84,14 +87,16 @@ def test_lines_are_those_that_map_gets(
         assert rows(tables(name, content, cuts, block_sizes)) == expected
 
 
-def test_invalid_bytes_that_no_table_can_hold_are_refused() -> None:
+def test_surrogate_escaped_bytes_are_refused_in_tables() -> None:
     name = "text:errors=surrogateescape"
     assert rows(tables(name, "é\n".encode())) == [(0, "é")]
     with pytest.raises(BadRecord, match=r"'file', byte 0: .* errors=replace or with bytes=yes"):
         tables(name, b"a\n\xff\n")
 
 
-def test_positions_and_lines_may_be_large(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_text_tables_support_large_offsets_and_large_strings(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     block = TextBlock(Slice("file", 0, 1 << 40), 1 << 33, b"a\nb\n", "utf-8", "strict")
     expected = [((1 << 33), "a"), ((1 << 33) + 2, "b")]
     usual = table_of_lines(block, as_bytes=False)
@@ -102,7 +107,7 @@ def test_positions_and_lines_may_be_large(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.mark.slow
-def test_columns_of_parquet_are_as_in_the_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_parquet_file_is_read_unchanged_in_several_tables(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reading, "TABLE_ROWS", 40_000)
     pairs = [(f"é{number}", None if number % 3 else number) for number in range(70_000)]
     [first, second] = tables("parquet", encoded("parquet", pairs))
@@ -134,12 +139,12 @@ NANOSECOND = pyarrow.array([1], pyarrow.timestamp("ns"))
         (pyarrow.table({"a": [1], "b": NANOSECOND}), "lose data.*; cast times to"),
     ],
 )
-def test_a_table_that_is_not_pairs_is_refused(table: Any, says: str) -> None:
+def test_table_that_cannot_be_converted_to_pairs_is_refused(table: Any, says: str) -> None:
     with pytest.raises(BadPair, match=says):
         list(TablePairs(table))
 
 
-def test_times_have_the_types_of_python() -> None:
+def test_nanosecond_timestamp_column_is_converted_to_datetime() -> None:
     moment = datetime.datetime(2024, 2, 29, 12)
     table = pyarrow.table({"a": pyarrow.array([moment], pyarrow.timestamp("ns")), "b": [None]})
     [(key, value)] = TablePairs(table)
@@ -186,7 +191,7 @@ ODD = st.sampled_from(
     cuts=st.lists(st.integers(1, 60), max_size=3),
     block_sizes=st.lists(st.integers(1, 60), min_size=1, max_size=3),
 )
-def test_rows_are_those_that_map_gets(
+def test_csv_tables_contain_the_same_rows_that_map_receives(
     name: str,
     names: list[str],
     end: str,
@@ -220,6 +225,6 @@ def test_rows_are_those_that_map_gets(
         ("csv", "add header=yes"),
     ],
 )
-def test_other_formats_have_no_tables(name: str, says: str) -> None:
+def test_reading_tables_from_an_unsupported_format_is_refused(name: str, says: str) -> None:
     with pytest.raises(JobError, match=says):
         tables(name, b"a,b\n")

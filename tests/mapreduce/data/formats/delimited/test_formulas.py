@@ -9,7 +9,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.data.formats.delimited.formulas import escape, escape_column
 
-HERE = {"runner": "inline"}
+INLINE = {"runner": "inline"}
 FORMULAS = ["=1+1", "+a", "-1+1", "@SUM(A1)", "\t=1", "\r=1", "-", '=",1"', "-1\n"]
 OTHERS = ["-1", "+1.5e-3", "-1,5", "-inf", "a=1", "'=1", ""]
 
@@ -17,7 +17,7 @@ OTHERS = ["-1", "+1.5e-3", "-1,5", "-inf", "a=1", "'=1", ""]
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("form", ["csv", "tsv", "csv:header==text,n,took"])
 @pytest.mark.parametrize("mark", ["", "'"])
-def test_formulas_get_a_mark_only_with_the_option(form, mark, tmp_path):
+def test_formulas_are_prefixed_with_a_quote_only_with_the_escape_option(form, mark, tmp_path):
     rows = [{"=text": text, "n": -0.5, "took": timedelta(-1)} for text in FORMULAS + OTHERS]
     expected = [
         {f"{mark}=text": text, "n": "-0.5", "took": f"{mark}-1 day, 0:00:00"}
@@ -25,18 +25,18 @@ def test_formulas_get_a_mark_only_with_the_option(form, mark, tmp_path):
     ]
     tables = Dataset.from_arrow(pyarrow.Table.from_pylist(rows))
     for name, source in {"tables": tables, "rows": tables.map(dict)}.items():
-        source.write(tmp_path / name, format=form + ":formulas=escape" * bool(mark), **HERE)
-        assert Dataset.read(tmp_path / name).collect(**HERE) == expected
+        source.write(tmp_path / name, format=form + ":formulas=escape" * bool(mark), **INLINE)
+        assert Dataset.read(tmp_path / name).collect(**INLINE) == expected
 
 
-def test_parts_that_are_written_again_for_a_common_header_have_one_mark(tmp_path):
+def test_rewriting_parts_for_a_common_header_escapes_formulas_only_once(tmp_path):
     rows = Dataset.from_items([{"=a": "=1"}, {"@b": "=2"}], per_task=1)
-    rows.write(tmp_path / "out", format="csv:formulas=escape", **HERE)
+    rows.write(tmp_path / "out", format="csv:formulas=escape", **INLINE)
     texts = [path.read_text() for path in sorted(tmp_path.glob("out/*.csv"))]
     assert texts == ["'=a,'@b\n'=1,\n", "'=a,'@b\n,'=2\n"]
 
 
-def test_columns_are_escaped_as_their_fields_are():
+def test_escaping_a_column_equals_escaping_each_field():
     draw = random.Random(1)
     signs = "=++--@\t\r\n 11.,e\N{ARABIC-INDIC DIGIT THREE}"
     texts = [None, *("".join(draw.choices(signs, k=draw.randrange(6))) for _ in range(5000))]

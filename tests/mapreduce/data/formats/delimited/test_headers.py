@@ -1,4 +1,4 @@
-"""Tables as people save them: other delimiters and line ends, and titles above the header."""
+"""Detection of the delimiter, the line ending, and title lines above a CSV or TSV header."""
 
 import csv
 import gzip
@@ -29,7 +29,7 @@ TITLES = {
 }
 
 
-def saved(rows, **dialect):
+def as_csv(rows, **dialect):
     file = io.StringIO()
     csv.writer(file, **dialect).writerows(rows)
     return file.getvalue()
@@ -42,11 +42,11 @@ def items(text, name="csv:header=yes", **options):
 
 @pytest.mark.slow
 @lengths.each(title=list(TITLES), delimiter=",;\t|")
-def test_what_the_csv_module_writes_is_read(title, delimiter):
+def test_csv_dialect_encoding_and_title_lines_are_detected(title, delimiter):
     for end in ("\n", "\r\n", "\r", "\r\r\n"):
         for quoting in (csv.QUOTE_MINIMAL, csv.QUOTE_ALL):
             rows = TITLES[title] + ROWS
-            text = saved(rows, delimiter=delimiter, lineterminator=end, quoting=quoting)
+            text = as_csv(rows, delimiter=delimiter, lineterminator=end, quoting=quoting)
             for encoding in ("utf-8", "utf-8-sig", "utf-16"):
                 assert items(text.encode(encoding), block_sizes=[7]) == ITEMS
                 assert items(f"sep={delimiter}{end}{text}".encode(encoding)) == ITEMS
@@ -60,8 +60,8 @@ def test_what_the_csv_module_writes_is_read(title, delimiter):
 @pytest.mark.parametrize(
     ("end", "encoding"), [("\n", "utf-8-sig"), ("\r", "utf-8"), ("\r\r\n", "utf-8")]
 )
-def test_records_and_tables_do_not_depend_on_cuts(name, delimiter, end, encoding):
-    text = saved(TITLES["padded"] + ROWS, delimiter=delimiter, lineterminator=end)
+def test_records_and_tables_do_not_depend_on_split_points(name, delimiter, end, encoding):
+    text = as_csv(TITLES["padded"] + ROWS, delimiter=delimiter, lineterminator=end)
     content = text.encode(encoding)
     whole = read(name, content)
     assert [row for _, row in whole] == ITEMS
@@ -77,14 +77,14 @@ def test_records_and_tables_do_not_depend_on_cuts(name, delimiter, end, encoding
 @pytest.mark.slow
 @pytest.mark.parametrize("end", ["\n", "\r"])
 @pytest.mark.parametrize("cell", ["é", "é" * 30_000, "two\nlines" * 7], ids=len)
-def test_files_may_be_longer_than_their_head(end, cell):
+def test_csv_file_longer_than_the_detection_sample_is_read_whole(end, cell):
     rows = [[str(number), cell] for number in range(2 + HEAD_BYTES // len(cell) // 2)]
-    text = saved([["n", "text"], *rows], delimiter=";", lineterminator=end, quoting=csv.QUOTE_ALL)
+    text = as_csv([["n", "text"], *rows], delimiter=";", lineterminator=end, quoting=csv.QUOTE_ALL)
     assert items(text) == [{"n": number, "text": cell} for number, cell in rows]
 
 
-def test_files_that_can_be_read_only_once(tmp_path):
-    content = saved(TITLES["padded"] + ROWS, delimiter=";").encode()
+def test_csv_dialect_is_detected_in_gzip_and_zip_files(tmp_path):
+    content = as_csv(TITLES["padded"] + ROWS, delimiter=";").encode()
     (tmp_path / "a.csv.gz").write_bytes(gzip.compress(content))
     with zipfile.ZipFile(tmp_path / "b.zip", "w") as archive:
         archive.writestr("b.csv", content)
@@ -94,7 +94,7 @@ def test_files_that_can_be_read_only_once(tmp_path):
 @pytest.mark.parametrize(
     "text",
     [
-        ",price\n0,3\n1,4\n",  # pandas' Series
+        ",price\n0,3\n1,4\n",  # how pandas saves a Series
         ",,price\na,b,3\n",
         "name,\nann,\nbo,\n",
         "name,\nann,3\nbo,4\n",
@@ -112,22 +112,22 @@ def test_files_that_can_be_read_only_once(tmp_path):
         'id,"a;b"\n1,"x;y"\n',
     ],
 )
-def test_the_first_line_and_the_comma_hold_unless_the_rows_show_otherwise(text):
+def test_detection_defaults_to_a_first_line_header_and_commas(text):
     assert items(text) == items(text, "csv:header=1:delimiter=comma")
     assert len(items(text)) == text.count("\n") - 1
 
 
-def test_an_empty_export_with_a_title_needs_its_delimiter():
+def test_semicolon_file_with_a_title_and_no_rows_needs_the_delimiter_option():
     assert items("tags\n\na;b;c\n") == [{"tags": "a;b;c"}]
     assert items("Sales\n\na;b;c\n", "csv:header=yes:delimiter=;") == []
     assert items("Sales\n\na,b,c\n") == []
 
 
 @given(st.integers(2, 4), st.data())
-def test_whatever_is_below_plain_names_they_are_the_header(width, data):
+def test_first_line_of_plain_names_is_the_header_whatever_follows(width, data):
     cell = st.text('a1 ,;|\t"\n', max_size=4)
     rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=6))
-    text = saved([list("wxyz"[:width]), *rows])
+    text = as_csv([list("wxyz"[:width]), *rows])
     assert items(text) == list(csv.DictReader(io.StringIO(text)))
 
 
@@ -142,7 +142,7 @@ def test_whatever_is_below_plain_names_they_are_the_header(width, data):
         ("People,,\n,,\nland,2020,2021\nNo,5,6\n", {"land": "No", "2020": "5", "2021": "6"}),
     ],
 )
-def test_plain_cases(text, wanted):
+def test_header_and_delimiter_of_unambiguous_files_are_detected(text, wanted):
     assert items(text) == [wanted]
 
 
@@ -166,7 +166,7 @@ def test_plain_cases(text, wanted):
         ("<!DOCTYPE html>\n<html>\n", "web page"),
     ],
 )
-def test_doubtful_files_are_refused_with_the_choices(text, says):
+def test_ambiguous_csv_file_is_refused_with_the_options_to_choose_from(text, says):
     with pytest.raises(BadRecord, match=says):
         items(text)
 
@@ -175,7 +175,7 @@ def test_doubtful_files_are_refused_with_the_choices(text, says):
 def test_a_header_with_one_name_is_not_taken_for_a_title(width, data):
     cell = st.sampled_from(["1", "2.5", "1e-05", "2020", "nan", "ann"])
     rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=4))
-    text = saved([["name"] + [""] * (width - 1), *rows])
+    text = as_csv([["name"] + [""] * (width - 1), *rows])
     try:
         found = items(text)
     except BadRecord as error:
@@ -186,7 +186,7 @@ def test_a_header_with_one_name_is_not_taken_for_a_title(width, data):
 
 
 @pytest.mark.parametrize(("name", "delimiter"), [("csv", ","), ("tsv", "\t")])
-def test_rows_that_the_csv_module_wrote_to_a_text_file_on_windows(name, delimiter):
+def test_rows_ending_in_cr_cr_lf_are_read_as_by_the_csv_module(name, delimiter):
     file = io.StringIO(newline="\r\n")
     csv.writer(file, delimiter=delimiter).writerows([*ROWS, [], ["cy", "", ""]])
     text = file.getvalue()
@@ -195,7 +195,7 @@ def test_rows_that_the_csv_module_wrote_to_a_text_file_on_windows(name, delimite
     assert items(text, name, block_sizes=[5]) == [row for row in wanted if row]
 
 
-def test_the_options_settle_a_doubt():
+def test_explicit_header_line_resolves_an_ambiguous_file():
     text = "Staff;\nname;city\nann;Oslo\n"
     assert items(text, "csv:header=2") == [{"name": "ann", "city": "Oslo"}]
     assert items(text, "csv:header=1")[0] == {"Staff": "name", "": "city"}

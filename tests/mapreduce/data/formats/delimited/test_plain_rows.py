@@ -1,4 +1,4 @@
-"""CSV has the same records and batches, whether its lines are split or parsed."""
+"""CSV gives the same records and batches whether its lines are split or fully parsed."""
 
 import pytest
 from hypothesis import given
@@ -30,7 +30,7 @@ def batches(option, content):
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("option", OPTIONS)
 @given(lines=st.lists(LINES.map("".join), max_size=12))
-def test_split_lines_give_what_the_csv_module_gives(option, lines):
+def test_csv_fast_path_gives_the_same_batches_as_the_csv_module(option, lines):
     content = "".join(["a,b\n", *lines]).encode()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(comma_separated, "BATCH_ROWS", 2)

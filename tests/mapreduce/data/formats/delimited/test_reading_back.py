@@ -1,4 +1,4 @@
-"""What a dataset writes as CSV or TSV, `Dataset.read` reads back by the folder's name alone."""
+"""`Dataset.read` reads a dataset's CSV or TSV output back without any format options."""
 
 import csv
 import dataclasses
@@ -16,8 +16,25 @@ from tests.support import lengths
 pytestmark = pytest.mark.slow
 
 INLINE = {"runner": "inline"}
-SIGNS = ['"', '""', ",", ";", "|", "\t", "\n", "\r", "\\", "\\N", " ", "C:", "ew", "sep=", "1", "é"]
-CELLS = st.lists(st.sampled_from(SIGNS), max_size=3).map("".join)
+FRAGMENTS = [
+    '"',
+    '""',
+    ",",
+    ";",
+    "|",
+    "\t",
+    "\n",
+    "\r",
+    "\\",
+    "\\N",
+    " ",
+    "C:",
+    "ew",
+    "sep=",
+    "1",
+    "é",
+]
+CELLS = st.lists(st.sampled_from(FRAGMENTS), max_size=3).map("".join)
 
 
 @st.composite
@@ -39,7 +56,7 @@ def tables(draw):
 @example(rows=[{"sep=;": "1"}])
 @example(rows=[{"name": "ann", " ": "bo"}])
 @example(rows=[{"page": "<p>" * 50_000}])
-def test_any_rows_of_strings_come_back(format, rows):
+def test_rows_of_arbitrary_strings_round_trip_through_csv_and_tsv(format, rows):
     limit = csv.field_size_limit()
     with tempfile.TemporaryDirectory() as folder:
         result = Dataset.from_items(rows, per_task=3).write(folder, format=format, **INLINE)
@@ -49,7 +66,7 @@ def test_any_rows_of_strings_come_back(format, rows):
     assert csv.field_size_limit() == limit
 
 
-def test_so_do_partitions_and_compressed_parts(tmp_path):
+def test_partitioned_and_compressed_tsv_output_round_trips(tmp_path):
     rows = [{"json": '""', "day": 1, "shop": "a"}]
     options = {"format": "tsv:compress=gzip", "partition_by": ["day", "shop"]}
     Dataset.from_items(rows).write(tmp_path, **options, **INLINE)
@@ -57,7 +74,7 @@ def test_so_do_partitions_and_compressed_parts(tmp_path):
         assert Dataset.read(path).collect(**INLINE) == rows
 
 
-def test_the_name_of_a_part_alone_does_not_make_a_file_ours(tmp_path):
+def test_part_file_name_alone_does_not_identify_a_tsv_file_as_job_output(tmp_path):
     (tmp_path / "part-00000.tsv").write_text('id\tsize\n1\t"5"" wide"\n')
     with pytest.raises(JobError, match="saved by pandas"):
         Dataset.read(tmp_path).collect(**INLINE)
@@ -76,14 +93,14 @@ def lines_of(folder):
 
 @pytest.mark.parametrize("merged", [False, True])
 @pytest.mark.parametrize("per_task", [1, 3])
-def test_without_a_header_each_field_has_one_place(per_task, merged, tmp_path):
+def test_headerless_csv_output_puts_each_field_in_a_fixed_column(per_task, merged, tmp_path):
     items = [Sale("north", 5), {"amount": 7, "shop": "south"}, {"amount": 9}]
     rows = Dataset.from_items(items, per_task=per_task)
     rows.write(tmp_path, format="csv:header=no", merged=merged, **INLINE)
     assert lines_of(tmp_path) == ["north,5", "south,7", ",9"]
 
 
-def test_without_a_header_other_items_stay_as_they_are(tmp_path):
+def test_headerless_output_writes_tuples_and_strings_unchanged(tmp_path):
     items = [{"a": 1, "b": 2}, {"b": 4, "a": 3}, ("x", "y", "z"), "w"]
     for _ in range(2):
         rows = Dataset.from_items(items, per_task=3)

@@ -1,4 +1,4 @@
-"""Tasks that share a CSV file read exactly the rows of one pass through it."""
+"""Tasks that share a CSV file read exactly the same rows as a single sequential reader."""
 
 import csv
 import io
@@ -30,7 +30,7 @@ class Content:
 
 
 def in_slices(name, content, cuts, method="read"):
-    """The batches of each slice."""
+    """Split `content` at `cuts`, and return a list of batches for each slice."""
     size = len(content)
     read = getattr(formats.reading(f"{name}:split=yes"), method)
     return [
@@ -50,7 +50,7 @@ def in_one_pass(name, content):
 
 @pytest.mark.max_cases(quick=2)
 @pytest.mark.parametrize("seed", range(40))
-def test_any_cuts_give_the_rows_that_were_written(seed, monkeypatch):
+def test_csv_split_at_any_offsets_gives_the_rows_that_were_written(seed, monkeypatch):
     draw = random.Random(seed)
     monkeypatch.setattr(row_borders, "CELL_BYTES", draw.choice([7, 40, 90]))
     monkeypatch.setattr(row_borders, "FIELD_CHARACTERS", 40)
@@ -75,7 +75,7 @@ def test_any_cuts_give_the_rows_that_were_written(seed, monkeypatch):
 @pytest.mark.parametrize(
     "options", ["", ":escapes=yes", ":trim=yes", ":escapes=yes:trim=yes", ":delimiter=semicolon"]
 )
-def test_any_bytes_give_the_rows_or_the_error_of_one_pass(options, monkeypatch):
+def test_split_csv_gives_the_same_rows_or_failure_as_a_sequential_read(options, monkeypatch):
     monkeypatch.setattr(row_borders, "CELL_BYTES", 6)
     name, valid = f"csv{options}", 0
     for seed in range(250):
@@ -95,7 +95,7 @@ def test_any_bytes_give_the_rows_or_the_error_of_one_pass(options, monkeypatch):
 
 @pytest.mark.parametrize("row", ["1,plain\n", '1,""\n', '1,"a, b"\n', '1,"two\nlines"\n'])
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
-def test_usual_files_are_shared_evenly_unless_they_are_utf16(row, encoding, monkeypatch):
+def test_typical_csv_files_are_split_evenly_unless_they_are_utf16(row, encoding, monkeypatch):
     monkeypatch.setattr(row_borders, "CELL_BYTES", 100)
     monkeypatch.setattr(row_borders, "FIELD_CHARACTERS", 50)
     content = ('"the\nid",text\n' + row * 400).encode(encoding)
@@ -105,7 +105,7 @@ def test_usual_files_are_shared_evenly_unless_they_are_utf16(row, encoding, monk
     assert min(map(len, slices)) > 80 if encoding == "utf-8" else len(slices[0]) == 400
 
 
-def test_a_field_that_is_too_long_for_a_border_is_an_error(monkeypatch):
+def test_overlong_quoted_field_across_a_split_boundary_is_an_error(monkeypatch):
     monkeypatch.setattr(row_borders, "CELL_BYTES", 100)
     monkeypatch.setattr(row_borders, "FIELD_CHARACTERS", 50)
     with pytest.raises(BadRecord, match="split=no"):
@@ -139,7 +139,7 @@ def test_a_dataset_splits_a_large_file_unless_its_map_tasks_write_files(name, or
     assert len(chosen.write(tmp_path / "four.jsonl", **SMALL_SPLITS).parts) == 4
 
 
-def test_small_files_jobs_and_programs_with_long_fields_keep_one_task(orders, monkeypatch):
+def test_csv_is_not_split_for_jobs_small_files_or_a_raised_field_limit(orders, monkeypatch):
     assert len(Job("copy", input_format="csv", split_bytes=1000).run(orders, **INLINE).parts) == 1
     assert len(tasks_of(Dataset.read(orders, format="csv:split=no"))) == 1
     limit = csv.field_size_limit(1 << 30)
@@ -160,7 +160,7 @@ def test_small_files_jobs_and_programs_with_long_fields_keep_one_task(orders, mo
         ("a.csv", "csv:header=3", "can't be split further"),
     ],
 )
-def test_a_note_names_the_option_where_it_helps(path, name, says):
+def test_straggler_note_suggests_the_split_option_only_where_it_helps(path, name, says):
     split = Split((Slice(path, 0, 1 << 30, splittable=False, in_ranges=True),))
     result = FullResult(seconds=60.0, usage=Usage(records=10**6))
     [note] = stragglers.notes([split], [result], 60.0, [InputSpec(path, name)])

@@ -1,4 +1,4 @@
-"""Rows: what csv and tsv have in common, and what each has of its own."""
+"""Reading and writing CSV and TSV rows."""
 
 import codecs
 from typing import Any
@@ -21,7 +21,9 @@ anything = st.text(alphabet='ab é€😀"\\Nt\t,;\n\r\x0b\u2028', max_size=6)
     ["csv", "tsv", "csv:delimiter=tab", "csv:compress=xz", "csv:keys=no", "csv:escapes=yes"],
 )
 @given(st.lists(st.tuples(anything, st.tuples(anything, anything))))
-def test_texts_come_back_as_they_were(name: str, pairs: list[tuple[str, tuple[str, str]]]) -> None:
+def test_string_pairs_round_trip_through_csv_and_tsv(
+    name: str, pairs: list[tuple[str, tuple[str, str]]]
+) -> None:
     rows = [(key, list(value)) for key, value in pairs]
     found = decoded(name, encoded(name, pairs))
     if "keys=no" in name:
@@ -32,7 +34,7 @@ def test_texts_come_back_as_they_were(name: str, pairs: list[tuple[str, tuple[st
 
 @pytest.mark.parametrize("name", ["csv", "tsv", "csv:escapes=yes"])
 @given(st.lists(anything))
-def test_a_single_column_comes_back_whatever_is_in_it(name: str, column: list[str]) -> None:
+def test_single_column_of_arbitrary_strings_round_trips(name: str, column: list[str]) -> None:
     content = encoded(f"{name}:keys=no", [(0, value) for value in column])
     assert [row for _, row in decoded(f"{name}:keys=no", content)] == [[value] for value in column]
 
@@ -40,11 +42,11 @@ def test_a_single_column_comes_back_whatever_is_in_it(name: str, column: list[st
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["csv", "tsv"])
 @given(st.lists(st.tuples(st.tuples(anything, anything), anything)))
-def test_keys_that_are_tuples_come_back_as_such(name: str, pairs: list[Any]) -> None:
+def test_tuple_keys_round_trip_with_key_fields(name: str, pairs: list[Any]) -> None:
     assert decoded(f"{name}:key_fields=2", encoded(f"{name}:key_fields=2", pairs)) == pairs
 
 
-def test_keys_of_several_fields() -> None:
+def test_key_fields_option_spreads_tuple_keys_and_checks_their_length() -> None:
     pairs = [(("a", 1), 2.5), (("b", None), (3, 4))]
     assert encoded("csv:key_fields=2:header=w,n,x,y", pairs[1:]) == b"w,n,x,y\nb,,3,4\n"
     assert encoded("tsv:key_fields=2", pairs) == b"a\t1\t2.5\nb\t\\N\t3\t4\n"
@@ -56,7 +58,7 @@ def test_keys_of_several_fields() -> None:
 
 
 @pytest.mark.parametrize("name", ["csv", "csv:multiline=no", "csv:quotes=no", "tsv", "text"])
-def test_a_lone_cr_is_data(name: str) -> None:
+def test_lone_carriage_return_does_not_end_a_line(name: str) -> None:
     tab = b"\t" if name == "tsv" else b","
     content = b"a\rb,c\r\n\rd,\r.\ne,f\n".replace(b",", tab)
     rows = [(0, ["a\rb", "c"]), (7, ["\rd", "\r."]), (13, ["e", "f"])]
@@ -66,25 +68,25 @@ def test_a_lone_cr_is_data(name: str) -> None:
         assert found == (lines if name == "text" else rows)
 
 
-def test_so_it_is_in_and_beside_quotes() -> None:
+def test_carriage_return_is_preserved_in_quoted_and_unquoted_fields() -> None:
     assert read("csv", b'"a\rb",c\rd\n"\r\n",e\n') == [(0, ["a\rb", "c\rd"]), (10, ["\r\n", "e"])]
 
 
 MAC = b'name,n\r"a\rb",1\rc,2\r'
 
 
-def test_lines_may_end_with_cr_alone_if_the_job_says_so() -> None:
+def test_ends_option_makes_carriage_return_the_line_ending() -> None:
     wanted = [(7, {"name": "a\nb", "n": "1"}), (15, {"name": "c", "n": "2"})]
     assert read("csv:header=yes:ends=cr", MAC, block_sizes=[3]) == wanted
     assert read("jsonlines:ends=cr", b'1\r{"a":\t2}\r', [3]) == [(0, 1), (2, {"a": 2})]
-    content = "č\t1\rb\t2"  # whose first character has the byte 0D in UTF-16
+    content = "č\t1\rb\t2"  # In UTF-16, the first character contains the byte 0D (CR).
     for encoding in ("utf-8", "utf-16"):
         found = read("pairs:ends=cr", content.encode(encoding), [4])
         assert found == [("č", "1"), ("b", "2")]
 
 
 @pytest.mark.parametrize("name", ["csv", "tsv"])
-def test_else_such_a_file_needs_a_header(name: str) -> None:
+def test_headerless_file_with_cr_line_endings_needs_the_ends_option(name: str) -> None:
     with pytest.raises(BadRecord, match=r"the lines of 'file' end with CR alone.*ends=cr"):
         read(name, MAC)
     with pytest.raises(BadRecord, match=r"Extra data .*ends=cr"):
@@ -97,7 +99,7 @@ def test_else_such_a_file_needs_a_header(name: str) -> None:
 
 
 @pytest.mark.parametrize("row", [rb'1,"say \"hi\""', rb'1,"5\", wide"', rb'1,"5\""'])
-def test_the_error_for_a_file_of_spark_names_the_remedy(row: bytes) -> None:
+def test_error_for_backslash_escaped_quotes_suggests_the_escapes_option(row: bytes) -> None:
     with pytest.raises(BadRecord, match="with escapes=yes"):
         read("csv:header=yes", b"id,text\n" + row)
     assert len(read("csv:header=yes:escapes=yes", b"id,text\n" + row)) == 1
@@ -118,14 +120,14 @@ lines\\"
     )
 
 
-def test_spaces_around_fields_are_left_out_if_the_job_says_so() -> None:
+def test_trim_option_strips_spaces_around_fields() -> None:
     content = b'name , n\n a, "1, 2"\nb , 3\n'
     wanted = [(9, {"name": "a", "n": "1, 2"}), (20, {"name": "b", "n": "3"})]
     assert read("csv:header=yes:trim=yes", content) == wanted
     assert read("tsv:trim=yes", b" a \t\\N\n") == [(0, ["a", None])]
 
 
-def test_names_may_stand_below_a_title() -> None:
+def test_header_line_number_skips_title_lines() -> None:
     content = b'Sales "Q1\n\nname;n\na;1\n'
     name = "csv:header=3:delimiter=semicolon"
     assert read(name, content, block_sizes=[5]) == [(18, {"name": "a", "n": "1"})]
@@ -138,7 +140,7 @@ def test_names_may_stand_below_a_title() -> None:
 
 @pytest.mark.parametrize("name", ["csv", "tsv"])
 @pytest.mark.parametrize("separator", ["comma", "semicolon", "tab", "pipe"])
-def test_another_delimiter_that_the_header_shows_is_no_part_of_a_name(
+def test_nondefault_delimiter_in_a_header_is_detected_or_reported(
     name: str, separator: str
 ) -> None:
     content = b"\xef\xbb\xbfa;b\n1;2\n3;4\n".replace(b";", NAMES[separator].encode())
@@ -157,27 +159,27 @@ def test_another_delimiter_that_the_header_shows_is_no_part_of_a_name(
     assert read(name, content)[0] == (0, [one_name])
 
 
-def test_decimal_commas_in_such_a_file_lead_to_the_delimiter() -> None:
+def test_semicolon_delimiter_is_detected_despite_decimal_commas() -> None:
     assert read("csv:header=yes", b"a;b\n1,5;2\n") == [(4, {"a": "1,5", "b": "2"})]
     with pytest.raises(BadRecord, match=r"if it is a title, set header"):
         read("csv:header=yes", b"Sales; Q1\n1,2\n")
 
 
-def test_quotes_around_all_names_are_no_part_of_them() -> None:
+def test_tsv_header_with_all_names_quoted_is_refused() -> None:
     with pytest.raises(BadRecord, match=r"are in quotes: .*csv:header=yes:delimiter=tab"):
         read("tsv:header=yes", b'"a"\t"b"\n"1"\t"2"\n')
     assert read("tsv:header=yes", b'"a"\tb\n1\t2\n') == [(6, {'"a"': "1", "b": "2"})]
 
 
 @pytest.mark.parametrize("name", ["csv:header=yes", "tsv:header=yes"])
-def test_a_line_of_spaces_is_no_row_below_a_header(name: str) -> None:
+def test_line_of_spaces_below_a_header_is_skipped(name: str) -> None:
     content = b"a,b\n1,2\n  \n3,4\n".replace(b",", b"," if "csv" in name else b"\t")
     assert read(name, content) == [(4, {"a": "1", "b": "2"}), (11, {"a": "3", "b": "4"})]
     with pytest.raises(BadRecord, match="names 2 fields, and the row has 1"):
         read(name, content + b"\\N\n")
 
 
-def test_a_line_for_excel_is_no_row() -> None:
+def test_excel_sep_line_sets_the_delimiter_and_is_not_a_row() -> None:
     content = b"sep=;\r\na;b\r\n1;2\r\n"
     name = "csv:delimiter=semicolon"
     assert read(name, content) == [(7, ["a", "b"]), (12, ["1", "2"])]
@@ -196,7 +198,7 @@ def test_a_line_for_excel_is_no_row() -> None:
     assert read("csv", content) == read(name, content)
 
 
-def test_quoted_fields_hold_newlines_wherever_blocks_end() -> None:
+def test_newlines_in_quoted_fields_are_preserved_for_any_block_size() -> None:
     content = 'é,"two\r\nlines, ""q"""\r\n\r\nb,"\n\n"\r\nlast,'.encode()
     rows = [(0, ["é", 'two\r\nlines, "q"']), (26, ["b", "\n\n"]), (34, ["last", ""])]
     for size in range(1, len(content) + 1):
@@ -204,7 +206,7 @@ def test_quoted_fields_hold_newlines_wherever_blocks_end() -> None:
 
 
 @pytest.mark.slow
-def test_many_rows_keep_their_positions() -> None:
+def test_byte_offsets_are_correct_in_a_csv_file_with_many_rows() -> None:
     texts = ["line", "line", "two\nlines"]
     lines = [f'{number},"{texts[number % 3]}"\n' for number in range(10_000)]
     starts = [sum(map(len, lines[:at])) for at in (0, 1, 4096, 9999)]
@@ -213,7 +215,7 @@ def test_many_rows_keep_their_positions() -> None:
     assert [found[at][0] for at in (0, 1, 4096, 9999)] == starts
 
 
-def test_only_files_whose_quotes_hold_no_newlines_are_split() -> None:
+def test_only_formats_without_multiline_fields_are_splittable() -> None:
     names = ["csv", "csv:multiline=no", "csv:quotes=no", "tsv"]
     assert [formats.reading(name).splittable for name in names] == [False, True, True, True]
 
@@ -242,7 +244,7 @@ def test_only_files_whose_quotes_hold_no_newlines_are_split() -> None:
         ("csv:pairs=yes", "a,b\nc\n", r"byte 4: with pairs=yes a row has at least two .*\['c'\]"),
     ],
 )
-def test_bad_rows_are_refused_with_their_place(name: str, content: str, says: str) -> None:
+def test_malformed_rows_are_refused_with_their_position(name: str, content: str, says: str) -> None:
     for block_sizes in [[1 << 20], [3]]:
         with pytest.raises(BadRecord, match=says):
             read(name, content.encode(), block_sizes=block_sizes)
@@ -250,31 +252,31 @@ def test_bad_rows_are_refused_with_their_place(name: str, content: str, says: st
 
 @pytest.mark.parametrize("name", ["csv", "csv:multiline=no", "tsv"])
 @pytest.mark.parametrize("block_size", [3, 1 << 20])
-def test_bytes_that_are_no_text_are_refused_with_their_place(name: str, block_size: int) -> None:
+def test_invalid_utf8_in_a_row_is_refused_with_its_position(name: str, block_size: int) -> None:
     content = "é\n€\n".encode() + b"ab\xff\n"
     with pytest.raises(BadRecord, match=r"'file', byte 9: not UTF-8 \(ff"):
         read(name, content, block_sizes=[block_size])
     assert read(name + ":errors=replace", content)[-1] == (7, ["ab\ufffd"])
 
 
-def test_a_byte_order_mark_belongs_to_no_field() -> None:
+def test_byte_order_mark_is_not_part_of_the_first_field() -> None:
     content = '\ufeff"a",b\nc,d\n'.encode()
     assert read("csv", content) == [(0, ["a", "b"]), (9, ["c", "d"])]
     assert read("csv:header=yes", content) == [(9, {"a": "c", "b": "d"})]
     assert read("tsv", "\ufeffa\tb".encode()) == [(0, ["a", "b"])]
 
 
-def test_rows_as_pairs() -> None:
+def test_pairs_option_uses_the_first_field_as_the_key() -> None:
     assert read("csv:pairs=yes", b"a,1\nb,1,2\n") == [("a", "1"), ("b", ["1", "2"])]
     assert read("tsv:pairs=yes:header=yes", b"k\tv\na\t1\n") == [("a", "1")]
 
 
-def test_tsv_reads_what_postgresql_writes() -> None:
+def test_tsv_decodes_postgresql_escapes() -> None:
     content = rb"a\bb\ff\vv\t\\b" + b"\t\\N\n"
     assert read("tsv", content) == [(0, ["a\bb\ff\vv\t\\b", None])]
 
 
-def test_blank_lines_are_rows_of_tsv_if_the_job_says_so() -> None:
+def test_blank_option_reads_blank_tsv_lines_as_rows() -> None:
     content = b"a\n\nb\n"
     assert read("tsv", content) == [(0, ["a"]), (3, ["b"])]
     assert read("tsv:blank=yes", content, [2]) == [(0, ["a"]), (2, [""]), (3, ["b"])]
@@ -287,7 +289,7 @@ def test_blank_tsv_lines_are_padded_only_if_they_are_rows() -> None:
     assert read("tsv:header=yes:pad=yes:blank=yes", content) == [first, (8, {"a": "", "b": ""})]
 
 
-def test_tsv_escapes() -> None:
+def test_tsv_escapes_special_characters_and_none() -> None:
     pairs = [("a\tb\\", None), ("\\N", "\r\n"), (1.5, [True, "x"])]
     content = b"a\\tb\\\\\t\\N\n\\\\N\t\\r\\n\n1.5\tTrue\tx\n"
     assert encoded("tsv", pairs) == content
@@ -296,13 +298,13 @@ def test_tsv_escapes() -> None:
     assert read("tsv:escapes=no", b"C:\\new\n") == [(0, ["C:\\new"])]
 
 
-def test_csv_output() -> None:
+def test_csv_output_flattens_values_and_quotes_special_characters() -> None:
     pairs: list[Any] = [("é", 1), ("b", ("x,y", None, 'q"')), ("c", [1.5])]
     assert encoded("csv", pairs) == 'é,1\nb,"x,y",,"q"""\nc,1.5\n'.encode()
     assert encoded("csv:delimiter=;:keys=no", pairs[1:]) == b'x,y;;"q"""\n1.5\n'
 
 
-def test_a_header_stands_once_in_merged_files() -> None:
+def test_header_appears_once_in_a_merged_file() -> None:
     write = formats.writing("csv:header=word,count")
     first, second = write.encoder(), write.encoder(first_part=False)
     content = first.add([("a", 1)]) + first.finish() + second.add([("b", 2)]) + second.finish()
@@ -321,17 +323,17 @@ def test_a_header_stands_once_in_merged_files() -> None:
         ("csv", ("a", "\ud800"), "can't be written as UTF-8"),
     ],
 )
-def test_what_is_no_row_is_refused_with_its_pair(name: str, pair: Any, says: str) -> None:
+def test_pair_that_cannot_be_written_as_a_row_is_refused(name: str, pair: Any, says: str) -> None:
     with pytest.raises(BadRecord, match=says):
         encoded(name, [("ok", 1), pair])
 
 
-def test_a_delimiter_is_one_character() -> None:
+def test_delimiter_of_several_characters_is_refused() -> None:
     with pytest.raises(JobError, match="a delimiter is one character, or comma"):
         formats.reading("csv:delimiter=ab")
 
 
-def test_any_word_can_name_a_column_and_dicts_name_their_own():
+def test_column_can_be_named_auto_by_the_header_option_or_a_dict():
     assert encoded("csv:header=auto:keys=no", [(1, "Fiat")]) == b"auto\nFiat\n"
     assert encoded("csv:dicts=yes:keys=no", [(1, {"auto": "Fiat"})]) == b"auto\nFiat\n"
 

@@ -1,4 +1,7 @@
-"""Tab-separated files of pandas and the csv module are read rightly or refused; ours are read."""
+"""TSV files written by pandas or the csv module are either read correctly or refused.
+
+A job's own TSV output can always be read back.
+"""
 
 import csv
 import io
@@ -21,22 +24,22 @@ def values(name, content):
     return [row for _, row in read(name, content)]
 
 
-def advised(error):
-    """The formats that a refusal names: for a saved table, and for one of a database."""
+def suggested_formats(error):
+    """Return the two formats that an error suggests: for quoted TSV and for escaped TSV."""
     return re.search(r'format="(\S+)", or with format="(\S+)" if', str(error)).groups()
 
 
 @pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", CELLS)
-def test_a_table_of_pandas_is_refused_with_the_format_that_reads_it(tmp_path, cell):
+def test_pandas_tsv_is_refused_with_a_format_that_reads_it(tmp_path, cell):
     pandas = pytest.importorskip("pandas")
     path = tmp_path / "a.tsv"
-    notes = ["plain"] * 20_000 + [cell]  # beyond the head of the file
+    notes = ["plain"] * 20_000 + [cell]  # The unusual cell comes late in the file.
     pandas.DataFrame({"id": "x", "note": notes, "n": "1"}).to_csv(path, sep="\t", index=False)
     with pytest.raises(JobError, match="saved by pandas") as refusal:
         Dataset.read(path).collect(runner="inline")
-    found = Dataset.read(path, format=advised(refusal.value)[0]).collect(runner="inline")
+    found = Dataset.read(path, format=suggested_formats(refusal.value)[0]).collect(runner="inline")
     assert found == pandas.read_csv(path, sep="\t", dtype=str).to_dict("records")
     content = path.read_bytes()
     tables = formats.reading("tsv:header=yes").read_tables
@@ -50,7 +53,7 @@ def test_a_table_of_pandas_is_refused_with_the_format_that_reads_it(tmp_path, ce
     st.integers(1, 3),
     st.data(),
 )
-def test_what_the_csv_module_writes_never_gives_other_values(name, quoting, width, data):
+def test_tsv_from_the_csv_module_is_read_correctly_or_refused(name, quoting, width, data):
     cell = st.sampled_from([*CELLS, "", "plain", "a, b", r"old\new", 1.5])
     rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=4))
     file = io.StringIO()
@@ -61,7 +64,7 @@ def test_what_the_csv_module_writes_never_gives_other_values(name, quoting, widt
     try:
         found = values(name, content)
     except BadRecord as error:
-        found = values(advised(error)[0], content)
+        found = values(suggested_formats(error)[0], content)
     assert found == wanted
 
 
@@ -75,14 +78,14 @@ def test_what_the_csv_module_writes_never_gives_other_values(name, quoting, widt
         [["C:\new", None]],
     ],
 )
-def test_our_own_files_need_no_option(rows):
+def test_tsv_output_is_read_back_without_options(rows):
     content = encoded("tsv:keys=no", [(0, row) for row in rows])
     assert values("tsv", content) == rows
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", ['"5"" wide"', "C:\new"])
-def test_those_that_look_saved_need_the_option_only_outside_of_their_output(tmp_path, cell):
+def test_ambiguous_tsv_output_needs_an_option_only_without_its_success_file(tmp_path, cell):
     rows = [{"note": cell}]
     result = Dataset.from_items(rows).write(tmp_path / "out.tsv", runner="inline")
     assert Dataset.read(result).collect(runner="inline") == rows
@@ -90,11 +93,11 @@ def test_those_that_look_saved_need_the_option_only_outside_of_their_output(tmp_
     (tmp_path / "out.tsv/_SUCCESS").unlink()
     with pytest.raises(JobError) as refusal:
         Dataset.read(tmp_path / "out.tsv").collect(runner="inline")
-    own = advised(refusal.value)[1]
+    own = suggested_formats(refusal.value)[1]
     assert Dataset.read(tmp_path / "out.tsv", format=own).collect(runner="inline") == rows
 
 
-def test_signs_count_across_blocks():
+def test_tsv_dialect_detection_combines_evidence_across_blocks():
     with pytest.raises(BadRecord, match=r"a backslash in 'old\\\\new'"):
         read("tsv", b"old\\new\nsome\\dir\n", block_sizes=[8])
     assert len(read("tsv", b'5" wide\n"a, b"\n', block_sizes=[8])) == 2

@@ -1,4 +1,4 @@
-"""The format json, against Python's module, and how "auto" tells it from JSON lines."""
+"""The json format agrees with the json module, and "auto" distinguishes it from JSON lines."""
 
 import gzip
 import itertools
@@ -30,7 +30,9 @@ def items(name, text, **options):
 
 
 @given(st.lists(values, max_size=6), st.sampled_from([None, 2]), st.booleans(), st.integers(1, 40))
-def test_elements_are_records_at_their_positions(elements, indent, is_ascii, block_size):
+def test_json_array_elements_are_records_keyed_by_byte_offset(
+    elements, indent, is_ascii, block_size
+):
     content = json.dumps(elements, indent=indent, ensure_ascii=is_ascii).encode()
     found = read("json", content, block_sizes=[block_size])
     assert [value for _, value in found] == elements
@@ -67,7 +69,7 @@ def test_damaged_text_is_refused_if_the_json_module_refuses_it(elements, data):
         ("1\n[2]\n", [1, [2]]),
     ],
 )
-def test_auto_tells_one_value_from_lines_wherever_the_file_is_cut(text, wanted):
+def test_auto_distinguishes_json_from_json_lines_at_any_split_point(text, wanted):
     for cut in range(len(text) + 1):
         assert items("auto", text, cuts=[cut], block_sizes=[2]) == wanted
     for encoding in ("utf-8-sig", "utf-16"):
@@ -75,7 +77,7 @@ def test_auto_tells_one_value_from_lines_wherever_the_file_is_cut(text, wanted):
         assert [value for _, value in found] == wanted
 
 
-def test_also_if_the_first_line_is_long():
+def test_auto_distinguishes_json_from_json_lines_with_a_long_first_line():
     long = ["x" * HEAD_BYTES, 1]
     cuts = [10, HEAD_BYTES, HEAD_BYTES + 20]
     assert items("auto", f"{json.dumps(long)}\n", cuts=cuts) == long
@@ -96,7 +98,7 @@ def test_later_slices_do_not_read_all_of_a_long_array():
     assert max(ends) == 300_000
 
 
-def test_an_array_need_not_fit_in_memory():
+def test_json_array_is_streamed_without_reading_to_its_end():
     endless = itertools.chain([b"["], itertools.repeat(b'{"a": 1},' * 100))
     batches = formats.reading("json").read(whole_file("a"), BlocksReader(endless))
     assert next(next(batches).pairs) == (1, {"a": 1})
@@ -116,13 +118,13 @@ def test_an_array_need_not_fit_in_memory():
     ],
     ids=lambda text: text[:20],
 )
-def test_errors_have_the_place(name, text, says):
+def test_json_errors_give_the_cause_and_position(name, text, says):
     with pytest.raises(BadRecord, match=says):
         items(name, text)
 
 
 @pytest.mark.slow
-def test_datasets_read_arrays_in_any_file_as_items_and_as_tables(tmp_path):
+def test_datasets_read_plain_and_compressed_json_arrays_as_items_and_tables(tmp_path):
     folder = tmp_path / "year=2024"
     folder.mkdir()
     (folder / "a.json").write_text(json.dumps(ROWS))

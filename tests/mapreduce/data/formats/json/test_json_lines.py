@@ -1,4 +1,4 @@
-"""JSON lines: what other programs write is read, and what is none is named."""
+"""Reading and writing JSON lines, and the errors for invalid lines and values."""
 
 import datetime
 import json
@@ -13,13 +13,13 @@ from mapreduce.errors import BadRecord
 from tests.mapreduce.data.formats.reads import decoded, encoded, read
 
 
-def test_values_come_with_the_positions_of_their_lines() -> None:
+def test_json_values_are_keyed_by_the_byte_offset_of_their_line() -> None:
     content = '{"é": [1, null]}\r\n\n  \n"x"\n 12345678901234567890123 '.encode()
     wanted = [(0, {"é": [1, None]}), (23, "x"), (27, 12345678901234567890123)]
     assert read("jsonlines", content) == wanted
 
 
-def test_what_only_some_programs_write_is_read_too() -> None:
+def test_bom_nan_infinity_and_lone_surrogates_are_accepted() -> None:
     content = '\ufeff1\n[NaN, Infinity]\n"\\ud800"\n1e999\n'.encode()
     assert str(read("jsonlines", content)) == str(
         [(0, 1), (5, [float("nan"), float("inf")]), (21, "\ud800"), (30, float("inf"))]
@@ -36,7 +36,9 @@ def test_what_only_some_programs_write_is_read_too() -> None:
         ("1" * 5000, "byte 6: not a JSON value: "),
     ],
 )
-def test_a_bad_line_is_refused_with_its_place(line: str, says: str, block_size: int) -> None:
+def test_invalid_json_line_is_refused_with_its_position(
+    line: str, says: str, block_size: int
+) -> None:
     with pytest.raises(BadRecord, match="'file', " + says) as caught:
         read("jsonlines", f'"é"\n\n{line}\n3\n'.encode(), block_sizes=[block_size])
     assert len(str(caught.value)) < 400
@@ -53,7 +55,7 @@ PIECES = st.sampled_from(
 @example("[]\n[][]")
 @example('{"a":[{}\n{}]}\n')
 @example('{"}\n{":1}')
-def test_each_line_is_one_value(text: str) -> None:
+def test_each_nonblank_line_must_be_exactly_one_json_value(text: str) -> None:
     lines = [line for line in text.split("\n") if line.strip()]
     try:
         wanted = [json.loads(line) for line in lines]
@@ -64,26 +66,26 @@ def test_each_line_is_one_value(text: str) -> None:
         assert [value for _, value in read("jsonlines", text.encode())] == wanted
 
 
-def test_a_value_in_several_lines_has_another_format() -> None:
+def test_error_for_a_multiline_value_suggests_the_json_format() -> None:
     for content in (b'[\n{"a": 1}\n]\n', b'[{"a": 1},\n{"a": 2}]\n'):
         with pytest.raises(BadRecord, match=r"in several lines, use the format json"):
             read("jsonlines", content)
 
 
-def test_other_bytes_than_utf8_are_refused_or_treated_as_the_job_says() -> None:
+def test_invalid_utf8_is_refused_unless_the_errors_option_is_set() -> None:
     content = b'"a"\n"\xff"\n'
     with pytest.raises(BadRecord, match=r"'file', byte 5: not UTF-8 \(ff"):
         read("jsonlines", content, block_sizes=[2])
     assert read("jsonlines:errors=replace", content) == [(0, "a"), (4, "\ufffd")]
 
 
-def test_arrays_as_pairs() -> None:
+def test_pairs_option_reads_two_element_arrays_as_pairs() -> None:
     assert read("jsonlines:pairs=yes", b'["a", 1]\n[[1, 2], null]\n') == [("a", 1), ([1, 2], None)]
     with pytest.raises(BadRecord, match=r"byte 6: with pairs=yes a line is an array .*, not \[1\]"):
         read("jsonlines:pairs=yes", b"[1,2]\n[1]\n")
 
 
-def test_output_is_an_array_of_key_and_value() -> None:
+def test_each_pair_is_written_as_a_json_array_of_key_and_value() -> None:
     pairs: list[Any] = [("é", {"a": [1.5, None, True]}), ((1, "x"), datetime.date(2024, 5, 1))]
     content = '["é",{"a":[1.5,null,true]}]\n[[1,"x"],"2024-05-01"]\n'.encode()
     assert encoded("jsonlines", pairs) == content
@@ -115,17 +117,17 @@ def test_output_is_an_array_of_key_and_value() -> None:
         ({np.int64(1): [np.int8(2)]}, '{"1":[2]}'),
     ],
 )
-def test_values_of_numpy_are_written_as_those_of_python(value: Any, written: str) -> None:
+def test_numpy_values_are_written_as_plain_json_values(value: Any, written: str) -> None:
     assert encoded("jsonlines:keys=no", [(0, value)]).decode() == written + "\n"
 
 
-def test_so_are_those_of_classes_derived_from_pythons() -> None:
+def test_subclasses_of_standard_types_are_written_like_their_bases() -> None:
     kinds = [type("Own", (base,), {}) for base in (str, int, float, datetime.date)]
     made = [kinds[0]("é"), kinds[1](5), kinds[2](0.5), kinds[3](2024, 5, 1)]
     assert encoded("jsonlines:keys=no", [(0, made)]) == '["é",5,0.5,"2024-05-01"]\n'.encode()
 
 
-def test_keys_of_numpy_too() -> None:
+def test_numpy_keys_are_written_as_plain_json_values() -> None:
     assert encoded("jsonlines", [(np.int64(1), 2), ((np.int64(1), "a"), 2)]) == (
         b'[1,2]\n[[1,"a"],2]\n'
     )
@@ -144,7 +146,7 @@ values = st.recursive(
 
 @given(st.lists(st.tuples(values, values)))
 @pytest.mark.slow
-def test_what_json_has_comes_back_as_it_was(pairs: list[Any]) -> None:
+def test_json_compatible_pairs_round_trip(pairs: list[Any]) -> None:
     assert decoded("jsonlines", encoded("jsonlines", pairs)) == pairs
 
 
@@ -161,7 +163,7 @@ def test_what_json_has_comes_back_as_it_was(pairs: list[Any]) -> None:
         1j,
     ],
 )
-def test_what_json_can_not_hold_is_refused_with_its_pair(bad: Any) -> None:
+def test_error_names_the_pair_that_cannot_be_written_as_json(bad: Any) -> None:
     with pytest.raises(BadRecord, match=r"the pair \('bad', .* can't be written as JSON: .*pickle"):
         encoded("jsonlines", [("a", 1), ("bad", bad)])
 

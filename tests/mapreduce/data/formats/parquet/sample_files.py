@@ -15,6 +15,6 @@ def file_of(*columns: Any, **options: Any) -> bytes:
 
 
 def counts(kind: str, *numbers: int | None) -> Any:
-    """Times by what Arrow counts."""
+    """Build an Arrow array of the time type `kind` from its underlying integers."""
     made = pyarrow.type_for_alias(kind)
     return pyarrow.array(numbers, f"int{made.bit_width}").view(made)

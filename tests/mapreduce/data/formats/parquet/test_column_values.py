@@ -1,5 +1,4 @@
-"""What columns of other programs' files become, and that it is written as it was. All of this holds
-whether pandas is installed or not."""
+"""Conversion between Parquet columns and Python values, with or without pandas installed."""
 
 import io
 from datetime import UTC, date, datetime, time, timedelta, timezone
@@ -45,15 +44,15 @@ def values(content: bytes, options: str = "") -> list[Any]:
         (counts("timestamp[us]", None), [None]),
     ],
 )
-def test_times_are_texts_where_python_has_no_type_for_all_of_a_column(
+def test_time_column_becomes_strings_if_python_cannot_represent_a_value(
     column: Any, wanted: list[Any]
 ) -> None:
     found = values(file_of(column))
     assert found == wanted
-    assert list(map(type, found)) == list(map(type, wanted))  # no Timestamp of pandas
+    assert list(map(type, found)) == list(map(type, wanted))  # not pandas Timestamps
 
 
-def test_all_times_are_texts_if_the_job_says_so() -> None:
+def test_times_text_option_reads_all_times_as_strings() -> None:
     content = file_of(counts("timestamp[us]", 0, None))
     assert values(content, ":times=text") == ["1970-01-01T00:00:00.000000", None]
     assert read("parquet:times=text:pairs=yes", file_of(counts("date32", 0), [1])) == [
@@ -61,7 +60,7 @@ def test_all_times_are_texts_if_the_job_says_so() -> None:
     ]
 
 
-def test_times_with_a_zone_tell_the_local_time() -> None:
+def test_timestamps_with_a_zone_are_read_in_that_zone() -> None:
     moment = datetime(2024, 7, 1, 12, tzinfo=BERLIN)
     [found] = values(file_of(pyarrow.array([moment])))
     assert (found, found.utcoffset()) == (moment, timedelta(hours=2))
@@ -70,7 +69,7 @@ def test_times_with_a_zone_tell_the_local_time() -> None:
 
 
 @pytest.mark.parametrize("unit", ["us", "ns"])
-def test_an_unknown_zone_is_an_error_unless_the_job_wants_texts(unit: str) -> None:
+def test_unknown_time_zone_is_an_error_unless_times_are_read_as_text(unit: str) -> None:
     kind = pyarrow.timestamp(unit, "Mars/Olympus")
     flat = file_of(pyarrow.array([0], kind))
     nested = file_of([7], pyarrow.array([[0]], pyarrow.list_(kind)))
@@ -83,7 +82,7 @@ def test_an_unknown_zone_is_an_error_unless_the_job_wants_texts(unit: str) -> No
     assert text.endswith("+00:00")
 
 
-def test_one_type_holds_for_the_column_wherever_the_odd_value_is(
+def test_nanosecond_value_in_a_later_batch_makes_the_whole_column_strings(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(reading, "BATCH_ROWS", 10)
@@ -94,7 +93,9 @@ def test_one_type_holds_for_the_column_wherever_the_odd_value_is(
 
 @pytest.mark.parametrize("has_statistics", [True, False])
 @pytest.mark.parametrize("odd", [-719_163, 2_932_897])
-def test_so_it_does_if_that_is_in_a_later_row_group(odd: int, has_statistics: bool) -> None:
+def test_out_of_range_date_in_a_later_row_group_makes_the_column_strings(
+    odd: int, has_statistics: bool
+) -> None:
     content = file_of(
         counts("date32", 0, 0, 0, odd), row_group_size=2, write_statistics=has_statistics
     )
@@ -102,7 +103,7 @@ def test_so_it_does_if_that_is_in_a_later_row_group(odd: int, has_statistics: bo
 
 
 @pytest.mark.parametrize("nanosecond", [0, 1])
-def test_so_it_is_in_lists_dicts_and_maps(nanosecond: int) -> None:
+def test_nested_timestamps_become_strings_only_if_they_have_nanoseconds(nanosecond: int) -> None:
     kind = pyarrow.timestamp("ns")
     text = f"1970-01-01T00:00:00.00000000{nanosecond}"
     wanted = text if nanosecond else datetime(1970, 1, 1)
@@ -114,7 +115,7 @@ def test_so_it_is_in_lists_dicts_and_maps(nanosecond: int) -> None:
     assert values(file_of(structs)) == [{"a": [wanted, None], "b": 1}, None]
 
 
-def test_so_it_is_beside_an_extension_type() -> None:
+def test_nanosecond_timestamp_beside_an_extension_type_becomes_a_string() -> None:
     class Span(pyarrow.ExtensionType):
         def __arrow_ext_serialize__(self) -> bytes:
             return b""
@@ -134,7 +135,7 @@ def test_so_it_is_beside_an_extension_type() -> None:
     assert found == {"span": {"left": 1, "right": 2}, "at": "1970-01-01T00:00:00.000000001"}
 
 
-def test_times_in_int96_that_nanoseconds_dont_reach_are_no_others() -> None:
+def test_int96_timestamps_outside_the_nanosecond_range_do_not_overflow() -> None:
     far = [datetime(9999, 12, 31), datetime(1, 1, 1), datetime(2024, 1, 1, 0, 0, 0, 1)]
     content = file_of(pyarrow.array(far), use_deprecated_int96_timestamps=True)
     assert values(content) == far
@@ -144,7 +145,7 @@ def test_times_in_int96_that_nanoseconds_dont_reach_are_no_others() -> None:
 
 
 @pytest.mark.parametrize("year", [1, 2024, 9999])
-def test_nested_times_in_int96_are_no_others_either(year: int) -> None:
+def test_nested_int96_timestamps_do_not_overflow(year: int) -> None:
     odd, usual, kind = datetime(year, 1, 1), datetime(2000, 1, 1), pyarrow.timestamp("us")
     for value, its_type in [
         ([usual, None, odd], pyarrow.list_(kind)),
@@ -157,14 +158,14 @@ def test_nested_times_in_int96_are_no_others_either(year: int) -> None:
         assert values(file_of(column, use_deprecated_int96_timestamps=True)) == [None, value]
 
 
-def test_two_columns_of_one_name_may_have_times_in_int96() -> None:
+def test_int96_columns_with_the_same_name_are_read_as_pairs() -> None:
     sink, times = io.BytesIO(), [datetime(2024, 1, 1), datetime(2025, 1, 1)]
     table = pyarrow.table([pyarrow.array([one]) for one in times], ["a", "a"])
     pyarrow.parquet.write_table(table, sink, use_deprecated_int96_timestamps=True)
     assert read("parquet:pairs=yes", sink.getvalue()) == [tuple(times)]
 
 
-def test_two_columns_of_one_name_are_refused_where_one_would_be_lost() -> None:
+def test_duplicate_column_names_are_refused_unless_read_as_pairs() -> None:
     sink = io.BytesIO()
     table = pyarrow.table([pyarrow.array([1]), pyarrow.array([2])], ["a", "a"])
     pyarrow.parquet.write_table(table, sink)
@@ -173,16 +174,18 @@ def test_two_columns_of_one_name_are_refused_where_one_would_be_lost() -> None:
     assert read("parquet:pairs=yes", sink.getvalue()) == [(1, 2)]
 
 
-some = settings(max_examples=25)
+few_examples = settings(max_examples=25)
 TIMES = [f"timestamp[{unit}]" for unit in ("ms", "us", "ns")]
 COUNTS = st.one_of(st.none(), st.integers(-(2**63) + 1, 2**63 - 1))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [*TIMES, "timestamp[us,tz=Europe/Berlin]", "duration[ns]"])
-@some
+@few_examples
 @given(st.lists(COUNTS, min_size=1, max_size=5))
-def test_any_time_that_was_read_is_written_as_it_was(kind: str, numbers: list[int | None]) -> None:
+def test_timestamps_and_durations_round_trip_through_parquet(
+    kind: str, numbers: list[int | None]
+) -> None:
     made = (
         pyarrow.timestamp("us", "Europe/Berlin") if "tz" in kind else pyarrow.type_for_alias(kind)
     )
@@ -201,14 +204,14 @@ def test_any_time_that_was_read_is_written_as_it_was(kind: str, numbers: list[in
         ("time32[ms]", [1]),
     ],
 )
-def test_so_are_dates_and_times_of_day(kind: str, numbers: list[int]) -> None:
+def test_dates_and_times_of_day_round_trip_through_parquet(kind: str, numbers: list[int]) -> None:
     column = counts(kind, *numbers)
     pairs = [(1, value) for value in values(file_of(column))]
     content = encoded(f"parquet:types=int64,{kind}", pairs)
     assert pyarrow.parquet.read_table(io.BytesIO(content))["value"].combine_chunks() == column
 
 
-holds = st.one_of(
+storable_columns = st.one_of(
     st.lists(st.integers(0, 2**64 - 1)),
     st.lists(st.integers(-(2**63), 2**63 - 1)),
     st.lists(st.text()),
@@ -226,13 +229,13 @@ holds = st.one_of(
 )
 
 
-@given(holds)
-def test_values_come_back_without_naming_their_types(column: list[Any]) -> None:
+@given(storable_columns)
+def test_values_round_trip_through_parquet_without_declared_types(column: list[Any]) -> None:
     pairs = list(enumerate(column))
     assert decoded("parquet", encoded("parquet", pairs)) == pairs
 
 
-def test_times_and_their_texts_may_be_in_one_column() -> None:
+def test_time_column_accepts_both_time_objects_and_strings() -> None:
     pairs = [(1, time(1)), (2, "01:00:00.000000001"), (3, None)]
     content = encoded("parquet:types=int64,time64[ns]", pairs)
     assert [value for _, value in decoded("parquet", content)] == [
@@ -242,13 +245,13 @@ def test_times_and_their_texts_may_be_in_one_column() -> None:
     ]
 
 
-def test_midnight_fits_a_column_of_dates() -> None:
+def test_date_column_accepts_a_datetime_at_midnight() -> None:
     midnight = [(1, datetime(2024, 5, 1))]
     found = decoded("parquet", encoded("parquet:types=int64,date32", midnight))
     assert found == [(1, date(2024, 5, 1))]
 
 
-def test_decimals_may_grow_behind_the_first_pairs() -> None:
+def test_decimal_column_accepts_larger_values_after_the_first_batch() -> None:
     pairs = [(1, Decimal("1.10"))] * 4096 + [(2, Decimal("12345678.90"))]
     assert decoded("parquet", encoded("parquet", pairs)) == pairs
     name = "parquet:types=int64,decimal(30,4)"
@@ -271,7 +274,9 @@ def test_decimals_may_grow_behind_the_first_pairs() -> None:
         ([-1, 2**63], "several types"),
     ],
 )
-def test_what_would_come_back_changed_is_refused(values, says, monkeypatch) -> None:
+def test_values_that_would_not_round_trip_through_parquet_are_refused(
+    values, says, monkeypatch
+) -> None:
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)  # each block is a row group
     with pytest.raises(BadRecord, match=says):
         encoded("parquet", list(enumerate(values)))
@@ -292,7 +297,9 @@ def test_what_would_come_back_changed_is_refused(values, says, monkeypatch) -> N
         ("time64[us]", time(1, tzinfo=UTC), "can't have a time zone"),
     ],
 )
-def test_what_a_column_of_times_can_not_hold_is_refused(kind: str, text: Any, says: str) -> None:
+def test_value_that_does_not_fit_a_declared_time_type_is_refused(
+    kind: str, text: Any, says: str
+) -> None:
     with pytest.raises(BadRecord, match=says):
         encoded(f"parquet:types=int64,{kind}", [(1, text)])
 

@@ -1,4 +1,4 @@
-"""Parquet files and folders as other programs write them."""
+"""Reading Parquet files and folders that other programs have written."""
 
 import errno
 import gzip
@@ -53,14 +53,14 @@ def test_partition_columns_can_be_chosen_or_left_out(visits):
     assert rows(visits, ":hive=no") == VISITS.select(["n"]).to_pylist()
 
 
-def test_a_copy_has_the_partition_columns_as_pyarrow_reads_them(visits, tmp_path):
+def test_copy_contains_the_same_partition_columns_that_pyarrow_reads(visits, tmp_path):
     job = Job("copy", input_format="parquet:columns=n,year", output_format="parquet:keys=no")
     job.run(visits, output=tmp_path / "out", runner="inline")
     wanted = pyarrow.dataset.dataset(visits, partitioning="hive").to_table(["n", "year"])
     assert pq.read_table(tmp_path / "out").sort_by("n") == wanted.sort_by("n")
 
 
-def test_a_path_changes_neither_pairs_nor_stored_columns():
+def test_partition_folder_changes_neither_pairs_nor_stored_columns():
     content = file_of([1], [2])
     assert read("parquet:pairs=yes", content, path="/day=x/file") == [(1, 2)]
     assert read("parquet", content, path="/c0=x/file") == [(0, {"c0": 1, "c1": 2})]
@@ -74,7 +74,7 @@ def test_empty_row_groups_are_skipped(use_dictionary, tmp_path):
     assert rows(tmp_path, ":split=yes", split_bytes=500) == VISITS.to_pylist()
 
 
-def test_a_suffix_may_name_the_codec_inside_or_around_the_file(tmp_path):
+def test_codec_suffix_may_mean_internal_or_whole_file_compression(tmp_path):
     (tmp_path / "a.parquet.zst").write_bytes(file_of([1], compression="zstd"))
     (tmp_path / "b.parquet.gz").write_bytes(gzip.compress(file_of([2])))
     job = Job("copy", input_format="parquet:split=yes", output_format="parquet:keys=no")
@@ -84,7 +84,7 @@ def test_a_suffix_may_name_the_codec_inside_or_around_the_file(tmp_path):
 
 @pytest.mark.parametrize("error", [OSError(errno.EIO, "I/O error"), TimeoutError(), MemoryError()])
 @pytest.mark.parametrize("file_bytes", [0, 100])
-def test_a_failed_read_is_not_blamed_on_the_file(error, file_bytes):
+def test_io_error_is_not_reported_as_a_corrupt_file(error, file_bytes):
     class Failing(BytesReader):
         def read(self, part, start, stop):
             raise error
@@ -107,7 +107,7 @@ def test_a_page_that_fails_its_checksum_is_refused(options, mapper, tmp_path):
         rows(tmp_path, options, mapper=mapper)
 
 
-def test_what_a_job_cannot_use_is_not_called_corrupt():
+def test_unusable_columns_are_not_reported_as_a_corrupt_file():
     twins = file_of(pa.StructArray.from_arrays([[1], [2]], ["a", "a"]))
     for name in "parquet", "parquet:columns=C0", "parquet:pairs=yes":
         with pytest.raises(BadRecord, match=r"^'file' has "):
@@ -115,6 +115,6 @@ def test_what_a_job_cannot_use_is_not_called_corrupt():
 
 
 @pytest.mark.parametrize("name", ["text", "text:errors=replace", "csv", "jsonlines", "whole"])
-def test_parquet_that_is_read_as_text_is_named(name):
+def test_error_for_parquet_read_as_text_suggests_the_parquet_format(name):
     with pytest.raises(BadRecord, match="input format parquet"):
         read(name, file_of(["a"]))

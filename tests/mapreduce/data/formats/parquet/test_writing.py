@@ -1,4 +1,4 @@
-"""Parquet: what others read is what was written."""
+"""Writing Parquet files, and reading them back with pyarrow and with the parquet format."""
 
 import importlib.util
 import io
@@ -22,7 +22,7 @@ def table(content: bytes) -> Any:
     return pyarrow.parquet.read_table(io.BytesIO(content))
 
 
-def test_keys_and_values_are_columns() -> None:
+def test_pairs_are_written_as_key_and_value_columns() -> None:
     pairs = [(f"é{number}", number) for number in range(10_000)]
     content = encoded("parquet", pairs)
     assert table(content).to_pydict() == {
@@ -60,14 +60,16 @@ def test_three_columns_come_back_as_key_and_list() -> None:
     assert decoded(name, encoded(name, [("x", (1, 2.5))])) == [("x", [1, 2.5])]
 
 
-def test_keys_that_are_tuples_may_have_columns_of_their_own() -> None:
+def test_key_fields_option_spreads_tuple_keys_over_columns() -> None:
     name = "parquet:columns=a,b,c:key_fields=2"
     content = encoded(name, [(("x", 1), 2.5)])
     assert table(content).to_pydict() == {"a": ["x"], "b": [1], "c": [2.5]}
     assert decoded(name, content) == [(("x", 1), 2.5)]
 
 
-def test_row_groups_leave_before_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_row_groups_are_flushed_before_the_file_is_finished(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 100_000)
     encoder = formats.writing("parquet:compress=no").encoder()
     pairs = [("x" * 100, number) for number in range(4000)]
@@ -89,7 +91,9 @@ def test_row_groups_leave_before_the_end(monkeypatch: pytest.MonkeyPatch) -> Non
         ("parquet", [("a",)], "is not a pair"),
     ],
 )
-def test_what_fits_no_column_is_refused_with_its_pair(name: str, pairs: Any, says: str) -> None:
+def test_pair_that_does_not_fit_the_parquet_columns_is_refused(
+    name: str, pairs: Any, says: str
+) -> None:
     with pytest.raises(BadRecord, match=says):
         encoded(name, pairs)
 
@@ -101,32 +105,32 @@ def test_what_fits_no_column_is_refused_with_its_pair(name: str, pairs: Any, say
         ("parquet:types=string", "one type for each of the columns key, value"),
     ],
 )
-def test_wrong_columns_are_refused_with_the_job(name: str, says: str) -> None:
+def test_duplicate_columns_and_a_wrong_number_of_types_are_refused(name: str, says: str) -> None:
     with pytest.raises(JobError, match=says):
         formats.writing(name)
 
 
-def test_so_are_unknown_types() -> None:
+def test_unknown_column_type_is_refused() -> None:
     with pytest.raises(JobError, match="a type in `types=string,number` does not exist"):
         encoded("parquet:types=string,number", [])
 
 
-def test_what_is_no_parquet_file_is_refused() -> None:
+def test_corrupt_or_empty_parquet_file_is_refused() -> None:
     content = encoded("parquet", [("a", 1)])
     for damaged in (b"PAR1 nonsense", content[:-9], b""):
         with pytest.raises(BadRecord, match="'file' is not in the format parquet, or is corrupt"):
             read("parquet", damaged)
 
 
-def test_without_pyarrow_the_remedy_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_for_missing_pyarrow_says_how_to_install_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
-    formats.reading.cache_clear()  # as in a process that has just started
+    formats.reading.cache_clear()  # Simulate a newly started process.
     for make in (formats.reading, formats.writing):
         with pytest.raises(JobError, match="pip install pyarrow"):
             make("parquet")
 
 
-def test_parts_are_not_put_together() -> None:
+def test_parquet_parts_are_not_mergeable_and_have_no_codec_suffix() -> None:
     assert not formats.writing("parquet").mergeable
     assert formats.writing("parquet:compress=zstd").extension == ".parquet"
 

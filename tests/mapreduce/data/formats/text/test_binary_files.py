@@ -1,4 +1,4 @@
-"""A file that is not text is called what it is, and no encoding is advised for it."""
+"""The error for a binary file read as text names the file type and suggests no encoding."""
 
 import io
 import pickle
@@ -29,19 +29,19 @@ FILES = {
 
 @pytest.mark.parametrize("name", ["text", "csv:header=yes", "tsv", "jsonlines", "json", "whole"])
 @pytest.mark.parametrize("kind", FILES)
-def test_the_error_names_the_kind_and_the_remedy(name, kind):
+def test_error_for_a_binary_file_names_its_type_and_the_remedy(name, kind):
     with pytest.raises(BadRecord, match=f"not text but {kind}.*whole:bytes=yes") as raised:
         read(name, FILES[kind])
     assert "latin-1" not in str(raised.value)
 
 
-def test_jobs_that_accept_any_bytes_still_read_them():
+def test_file_with_a_binary_signature_is_read_if_it_can_be_decoded():
     assert read("text:errors=replace", FILES["a PNG picture"])[0] == (0, "\ufffdPNG")
     assert read("text", b"GIF89a is a format\n") == [(0, "GIF89a is a format")]
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
-def test_utf16_without_a_mark_is_named(encoding):
+def test_error_for_utf16_without_a_bom_suggests_the_encoding(encoding):
     for name, text in (("text", "café au lait\n"), ("csv:header=yes", "a,b\n1,2\n")):
         with pytest.raises(BadRecord, match=f"encoding={encoding}"):
             read(name, text.encode(encoding))

@@ -1,4 +1,4 @@
-"""Text in the encodings in which people have it, cut anywhere."""
+"""Reading text in common encodings, wherever the file is split."""
 
 import codecs
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from mapreduce.data import formats
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import read
 
-cuttings = st.lists(st.integers(0, 200), max_size=6)
+split_points = st.lists(st.integers(0, 200), max_size=6)
 sizes = st.lists(st.integers(1, 20), min_size=1, max_size=3)
 
 LINES = ["Zürich", "", "a\tb", "ende"]
@@ -21,8 +21,8 @@ LINES = ["Zürich", "", "a\tb", "ende"]
 @pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("option", ["", ":encoding=latin-1", ":encoding=utf-16"])
-@given(cuttings, sizes)
-def test_a_mark_tells_the_encoding_and_belongs_to_no_line(
+@given(split_points, sizes)
+def test_bom_determines_the_encoding_and_is_stripped(
     encoding: str, option: str, cuts: Sequence[int], block_sizes: Sequence[int]
 ) -> None:
     content = ("\ufeff" + "\r\n".join(LINES)).encode(encoding)
@@ -34,10 +34,10 @@ def test_a_mark_tells_the_encoding_and_belongs_to_no_line(
 @given(
     st.text(alphabet="\u0a0a上\u010a字😀 \n", max_size=30),
     st.sampled_from(["utf-16-le", "utf-16-be", "utf-32-le"]),
-    cuttings,
+    split_points,
     sizes,
 )
-def test_bytes_that_look_like_newlines_are_none_in_utf16(
+def test_newline_byte_inside_a_utf16_character_does_not_end_a_line(
     text: str, encoding: str, cuts: Sequence[int], block_sizes: Sequence[int]
 ) -> None:
     wanted = text.removesuffix("\n").split("\n") if text else []
@@ -59,7 +59,7 @@ def test_bytes_that_look_like_newlines_are_none_in_utf16(
     ],
 )
 @given(st.data())
-def test_other_encodings_are_cut_as_they_are_and_keep_positions_of_the_file(
+def test_legacy_encodings_are_splittable_and_keep_file_offsets(
     encoding: str, alphabet: str, data: st.DataObject
 ) -> None:
     content = data.draw(st.text(alphabet=alphabet, max_size=30)).encode(encoding)
@@ -70,12 +70,12 @@ def test_other_encodings_are_cut_as_they_are_and_keep_positions_of_the_file(
             end = position + len(line) < len(content)
             wanted.append((position, (line.removesuffix(b"\r") if end else line).decode(encoding)))
         position += len(line) + 1
-    cuts, block_sizes = data.draw(cuttings), data.draw(sizes)
+    cuts, block_sizes = data.draw(split_points), data.draw(sizes)
     assert read(f"text:encoding={encoding}", content, cuts, block_sizes) == wanted
 
 
 @pytest.mark.parametrize("encoding", ["iso2022-jp", "cp500", "utf-7", "hz"])
-def test_where_no_byte_is_surely_a_newline_the_first_slice_reads_all(encoding: str) -> None:
+def test_lines_in_unsplittable_encodings_are_read_exactly_once(encoding: str) -> None:
     lines = ["plain", "表" if "jp" in encoding else "é" if encoding != "hz" else "中", "end"]
     content = "\n".join(lines).encode(encoding)
     assert [line for _, line in read(f"text:encoding={encoding}", content, [3, 9])] == lines
@@ -93,7 +93,7 @@ def test_where_no_byte_is_surely_a_newline_the_first_slice_reads_all(encoding: s
         ("whole", "é\n", ("file", "é\n")),
     ],
 )
-def test_all_formats_of_text_have_the_option_and_leave_marks_out(
+def test_all_text_formats_accept_an_encoding_and_strip_the_bom(
     name: str, text: str, wanted: object
 ) -> None:
     assert read(f"{name}:encoding=latin-1", text.encode("latin-1"))[0] == wanted
@@ -101,31 +101,31 @@ def test_all_formats_of_text_have_the_option_and_leave_marks_out(
     assert read(name, text.encode("utf-16"))[0] == read(name, text.encode("utf-8-sig"))[0] == wanted
 
 
-def test_a_whole_file_is_decoded_too_and_as_bytes_it_stays_as_it_is() -> None:
+def test_whole_file_is_decoded_unless_it_is_read_as_bytes() -> None:
     content = "\ufeffa\r\n表".encode("utf-16-be")
     assert read("whole", content) == [("file", "a\r\n表")]
     assert read("whole:bytes=yes", content) == [("file", content)]
     assert read("whole", b"") == [("file", "")]
 
 
-def test_a_file_that_is_a_mark_and_nothing_else_has_no_lines() -> None:
+def test_file_with_only_a_bom_has_no_lines() -> None:
     for mark in (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF32_BE):
         assert read("text", mark) == read("csv", mark) == read("jsonlines", mark) == []
 
 
-def test_only_the_first_mark_is_none_of_the_text() -> None:
+def test_only_the_first_bom_is_stripped() -> None:
     content = "\ufeff\ufeffa\n\ufeffb".encode()
     assert read("text", content) == [(0, "\ufeffa"), (8, "\ufeffb")]
 
 
-def test_what_the_encoding_does_not_have_is_refused_with_its_place() -> None:
+def test_undecodable_bytes_are_refused_with_their_position() -> None:
     with pytest.raises(BadRecord, match=r"'file', byte 6: not utf-16-le \(.*encoding=latin-1"):
         read("text", "\ufeffab".encode("utf-16-le") + b"c", (), [4])
     with pytest.raises(BadRecord, match=r"'file', byte 3: not shift_jis"):
         read("text:encoding=shift-jis", b"ab\n\xff\n")
 
 
-def test_a_damaged_character_takes_no_newline_with_it() -> None:
+def test_invalid_character_does_not_swallow_the_following_newline() -> None:
     found = read("text:encoding=euc-jp:errors=replace", b"a\x8f\nb\n", [3])
     assert found == [(0, "a\ufffd"), (3, "b")]
 

@@ -1,4 +1,4 @@
-"""Lines of text, and what else is in lines."""
+"""Reading and writing the line-based formats text and pairs."""
 
 from typing import Any
 
@@ -18,7 +18,7 @@ def test_crlf_is_an_end_of_line_and_counts_in_positions() -> None:
     assert read("text", b"a\r\nb\r\n") == [(0, "a"), (3, "b")]
 
 
-def test_a_line_longer_than_a_slice_belongs_to_where_it_begins() -> None:
+def test_line_longer_than_a_slice_is_read_once_and_whole() -> None:
     content = b"x" * 300_000 + b"\nend"
     assert read("text", content, [100_000, 200_000]) == [(0, "x" * 300_000), (300_001, "end")]
 
@@ -28,14 +28,14 @@ TEXT_FORMATS = ["text", "pairs"]
 
 @pytest.mark.parametrize("name", TEXT_FORMATS)
 @pytest.mark.parametrize("block_size", [2, 4, 1 << 20])
-def test_other_bytes_than_utf8_are_refused_with_their_place(name: str, block_size: int) -> None:
+def test_invalid_utf8_is_refused_with_its_position(name: str, block_size: int) -> None:
     content = "ü\tne\n€\n".encode() + b"b\xff\n"
     with pytest.raises(BadRecord, match=r"'file', byte 11: not UTF-8 \(ff") as caught:
         read(name, content, [3], [block_size])
     assert "errors=replace" in str(caught.value)
 
 
-def test_in_compressed_files_positions_are_those_of_the_content() -> None:
+def test_error_position_in_a_compressed_file_refers_to_its_content() -> None:
     with pytest.raises(BadRecord, match=r"byte 1 of its content"):
         read("text", b"b\xff\n", path="a.txt.gz")
 
@@ -48,7 +48,7 @@ def test_in_compressed_files_positions_are_those_of_the_content() -> None:
         ("surrogateescape", [(0, "a\udcff"), (3, "\udce2\udc82"), (6, "b")]),
     ],
 )
-def test_or_treated_as_the_job_says(errors: str, lines: list[Any]) -> None:
+def test_errors_option_controls_how_invalid_utf8_is_decoded(errors: str, lines: list[Any]) -> None:
     assert read(f"text:errors={errors}", b"a\xff\n\xe2\x82\nb\n") == lines
 
 
@@ -58,7 +58,7 @@ def test_bytes_read_with_surrogateescape_are_written_as_they_were() -> None:
     assert encoded("text:errors=surrogateescape:keys=no", lines) == content
 
 
-def test_pairs_are_cut_at_the_first_tab() -> None:
+def test_pairs_format_splits_lines_at_the_first_tab() -> None:
     content = b"a\t1\t2\r\nno tab\n\t\n"
     assert read("pairs", content) == [("a", "1\t2"), ("no tab", ""), ("", "")]
 
@@ -69,17 +69,17 @@ def test_text_output_is_key_tab_value() -> None:
     assert decoded("text", encoded("text", pairs)) == [("é", "1"), ("(1, 2)", "None")]
 
 
-def test_without_keys_it_is_lines() -> None:
+def test_text_output_without_keys_has_one_value_per_line() -> None:
     assert encoded("text:keys=no", [(0, "to"), (3, "be")]) == b"to\nbe\n"
     assert decoded("text:keys=no", b"to\nbe\n") == [(0, "to"), (3, "be")]
 
 
-def test_text_output_that_is_no_unicode_is_refused_with_its_pair() -> None:
+def test_error_names_the_pair_that_cannot_be_encoded_as_utf8() -> None:
     with pytest.raises(BadRecord, match=r"of the pair \('b\\ud800', 1\) can't be written as UTF-8"):
         encoded("text", [("€", 1), ("b\ud800", 1)])
 
 
-def test_a_batch_says_which_record_was_taken_last() -> None:
+def test_batch_current_returns_the_last_consumed_line() -> None:
     content = "to\nbé\nor\n".encode()
     [batch] = formats.reading("text").read(Slice("file", 0, len(content)), BytesReader(content))
     assert batch.current() is None
@@ -90,6 +90,6 @@ def test_a_batch_says_which_record_was_taken_last() -> None:
 
 @pytest.mark.parametrize("name", ["text", "pickle"])
 @pytest.mark.parametrize("bad", [5, "ab", ("a",), ("a", 1, 2)])
-def test_what_is_no_pair_is_not_written(name: str, bad: Any) -> None:
+def test_output_item_that_is_not_a_pair_is_refused(name: str, bad: Any) -> None:
     with pytest.raises(BadRecord, match="is not a pair"):
         encoded(name, [("a", 1), bad])

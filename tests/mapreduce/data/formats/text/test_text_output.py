@@ -1,4 +1,4 @@
-"""Text with options of its own, which "pairs" reads back with the same."""
+"""Options of the text output format, and reading its files back with the pairs format."""
 
 from typing import Any
 
@@ -28,12 +28,14 @@ from tests.mapreduce.data.formats.reads import decoded, encoded, read
         ("key_fields=2", (b"a\tb", b"1"), "a\tb\t1"),
     ],
 )
-def test_what_is_written(options: str, pair: Any, line: str | bytes) -> None:
+def test_text_output_applies_separator_none_and_key_fields_options(
+    options: str, pair: Any, line: str | bytes
+) -> None:
     wanted = line.encode() if isinstance(line, str) else line
     assert encoded(f"text:{options}", [pair]) == wanted + b"\n"
 
 
-def test_a_key_that_is_bytes_changes_no_other_line() -> None:
+def test_bytes_key_does_not_affect_how_other_pairs_are_written() -> None:
     pairs = [(b"a", b"1"), ("b", None), (b"c", None), ("d", b"x")]
     assert encoded("text", pairs) == b"a\t1\nb\tNone\nc\nd\tb'x'\n"
 
@@ -47,7 +49,7 @@ def test_a_key_that_is_bytes_changes_no_other_line() -> None:
         ("text:keys=no", "text"),
     ],
 )
-def test_it_has_a_format_that_reads_it(name: str, back: str) -> None:
+def test_text_output_options_carry_over_to_the_matching_input_format(name: str, back: str) -> None:
     assert formats.reading_back(name) == back
 
 
@@ -58,7 +60,7 @@ ends_no_line = fields.filter(lambda field: field is None or not field.endswith("
 @pytest.mark.slow
 @pytest.mark.parametrize("separator", ["tab", "comma", "--", "colon"])
 @given(st.lists(st.tuples(st.tuples(fields, fields), ends_no_line)))
-def test_texts_and_none_come_back_as_they_were(separator: str, pairs: list[Any]) -> None:
+def test_strings_and_none_round_trip_through_text_output(separator: str, pairs: list[Any]) -> None:
     options = f"separator={separator}:none=(none)"
     name = f"text:{options}:key_fields=2"
     assert decoded(name, encoded(name, pairs)) == pairs
@@ -77,7 +79,7 @@ def test_a_line_without_all_fields_of_the_key_is_refused() -> None:
 
 
 @pytest.mark.parametrize("name", ["separator=", "separator=\n", "key_fields=0"])
-def test_what_can_not_be_is_refused_with_the_job(name: str) -> None:
+def test_invalid_separator_or_key_fields_is_refused(name: str) -> None:
     with pytest.raises(JobError, match=r"can't separate fields|at least 1 field"):
         formats.writing(f"text:{name}")
     with pytest.raises(JobError, match=r"can't separate fields|at least 1 field"):

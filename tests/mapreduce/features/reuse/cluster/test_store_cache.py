@@ -1,4 +1,4 @@
-"""The cluster's cache over a store in memory: limits, and eviction at any moment of a look-up."""
+"""The cluster's reuse cache on a memory store: limits, and eviction during a look-up."""
 
 import itertools
 import re
@@ -43,8 +43,8 @@ DATA = bytes(range(250)) * 40
 LIMITS = Limits(size_bytes=10 * len(DATA), age_s=30 * DAY_S)
 
 
-class Running:
-    """A run of a job on the day `day`. Each of its tasks writes a piece and a part."""
+class SimulatedRun:
+    """A simulated job run on the given `day`, whose tasks each write one piece and one part."""
 
     def __init__(self, store: MemoryStore, name: str, day: float = 0, **fields: object) -> None:
         self.store, spec = store, job_spec(name, **fields)
@@ -84,13 +84,13 @@ class Running:
 
 
 def saved(store: MemoryStore, name: str, day: float = 0, ttl_s: float | None = None) -> None:
-    run = Running(store, name, day)
+    run = SimulatedRun(store, name, day)
     run.save(name, ttl_s=ttl_s)
     run.end()
 
 
 def evict(store: MemoryStore, day: float, limits: Limits = LIMITS) -> list[str]:
-    """Returns the jobs that still have entries."""
+    """Run eviction and garbage collection, and return the jobs that still have cache entries."""
     eviction.evict(store, limits, day * DAY_S)
     collector = Collector(store, lease_s=3600, keep_deleted_s=0)
     collector.collect()
@@ -98,11 +98,11 @@ def evict(store: MemoryStore, day: float, limits: Limits = LIMITS) -> list[str]:
     return sorted(one.job for one in eviction.usage(store))
 
 
-def test_what_was_used_longest_ago_is_evicted_and_leaves_nothing() -> None:
+def test_least_recently_used_entries_are_evicted_without_leftovers() -> None:
     store = MemoryStore()
     for day, name in enumerate("abcdef"):
         saved(store, name, day)
-    user = Running(store, "user", day=6)
+    user = SimulatedRun(store, "user", day=6)
     assert user.read(user.restore("a")) == [DATA, DATA]
     user.end()
     assert evict(store, day=7) == ["a", "d", "e", "f"]
@@ -115,21 +115,21 @@ def test_the_work_of_a_failed_run_expires_after_a_day_unless_it_is_reused() -> N
     store = MemoryStore()
     for name in "ab":
         saved(store, name, ttl_s=KEPT_S)
-    assert Running(store, "soon", day=0.9).restore("a")
-    assert not Running(store, "late", day=1.1).restore("b")
+    assert SimulatedRun(store, "soon", day=0.9).restore("a")
+    assert not SimulatedRun(store, "late", day=1.1).restore("b")
     assert evict(store, day=1.1) == ["a"]
 
 
-def test_a_run_saves_no_more_than_fits_and_keeps_it_while_it_runs() -> None:
+def test_running_job_caches_only_what_fits_and_is_exempt_from_eviction() -> None:
     store = MemoryStore()
-    assert Running(store, "large").save(*"abcdefg") == 5
+    assert SimulatedRun(store, "large").save(*"abcdefg") == 5
     assert evict(store, day=100, limits=Limits(0, 0)) == ["large"]
 
 
 @pytest.mark.parametrize("has_hold", [True, False], ids=["with a hold", "begun by release 0.6"])
 def test_running_job_keeps_a_cached_part_that_has_lost_its_entry(has_hold: bool) -> None:
     store = MemoryStore()
-    Running(store, "a").save("a")
+    SimulatedRun(store, "a").save("a")
     if not has_hold:
         store.multi_delete(store.list(USES))
         store.put(RUNS + "a-1", b"")
@@ -140,7 +140,7 @@ def test_running_job_keeps_a_cached_part_that_has_lost_its_entry(has_hold: bool)
 
 def test_ended_run_without_a_final_record_loses_only_its_cached_uploads() -> None:
     store = MemoryStore()
-    Running(store, "a").save("a")
+    SimulatedRun(store, "a").save("a")
     with files.Writer(store, owner="a-1") as uncached:
         uncached.write(DATA)
     eviction.clear(store, lambda entry: True, ended=["a-1"])
@@ -151,35 +151,35 @@ def test_ended_run_without_a_final_record_loses_only_its_cached_uploads() -> Non
 def test_parts_are_neither_saved_nor_restored_for_an_output_at_a_url() -> None:
     store = MemoryStore()
     saved(store, "a")
-    run = Running(store, "url", output="s3://bucket/out")
+    run = SimulatedRun(store, "url", output="s3://bucket/out")
     assert (run.save("b"), run.restore("a")) == (0, None)
 
 
 @pytest.mark.parametrize("prefix", ["piece:cache:entry:", "piece:{", "file:{"])
-def test_what_is_missing_or_damaged_is_not_restored(prefix: str) -> None:
+def test_missing_or_corrupt_cache_data_is_not_restored(prefix: str) -> None:
     store = MemoryStore()
     saved(store, "a")
     [key] = store.list(prefix)
-    if prefix != "piece:{":  # reduces find damaged pieces
+    if prefix != "piece:{":  # Corrupt pieces are detected later, by the reduce tasks.
         store.put(key, b"damaged")
-        assert Running(store, "second").restore("a") is None
+        assert SimulatedRun(store, "second").restore("a") is None
     store.delete(key)
-    assert Running(store, "third").restore("a") is None
+    assert SimulatedRun(store, "third").restore("a") is None
 
 
 @pytest.mark.parametrize("mib", [1, pytest.param(257, marks=pytest.mark.slow)])
-def test_a_part_of_any_size_is_restored_only_as_its_task_wrote_it(mib: int) -> None:
+def test_cached_part_is_not_restored_if_altered_even_with_the_same_crc(mib: int) -> None:
     store = MemoryStore()
-    run, block = Running(store, "a"), bytes(files.CHUNK_BYTES)
+    run, block = SimulatedRun(store, "a"), bytes(files.CHUNK_BYTES)
     output = outputs.open_output("store", "/out", store, run.run.id)
     part = output.write("part-00000", "", [(block, 1)] * mib)
     finished = Finished("a", run.attempt(), FullResult(parts=(part,)))
     assert StoreCache(store, run.run, Limits()).save([finished])
-    assert Running(store, "second").restore("a")
+    assert SimulatedRun(store, "second").restore("a")
     last = max(store.list("file:{"))
     store.delete(last)
     store.put(last, with_the_same_crc(block))
-    third = Running(store, "third")
+    third = SimulatedRun(store, "third")
     assert third.restore("a") is None
     assert third.run.verified_bytes == (part.size_bytes, part.size_bytes)
 
@@ -189,21 +189,21 @@ def test_a_part_without_digests_is_not_restored(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.setattr("dynamo.files.manifest.digest_of", lambda chunk: b"")
     store = MemoryStore()
     saved(store, "a")
-    assert Running(store, "second").restore("a") is None
+    assert SimulatedRun(store, "second").restore("a") is None
 
 
 def test_users_see_how_much_reused_output_is_verified(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("FORCE_COLOR", "1")
-    store = Interrupted()
-    first = Running(store, "a")
+    store = InterruptedStore()
+    first = SimulatedRun(store, "a")
     output = outputs.open_output("store", "/out", store, first.run.id)
     for name in "xy":
         part = output.write("part-00000", "", [(bytes(2 << 20), 1)])
         finished = Finished(name, first.attempt(), FullResult(parts=(part,)))
         assert StoreCache(store, first.run, Limits()).save([finished])
-    second, seen = Running(store, "second"), []
+    second, seen = SimulatedRun(store, "second"), []
     started = records.started(records.new(second.run.spec), second.run.id)
 
     def watch() -> None:
@@ -212,7 +212,7 @@ def test_users_see_how_much_reused_output_is_verified(
 
     store.before, store.meanwhile = 0, watch
     assert all(second.cache.restore([Wanted(name, second.attempt()) for name in "xy"]))
-    record = seen[-1]  # before the second part is read
+    record = seen[-1]  # the job record just before the second part is read
     assert "  verify   2 of 4 MiB of reused output checked" in job_view.details(record)
     assert job_page.stages(record)[0][:2] == ("verify", 50.0)
     assert job_page.headline(record) == "Checking the output that is reused."
@@ -223,19 +223,19 @@ def test_users_see_how_much_reused_output_is_verified(
     assert second.run.verified_bytes == (4 << 20, 4 << 20)
 
 
-def test_a_run_that_is_killed_stops_reading_parts() -> None:
+def test_killed_run_stops_restoring_cached_parts() -> None:
     store = MemoryStore()
     saved(store, "a")
-    killed = Running(store, "killed")
+    killed = SimulatedRun(store, "killed")
     killed.run.ending = End(JobState.KILLED)
     assert killed.restore("a") is None
 
 
-def test_long_look_ups_leave_the_master_its_threads() -> None:
+def test_slow_cache_lookups_do_not_exhaust_the_masters_threads() -> None:
     store, threads, go_on = MemoryStore(), Threads(1), threading.Event()
     keeper = SimpleNamespace(limits=LIMITS)
     leader = SimpleNamespace(store=store, threads=threads, cache_keeper=keeper)
-    drivers = [RunDriver(leader, Running(store, name).run) for name in "ab"]
+    drivers = [RunDriver(leader, SimulatedRun(store, name).run) for name in "ab"]
     slow = UseCache(lambda _: go_on.wait(DEADLINE_S))
     look_ups = [gevent.spawn(driver.perform, slow) for driver in drivers]
     gevent.sleep(0)
@@ -244,20 +244,20 @@ def test_long_look_ups_leave_the_master_its_threads() -> None:
     assert [one.get() for one in look_ups] == [True, True]
 
 
-def test_a_record_of_any_size_is_read_only_as_it_was_written() -> None:
+def test_large_cache_record_is_returned_only_intact_and_to_its_owner() -> None:
     store = MemoryStore()
-    run, record = Running(store, "a"), DATA * 1000
+    run, record = SimulatedRun(store, "a"), DATA * 1000
     run.cache.write_record("key", record)
     assert run.cache.read_record("key") == record
-    assert Running(store, "b", owner="eve").cache.read_record("key") is None
+    assert SimulatedRun(store, "b", owner="eve").cache.read_record("key") is None
     store.put(next(store.list("file:{")), b"damaged")
     assert run.cache.read_record("key") is None
 
 
-def test_a_run_keeps_what_it_uses_when_the_entry_is_replaced() -> None:
+def test_restored_data_remains_readable_after_its_cache_entry_is_replaced() -> None:
     store = MemoryStore()
     saved(store, "a")
-    user, other = Running(store, "user"), Running(store, "other")
+    user, other = SimulatedRun(store, "user"), SimulatedRun(store, "other")
     result = user.restore("a")
     other.save("a")
     other.end()
@@ -265,8 +265,8 @@ def test_a_run_keeps_what_it_uses_when_the_entry_is_replaced() -> None:
     assert user.read(result) == [DATA, DATA]
 
 
-class Interrupted(MemoryStore):
-    """Calls `meanwhile` before the call number `before`, counted from when that is set."""
+class InterruptedStore(MemoryStore):
+    """A memory store that calls `meanwhile` once `before` more operations have been made."""
 
     before = -1
     meanwhile: Callable[[], object]
@@ -281,12 +281,12 @@ class Interrupted(MemoryStore):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("interrupted", ["look-up", "eviction"])
-def test_what_a_look_up_returns_is_never_evicted(interrupted: str) -> None:
+def test_concurrent_eviction_never_deletes_data_that_a_lookup_returns(interrupted: str) -> None:
     outcomes = set()
     for before in itertools.count():
-        store, found = Interrupted(), []
+        store, found = InterruptedStore(), []
         saved(store, "a")
-        user = Running(store, "user")
+        user = SimulatedRun(store, "user")
         calls = [lambda: found.append(user.restore("a")), lambda: evict(store, day=100)]  # noqa: B023
         first, store.meanwhile = calls if interrupted == "look-up" else reversed(calls)
         store.before = before

@@ -1,4 +1,4 @@
-"""Takes fingerprints as a task's process does."""
+"""Compute a job's code fingerprints in the same way as a task process."""
 
 import contextlib
 import os
@@ -21,7 +21,7 @@ from mapreduce.features.reuse.code import steps
 
 
 def write(folder: Path, files: Mapping[str, str]) -> None:
-    """Write files; scripts become executable."""
+    """Write `files` into `folder`, and make scripts executable."""
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(textwrap.dedent(text))
@@ -30,7 +30,7 @@ def write(folder: Path, files: Mapping[str, str]) -> None:
 
 
 def of_job(spec: JobSpec, code: bytes) -> tuple[StepPrints, ...]:
-    """Each call is a run with its own name and folder."""
+    """Return the fingerprints of a job's steps, using a new run name and folder each time."""
     run = f"{spec.name}-{os.urandom(4).hex()}"
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -45,7 +45,10 @@ def of_job(spec: JobSpec, code: bytes) -> tuple[StepPrints, ...]:
 
 
 def of_source(folder: Path, files: Mapping[str, str], /, **options: Any) -> tuple[StepPrints, ...]:
-    """Of the job in job.py among `files`, or without that file, of the executables in `options`."""
+    """Write `files`, and return the fingerprints of the job in job.py.
+
+    Without a job.py, the job consists of the executables in `options`.
+    """
     write(folder, files)
     source = Path("job.py") if "job.py" in files else None
     with contextlib.chdir(folder):

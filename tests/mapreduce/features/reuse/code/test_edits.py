@@ -26,10 +26,10 @@ class MyReducer(mapreduce.Reducer):
         yield key, g(values)
 """
 Case = str | Mapping[str, str]
-"""Lines of job.py, or these and other files."""
+"""A test case: either lines for job.py, or a mapping from file names to their contents."""
 
 
-def taken(folder: Path, case: Case, version: int = 1) -> StepPrints:
+def fingerprints_of(folder: Path, case: Case, version: int = 1) -> StepPrints:
     files = {"job.py": case} if isinstance(case, str) else dict(case)
     files["job.py"] = JOB.format(textwrap.dedent(files["job.py"]))
     edit = re.compile(r"«(.*?)\|(.*?)»", re.DOTALL)
@@ -38,13 +38,13 @@ def taken(folder: Path, case: Case, version: int = 1) -> StepPrints:
 
 
 def before_and_after(folder: Path, case: Case) -> tuple[CodePrint, CodePrint]:
-    old, new = (taken(folder, case, version).maps[0] for version in (1, 2))
+    old, new = (fingerprints_of(folder, case, version).maps[0] for version in (1, 2))
     assert (old.never, new.never) == ("", "")
     return old, new
 
 
 TEXT = "def tokenize(x): return x.«lower|upper»()\ndef other(): ..."
-SEEN: Mapping[str, tuple[str, Case]] = {
+DETECTED_EDITS: Mapping[str, tuple[str, Case]] = {
     "type of a constant": ("`f`", "def f(x): return x * «1|1.0»"),
     "sign of zero": ("`N`", "N = «0.0|-0.0»\ndef f(x): return N"),
     "recursion": ("`h`", "def h(x): return f(x) + «1|2»\ndef f(x): return h(x)"),
@@ -240,17 +240,17 @@ SEEN: Mapping[str, tuple[str, Case]] = {
 
 @pytest.mark.max_cases(slow=12)
 @pytest.mark.slow
-@pytest.mark.parametrize("name", SEEN)
-def test_an_edit_is_seen_and_named_but_another_folder_and_run_is_not(
+@pytest.mark.parametrize("name", DETECTED_EDITS)
+def test_map_fingerprint_reports_edits_but_ignores_the_folder_and_run(
     tmp_path: Path, name: str
 ) -> None:
-    cause, case = SEEN[name]
+    cause, case = DETECTED_EDITS[name]
     old, new = before_and_after(tmp_path, case)
     assert [change for change in new.changes(old) if change.startswith(cause)], new.changes(old)
-    assert taken(tmp_path / "other", case).maps[0].changes(old) == []
+    assert fingerprints_of(tmp_path / "other", case).maps[0].changes(old) == []
 
 
-UNSEEN: Mapping[str, Case] = {
+IRRELEVANT_EDITS: Mapping[str, Case] = {
     "moved functions": "«def h(): ...\n|»def f(x): return h()\n«|def h(): ...»",
     "the reducer's function": "def g(values): return «1|2»",
     "the reducer's constant": "import re\nR = re.compile('«a|b»')\ndef g(values): return R",
@@ -281,15 +281,19 @@ UNSEEN: Mapping[str, Case] = {
 
 @pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
-@pytest.mark.parametrize("name", UNSEEN)
-def test_an_edit_that_maps_cannot_reach_changes_nothing(tmp_path: Path, name: str) -> None:
-    old, new = before_and_after(tmp_path, UNSEEN[name])
+@pytest.mark.parametrize("name", IRRELEVANT_EDITS)
+def test_edit_unreachable_from_the_mapper_keeps_the_map_fingerprint(
+    tmp_path: Path, name: str
+) -> None:
+    old, new = before_and_after(tmp_path, IRRELEVANT_EDITS[name])
     assert new.changes(old) == []
 
 
 @pytest.mark.slow
-def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
-    old, new = (taken(tmp_path, "def g(values): return «1|2»", version) for version in (1, 2))
+def test_reducer_edit_changes_the_reduce_fingerprint(tmp_path: Path) -> None:
+    old, new = (
+        fingerprints_of(tmp_path, "def g(values): return «1|2»", version) for version in (1, 2)
+    )
     assert new.reduce.changes(old.reduce) == ["`g` in job.py changed"]
 
 
@@ -303,21 +307,23 @@ def test_an_edit_of_the_reducer_is_seen_on_its_side(tmp_path: Path) -> None:
         ("A = B = [(n for n in 'ab')]\nf = lambda x: B", "`B` in job.py can't be compared"),
     ],
 )
-def test_what_cannot_be_compared_is_never_reused(tmp_path: Path, case: Case, reason: str) -> None:
-    prints = taken(tmp_path, case)
+def test_code_that_cannot_be_fingerprinted_is_never_reused(
+    tmp_path: Path, case: Case, reason: str
+) -> None:
+    prints = fingerprints_of(tmp_path, case)
     assert re.search(reason, prints.maps[0].never)
     assert prints.reduce.never == ""
 
 
 @pytest.mark.parametrize("reads", ["context.task", "context.get_task_attempt_id()"])
-def test_code_that_reads_its_task_depends_on_it(tmp_path: Path, reads: str) -> None:
-    prints = taken(tmp_path, f"f = lambda context: {reads}")
+def test_fingerprint_records_that_code_reads_its_task_id(tmp_path: Path, reads: str) -> None:
+    prints = fingerprints_of(tmp_path, f"f = lambda context: {reads}")
     assert (prints.maps[0].sees_task, prints.reduce.sees_task) == (True, False)
 
 
-def test_a_script_that_has_the_name_of_an_attribute_is_not_run(
+def test_fingerprinting_does_not_import_a_script_named_like_an_attribute(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "deploy.py").write_text("raise SystemExit")
     monkeypatch.syspath_prepend(tmp_path)
-    assert taken(tmp_path, "f = lambda x: x.deploy()").maps[0].never == ""
+    assert fingerprints_of(tmp_path, "f = lambda x: x.deploy()").maps[0].never == ""

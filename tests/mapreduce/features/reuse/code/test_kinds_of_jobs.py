@@ -1,4 +1,4 @@
-"""Fingerprints of pickled jobs, Hadoop's classes, several steps and executables; and versions."""
+"""Fingerprints of pickled, Hadoop-style, multi-step and executable jobs, and of libraries."""
 
 import decimal
 import json
@@ -53,7 +53,7 @@ def in_a_program(folder: Path, program: str, case: str, seed: int) -> list[StepP
 
 
 @pytest.mark.slow
-def test_pickled_code_differs_only_by_its_edits_in_other_processes(tmp_path: Path) -> None:
+def test_pickled_code_fingerprints_differ_across_processes_only_by_edits(tmp_path: Path) -> None:
     old = in_a_program(tmp_path / "old", PROGRAM, "lower", seed=1)
     edited = "\n\n" + PROGRAM.replace("sum(values)", "max(values)")
     new = in_a_program(tmp_path / "new", edited, "upper", seed=2)
@@ -65,7 +65,7 @@ def test_pickled_code_differs_only_by_its_edits_in_other_processes(tmp_path: Pat
 def changes(
     folder: Path, files: Mapping[str, str], old: str, new: str, /, **options: Any
 ) -> list[list[str]]:
-    """For each mapper and reducer of each step, what changes if `old` is replaced by `new`."""
+    """Replace `old` by `new`, and return the fingerprint changes of each mapper and reducer."""
 
     def sides(files: Mapping[str, str]) -> list[CodePrint]:
         steps = of_source(folder, files, **options)
@@ -96,7 +96,7 @@ job = Job("job", steps=[first, Step(inputs=inputs, reducer=Last, do_hash=lambda 
     ("old", "new", "changed"),
     [
         ('"first"', '"1st"', [0]),
-        ('"count"', '"list"', [0, 1]),  # map tasks count in part
+        ('"count"', '"list"', [0, 1]),  # Map tasks compute partial counts.
         ('"sorted"', '"ranked"', [0, 1]),
         ('"joined"', '"added"', [3]),
         ("77", "78", [2, 3]),
@@ -105,7 +105,7 @@ job = Job("job", steps=[first, Step(inputs=inputs, reducer=Last, do_hash=lambda 
         ('Job("job",', 'Job("job", priority=2, time_limit_s=9,', []),
     ],
 )
-def test_an_edit_changes_only_the_sides_that_run_it(
+def test_edit_changes_only_the_fingerprints_of_stages_that_run_the_code(
     tmp_path: Path, old: str, new: str, changed: list[int]
 ) -> None:
     found = changes(tmp_path, {"job.py": STEPS}, old, new)
@@ -113,7 +113,7 @@ def test_an_edit_changes_only_the_sides_that_run_it(
 
 
 @pytest.mark.slow
-def test_the_mapper_and_the_reducer_of_hadoop_are_apart(tmp_path: Path) -> None:
+def test_hadoop_mapper_and_reducer_have_separate_fingerprints(tmp_path: Path) -> None:
     example = (ROOT / "examples/hadoop_wordcount.py").read_text()
     maps, reduce = changes(tmp_path, {"job.py": example}, "sum(", "max(")
     assert maps and reduce, "the reducer is the combiner too"
@@ -125,14 +125,14 @@ def test_the_mapper_and_the_reducer_of_hadoop_are_apart(tmp_path: Path) -> None:
 PLAIN = "from mapreduce import Mapper as MyMapper, Reducer as MyReducer\n"
 
 
-def test_a_side_file_counts_by_its_content(tmp_path: Path) -> None:
+def test_fingerprint_includes_the_content_of_side_files(tmp_path: Path) -> None:
     files = {"job.py": PLAIN, "stop.txt": "the"}
     found = changes(tmp_path, files, "the", "and", files=["stop.txt"])
     assert found == [["the side file stop.txt changed"]] * 2
 
 
 @pytest.mark.slow
-def test_classes_count_that_only_a_pickled_input_has(tmp_path: Path) -> None:
+def test_map_fingerprint_includes_classes_that_a_pickled_input_may_contain(tmp_path: Path) -> None:
     reducer = "class MyReducer(MyReducer): kind = Point"
     files = {"job.py": f"{PLAIN}class Point:\n def size(self): return 77\n{reducer}"}
     assert changes(tmp_path, files, "77", "78")[0] == []
@@ -141,7 +141,7 @@ def test_classes_count_that_only_a_pickled_input_has(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_functions_among_the_items_count_and_other_items_do_not(tmp_path: Path) -> None:
+def test_code_fingerprint_includes_input_items_only_if_they_are_functions(tmp_path: Path) -> None:
     source = """
         from mapreduce import Items, Job, Mapper, Reducer
         def score(): return 77
@@ -172,7 +172,7 @@ SCRIPTS = {
         ("installed", [], ["the program our-tool changed"]),
     ],
 )
-def test_executables_count_with_their_scripts_and_programs(
+def test_executables_fingerprint_includes_its_scripts_and_programs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, old: str, maps: list[str], reduce: list[str]
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=os.pathsep)
@@ -181,7 +181,7 @@ def test_executables_count_with_their_scripts_and_programs(
     assert [[one for one in side if "is gone" not in one] for side in found] == [maps, reduce]
 
 
-def test_a_command_counts_and_may_read_its_task(tmp_path: Path) -> None:
+def test_fingerprint_includes_a_command_and_the_task_variables_it_reads(tmp_path: Path) -> None:
     commands = ("cut -f 1", "printenv mapreduce_task_partition mapreduce_job_name")
     cut, printenv = (of_source(tmp_path, {}, mapper=one, reducer="cat")[0] for one in commands)
     assert "the mapper changed" in printenv.maps[0].changes(cut.maps[0])
@@ -189,7 +189,7 @@ def test_a_command_counts_and_may_read_its_task(tmp_path: Path) -> None:
     assert "the job's name is new" in printenv.maps[0].changes(cut.maps[0])
 
 
-def test_a_command_counts_with_its_locale_and_the_files_that_it_names(
+def test_commands_fingerprint_includes_its_locale_and_file_arguments(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     taken = []
@@ -200,7 +200,7 @@ def test_a_command_counts_with_its_locale_and_the_files_that_it_names(
     assert taken[1].maps[0].changes(taken[0].maps[0]) == expected
 
 
-def test_a_script_counts_for_a_class_that_may_open_it(tmp_path: Path) -> None:
+def test_mappers_fingerprint_includes_a_reducer_script_that_it_may_open(tmp_path: Path) -> None:
     source = """
         from mapreduce import Executable, Job, Mapper
         class Reads(Mapper):
@@ -219,7 +219,7 @@ def test_a_script_counts_for_a_class_that_may_open_it(tmp_path: Path) -> None:
         " return mapreduce.Job('job', mapper=mapreduce.Mapper)",
     ],
 )
-def test_the_side_effects_of_a_job_file_count_if_no_code_is_from_it(
+def test_fingerprint_includes_side_effects_of_a_job_file_without_task_code(
     tmp_path: Path, source: str
 ) -> None:
     with decimal.localcontext():
@@ -227,7 +227,7 @@ def test_the_side_effects_of_a_job_file_count_if_no_code_is_from_it(
     assert change.startswith(("`print(", "`job` in job.py"))
 
 
-def test_maps_that_only_copy_depend_on_whether_all_others_do(tmp_path: Path) -> None:
+def test_identity_mappers_fingerprint_depends_on_the_steps_other_mappers(tmp_path: Path) -> None:
     source = """
         from mapreduce import JOB_INPUTS, Input, Job, Mapper, Step
         class Other(Mapper): ...
@@ -261,7 +261,9 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("name", "counts"), [("stemming", 1), ("suffixes", 1), ("plots", 0)])
-def test_a_library_counts_with_those_that_it_needs(site: Path, name: str, counts: int) -> None:
+def test_fingerprint_includes_a_library_and_its_required_dependencies(
+    site: Path, name: str, counts: int
+) -> None:
     [old] = of_source(site.parent / "job", USES_A_LIBRARY)
     metadata = site / f"{name}.dist-info/METADATA"
     metadata.write_text(metadata.read_text().replace("1.0", "1.1"))
@@ -280,7 +282,7 @@ def test_a_library_counts_with_those_that_it_needs(site: Path, name: str, counts
         ("", {"mapper": "./map.py", "reducers": 0}),
     ],
 )
-def test_a_library_is_found_however_it_is_used(
+def test_fingerprint_includes_a_library_however_it_is_imported(
     tmp_path: Path, source: str, options: Mapping[str, Any]
 ) -> None:
     files = {"job.py": PLAIN + source} if source else {"map.py": "#!/bin/python\nimport click"}
@@ -289,7 +291,7 @@ def test_a_library_is_found_however_it_is_used(
 
 
 @pytest.mark.slow
-def test_a_library_from_a_repository_counts_by_its_files(site: Path) -> None:
+def test_library_installed_from_a_url_is_fingerprinted_by_its_files(site: Path) -> None:
     write(site, {"stemming.dist-info/direct_url.json": json.dumps({"url": "file:///stemming"})})
     [old] = of_source(site.parent / "job", USES_A_LIBRARY)
     write(site, {"stemming.dist-info/RECORD": "stemming.py,sha256=second,5"})
@@ -301,7 +303,7 @@ def test_a_library_from_a_repository_counts_by_its_files(site: Path) -> None:
 @pytest.mark.parametrize(
     ("place", "cause"), [("checkout", "stemming.py"), ("site-packages", "the library")]
 )
-def test_a_module_without_an_installer_counts_by_its_code(
+def test_module_without_package_metadata_is_fingerprinted_by_its_code(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str, cause: str
 ) -> None:
     monkeypatch.syspath_prepend(tmp_path / place)
@@ -324,7 +326,9 @@ def patch() -> Iterator[pytest.MonkeyPatch]:
     time.tzset()
 
 
-def test_versions_and_settings_count(tmp_path: Path, patch: pytest.MonkeyPatch) -> None:
+def test_fingerprint_includes_versions_time_zone_locale_and_decimal_context(
+    tmp_path: Path, patch: pytest.MonkeyPatch
+) -> None:
     def maps() -> CodePrint:
         libraries._own_version.cache_clear()
         return of_source(tmp_path, {"job.py": PLAIN})[0].maps[0]
@@ -346,24 +350,26 @@ def test_versions_and_settings_count(tmp_path: Path, patch: pytest.MonkeyPatch) 
     assert "the locale changed" in maps().changes(new)
 
 
-def test_code_differs_by_what_its_try_blocks_cover() -> None:
+def test_code_digest_includes_the_exception_table() -> None:
     code = compile("try: one()\nexcept OSError: pass", "", "exec")
     other = code.replace(co_exceptiontable=b"")
     assert Digests(repr).of("", code) != Digests(repr).of("", other)
 
 
 @pytest.mark.parametrize("source", ["do_hash = hash", "do_hash = lambda key: hash(key)"])
-def test_the_seed_of_hash_counts_where_it_is_called(tmp_path: Path, source: str) -> None:
+def test_fingerprint_includes_the_hash_seed_only_where_hash_is_called(
+    tmp_path: Path, source: str
+) -> None:
     [step] = of_source(tmp_path, {"job.py": PLAIN + source})
     assert step.maps[0].ingredients["the seed of hash()"] == str(hash("seed"))
     assert step.reduce.ingredients["the seed of hash()"] != str(hash("seed"))
 
 
 @pytest.mark.slow
-def test_inline_runs_share_nothing_with_task_processes(
+def test_fingerprint_depends_on_hash_randomization(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Sets have another order there."""
+    """Inline runs can't share results with task processes, because their set order differs."""
     taken = []
     for is_random in (0, 1):
         flags = SimpleNamespace(flags=SimpleNamespace(hash_randomization=is_random))
@@ -372,8 +378,8 @@ def test_inline_runs_share_nothing_with_task_processes(
     assert taken[1].reduce.changes(taken[0].reduce) == ["the seed of hash() changed"]
 
 
-def test_a_compiled_module_of_the_user_counts_by_its_bytes(tmp_path: Path) -> None:
-    """Any extension will do, in a package of the user."""
+def test_users_compiled_module_is_fingerprinted_by_its_bytes(tmp_path: Path) -> None:
+    """A copy of a standard extension module stands in for the user's compiled module."""
     compiled = Path(pytest.importorskip("_bisect").__spec__.origin)
     if not compiled.is_file():
         pytest.skip("does not apply: this Python has the module built in")
@@ -389,7 +395,7 @@ def test_a_compiled_module_of_the_user_counts_by_its_bytes(tmp_path: Path) -> No
     assert "the compiled module pack._bisect changed" in taken[1].maps[0].changes(taken[0].maps[0])
 
 
-def test_large_plain_values_are_not_walked_item_by_item(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_plain_values_are_not_digested_item_by_item(monkeypatch: pytest.MonkeyPatch) -> None:
     numpy = pytest.importorskip("numpy")
     table = {f"word {number}": (number, [0.5]) for number in range(10_000)}
     calls, add = [], Digests._add

@@ -1,4 +1,4 @@
-"""The local cache under damage, limits, a full disk and other runs."""
+"""The local reuse cache with corrupt entries, limits, a full disk and concurrent runs."""
 
 import errno
 import os
@@ -38,7 +38,7 @@ DAMAGES = {
 @pytest.mark.guarantee("an entry of the cache is damaged")
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES)
-def test_damaged_entries_run_again_and_are_replaced(
+def test_corrupt_cache_entries_are_recomputed_and_replaced(
     project: Project, cache: Path, damage: str
 ) -> None:
     project.run()
@@ -52,7 +52,7 @@ def test_damaged_entries_run_again_and_are_replaced(
 
 
 @pytest.mark.slow
-def test_an_unchanged_job_needs_only_the_entries_of_its_output(
+def test_unchanged_job_needs_only_the_cache_entries_of_its_final_output(
     project: Project, cache: Path, tmp_path: Path
 ) -> None:
     project.run()
@@ -65,14 +65,14 @@ def test_an_unchanged_job_needs_only_the_entries_of_its_output(
     assert sorted(runs) == [*[NONE] * (len(runs) - 1), [0, 0, 0, 1]]
 
 
-def test_an_entry_under_another_name_is_not_believed(cache: Path) -> None:
+def test_cache_entry_copied_to_another_name_is_rejected(cache: Path) -> None:
     CacheFolder(cache, Limits()).write("a", "job", [b"data"], 4, None)
     shutil.copy2(cache / "a", cache / "b")
     with pytest.raises(OSError, match="damaged"):
         CacheFolder(cache, Limits()).read("b")
 
 
-def test_the_size_is_limited_and_what_a_run_uses_stays(cache: Path) -> None:
+def test_cache_size_limit_never_evicts_entries_of_the_current_run(cache: Path) -> None:
     def written(folder: CacheFolder, name: str) -> bool:
         return folder.write(name * 64, "job", [bytes(1000)], 1000, None)
 
@@ -92,7 +92,9 @@ def test_trimming_and_clearing_keep_foreign_files(project: Project, cache: Path)
     assert [file.name for file in cache.iterdir()] == ["CACHEDIR.TAG"]
 
 
-def test_files_expire(cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_files_expire_after_their_ttl_or_the_age_limit(
+    cache: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     folder, now = CacheFolder(cache, Limits(age_s=1000)), time.time()
     for name, ttl_s in (("kept", 100), ("restored", 100), ("saved", None)):
         folder.write(digest(name), name, [b"data"], 4, ttl_s)
@@ -102,7 +104,7 @@ def test_files_expire(cache: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         assert len(folder.usage()) == len(list(cache.iterdir())) == left
 
 
-def test_a_file_that_is_being_read_outlives_its_removal(cache: Path) -> None:
+def test_open_cache_file_remains_readable_after_removal(cache: Path) -> None:
     folder = CacheFolder(cache, Limits())
     folder.write(digest("a"), "one", [bytes(1 << 20), b"end"], 1 << 20, None)
     folder.write(digest("b"), "other", [b"data"], 4, None)
@@ -112,7 +114,7 @@ def test_a_file_that_is_being_read_outlives_its_removal(cache: Path) -> None:
     assert [usage.job for usage in folder.usage()] == ["other"]
 
 
-def test_a_run_succeeds_and_warns_if_the_cache_has_no_room(
+def test_run_succeeds_and_warns_if_the_cache_is_too_small(
     project: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("MAPREDUCE_CACHE_MIB", "0.001")
@@ -133,21 +135,23 @@ def test_a_run_succeeds_and_warns_if_the_disk_is_full(
     assert project.run().tasks == ALL
 
 
-def test_a_run_succeeds_and_warns_if_the_folder_cannot_be_made(
+def test_run_succeeds_and_warns_if_the_cache_folder_cannot_be_created(
     project: Project, cache: Path
 ) -> None:
     cache.parents[1].write_text("a file")
     assert "could not be saved" in project.run().notes
 
 
-def test_an_invalid_limit_is_refused(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_cache_age_limit_is_refused(
+    project: Project, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("MAPREDUCE_CACHE_DAYS", "soon")
     with pytest.raises(Failed, match=r"MAPREDUCE_CACHE_DAYS must be a number .* not 'soon'"):
         project.run()
 
 
 @pytest.mark.slow
-def test_runs_at_the_same_time_share_the_cache_while_it_is_cleared(project: Project) -> None:
+def test_concurrent_runs_give_correct_results_while_the_cache_is_cleared(project: Project) -> None:
     job = Job("copy", reducers=2, combine_files=False)
     expected = list(job.run(project.inputs, runner="inline"))
     with ThreadPoolExecutor(3) as threads:
@@ -158,7 +162,9 @@ def test_runs_at_the_same_time_share_the_cache_while_it_is_cleared(project: Proj
 
 
 @pytest.mark.slow
-def test_a_dry_run_tells_what_would_run_and_changes_nothing(tmp_path: Path, cache: Path) -> None:
+def test_dry_run_reports_which_tasks_would_run_and_changes_nothing(
+    tmp_path: Path, cache: Path
+) -> None:
     project = Project(tmp_path, Here("--processes", "1"), CLASSES)
 
     def dry_run() -> list[str]:

@@ -1,5 +1,7 @@
-"""Runs the mutants of the projects, and prints each fault. Each run has a process of its own, which
-is forked from one that has imported the libraries."""
+"""Run the mutants of each project, and print every stale result and needless rerun.
+
+Each run has its own process, forked from a parent that has already imported the libraries.
+"""
 
 import argparse
 import contextlib
@@ -28,7 +30,7 @@ from tests.mapreduce.features.reuse.rows import Ran
 
 
 def run(*, reuse: bool) -> Ran | None:
-    """Run the project in the current folder. None if it fails."""
+    """Run the project in the current folder, and return its result, or None if it fails."""
     shutil.rmtree("out", ignore_errors=True)
     sys.stdout.flush()
     if not (child := os.fork()):
@@ -46,7 +48,8 @@ def run(*, reuse: bool) -> Ran | None:
 
 
 def _run_here(reuse: bool) -> None:
-    for compiled in list(Path().rglob("*.pyc")):  # a mutant may have the original's size and time
+    # Delete bytecode, because a mutant may have the original's size and modification time.
+    for compiled in list(Path().rglob("*.pyc")):
         compiled.unlink()
     if Path("settings.env").exists():
         os.environ.update(line.split("=") for line in Path("settings.env").read_text().split())
@@ -104,7 +107,7 @@ def _import_libraries(files: Mapping[str, str]) -> None:
 
 
 def _warm_up() -> None:
-    """Import and compute once what every run needs."""
+    """Run one job, so that forked runs inherit its imports and cached values."""
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         os.environ["XDG_CACHE_HOME"] = folder
         write({"in.txt": INPUT, "job.py": textwrap.dedent(PROJECTS["pipeline"]["job.py"])})
@@ -119,7 +122,8 @@ def main() -> int:
     parser.add_argument("--seed", type=int, default=0)
     arguments = parser.parse_args()
     counts: Counter[str] = Counter()
-    warnings.filterwarnings("ignore", ".*multi-threaded")  # the libraries' threads are idle
+    # Forking is safe because the libraries' threads are idle.
+    warnings.filterwarnings("ignore", ".*multi-threaded")
     _warm_up()
     for name in arguments.projects:
         files = {file: textwrap.dedent(text).lstrip() for file, text in PROJECTS[name].items()}

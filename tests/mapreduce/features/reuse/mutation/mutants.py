@@ -1,4 +1,4 @@
-"""Changes each constant, default, operator and data file of a project in turn."""
+"""Generate mutants by changing each constant, default, operator and data file of a project."""
 
 import ast
 import re
@@ -26,7 +26,7 @@ _OPERATORS = {
 
 
 class Mutant(NamedTuple):
-    """A file with one change, in the line `line` of its old text."""
+    """A file with a single change. `line` is the affected line before the change."""
 
     file: str
     line: str

@@ -1,6 +1,8 @@
-"""Job files (job.py) and programs (main.py), with their modules and data. All read `INPUT`.
+"""Sample projects for the mutation test, which all read `INPUT`.
 
-settings.env has variables of the shell. An edit in a line with `LATER` must leave the first maps.
+Each project is a job file (job.py) or a program (main.py), with its modules and data. settings.env
+contains environment variables. Editing a line marked with `LATER` must not rerun the first step's
+map tasks.
 """
 
 INPUT = "1\n2\n3\n5\n8\n13\n"
@@ -12,7 +14,7 @@ _WRITE = """
 _WRITE_IN_A_PROCESS = """
         result.write("out", reuse=REUSE, processes=1)
 """
-"""Its tasks get the code by value."""
+"""A program ending that runs tasks in another process, which receives the code by value."""
 
 _PYDANTIC = """
         import pydantic
