@@ -1,4 +1,4 @@
-"""A master and two workers that the tests of one module share, and masters for elections."""
+"""Fixtures for a cluster that a module's tests share, and for masters that hold elections."""
 
 from collections.abc import Callable, Iterator
 from pathlib import Path

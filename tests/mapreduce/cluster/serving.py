@@ -1,9 +1,9 @@
-"""A master or worker as a process of its own, over a store in a folder.
+"""Run a master or worker as a separate process that uses a folder as its store.
 
 python -m tests.mapreduce.cluster.serving master NAME PLACES FOLDER
 python -m tests.mapreduce.cluster.serving worker NAME SLOTS PLACES FOLDER
 
-PLACES are the masters' addresses, and those of their election, as JSON: {NAME: [ADDRESS, ADDRESS]}.
+PLACES lists the masters as JSON: {NAME: [ADDRESS, ELECTION_ADDRESS]}.
 """
 
 import functools
@@ -34,8 +34,10 @@ TEXT = "".join(f"line {n} of to be or not to be, n{n % 7}\n" for n in range(1000
 
 
 class OneNode(FolderStore):
-    """The folder as the store of a cluster whose only node is "folder". While there is a file
-    `hold` beside the folder, commits wait before their second part."""
+    """A folder store that poses as a cluster with a single node named "folder".
+
+    While a file named `hold` exists beside the folder, commits wait before their second part.
+    """
 
     def _write(self, key: str, value: bytes | None, options: Any) -> Written:
         if value is not None and re.fullmatch("/out/.*/part-00001", key):
@@ -51,7 +53,7 @@ class OneNode(FolderStore):
 
 
 class Cluster:
-    """Masters and workers, each a process; `store` is the folder they all use."""
+    """Master and worker processes that share a folder as their `store`."""
 
     def __init__(self, folder: Path, workers: int = 2, slots: int = 2, masters: int = 1) -> None:
         self.folder = folder
@@ -116,22 +118,22 @@ class Cluster:
         self._start(name, "master", name, json.dumps(self.places))
 
     def wait_for_leader(self) -> str:
-        """The name of the master that leads, as soon as one does."""
+        """Wait until a master leads, and return its name."""
         return wait_until(self.leaders, "a master that leads")[0]
 
     def leaders(self) -> list[str]:
-        """The masters that say of themselves that they lead."""
+        """Return the names of the masters that claim to be the leader."""
         return [said["master"] for said in self.connection.leader_infos().values() if said["leads"]]
 
     def hold_commits(self) -> None:
-        """Let commits wait in their middle."""
+        """Make commits pause before they publish their second part."""
         (self.folder.parent / "hold").touch()
 
     def let_commits_go_on(self) -> None:
         (self.folder.parent / "hold").unlink(missing_ok=True)
 
     def start_worker(self, name: str, slots: int = 2, cut_off_from: str = "") -> None:
-        """A worker, of which one master may be out of reach."""
+        """Start a worker. If `cut_off_from` names a master, the worker can't reach that master."""
         places = dict(self.places)
         if cut_off_from:
             places[cut_off_from] = [f"127.0.0.1:{free_ports(1)[0]}", ""]
@@ -157,7 +159,7 @@ class Cluster:
 
 
 def with_books(folder: Path, workers: int = 2) -> Cluster:
-    """A cluster over a new folder, with eight files below /books."""
+    """Start a cluster in a new folder, with eight files under /books."""
     folder.mkdir()
     cluster = Cluster(folder, workers)
     for part in range(8):
@@ -167,7 +169,7 @@ def with_books(folder: Path, workers: int = 2) -> Cluster:
 
 
 def master_configs(places: dict[str, list[str]], folder: Path) -> list[MasterConfig]:
-    """The masters, with folders beside that of the store."""
+    """Return the masters' configurations, with Raft folders beside the store's folder."""
     return [
         MasterConfig(name, address, election, folder.parent / f"{name}.raft")
         for name, (address, election) in places.items()
@@ -180,8 +182,8 @@ def main(kind: str, name: str, *arguments: str) -> None:
     if kind == "master":
         masters = master_configs(places, Path(folder))
         me = next(master for master in masters if master.name == name)
-        # Neither a busy machine nor a task that waits is a fault. A killed worker is noticed by
-        # its closed connection.
+        # Use long timeouts, so that a busy machine or a waiting task is not treated as a fault. The
+        # master still notices a killed worker, because its connection closes.
         policy = Policy(worker_timeout_s=30.0, backup_after_s=FOREVER_S)
         master.serve(me, masters, OneNode(folder), lambda: None, policy)
     else:

@@ -1,4 +1,4 @@
-"""What a connection to the masters takes of its process."""
+"""A client's connection to the masters: open files, threads, forks and retries."""
 
 import os
 import threading
@@ -21,8 +21,10 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 
 class Master:
-    """A master that leads and has no jobs. It never answers `job_status`, and ends during `output`
-    and `run_job`."""
+    """A fake leader without jobs.
+
+    It never answers `job_status`, and it shuts down during `output` and `run_job`.
+    """
 
     server: Server
 
@@ -66,7 +68,7 @@ def open_files() -> int:
 
 
 @pytest.mark.slow
-def test_threads_that_call_leave_no_open_files(connection: Connection) -> None:
+def test_calls_from_many_threads_leak_no_file_descriptors(connection: Connection) -> None:
     connection.jobs()
     before = open_files()
     for _ in range(2):
@@ -87,23 +89,24 @@ def test_a_call_ends_when_another_thread_closes_the_connection(connection: Conne
             call.result(timeout=DEADLINE_S)
 
 
-def test_a_read_is_repeated_after_its_master_ended(connection: Connection) -> None:
+def test_read_only_call_is_retried_if_the_master_exits(connection: Connection) -> None:
     with pytest.raises(Unreachable, match=r"no master answers .*start it with `mapreduce up`"):
         connection.output("books")
 
 
-def test_a_change_is_not_repeated_after_its_master_ended(connection: Connection) -> None:
+def test_state_changing_call_is_not_retried_if_the_master_exits(connection: Connection) -> None:
     with pytest.raises(Unreachable, match="ended before it answered run_job; it may still have"):
         connection.run_job("books")
 
 
-def test_code_that_no_master_takes_is_refused_at_once(connection: Connection) -> None:
+def test_oversized_job_code_is_refused_by_the_client(connection: Connection) -> None:
     with pytest.raises(JobError, match=r"100,000,000 bytes is over the limit"):
         connection.submit_job(JobSpec(name="large", inputs=(), output="/out"), bytes(100_000_000))
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")  # of a fork beside threads
-def test_a_forked_child_and_one_that_closed_it_can_call(connection: Connection) -> None:
+# Python warns when a process with threads forks.
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_connection_works_in_a_forked_child_and_after_close(connection: Connection) -> None:
     assert connection.jobs() == []
     child = os.fork()
     if not child:

@@ -1,4 +1,4 @@
-"""What is kept of a run that has ended, and when it must not be."""
+"""Storing the history of finished runs, and deleting it with its job."""
 
 import msgspec
 import pytest
@@ -14,7 +14,7 @@ TASK = PastTask(step="1", task="map-00000", state="succeeded", attempts=())
 
 
 def ended(store: MemoryStore) -> JobRecord:
-    """A run that has ended, of a job in the store."""
+    """Create a job in the store, and return the record of a run of that job."""
     record = records.create(store, job_spec("wc"), b"")
     return records.started(record, "wc-1a2b3c4d", term=1)
 
@@ -41,8 +41,8 @@ def test_the_last_runs_of_a_replaced_job_are_kept() -> None:
     assert len(list(store.list(store_keys.past_run("wc")))) == 2 * len(kept)
 
 
-def test_what_is_stored_after_the_removal_of_its_job_is_deleted() -> None:
-    """By a master that was paused."""
+def test_history_stored_after_its_job_was_removed_is_deleted() -> None:
+    """A master that was paused can store history after the job has been removed."""
     store = MemoryStore()
     record = ended(store)
     records.remove(store, record, with_output=False)

@@ -1,4 +1,4 @@
-"""Masters whose names are slow, unknown, or lead to each other."""
+"""Masters whose host names resolve slowly, not at all, or to another master's address."""
 
 from contextlib import closing
 
@@ -11,8 +11,8 @@ from tests.support.resolver import resolver as resolver
 from tests.support.waiting import wait_until
 
 
-def named(three, resolver, *hosts):
-    """As containers: all have the same port, and each an IP address of its own."""
+def with_host_names(three, resolver, *hosts):
+    """Give the masters host names with separate IP addresses and one port, like containers."""
     [port] = free_ports(1)
     for number, host in enumerate(hosts, 1):
         resolver.ips[host] = f"127.0.0.{number}"
@@ -22,7 +22,7 @@ def named(three, resolver, *hosts):
 
 
 @pytest.mark.parametrize("addresses", [["a.test:1"], ["a.test:1", "b.test:1"]])
-def test_a_client_names_an_unknown_name(addresses, resolver):
+def test_client_error_names_the_host_that_cannot_be_resolved(addresses, resolver):
     with (
         closing(Connection(addresses)) as master,
         pytest.raises(Unreachable, match=r"a\.test can't be resolved"),
@@ -31,8 +31,8 @@ def test_a_client_names_an_unknown_name(addresses, resolver):
 
 
 @pytest.mark.slow
-def test_two_elect_a_leader_while_the_third_name_hangs(masters, resolver):
-    three = named(masters(3), resolver, "a.test", "b.test", "slow.test")
+def test_leader_is_elected_while_the_dns_lookup_of_one_master_hangs(masters, resolver):
+    three = with_host_names(masters(3), resolver, "a.test", "b.test", "slow.test")
     three.start("m1", "m2")
     three.leader()
     assert resolver.asked["slow.test"] == 1
@@ -42,8 +42,8 @@ def test_two_elect_a_leader_while_the_third_name_hangs(masters, resolver):
 
 
 @pytest.mark.slow
-def test_masters_ignore_what_is_meant_for_another_and_connect_anew(masters, resolver):
-    three = named(masters(3), resolver, "a.test", "b.test", "c.test")
+def test_masters_ignore_misdirected_messages_and_reconnect_when_dns_is_fixed(masters, resolver):
+    three = with_host_names(masters(3), resolver, "a.test", "b.test", "c.test")
     right = dict(resolver.ips)
     resolver.ips |= {"a.test": right["b.test"], "b.test": right["a.test"]}
     three.start()

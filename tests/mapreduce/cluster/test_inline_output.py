@@ -1,4 +1,4 @@
-"""A small output comes with the master's answer, whichever master gives it and however late."""
+"""A small job output is sent inline with the master's reply, even later or after a takeover."""
 
 import base64
 import io
@@ -33,8 +33,8 @@ SMALL = [b"first result\n", b"second result\n"]
 LARGE = [SMALL[0], b"in a chunk\n" * 100]
 
 
-class Counting(Gated):
-    """Notes the keys of each durable write, except for the servers' own logs and lists."""
+class RecordingStore(Gated):
+    """A store that records the keys of durable writes, except server logs and the worker list."""
 
     def __init__(self):
         super().__init__()
@@ -55,7 +55,7 @@ class Counting(Gated):
 
 @pytest.fixture
 def store():
-    return with_texts(Counting())
+    return with_texts(RecordingStore())
 
 
 @pytest.fixture
@@ -68,7 +68,7 @@ def masters(store, tmp_path, monkeypatch):
 
 
 class Action:
-    """A job of two tasks that has started."""
+    """A started job with two tasks, submitted as a dataset action would submit it."""
 
     def __init__(self, masters, **options):
         self.store, self.term, self.worker = masters.store, masters.lead(), TaskServer()
@@ -79,7 +79,7 @@ class Action:
         self.run = self.term.requests.submit_job(spec, SOURCE).run
 
     def finish(self, texts=SMALL):
-        """The last task ends first. Returns the master's answer."""
+        """Finish the tasks in reverse order, and return the master's reply to `await_job`."""
         attempts = [task.attempt for task in self.worker.report(self.term).run][::-1]
         self.worker.report(
             self.term, *(ended(self.store, a, texts[a.task.index]) for a in attempts)
@@ -101,7 +101,7 @@ def texts_in(store, answer):
     return [b"".join(folder.read_part(part)) for part in inline_output.read(store, answer)]
 
 
-def test_two_durable_writes_come_before_the_answer_and_four_after_it(masters, store):
+def test_inline_output_takes_two_durable_writes_before_the_reply_and_four_after(masters, store):
     action = Action(masters)
     store.closed_for = store_keys.past_run("wc")
     assert texts_in(store, action.finish()) == SMALL
@@ -116,7 +116,7 @@ def test_two_durable_writes_come_before_the_answer_and_four_after_it(masters, st
 
 
 @pytest.mark.parametrize("dies_at", ["job:wc:history:", "job:{run}.output", "job:wc:status", ""])
-def test_the_next_leader_gives_an_answer_that_was_lost(masters, store, dies_at):
+def test_next_leader_returns_the_inline_output_of_a_lost_reply(masters, store, dies_at):
     action = Action(masters)
     store.closed_for = dies_at.format(run=action.run)
     action.finish()
@@ -133,14 +133,14 @@ def test_the_next_leader_gives_an_answer_that_was_lost(masters, store, dies_at):
     assert output(store) == {}
 
 
-def test_a_record_with_empty_parts_has_its_result_in_the_store(masters, store):
+def test_inline_output_is_read_from_the_store_if_the_record_omits_it(masters, store):
     action = Action(masters)
     answer = action.finish()
     await_cleanup(action.term)
     assert texts_in(store, msgspec.structs.replace(answer, inline_output=b"")) == SMALL
 
 
-def test_json_has_no_key_for_the_parts(masters, store, capsys):
+def test_json_status_and_job_list_omit_the_inline_output(masters, store, capsys):
     action = Action(masters)
     store.closed_for = store_keys.past_run("wc")
     answer = msgspec.to_builtins(action.finish())
@@ -152,7 +152,7 @@ def test_json_has_no_key_for_the_parts(masters, store, capsys):
 
 
 @pytest.mark.slow
-def test_nothing_is_left_of_a_result_after_a_day(masters, store):
+def test_inline_output_expires_after_a_day(masters, store):
     action = Action(masters)
     store.closed_for = store_keys.past_run("wc")
     forms = SMALL[0], base64.b64encode(action.finish().inline_output)
@@ -170,7 +170,7 @@ def test_nothing_is_left_of_a_result_after_a_day(masters, store):
         texts_in(store, answer_of(action.term))
 
 
-def test_removing_the_job_deletes_its_result_and_no_file(masters, store):
+def test_removing_a_job_deletes_its_inline_output_but_no_files(masters, store):
     files.write(store, "/out/wc/part-00000", io.BytesIO(b"another's"))
     action = Action(masters)
     action.finish()
@@ -190,18 +190,18 @@ def test_removing_the_job_deletes_its_result_and_no_file(masters, store):
         (SMALL, {"merged": True}),
     ],
 )
-def test_other_outputs_get_their_folder(masters, store, texts, options):
+def test_output_that_cannot_be_inline_is_written_to_its_folder(masters, store, texts, options):
     assert not Action(masters, **options).finish(texts).has_inline_output
     assert b"".join(parts(store)) == b"".join(texts)
 
 
-def test_many_small_parts_are_too_large_together(store):
+def test_inline_output_limit_applies_to_the_total_size_of_the_parts(store):
     part = StoreOutput(store, "/out", "run").write("part-00000", "", [(SMALL[0], 1)])
     assert inline_output.fits([part] * 1000)
     assert not inline_output.fits([part] * (inline_output.LIMIT_BYTES // len(part.token)))
 
 
-def test_a_large_output_leaves_a_folder_alone_that_is_taken(masters, store):
+def test_large_output_fails_instead_of_overwriting_an_existing_folder(masters, store):
     files.write(store, "/out/wc/part-00000", io.BytesIO(b"another's"))
     action = Action(masters)
     answer = action.finish(LARGE)
@@ -211,7 +211,7 @@ def test_a_large_output_leaves_a_folder_alone_that_is_taken(masters, store):
     assert parts(store) == [b"another's"]
 
 
-def test_an_action_that_is_started_again_gets_its_folder(masters, store):
+def test_restarted_action_writes_a_folder_instead_of_inline_output(masters, store):
     action = Action(masters)
     action.term.requests.kill_job("wc")
     await_cleanup(action.term)

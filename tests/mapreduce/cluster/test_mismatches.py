@@ -1,4 +1,4 @@
-"""A master says what it does not understand: unknown fields, other releases, other clusters."""
+"""A master reports unknown job fields, and messages from other releases or clusters."""
 
 from contextlib import closing
 
@@ -36,7 +36,7 @@ def test_unknown_fields_are_found_at_any_depth(fields, unknown):
     assert [warning.split("'")[1] for warning in warnings] == unknown
 
 
-def test_a_plain_caller_and_the_log_get_the_warning(cluster):
+def test_unknown_field_warning_reaches_the_zerorpc_caller_and_the_log(cluster):
     code = (ROOT / "examples/wordcount.py").read_bytes()
     warning = "the unknown field 'totalorder' is ignored; did you mean 'total_order'?"
     with closing(zerorpc.Client(f"tcp://{cluster.address}", timeout=DEADLINE_S)) as master:
@@ -47,13 +47,13 @@ def test_a_plain_caller_and_the_log_get_the_warning(cluster):
 
 
 @pytest.mark.parametrize("version", [b"", b"\x63"])
-def test_a_report_of_another_release_is_refused(version):
+def test_worker_report_from_another_release_is_refused(version):
     report = messages.Report(worker="w1", node="n1", slots=1, session="first", number=1)
     with pytest.raises(RequestError, match="run the same release"):
         messages.decode_report(version + messages.encode(report)[1:])
 
 
-def test_a_report_with_other_numbers_is_refused_before_it_is_read(cluster, monkeypatch):
+def test_worker_report_with_another_protocol_version_is_refused_unread(cluster, monkeypatch):
     monkeypatch.setitem(release.PROTOCOLS, "worker", 99)
     context = SocketContext(None)
     with (
@@ -74,7 +74,7 @@ def test_a_master_of_another_cluster_takes_no_part_in_the_election(masters, tmp_
         assert stranger.leader_info == (0, "")
 
 
-def test_masters_with_other_numbers_are_ignored(masters, caplog):
+def test_master_with_another_protocol_version_is_ignored(masters, caplog):
     three = masters(3)
     three.start("m1", "m2")
     numbers = {"job": release.PROTOCOLS["job"], "worker": 99}

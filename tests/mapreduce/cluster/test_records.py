@@ -1,4 +1,4 @@
-"""What the master keeps, and what a commit that failed leaves."""
+"""The job records that a master stores, and the cleanup after a failed commit."""
 
 import io
 import json
@@ -27,8 +27,8 @@ SPEC = job_spec(reducers=2)
 ATTEMPT = AttemptId(TaskId("wc-1.1", "reduce", 0), 1)
 
 
-class Unsteady(MemoryStore):
-    """A store in which puts of one key don't find their quorum."""
+class RefusingStore(MemoryStore):
+    """A store in which puts of the key `broken` fail to reach a quorum."""
 
     broken = ""
 
@@ -43,9 +43,9 @@ def new_run() -> Run:
 
 
 def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, FullResult]:
-    """The first of two parts has become visible."""
+    """Run a commit that fails after publishing the first of two parts."""
     monkeypatch.setattr(runs.time, "sleep", lambda _: None)
-    store, run = Unsteady(), new_run()
+    store, run = RefusingStore(), new_run()
     output = StoreOutput(store, SPEC.output, run.id)
     parts = [output.write(f"part-0000{n}", f"reduce-{n}.1", [(b"be\t2\n", 1)]) for n in range(2)]
     store.broken = "/out/wc/part-00001"
@@ -54,7 +54,7 @@ def failed_commit(monkeypatch) -> tuple[MemoryStore, Run, FullResult]:
     return store, run, FullResult(parts=tuple(parts))
 
 
-def test_retraction_keeps_a_users_merged_file(monkeypatch):
+def test_commit_rollback_keeps_a_users_merged_file(monkeypatch):
     store, run, _ = failed_commit(monkeypatch)
     files.write(store, "/out/wc/merged.csv", io.BytesIO(b"mine"))
     runs.retract(store, run, "no quorum")
@@ -70,7 +70,7 @@ def test_a_commit_that_fails_leaves_nothing_visible_and_no_chunks(monkeypatch):
     assert list(store.list("")) == []
 
 
-def test_what_a_failed_commit_could_not_take_back_keeps_its_chunks(monkeypatch):
+def test_published_part_keeps_its_chunks_if_the_rollback_fails(monkeypatch):
     def stuck(*_: object, **__: object) -> None:
         raise DynamoError("no quorum")
 
@@ -79,12 +79,12 @@ def test_what_a_failed_commit_could_not_take_back_keeps_its_chunks(monkeypatch):
     with pytest.raises(JobFailed, match=r"(?s)may be visible.*dynamo delete -r /out/wc") as failed:
         runs.retract(store, run, "the cause")
     assert "the cause; and a part" in error_summary(str(failed.value))
-    run.keep_parts = True  # as a lifecycle does after this error
+    run.keep_parts = True  # the run's lifecycle sets this flag after a failed rollback
     effects.delete(store, run, [(ATTEMPT, result)])
     assert b"".join(files.read(store, "/out/wc/part-00000")) == b"be\t2\n"
 
 
-def test_what_a_master_of_an_older_term_keeps_does_not_count():
+def test_job_record_from_an_older_term_is_refused():
     store = MemoryStore()
     old = msgspec.structs.replace(records.create(store, SPEC, b"", term=1), error="of the old")
     new = msgspec.structs.replace(old, term=2, error="of the new")
@@ -94,9 +94,9 @@ def test_what_a_master_of_an_older_term_keeps_does_not_count():
     assert records.load(store) == {"wc": new}
 
 
-def test_of_two_records_written_at_the_same_moment_that_of_the_newer_term_is_read():
-    class Slow(MemoryStore):
-        """A store in which one put comes between another's look and its write."""
+def test_newer_term_wins_when_job_records_are_written_concurrently():
+    class RacingStore(MemoryStore):
+        """A store that calls `between` after the next get, to simulate a concurrent write."""
 
         between = None
 
@@ -107,7 +107,7 @@ def test_of_two_records_written_at_the_same_moment_that_of_the_newer_term_is_rea
                 between()
             return found
 
-    store = Slow()
+    store = RacingStore()
     old = msgspec.structs.replace(records.create(store, SPEC, b"", term=1), error="of the old")
     new = msgspec.structs.replace(old, term=2, error="of the new")
     store.between = lambda: records.save(store, new)
@@ -118,20 +118,20 @@ def test_of_two_records_written_at_the_same_moment_that_of_the_newer_term_is_rea
     assert store.get(store_keys.status("wc")).values == (msgspec.json.encode(later),)
 
 
-def test_files_of_others_in_the_output_folder_are_left_alone():
+def test_commit_rollback_keeps_unrelated_files_in_the_output_folder():
     store = MemoryStore()
     files.write(store, "/out/wc/notes.txt", io.BytesIO(b"mine"))
     runs.retract(store, new_run(), "no quorum")
     assert files.paths_under(store, "/out/wc") == ["/out/wc/notes.txt"]
 
 
-def test_a_broken_record_does_not_hide_the_others():
+def test_corrupt_job_record_does_not_hide_other_jobs():
     store = MemoryStore()
     records.create(store, SPEC, b"")
     store.put(store_keys.status("broken"), b"{")
     assert list(records.load(store)) == ["wc"]
 
 
-def test_a_record_is_plain_json():
+def test_job_record_is_encoded_as_plain_json():
     record = records.new(SPEC)
     assert json.loads(msgspec.json.encode(record))["state"] == "new"

@@ -1,4 +1,4 @@
-"""What servers say of runs: by run, bounded, in order of time, and gone with the run."""
+"""Server logs are stored per run, limited in size, read in time order and deleted with the run."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from mapreduce.engine.plan import store_keys
 
 
 class Clock:
-    """A second passes at each look."""
+    """A clock that advances by one second each time it is read."""
 
     now = 0.0
 
@@ -20,14 +20,14 @@ class Clock:
 
 
 def store_with(*jobs: str) -> MemoryStore:
-    """A store with the records of these jobs."""
+    """Return a store that contains a record for each of `jobs`."""
     store = MemoryStore()
     for job in jobs:
         store.put(store_keys.status(job), b"record")
     return store
 
 
-def test_lines_of_all_servers_and_parts_are_read_in_order_of_time() -> None:
+def test_log_lines_of_all_servers_are_read_in_time_order() -> None:
     store, clock = store_with("wc"), Clock()
     master, worker = ServerLog("master-m1", "07", clock), ServerLog("worker-w1", "9f", clock)
     for number in range(3):
@@ -44,7 +44,7 @@ def test_lines_of_all_servers_and_parts_are_read_in_order_of_time() -> None:
     ]
 
 
-def test_runs_are_kept_apart_and_a_line_stays_one() -> None:
+def test_server_log_separates_runs_and_keeps_each_message_on_one_line() -> None:
     store, log = store_with("a"), ServerLog("master-m1", "07", Clock())
     log.log("a-1.1", "two\nlines \N{SNOWMAN}")
     log.log("a-10.1", "another run")
@@ -61,7 +61,7 @@ def test_runs_are_kept_apart_and_a_line_stays_one() -> None:
     ]
 
 
-def test_a_server_says_so_much_of_a_run_and_no_more(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_server_log_of_a_run_is_limited_in_size(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(serverlog, "LIMIT_CHARACTERS", 100)
     log = ServerLog("master-m1", "07", Clock())
     for _ in range(50):
@@ -72,7 +72,7 @@ def test_a_server_says_so_much_of_a_run_and_no_more(monkeypatch: pytest.MonkeyPa
     assert max(len(first), len(other)) < 300 + serverlog.LINE_CHARACTERS
 
 
-def test_of_a_run_that_is_closed_nothing_is_said() -> None:
+def test_server_log_drops_the_lines_of_a_closed_run() -> None:
     log = ServerLog("master-m1", "07", Clock())
     log.log("a-1.1", "waits")
     log.close("a-1")
@@ -80,17 +80,17 @@ def test_of_a_run_that_is_closed_nothing_is_said() -> None:
     assert log.take() == {}
 
 
-def test_a_store_that_fails_stops_nothing() -> None:
-    class Away(MemoryStore):
+def test_saving_server_logs_ignores_an_unreachable_store() -> None:
+    class UnreachableStore(MemoryStore):
         def multi_put(self, items, **options):
             raise Unreachable("no node answers")
 
     log = ServerLog("master-m1", "07", Clock())
     log.log("a-1.1", "lost")
-    serverlog.save(Away(), log.take())
+    serverlog.save(UnreachableStore(), log.take())
 
 
-def test_what_was_said_goes_with_the_run() -> None:
+def test_server_logs_are_deleted_with_their_run() -> None:
     store, log = store_with("a"), ServerLog("worker-w1", "9f", Clock())
     for phase in ("a-1.1", "a-1.2.sample", "a-10.1"):
         log.log(phase, "said")

@@ -38,20 +38,20 @@ SLOW = WORDCOUNT.replace(b"    def map", b"""
     def map""")  # fmt: skip
 
 
-def said(cluster: Cluster, record: dict, server: str) -> str:
-    """What a server, or all of a kind, have said of a run."""
+def server_log(cluster: Cluster, record: dict, server: str) -> str:
+    """Return a run's log lines from all servers whose names start with `server`."""
     lines = serverlog.read(cluster.store, record["run"])
     return "".join(f"{line.text}\n" for line in lines if line.server.startswith(server))
 
 
 def logs(cluster: Cluster, run_id: str) -> list[bytes]:
-    """The logs of a run's attempts. Workers store them in the background."""
+    """Return the logs of a run's attempts, which workers store in the background."""
     keys = cluster.store.list(store_keys.run_keys(run_id))
     return [cluster.store.get(key).value or b"" for key in keys if ":log:" in key]
 
 
 def endless(marker: Path) -> bytes:
-    """A job that never ends; its processes write their ids into `marker`."""
+    """Return the source of an endless job whose processes write their pids to `marker`."""
     return WORDCOUNT.replace(
         b'        self.context.count("lines")',
         b"        import os\n"
@@ -65,7 +65,7 @@ def busy(cluster: Cluster, worker: str) -> bool:
 
 
 class TestJobs:
-    def test_a_job_gives_the_result_of_a_sequential_count(self, cluster):
+    def test_word_count_job_matches_a_sequential_count(self, cluster):
         record = run(cluster, "wordcount")
         assert record["state"] == "succeeded", record["error"]
         assert output_of(cluster, "wordcount") == expected()
@@ -77,7 +77,7 @@ class TestJobs:
         assert record["started_at"] <= record["ended_at"] <= time.time()
         assert record["map"]["seconds"] > 0
 
-    def test_no_intermediate_keys_stay(self, cluster):
+    def test_intermediate_keys_are_deleted_after_the_job(self, cluster):
         record = run(cluster, "tidy")
         wait_until(lambda: not list(cluster.store.list(store_keys.pieces(record["run"]))), "sweep")
 
@@ -89,7 +89,7 @@ class TestJobs:
         assert record["reduce"]["total"] == 0
 
     @pytest.mark.slow
-    def test_keys_and_urls_are_read_and_a_url_is_written(self, cluster, tmp_path):
+    def test_job_reads_keys_and_urls_and_writes_to_a_url(self, cluster, tmp_path):
         for number in range(3):
             cluster.store.put(f"line-{number}", TEXT.encode())
         (tmp_path / "more.txt").write_text(TEXT)
@@ -132,20 +132,20 @@ class TestJobs:
         wait_until(
             lambda: b"the first try fails" in b"".join(logs(cluster, record["run"])), "its log"
         )
-        wait_until(lambda: "run succeeded" in said(cluster, record, "master"), "it")
+        wait_until(lambda: "run succeeded" in server_log(cluster, record, "master"), "it")
         error = r"OSError: the first try fails, in MyMapper\.map \(wc\.py, line "
-        by_master = said(cluster, record, "master")
+        by_master = server_log(cluster, record, "master")
         failure = re.search(rf"(map-\d+)\.1 failed on (w\d): {error}", by_master)
         assert failure, by_master
         task, worker = failure.groups()
         name = f"worker-{worker}"
         failed = f"{task}.1 failed: OSError: the first try fails, in "
-        wait_until(lambda: failed in said(cluster, record, name), "the log of the worker")
-        assert f"{task}.1 accepted\n" in said(cluster, record, name)
-        assert re.search(rf"assigned {task}\.2 to w\d", said(cluster, record, "master"))
-        # A busy worker may return the second attempt unrun; then a later one ends the task.
+        wait_until(lambda: failed in server_log(cluster, record, name), "the log of the worker")
+        assert f"{task}.1 accepted\n" in server_log(cluster, record, name)
+        assert re.search(rf"assigned {task}\.2 to w\d", server_log(cluster, record, "master"))
+        # A busy worker may hand back the second attempt unstarted, so accept any later attempt.
         again = re.compile(rf"{task}\.([2-9]|\d\d+) done\n")
-        wait_until(lambda: again.search(said(cluster, record, "worker")), "its end")
+        wait_until(lambda: again.search(server_log(cluster, record, "worker")), "its end")
 
     @pytest.mark.slow
     def test_reduces_begin_while_a_map_still_runs(self, cluster, tmp_path):
@@ -169,7 +169,7 @@ class TestJobs:
         assert output_of(cluster, "early") == expected()
 
     @pytest.mark.slow
-    def test_what_a_task_prints_can_be_read_while_it_runs(self, cluster, tmp_path):
+    def test_task_log_can_be_read_while_the_task_runs(self, cluster, tmp_path):
         go_on = tmp_path / "go on"
         code = WORDCOUNT.replace(
             b'        self.context.count("lines")',
@@ -227,7 +227,7 @@ class TestJobs:
 
 class TestServers:
     @pytest.mark.long
-    def test_a_worker_that_is_told_to_end_ends_its_tasks_and_says_goodbye(self, cluster, tmp_path):
+    def test_worker_stops_its_tasks_and_deregisters_on_sigterm(self, cluster, tmp_path):
         marker = tmp_path / "pids"
         cluster.start_worker("w4")
         cluster.wait_for_workers(3)
@@ -247,7 +247,7 @@ class TestServers:
         cluster.connection.kill_job("leaving")
 
     @pytest.mark.slow
-    def test_a_worker_that_was_killed_and_started_again_is_known_as_new(self, cluster):
+    def test_job_succeeds_after_a_worker_is_killed_and_restarted(self, cluster):
         cluster.start_worker("w5")
         cluster.wait_for_workers(3)
         cluster.connection.new_job(spec("reborn"), SLOW)
@@ -273,7 +273,7 @@ class TestServers:
         assert len(cluster.connection.workers()) == 2
 
     @pytest.mark.slow
-    def test_a_restarted_master_goes_on_with_what_ran_and_repeats_nothing(self, tmp_path):
+    def test_restarted_master_continues_a_job_without_repeating_tasks(self, tmp_path):
         ran = tmp_path / "ran"
         code = SLOW.replace(
             b"        time.sleep(0.4)",
@@ -300,12 +300,12 @@ class TestServers:
             assert record["takeovers"] == 1
             assert sorted(ran.read_text().split()) == sorted(set(ran.read_text().split()))
 
-    def test_a_port_in_use_is_one_clear_line(self, cluster, tmp_path):
+    def test_master_reports_a_port_in_use(self, cluster, tmp_path):
         other = MasterConfig("m2", cluster.address, "", tmp_path)
         with pytest.raises(NodeFailed, match=f"m2 can't listen on {cluster.address}"):
             master.serve(other, [other], cluster.store, lambda: None)
 
-    def test_addresses_that_others_can_reach_are_refused(self, cluster, tmp_path):
+    def test_master_without_keys_refuses_non_loopback_addresses(self, cluster, tmp_path):
         for host in ("0.0.0.0", "192.0.2.1", "example.org"):
             for addresses in ((f"{host}:1", ""), ("127.0.0.1:1", f"{host}:1")):
                 other = MasterConfig("m2", *addresses, tmp_path)
@@ -315,7 +315,7 @@ class TestServers:
 
 class TestBadInput:
     def keys(self, cluster: Cluster, job: str) -> set[str]:
-        """All files, and the keys of `job`. The servers write other keys at any time."""
+        """Return the keys of all files and of `job`, since other keys can change at any time."""
         return {*cluster.store.list("/"), *cluster.store.list(store_keys.JOBS + job)}
 
     @pytest.mark.slow
@@ -337,20 +337,21 @@ class TestBadInput:
             ({}, b"def broken(:", "wc.py, line 1"),
         ],
     )
-    def test_new_job_refuses_before_anything_has_changed(self, cluster, changes, code, says):
+    def test_invalid_job_is_refused_before_anything_is_stored(self, cluster, changes, code, says):
         bad = spec(**{"name": "bad", **changes})
         before = self.keys(cluster, bad.name)
         with pytest.raises(RequestError, match=says) as caught:
             cluster.connection.new_job(bad, code)
         assert "\n" not in str(caught.value)
-        assert self.keys(cluster, bad.name) <= before  # jobs that are over may lose some meanwhile
+        # The cleanup of finished jobs may delete some keys meanwhile.
+        assert self.keys(cluster, bad.name) <= before
 
-    def test_a_name_that_is_taken(self, cluster):
+    def test_duplicate_job_name_is_refused(self, cluster):
         cluster.connection.new_job(spec("taken"), WORDCOUNT)
         with pytest.raises(JobError, match="there is a job 'taken' already"):
             cluster.connection.new_job(spec("taken", output="/out/other"), WORDCOUNT)
 
-    def test_of_two_jobs_of_one_name_at_once_one_is_stored(self, cluster):
+    def test_only_one_of_several_concurrent_jobs_with_the_same_name_is_stored(self, cluster):
         def create(number: int) -> str:
             try:
                 Connection(cluster.address).new_job(spec("twin", reducers=number), WORDCOUNT)
@@ -363,13 +364,13 @@ class TestBadInput:
         assert answers.count("stored") == 1
         assert sum("there is a job 'twin' already" in answer for answer in answers) == 3
 
-    def test_unknown_jobs(self, cluster):
+    def test_calls_about_an_unknown_job_are_refused(self, cluster):
         for call in ("run_job", "kill_job", "job_status", "output"):
             with pytest.raises(JobError, match="no job 'nobody'"):
                 getattr(cluster.connection, call)("nobody")
 
     @pytest.mark.slow
-    def test_jobs_that_are_not_in_the_right_state(self, cluster):
+    def test_calls_are_refused_if_the_job_is_in_the_wrong_state(self, cluster):
         cluster.connection.new_job(spec("idle"), WORDCOUNT)
         with pytest.raises(JobError, match="not running, it is new"):
             cluster.connection.kill_job("idle")
@@ -384,7 +385,7 @@ class TestBadInput:
         with pytest.raises(JobError, match="has succeeded"):
             cluster.connection.run_job("idle")
 
-    def test_an_output_that_came_into_being_since(self, cluster):
+    def test_run_job_refuses_an_output_that_appeared_after_new_job(self, cluster):
         cluster.connection.new_job(spec("late"), WORDCOUNT)
         cluster.store.put("/out/late/part", b"")
         with pytest.raises(JobError, match="exists already"):
@@ -395,13 +396,13 @@ class TestBadInput:
         ("changes", "says"),
         [({"inputs": ("/nothing",)}, "/nothing"), ({"output": "/books"}, "exists already")],
     )
-    def test_what_is_submitted_and_can_t_start_leaves_nothing(self, cluster, changes, says):
+    def test_submitted_job_that_cannot_start_leaves_no_keys(self, cluster, changes, says):
         with pytest.raises(JobError, match=says):
             cluster.connection.submit_job(spec("hasty", **changes), WORDCOUNT)
         assert list(cluster.store.list("job:hasty")) == []
 
     @pytest.mark.slow
-    def test_waiting_for_the_end_is_answered_at_once_when_it_comes(self, cluster):
+    def test_await_job_returns_when_the_job_ends_and_refuses_unknown_jobs(self, cluster):
         cluster.connection.submit_job(spec("awaited"), WORDCOUNT)
         while cluster.connection.await_job("awaited")["state"] == "running":
             pass
@@ -410,7 +411,7 @@ class TestBadInput:
             cluster.connection.await_job("nobody")
 
     @pytest.mark.slow
-    def test_no_worker_alive(self, tmp_path):
+    def test_job_cannot_start_without_a_live_worker(self, tmp_path):
         with with_books(tmp_path / "store", workers=0) as lonely:
             lonely.connection.new_job(spec("wc"), WORDCOUNT)
             for start in (
@@ -421,13 +422,13 @@ class TestBadInput:
                     start()
             assert lonely.connection.job_status("wc")["state"] == "new"
 
-    def test_no_master(self):
+    def test_client_raises_unreachable_if_no_master_answers(self):
         with pytest.raises(Unreachable, match=r"no master answers at 127\.0\.0\.1:1 "):
             Connection("127.0.0.1:1").jobs()
 
 
 class TestAnyClient:
-    """The plain calls, from a client that knows nothing of us."""
+    """Calls to the master from a plain zerorpc client that does not use this package."""
 
     @pytest.fixture
     def client(self, cluster):
@@ -435,7 +436,7 @@ class TestAnyClient:
         yield client
         client.close()
 
-    def test_a_job_with_the_least_specification(self, cluster, client):
+    def test_zerorpc_client_runs_a_job_with_a_minimal_specification(self, cluster, client):
         given = {"name": "plain", "inputs": ["/books/0.txt"], "output": "/out/plain"}
         assert client.new_job(given, WORDCOUNT)["state"] == "new"
         assert client.run_job("plain")["state"] == "running"
@@ -443,7 +444,7 @@ class TestAnyClient:
         assert [f["path"] for f in client.output("plain")["files"]] == ["/out/plain/part-00000"]
 
     @pytest.mark.slow
-    def test_a_job_is_watched_listed_and_killed(self, cluster, client, tmp_path):
+    def test_zerorpc_client_can_watch_list_and_kill_a_job(self, cluster, client, tmp_path):
         given = {"name": "plain-endless", "inputs": ["/books/0.txt"], "output": "/out/endless"}
         client.new_job(given, endless(tmp_path / "pids"))
         client.run_job("plain-endless")
@@ -468,13 +469,15 @@ class TestAnyClient:
             ("report", (b"rubbish",), "not a worker's report"),
         ],
     )
-    def test_wrong_arguments_are_answered_with_what_is_right(self, client, call, arguments, says):
+    def test_error_for_wrong_arguments_explains_what_the_call_expects(
+        self, client, call, arguments, says
+    ):
         with pytest.raises(zerorpc.RemoteError) as caught:
             client(call, *arguments)
         assert caught.value.name == "RequestError"
         assert says in caught.value.msg
 
-    def test_only_the_meant_calls_are_published(self, client):
+    def test_master_exposes_only_the_intended_calls(self, client):
         published = set(client._zerorpc_list())
         assert published == {
             *("run_job_with", "interrupt_job", "preview_job", "preview_run"),

@@ -28,7 +28,7 @@ class MyCombiner(MyReducer):
 
 
 def spec(name: str, **changes: object) -> JobSpec:
-    # Tests count attempts: how many there are is not to depend on how busy the machine is.
+    # Tests count attempts, so turn off backups and early reduces, which depend on machine load.
     plain = {"reducers": 2, "split_bytes": len(TEXT), "backups": False, "slow_start": 1.0}
     return job_spec(name, **plain | changes)
 
@@ -63,7 +63,7 @@ def output_of(cluster: Cluster, name: str) -> Counter[str]:
 
 
 def processes_with(marker: Path) -> list[int]:
-    """The processes that have written their ids into the file `marker` and are alive."""
+    """Return the pids in the file `marker` whose processes are still alive."""
     return [int(pid) for pid in marker.read_text().split() if _alive(int(pid))]
 
 

@@ -1,4 +1,4 @@
-"""What stderr gets while a program waits for a job."""
+"""The progress that is shown on stderr while a program waits for a job."""
 
 import contextlib
 import io
@@ -21,7 +21,7 @@ class Terminal(io.StringIO):
 
 @pytest.fixture
 def shown(monkeypatch):
-    """Returns a function that waits for a job which finishes one of 600 tasks each second."""
+    """Return a function that captures stderr for a job that finishes one of 600 tasks a second."""
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("TERM", "xterm")
@@ -35,7 +35,8 @@ def shown(monkeypatch):
         with (
             contextlib.redirect_stderr(stream()) as stderr,
             display.opened(progress, **options) as outer,
-            display.opened(outer) as tell,  # as a runner does that hands the job to a cluster
+            # Nest two displays, as a runner does when it hands the job to a cluster.
+            display.opened(outer) as tell,
         ):
             for now[0] in range(seconds + 1):
                 tell(status_of(job, now[0], advice))
@@ -64,14 +65,14 @@ def test_a_terminal_gets_bars_with_the_time_left_after_three_seconds(shown):
     assert "0/600" in shown(Terminal, True, 0)
 
 
-def test_inline_and_other_threads_get_bars_only_if_they_ask(shown):
+def test_inline_runs_and_background_threads_show_progress_bars_only_on_request(shown):
     assert not shown(Terminal, None, 9, is_inline=True)
     assert shown(Terminal, True, 9, is_inline=True)
     with ThreadPoolExecutor() as pool:
         assert not pool.submit(shown, Terminal, None, 9).result()
 
 
-def test_a_log_gets_a_line_each_minute_if_asked_or_in_an_allocation(shown, monkeypatch):
+def test_progress_is_logged_each_minute_on_request_or_in_a_slurm_allocation(shown, monkeypatch):
     lines = (
         "job after 1 min: map 10%, 60 of 600 done, 8 running, about 9 min left\n"
         "job after 2 min: map 20%, 120 of 600 done, 8 running, about 8 min left\n"
@@ -83,18 +84,18 @@ def test_a_log_gets_a_line_each_minute_if_asked_or_in_an_allocation(shown, monke
 
 
 @pytest.mark.parametrize("stream", [Terminal, io.StringIO])
-def test_false_silences_everything(shown, stream, monkeypatch):
+def test_progress_false_suppresses_progress_and_advice(shown, stream, monkeypatch):
     monkeypatch.setenv(inheritance.ALLOCATION, "meeting")
     assert not shown(stream, False, 150, "use more tasks")
 
 
-def test_advice_is_given_once_even_in_several_waits(shown):
+def test_advice_about_a_job_is_printed_once_across_several_waits(shown):
     said = [shown(io.StringIO, None, 5, "use more tasks") for _ in range(2)]
     assert said == ["idle: use more tasks\n", ""]
 
 
 @pytest.mark.parametrize("bar", [bars.job_bars, lambda: bars.copy_bar("copy")])
-def test_bars_leave_a_redirected_stdout_what_the_program_prints(bar, shown, capsys):
+def test_progress_bars_do_not_capture_a_redirected_stdout(bar, shown, capsys):
     with contextlib.redirect_stderr(Terminal()) as stderr, bar():
         print("a result")
     assert capsys.readouterr().out == "a result\n"

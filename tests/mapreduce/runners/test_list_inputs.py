@@ -31,14 +31,16 @@ def map_tasks(result: Any) -> int:
 @pytest.mark.parametrize(
     ("count", "per_task", "tasks"), [(0, None, 1), (3, None, 3), (1000, None, 32), (10, 4, 3)]
 )
-def test_items_are_records_in_order(count: int, per_task: int | None, tasks: int) -> None:
+def test_list_items_become_numbered_records_in_order(
+    count: int, per_task: int | None, tasks: int
+) -> None:
     items = [{"number": number} for number in range(count)]
     result = Job("copy").run(Items(iter(items), per_task), runner="inline")
     assert list(result) == list(enumerate(items))
     assert map_tasks(result) == tasks
 
 
-def test_a_list_is_items_unless_it_has_paths(tmp_path: Path) -> None:
+def test_list_input_is_read_as_items_unless_it_contains_paths(tmp_path: Path) -> None:
     (tmp_path / "a").write_text("x\n")
     (tmp_path / "b").write_text("y\n")
     copy = functools.partial(Job("copy").run, runner="inline")
@@ -51,11 +53,11 @@ def test_a_list_is_items_unless_it_has_paths(tmp_path: Path) -> None:
         copy(["a", 5])
 
 
-def test_equal_lists_are_both_read() -> None:
+def test_two_identical_list_inputs_are_both_read() -> None:
     assert [item for _, item in Job("copy").run([1, 2], [1, 2], runner="inline")] == [1, 2, 1, 2]
 
 
-def test_the_version_of_items_is_their_content() -> None:
+def test_input_path_of_items_is_determined_by_their_content() -> None:
     def paths(items: list[int]) -> list[str]:
         spec, _ = Job("copy").pickled(items, output="out", as_objects=True)
         return [one.path for one in spec.inputs]
@@ -63,7 +65,7 @@ def test_the_version_of_items_is_their_content() -> None:
     assert paths([1, 2]) == paths([1, 2]) != paths([1, 3])
 
 
-def test_items_join_other_inputs_and_are_no_side_files_of_the_user() -> None:
+def test_items_combine_with_other_inputs_and_are_not_listed_as_side_files() -> None:
     class Names(Mapper):
         def map(self, key: int, value: int) -> Iterator[Pair]:
             yield key, list(self.context.file_names)
@@ -72,7 +74,7 @@ def test_items_join_other_inputs_and_are_no_side_files_of_the_user() -> None:
     assert list(Job("join", steps=[step]).run(runner="inline")) == [(0, [[], 0])]
 
 
-def test_items_are_tables_for_map_table() -> None:
+def test_map_table_receives_list_items_as_a_table() -> None:
     class Tables(Mapper):
         def map_table(self, table: Any) -> Any:
             return table.select(["value", "key"])
@@ -117,7 +119,7 @@ def test_items_may_be_objects_of_a_script_or_a_job_file(tmp_path: Path) -> None:
     assert (tmp_path / "out/part-00001").read_text() == "1\tPoint(x=2)\n"
 
 
-# Functions ---------------------------------------------------------------------------------------
+# Plain functions as mappers and reducers ---------------------------------------------------------
 
 
 class Words(Mapper):
@@ -142,7 +144,7 @@ class Words(Mapper):
     ],
 )
 @pytest.mark.parametrize("reducer", [sum, lambda word, counts: [(word, sum(counts))]])
-def test_functions_are_mappers_reducers_or_factories(mapper: Any, reducer: Any) -> None:
+def test_functions_work_as_mappers_reducers_or_mapper_factories(mapper: Any, reducer: Any) -> None:
     job = Job("wc", mapper=mapper, reducer=reducer)
     assert list(job.run(Items(LINES), runner="inline")) == COUNTS
 
@@ -159,7 +161,7 @@ async def yielded(number: int) -> AsyncIterator[Pair]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mapper", [awaited, yielded])
-def test_a_task_of_an_async_function_gets_items_for_all_its_calls(mapper: Any) -> None:
+def test_async_mapper_tasks_receive_enough_items_for_their_concurrency(mapper: Any) -> None:
     result = Job("calls", mapper=mapper, concurrency=50).run(list(range(170)), runner="inline")
     assert list(result) == [(number, -number) for number in range(170)]
     assert map_tasks(result) == 4
@@ -170,7 +172,7 @@ def test_a_function_with_too_many_parameters_is_refused() -> None:
         Job("wc", reducer=lambda a, b, c: ())
 
 
-def test_a_function_like_reduce_is_refused_as_combiner() -> None:
+def test_function_with_a_reducers_signature_is_refused_as_combiner() -> None:
     def longest(key: str, words: Iterator[str]) -> list[Pair]:
         return [(key, max(words, key=len))]
 
@@ -191,7 +193,7 @@ def test_an_error_names_the_function_and_the_item() -> None:
 
 
 @pytest.mark.slow
-def test_a_job_file_may_have_functions(tmp_path: Path) -> None:
+def test_job_file_may_define_mapper_and_reducer_as_functions(tmp_path: Path) -> None:
     (tmp_path / "wc.py").write_text(
         "def mapper(line):\n    return [(word, 1) for word in line.split()]\n"
         "def reducer(word, counts):\n    yield word, sum(counts)\n"
@@ -208,7 +210,7 @@ def test_a_job_file_may_have_functions(tmp_path: Path) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"total_order": True}, {"do_hash": int}])
 @pytest.mark.parametrize(("lines", "reducers"), [(0, 1), (5, 1), (250, 4)])
-def test_auto_follows_the_size_of_the_input(
+def test_automatic_reducer_count_scales_with_the_input_size(
     tmp_path: Path, lines: int, reducers: int, options: dict[str, Any]
 ) -> None:
     class Numbers(Mapper):
@@ -223,12 +225,12 @@ def test_auto_follows_the_size_of_the_input(
     assert pairs == [(number, reducers) for number in range(lines)]
 
 
-def test_auto_follows_the_output_of_the_step_before() -> None:
+def test_automatic_reducer_count_scales_with_the_previous_steps_output() -> None:
     grow = Step(mapper=lambda number: [(number, bytes(900_000))])
     job = Job("auto", steps=[grow, Step(reducer="count", reducers="auto")])
     assert len(job.run([1, 2], runner="inline").parts) == 2
 
 
-def test_another_word_for_reducers_is_refused() -> None:
+def test_reducers_refuses_any_string_other_than_auto() -> None:
     with pytest.raises(JobError, match="""or "auto", not 'many'"""):
         Job("auto", reducer="sum", reducers="many")

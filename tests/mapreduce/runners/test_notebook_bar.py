@@ -1,4 +1,4 @@
-"""The bar of a running job, in a real kernel of Jupyter."""
+"""A running job's progress bar in a real Jupyter kernel."""
 
 import pytest
 from jupyter_client.manager import KernelManager
@@ -31,8 +31,10 @@ class Notebook:
         self.client.wait_for_ready(DEADLINE_S)
 
     def run(self, cell, interrupt_at=None):
-        """The status of the cell, and for each of its displays all that it has shown. The cell is
-        interrupted when it has printed `interrupt_at`."""
+        """Run a cell, and return its status and the successive contents of each display.
+
+        The cell is interrupted once it prints `interrupt_at`.
+        """
         displays = {}
 
         def note(message):
@@ -72,7 +74,7 @@ each_runner = pytest.mark.parametrize("runner", ["inline", "local", "cluster"])
 
 @pytest.mark.max_cases(slow=1)
 @each_runner
-def test_a_quick_action_has_one_bar_that_goes_away(notebook, runner):
+def test_quick_action_shows_one_progress_bar_and_then_clears_it(notebook, runner):
     end, [shown] = notebook.run(f"Dataset.range(9).sort().count(**RUNNERS[{runner!r}])")
     assert end == "ok"
     assert all(one["text/html"].count("<progress") == 1 for one in shown[:-1])
@@ -81,7 +83,7 @@ def test_a_quick_action_has_one_bar_that_goes_away(notebook, runner):
 
 @pytest.mark.max_cases(slow=1)
 @each_runner
-def test_an_interrupted_action_says_so(notebook, runner):
+def test_progress_bar_shows_that_an_action_was_interrupted(notebook, runner):
     """Python drops an interrupt that arrives in a finalizer, so it is sent while the task waits."""
     cell = f"Dataset.range(1).map(endless).count(**RUNNERS[{runner!r}])"
     end, [shown] = notebook.run(cell, interrupt_at="it waits")
@@ -90,7 +92,7 @@ def test_an_interrupted_action_says_so(notebook, runner):
 
 
 @pytest.mark.long
-def test_a_failure_stays_and_a_bar_can_be_refused(notebook):
+def test_failure_stays_displayed_and_progress_false_hides_the_bar(notebook):
     end, [shown] = notebook.run("Dataset.range(1).map(len).count(runner='inline')")
     assert (end, shown[-1]["text/plain"].split()[0]) == ("TypeError", "failed")
     assert notebook.run("Dataset.range(1).count(runner='inline', progress=False)") == ("ok", [])

@@ -10,7 +10,7 @@ from mapreduce import Job
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["std::out", "keys:out", "out [1]", "100%25 *", "-", "out#1?"])
 @pytest.mark.parametrize("before", ["", "file://{}/"])
-def test_another_job_reads_what_was_written(
+def test_output_with_an_unusual_name_can_be_read_by_another_job(
     name: str, before: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)

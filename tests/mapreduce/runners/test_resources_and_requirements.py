@@ -1,4 +1,4 @@
-"""Resources, variables and requirements of jobs on this machine, as users give them."""
+"""Resource requests, environment variables and package requirements of local jobs."""
 
 import os
 import shutil
@@ -56,13 +56,13 @@ def installations() -> list[str]:
 
 
 @pytest.mark.slow
-def test_the_local_runner_has_the_visible_gpus(monkeypatch):
+def test_local_runner_assigns_the_visible_gpus_to_tasks(monkeypatch):
     monkeypatch.setenv("CUDA_VISIBLE_DEVICES", "GPU-5,GPU-6")
     job = Job("gpu", mapper=reading("CUDA_VISIBLE_DEVICES"), gpus=2, cpus=1, memory="10MB")
     assert list(job.run("in.txt")) == [("CUDA_VISIBLE_DEVICES", "GPU-5,GPU-6")]
 
 
-def test_a_request_that_this_machine_can_not_meet_is_refused_but_can_be_debugged():
+def test_unsatisfiable_resource_request_is_refused_except_by_the_inline_runner():
     result = run("--mapper", "cat", "--gpus", "2", "--memory", "1GiB", CUDA_VISIBLE_DEVICES="0")
     assert "step 1 (cat) asks for 1 GiB, 2 GPUs, but this machine has " in result.stderr
     assert not Path("out").exists()
@@ -72,24 +72,24 @@ def test_a_request_that_this_machine_can_not_meet_is_refused_but_can_be_debugged
 @pytest.mark.parametrize(
     "wrong", [{"cpus": -1}, {"cpus": 1.5}, {"gpus": 0.5}, {"memory": 4}, {"memory": "much"}]
 )
-def test_a_wrong_request_is_refused(wrong):
+def test_invalid_resource_request_is_refused(wrong):
     with pytest.raises(JobError, match=f"{next(iter(wrong))} must be "):
         Job("wrong", steps=[Step(**wrong)])
 
 
-# Variables ---------------------------------------------------------------------------------------
+# Environment variables ---------------------------------------------------------------------------
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_python_tasks_get_variables_and_this_program_keeps_its_own(runner):
+def test_env_variables_reach_python_tasks_without_leaking_to_the_caller(runner):
     job = Job("env", mapper=reading("TOKEN"), env={"TOKEN": SECRET})
     assert list(job.run("in.txt", runner=runner)) == [("TOKEN", SECRET)]
     assert "TOKEN" not in os.environ
 
 
 @pytest.mark.slow
-def test_programs_get_variables_and_no_message_has_the_values():
+def test_env_variables_reach_external_programs_and_are_masked_in_messages():
     program = """sh -c 'read line; echo "$A/$B"; echo "is $A" >&2'"""
     result = run("--mapper", program, "--env", f"A={SECRET}", "--env", "B", B="from here")
     assert output().strip() == f"{SECRET}/from here"
@@ -116,7 +116,7 @@ def test_a_job_file_names_a_variable_and_the_command_gives_its_value():
         ({"A": SECRET * 10_000}, "send large data as a side file"),
     ],
 )
-def test_wrong_variables_are_refused_without_their_values(env, error):
+def test_invalid_env_variables_are_refused_without_revealing_their_values(env, error):
     with pytest.raises(JobError, match=error) as raised:
         Job("wrong", env=env)
     assert SECRET not in str(raised.value)
@@ -125,7 +125,7 @@ def test_wrong_variables_are_refused_without_their_values(env, error):
 # Requirements ------------------------------------------------------------------------------------
 
 
-def test_the_text_of_requirements_changes_with_every_local_file(tmp_path):
+def test_requirements_text_changes_when_a_referenced_local_file_changes(tmp_path):
     Path("needs").mkdir()
     Path("needs/all.txt").write_text("-r base.txt  # shared\n-f links\n./greet-1-py3-none-any.whl")
     texts = set()
@@ -139,7 +139,7 @@ def test_the_text_of_requirements_changes_with_every_local_file(tmp_path):
     assert requirements.sent_files(text) == [str(linked), str(path)]
 
 
-def test_only_what_has_a_relative_path_is_sent(tmp_path):
+def test_files_in_requirement_options_are_sent_only_if_their_path_is_relative(tmp_path):
     wheel(tmp_path / "shared", "other", "1")
     Path("pins.txt").write_text("other==1")
     text = requirements.read([f"-f {tmp_path}/shared", "-c pins.txt"])
@@ -172,7 +172,7 @@ def test_a_local_wheel_is_sent_however_it_is_named(line, on_worker, tmp_path):
     assert moved == on_worker.format(there=f"file:///on%20worker/{WHEEL}")
 
 
-def test_what_is_not_here_is_left_to_the_installer():
+def test_requirements_that_are_not_local_files_are_passed_on_unchanged():
     lines = [f"a @ https://host/{WHEEL}", f"a @ file:///workers/{WHEEL}", "jaraco.zip>=1"]
     assert requirements.read(lines).splitlines() == lines
 
@@ -190,7 +190,8 @@ def test_wrong_requirements_are_refused(text, error):
 def installer(request, monkeypatch):
     without_settings(monkeypatch)
     which = shutil.which
-    if request.param == "pip":  # new processes look for uv again, so only the inline runner obeys
+    # New processes would find uv again, so hiding uv works only for the inline runner.
+    if request.param == "pip":
         monkeypatch.setattr(shutil, "which", lambda name, **kw: name != "uv" and which(name, **kw))
     elif installers.offline().name != "uv":
         pytest.skip("uv is not installed")
@@ -199,7 +200,7 @@ def installer(request, monkeypatch):
 
 @pytest.mark.long
 @slow
-def test_requirements_are_installed_once_for_each_content(installer, tmp_path, capfd):
+def test_requirements_are_reinstalled_only_when_their_content_changes(installer, tmp_path, capfd):
     def result(edition):
         wheel(tmp_path / "links", "greet", "1.0", f"EDITION = {edition}")
         path = wheel(tmp_path, "front", "1.0", requires="greet")
@@ -226,7 +227,8 @@ def test_requirements_are_installed_once_for_each_content(installer, tmp_path, c
 def test_a_rebuilt_wheel_is_used_with_its_extras_offline(line, installer, tmp_path, monkeypatch):
     monkeypatch.setenv("UV_OFFLINE", "1")
     monkeypatch.setenv("PIP_NO_INDEX", "1")
-    monkeypatch.setenv("UV_FIND_LINKS", str(tmp_path))  # so that uv is not passed over
+    # Configure uv too, because pip is chosen if only pip has settings.
+    monkeypatch.setenv("UV_FIND_LINKS", str(tmp_path))
     absent = wheel(tmp_path, "absent", "1", requires="unknown")
     for edition in "1", "2":
         wheel(tmp_path / "links", "greet", edition, f"EDITION = {edition}")
@@ -240,7 +242,7 @@ def test_a_rebuilt_wheel_is_used_with_its_extras_offline(line, installer, tmp_pa
 @pytest.mark.max_cases(slow=1)
 @slow
 @pytest.mark.parametrize("has_pip", [True, False])
-def test_packages_come_from_where_the_settings_of_pip_say(has_pip, tmp_path, monkeypatch, capfd):
+def test_packages_are_installed_from_the_source_in_pip_conf(has_pip, tmp_path, monkeypatch, capfd):
     without_settings(monkeypatch)
     monkeypatch.setenv("UV_OFFLINE", "1")
     wheel(tmp_path / "private", "greet", "7.0")
@@ -293,10 +295,11 @@ def test_a_failed_installation_shows_why_and_leaves_nothing():
 
 @pytest.mark.long
 @slow
-@pytest.mark.spawns  # a forked command has a child from its start
-def test_after_a_killed_installation_the_next_one_starts_afresh(tmp_path):
+# A forked command has a child from the start, which the test would mistake for the installer.
+@pytest.mark.spawns
+def test_installation_starts_afresh_after_a_killed_installation(tmp_path):
     Path("r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '3.0').name}\n")
-    os.mkfifo("never")  # the installer waits for these constraints
+    os.mkfifo("never")  # the installer blocks when it reads this pipe as its constraints file
     words = ["--mapper", "sh -c 'read line; greet'", "--requirements", "r.txt"]
     command = [sys.executable, "-m", "mapreduce", "run", *words, "in.txt", "-o", "killed"]
     stuck = {"PIP_CONSTRAINT": str(tmp_path / "never"), "UV_CONSTRAINT": str(tmp_path / "never")}

@@ -1,4 +1,4 @@
-"""The result of a job as people use it in a notebook: like a list of pairs."""
+"""A job's result behaves like a list of pairs, for example in a notebook."""
 
 import sys
 
@@ -21,7 +21,7 @@ def result(tmp_path_factory: pytest.TempPathFactory) -> RunResult:
     return Job("numbers", mapper=Numbers).run(numbers, runner="inline")
 
 
-def test_it_has_a_length_and_indexes_like_a_list(result):
+def test_result_supports_len_indexing_and_slicing(result):
     pairs = list(result)
     assert len(result) == len(pairs) == 1200
     assert (result[0], result[-1]) == (pairs[0], pairs[-1])
@@ -31,29 +31,29 @@ def test_it_has_a_length_and_indexes_like_a_list(result):
         result[1200]
 
 
-def test_it_shows_its_first_pairs(result):
+def test_result_repr_shows_the_first_pairs(result):
     title, *rows = repr(result).splitlines()
     assert title.startswith("<RunResult numbers succeeded in ")
     assert rows == [*map(repr, result[:10]), "and 1,190 more"]
 
 
-def test_one_whose_output_is_gone_still_has_a_name(result):
+def test_result_repr_works_after_the_output_is_deleted(result):
     def gone(part: str) -> list[bytes]:
         raise FileNotFoundError(part)
 
     lost = RunResult("/out", "pickle", result.summary, ["part-00000"], gone)
     assert repr(lost) == "<RunResult numbers succeeded in /out>"
-    assert lost  # the job has succeeded
+    assert lost  # a result is truthy if its job succeeded
 
 
-def test_it_becomes_a_data_frame(result):
+def test_result_converts_to_a_pandas_data_frame(result):
     pytest.importorskip("pandas")
     frame = result.to_pandas()
     assert list(frame.columns) == ["key", "value"]
     assert list(frame.itertuples(index=False, name=None)) == list(result)
 
 
-def test_without_pandas_it_says_what_to_install(result, monkeypatch):
+def test_to_pandas_says_how_to_install_missing_pandas(result, monkeypatch):
     monkeypatch.setitem(sys.modules, "pandas", None)
     with pytest.raises(JobError, match="pip install pandas"):
         result.to_pandas()

@@ -1,4 +1,4 @@
-"""A job from s3:// to s3://, in processes of its own that find the server by their environment."""
+"""Jobs that read and write S3, whose tasks find the server through environment variables."""
 
 import gzip
 import os
@@ -24,7 +24,7 @@ class Words(Mapper):
 
 
 class DiesOnce(Reducer):
-    """Ends its process at the end of its task, once, with an output half sent."""
+    """A reducer that exits its process once, at the end of its task, with an upload unfinished."""
 
     def reduce(self, word, ones):
         if word == "be":
@@ -58,7 +58,8 @@ def test_a_job_reads_and_writes_s3_and_an_attempt_that_died_leaves_no_trace(tmp_
     expected = Counter((LONG + LONG + b"be\n").decode().split())
     assert dict(result) == {word: str(count) for word, count in expected.items()}
     [step] = result.summary["steps"]
-    assert step["map"]["tasks"] == 3  # the long one is cut; the last of it with what is small
+    # The long file is split, and its last slice shares a task with the small files.
+    assert step["map"]["tasks"] == 3
     assert step["reduce"]["lost_attempts"] + step["reduce"]["failed_attempts"] == 1
     named = {path.rpartition("/")[2] for path in s3.client().find(out)}
     maps = {f"seen-m-{task:05d}" for task in range(step["map"]["tasks"])}
@@ -68,7 +69,7 @@ def test_a_job_reads_and_writes_s3_and_an_attempt_that_died_leaves_no_trace(tmp_
         job.run(f"{folder}/b.txt", output=f"{out}/words", processes=1)
 
 
-def test_growing_parts_reach_the_largest_file_within_the_limits_of_s3() -> None:
+def test_upload_part_sizes_grow_to_fit_5_tib_within_s3_limits() -> None:
     sizes, written = [], 0
     while written < 5 << 40:
         sizes.append(uploads.part_bytes(written))
@@ -79,7 +80,7 @@ def test_growing_parts_reach_the_largest_file_within_the_limits_of_s3() -> None:
 
 
 @pytest.mark.slow
-def test_a_file_is_uploaded_and_copied_in_parts_that_follow_its_size(monkeypatch) -> None:
+def test_multipart_upload_and_copy_scale_their_part_size_with_the_file(monkeypatch) -> None:
     monkeypatch.setattr(uploads, "FIRST_PART_BYTES", 5 << 20)
     monkeypatch.setattr(uploads, "SHARE", 1)
     monkeypatch.setattr(buckets, "_COPY_PARTS", 2)
@@ -94,7 +95,7 @@ def test_a_file_is_uploaded_and_copied_in_parts_that_follow_its_size(monkeypatch
     with output.create("written") as file:
         for block in blocks:
             file.write(block)
-    assert parts_of("written") == "4"  # 5, 5, 10 and 1 MiB
+    assert parts_of("written") == "4"  # the parts have 5, 5, 10 and 1 MiB
     output.move("written", "moved")
     assert parts_of("moved") == "2"
     assert b"".join(output.read("moved")) == b"".join(blocks)

@@ -1,4 +1,4 @@
-"""A job's summary says which shuffle its tasks had, and the output does not depend on it."""
+"""A job's summary names the shuffle implementation, and both implementations give equal output."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.mapreduce.engine.shuffle.paths import compiled_core
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("core", ["compiled", "python"])
-def test_the_summary_counts_tasks_by_their_shuffle(core, tmp_path, monkeypatch):
+def test_summary_counts_tasks_by_shuffle_implementation(core, tmp_path, monkeypatch):
     if core == "compiled":
         compiled_core()
     monkeypatch.setenv("MAPREDUCE_CORE", core)

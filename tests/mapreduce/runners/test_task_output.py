@@ -1,4 +1,4 @@
-"""What people see of the output of tasks: each line once, with its task, and not too many."""
+"""Lines that tasks print are shown once, labelled with their task, and limited in number."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def shown(capsys: pytest.CaptureFixture[str]) -> list[str]:
     return err.splitlines()
 
 
-def test_lines_appear_when_they_are_complete_and_only_once(capsys):
+def test_printed_lines_are_shown_once_when_they_are_complete(capsys):
     lines = Printed(1, "")
     lines.show("1", "map-00003.1", "one\ntw", has_ended=False)
     assert shown(capsys) == ["map-00003: one"]
@@ -32,7 +32,7 @@ def test_lines_appear_when_they_are_complete_and_only_once(capsys):
     assert shown(capsys) == ["map-00003: two", "map-00003: 20 %"]
 
 
-def test_what_a_second_attempt_repeats_is_not_shown_again(capsys):
+def test_lines_repeated_by_a_second_attempt_are_not_shown_again(capsys):
     lines = Printed(2, "")
     lines.show("2", "map-00003.1", "one\ntwo\n", has_ended=True)
     shown(capsys)
@@ -41,7 +41,7 @@ def test_what_a_second_attempt_repeats_is_not_shown_again(capsys):
     assert shown(capsys) == ["2/map-00003: three"]
 
 
-def test_a_task_that_prints_a_lot_is_cut_and_others_are_still_shown(capsys, monkeypatch):
+def test_printed_lines_are_limited_per_task_and_per_job(capsys, monkeypatch):
     monkeypatch.setattr(task_output, "JOB_LINES", task_output.TASK_LINES + 3)
     lines = Printed(1, "see `mapreduce logs wc`")
     lines.show("1", "map-00000.1", "x\n" * 1_000_000, has_ended=False)
@@ -60,7 +60,7 @@ def test_a_task_that_prints_a_lot_is_cut_and_others_are_still_shown(capsys, monk
 
 
 @pytest.mark.slow
-def test_tasks_of_a_local_run_are_heard(tmp_path, capsys):
+def test_local_run_shows_the_lines_that_tasks_print(tmp_path, capsys):
     (tmp_path / "in.txt").write_text("a\nb\n")
     Job("talk", mapper=Talkative).run(tmp_path / "in.txt")
     assert shown(capsys) == ["map-00000: mapping a", "map-00000: mapping b"]
@@ -78,7 +78,7 @@ def store(monkeypatch: pytest.MonkeyPatch) -> MemoryStore:
     return MemoryStore()
 
 
-def test_the_output_of_a_cluster_job_is_shown_from_its_logs_up_to_the_last(capsys, store):
+def test_cluster_job_shows_all_printed_lines_from_its_logs(capsys, store):
     show = logs.ShownLogs(store)
     for text in (b"one\n", b"one\ntwo\n"):
         store.put(LOG, text)
@@ -89,7 +89,7 @@ def test_the_output_of_a_cluster_job_is_shown_from_its_logs_up_to_the_last(capsy
     assert shown(capsys) == ["map-00000: three"]
 
 
-def test_the_error_of_a_failed_attempt_is_left_to_the_summary(capsys, store):
+def test_traceback_of_a_failed_attempt_is_not_shown_as_printed_output(capsys, store):
     show = logs.ShownLogs(store)
     store.put(LOG, b"one\n" + TRACEBACK)
     show(RECORD)
@@ -107,5 +107,5 @@ def test_a_traceback_that_the_task_itself_prints_is_shown(capsys, store):
     assert shown(capsys) == [f"map-00000: {line}" for line in lines]
     show = logs.ShownLogs(store)
     show(record("running"))
-    show(record("succeeded"))  # and no attempt has failed
+    show(record("succeeded"))  # no attempt failed, so the task printed the traceback itself
     assert shown(capsys) == [f"map-00000: {line}" for line in lines]

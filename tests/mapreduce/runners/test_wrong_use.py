@@ -1,4 +1,4 @@
-"""What users do wrong is one error that names the place, the input, the record and the remedy."""
+"""A user's mistake raises one error that names the code location, input, record and remedy."""
 
 import copy
 import functools
@@ -69,7 +69,7 @@ class Locks(Mapper):
 
 
 class LocksOnce(Mapper):
-    """Does something else when the split is mapped again."""
+    """A mapper that yields an unpicklable value only the first time that its split is mapped."""
 
     lines = 0
 
@@ -90,7 +90,7 @@ class Surrogates(Mapper):
 
 
 class Types(Mapper):
-    """The types of columns are learnt from the first pairs."""
+    """A mapper that changes its value type after the column types have been inferred."""
 
     def map(self, key, value):
         for number in range(5000):
@@ -157,7 +157,7 @@ class NeedsMore(Words):
 
 
 class Numbers(Mapper):
-    """Its own mistake, though no line of Python of its own runs when it is made."""
+    """A mapper whose returned iterator raises an error while no user frame is on the stack."""
 
     def map(self, key, value):
         return zip(map(int, value.split()), [1, 1])
@@ -180,105 +180,124 @@ def no_fold(one, other):
     return one.count + other
 
 
-def lines_of(made: Any) -> str:
-    """Where a function stands, as messages name it."""
+def location_of(made: Any) -> str:
+    """Return a function's name, file and line, formatted as in error messages."""
     return f"{made.__qualname__} ({made.__code__.co_filename}, line {made.__code__.co_firstlineno})"
 
 
 FIRST = "at the record (0, 'to be') of"
-"""Where what is always wrong is noticed."""
+"""The position that errors report for a mistake that occurs in every record."""
 SECOND = "at the record (6, 'or not') of"
-"""Where what is wrong there is told, though it is noticed when a block is written."""
+"""The position that errors report for a mistake in the second record.
+
+Errors name this record even if the mistake is only noticed when a block is written.
+"""
 WRONG: dict[str, tuple[dict[str, Any], list[str]]] = {
     "no pair": (
         {"mapper": NoPair, "reducer": Sum},
-        ["'to be' is not a pair", "yield key, value", lines_of(NoPair.map), FIRST],
+        ["'to be' is not a pair", "yield key, value", location_of(NoPair.map), FIRST],
     ),
     "no pair in a map-only job": (
         {"mapper": NoPair},
-        ["'to be' is not a pair", "yield key, value", lines_of(NoPair.map), FIRST],
+        ["'to be' is not a pair", "yield key, value", location_of(NoPair.map), FIRST],
     ),
     "no pair late in a map-only job": (
         {"mapper": LatePair},
-        ["'or not' is not a pair", "yield key, value", lines_of(LatePair.map), SECOND],
+        ["'or not' is not a pair", "yield key, value", location_of(LatePair.map), SECOND],
     ),
     "no pair in a total order": (
         {"mapper": NoPair, "reducer": Sum, "total_order": True, "reducers": 2},
-        ["'to be' is not a pair", lines_of(NoPair.map), FIRST],
+        ["'to be' is not a pair", location_of(NoPair.map), FIRST],
     ),
     "no pair of a reducer": (
         {"mapper": Words, "reducer": ReducesToNumbers},
-        ["2 is not a pair", lines_of(ReducesToNumbers.reduce), "at the key 'be'"],
+        ["2 is not a pair", location_of(ReducesToNumbers.reduce), "at the key 'be'"],
     ),
     "no list": (
         {"mapper": NoList, "reducer": Sum},
-        ["5 is not a list of pairs", "return pairs, or None", lines_of(NoList.map), FIRST],
+        ["5 is not a list of pairs", "return pairs, or None", location_of(NoList.map), FIRST],
     ),
     "a generator nobody ran": (
         {"mapper": NotRun, "reducer": Sum},
-        ["generator object NotRun.words", "yield from", lines_of(NotRun.map), FIRST],
+        ["generator object NotRun.words", "yield from", location_of(NotRun.map), FIRST],
     ),
     "a sort_key that can't be compared": (
         {"mapper": Words, "reducer": Sum, "sort_key": by_length, "reducers": 1},
-        ["the keys 'or' and 'not' can't be compared", "sort_key", lines_of(Words.map), SECOND],
+        ["the keys 'or' and 'not' can't be compared", "sort_key", location_of(Words.map), SECOND],
     ),
     "keys that equal nothing": (
         {"mapper": NoKeys, "reducer": Sum},
-        ["nan can't be a key", lines_of(NoKeys.map), SECOND],
+        ["nan can't be a key", location_of(NoKeys.map), SECOND],
     ),
     "keys that can't be hashed": (
         {"mapper": ListKeys, "reducer": Sum},
-        ["['to be'] can't be a key", "hashable", "tuple", lines_of(ListKeys.map), FIRST],
+        ["['to be'] can't be a key", "hashable", "tuple", location_of(ListKeys.map), FIRST],
     ),
     "unpicklable values": (
         {"mapper": Locks, "reducer": Sum},
-        ["cannot pickle '_thread.lock'", "yield plain data", lines_of(Locks.map), SECOND],
+        ["cannot pickle '_thread.lock'", "yield plain data", location_of(Locks.map), SECOND],
     ),
     "unpicklable values that don't come again": (
         {"mapper": LocksOnce, "reducer": Sum},
-        ["cannot pickle '_thread.lock'", "yield plain data", lines_of(LocksOnce.map), "over"],
+        ["cannot pickle '_thread.lock'", "yield plain data", location_of(LocksOnce.map), "over"],
     ),
     "unpicklable output": (
         {"mapper": Locks, "output_format": "pickle"},
-        ["cannot pickle '_thread.lock'", lines_of(Locks.map), SECOND],
+        ["cannot pickle '_thread.lock'", location_of(Locks.map), SECOND],
     ),
     "output that is no text": (
         {"mapper": Surrogates, "outputs": {"seen": "text"}, "output_format": "csv"},
-        ["can't be written as UTF-8", "errors=", lines_of(Surrogates.map), SECOND],
+        ["can't be written as UTF-8", "errors=", location_of(Surrogates.map), SECOND],
     ),
     "output of another type": (
         {"mapper": Types, "output_format": "parquet"},
-        ["(6, 'or not')", "does not fit its column", lines_of(Types.map), SECOND],
+        ["(6, 'or not')", "does not fit its column", location_of(Types.map), SECOND],
     ),
     "a partitioner out of range": (
         {"mapper": Words, "reducer": Sum, "partitioner": too_high, "reducers": 3},
         [
-            lines_of(too_high),
+            location_of(too_high),
             "gave 3 for the key 'not'",
             "from 0 to 2",
-            lines_of(Words.map),
+            location_of(Words.map),
             SECOND,
         ],
     ),
     "a combiner that changes the key": (
         {"mapper": Words, "reducer": Sum, "combiner": OtherKeys},
-        [lines_of(OtherKeys.reduce), "the key 3 from values of 'not'", "must keep the key", SECOND],
+        [
+            location_of(OtherKeys.reduce),
+            "the key 3 from values of 'not'",
+            "must keep the key",
+            SECOND,
+        ],
     ),
     "a combiner that gives no pair": (
         {"mapper": Words, "reducer": Sum, "combiner": CombinesToNumbers},
-        [lines_of(CombinesToNumbers.reduce), "2, which is not a pair", lines_of(Words.map), FIRST],
+        [
+            location_of(CombinesToNumbers.reduce),
+            "2, which is not a pair",
+            location_of(Words.map),
+            FIRST,
+        ],
     ),
     "an undeclared output": (
         {"mapper": Undeclared, "outputs": {"errors": "text"}},
-        ["no named output 'nowhere'", "only errors", "outputs={", lines_of(Undeclared.map), FIRST],
+        [
+            "no named output 'nowhere'",
+            "only errors",
+            "outputs={",
+            location_of(Undeclared.map),
+            FIRST,
+        ],
     ),
     "a side file that the job lacks": (
         {"mapper": NoSuchFile, "files": [__file__]},
-        ["no side file 'stop.txt'", "test_wrong_use.py", lines_of(NoSuchFile.map), FIRST],
+        ["no side file 'stop.txt'", "test_wrong_use.py", location_of(NoSuchFile.map), FIRST],
     ),
     "a piece that gives pairs": (
         {"mapper": Words, "reducer": YieldsOfPieces},
-        [lines_of(YieldsOfPieces.reduce), "only output() may return pairs", "'map-00000'"],
+        [location_of(YieldsOfPieces.reduce), "only output() may return pairs", "'map-00000'"],
     ),
     "a function that makes a PartitionReducer, with a combiner": (
         {"mapper": Words, "reducer": lambda: TakesPieces(), "combiner": max},
@@ -286,15 +305,15 @@ WRONG: dict[str, tuple[dict[str, Any], list[str]]] = {
     ),
     "setup as a generator": (
         {"mapper": YieldsInSetup, "reducer": Sum},
-        [lines_of(YieldsInSetup.setup), "has a yield"],
+        [location_of(YieldsInSetup.setup), "has a yield"],
     ),
     "yield and emit": (
         {"mapper": YieldsAndEmits, "reducer": Sum},
-        ["('to be', 1) was emitted", "yield key, value", lines_of(YieldsAndEmits.map)],
+        ["('to be', 1) was emitted", "yield key, value", location_of(YieldsAndEmits.map)],
     ),
     "a map of one argument": (
         {"mapper": TakesTooLittle, "reducer": Sum},
-        [lines_of(TakesTooLittle.map), "called with a key and a value", "it takes (value)"],
+        [location_of(TakesTooLittle.map), "called with a key and a value", "it takes (value)"],
     ),
     "a mapper that needs arguments": (
         {"mapper": NeedsMore, "reducer": Sum},
@@ -304,7 +323,7 @@ WRONG: dict[str, tuple[dict[str, Any], list[str]]] = {
 
 
 @pytest.mark.parametrize("option", ["partitioner", "do_hash"])
-def test_what_fails_to_place_a_key_is_named_with_the_key(text: Path, option: str) -> None:
+def test_partitioner_error_names_the_function_and_the_key(text: Path, option: str) -> None:
     def place(key: str, *_: int) -> int:
         return {"to": 1, "be": 2}[key]
 
@@ -312,7 +331,7 @@ def test_what_fails_to_place_a_key_is_named_with_the_key(text: Path, option: str
     with pytest.raises(KeyError) as caught:
         job.run(text, runner="inline")
     [note] = caught.value.__notes__
-    assert lines_of(place) in note
+    assert location_of(place) in note
     assert "for the key 'or'" in note or "for the key 'not'" in note
 
 
@@ -325,35 +344,37 @@ def text(tmp_path: Path) -> Path:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("job", "said"), WRONG.values(), ids=WRONG.keys())
-def test_inline_says_what_is_wrong_and_leaves_nothing(
+def test_inline_runner_explains_a_users_mistake_and_leaves_no_output(
     job: dict[str, Any], said: list[str], text: Path, tmp_path: Path
 ) -> None:
     with pytest.raises(JobError) as caught:
         Job("wrong", **job).run(text, output=tmp_path / "out", runner="inline")
     message = "\n".join([str(caught.value), *getattr(caught.value, "__notes__", ())])
-    check_says(message, said, text)
+    check_message(message, said, text)
     assert not (tmp_path / "out").exists()
 
 
 @pytest.mark.core_only
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["no pair", "a partitioner out of range", "an undeclared output"])
-def test_local_says_the_same(name: str, text: Path, tmp_path: Path) -> None:
+def test_local_runner_explains_a_users_mistake_and_leaves_no_output(
+    name: str, text: Path, tmp_path: Path
+) -> None:
     job, said = WRONG[name]
     with pytest.raises(JobFailed) as caught:
         Job("wrong", max_attempts=1, **job).run(text, output=tmp_path / "out", processes=1)
-    check_says(caught.value.error, said, text)
+    check_message(caught.value.error, said, text)
     assert not (tmp_path / "out").exists()
 
 
-def check_says(message: str, said: list[str], text: Path) -> None:
+def check_message(message: str, said: list[str], text: Path) -> None:
     for words in said:
         assert words in message
     if {FIRST, SECOND, "over"} & set(said):
         assert repr(str(text)) in message
 
 
-def test_an_error_of_an_iterator_is_the_user_s_own(text: Path) -> None:
+def test_error_in_a_users_iterator_or_combiner_keeps_its_type(text: Path) -> None:
     with pytest.raises(ValueError, match="invalid literal for int") as caught:
         Job("wrong", mapper=Numbers, reducer=Sum).run(text, runner="inline")
     assert FIRST in caught.value.__notes__[0]
@@ -361,7 +382,7 @@ def test_an_error_of_an_iterator_is_the_user_s_own(text: Path) -> None:
         Job("wrong", mapper=Words, reducer=Sum, combiner=no_fold).run(text, runner="inline")
 
 
-def test_a_parameter_that_is_not_set_is_a_key_error_that_says_how_to_set_it(text: Path) -> None:
+def test_missing_parameter_raises_a_key_error_that_says_how_to_set_it(text: Path) -> None:
     class AsksForMore(Mapper):
         def map(self, key, value):
             yield self.context.params["most"], self.context.params["least"]
@@ -373,14 +394,14 @@ def test_a_parameter_that_is_not_set_is_a_key_error_that_says_how_to_set_it(text
         job.run(text, runner="inline")
 
 
-def test_parameters_are_a_dict_in_all_else() -> None:
+def test_job_parameters_compare_copy_and_pickle_like_a_dict() -> None:
     params = Context(params={"most": "9"}).params
     assert params == {"most": "9"} and params.get("least") is None and "least" not in params
     for made in (copy.copy(params), copy.deepcopy(params), pickle.loads(pickle.dumps(params))):
         assert type(made) is dict and made == {"most": "9"}
 
 
-def test_a_fold_that_can_t_be_done_names_the_values(text: Path) -> None:
+def test_combiner_error_names_the_values_that_it_cannot_combine(text: Path) -> None:
     class Lengths(Mapper):
         def map(self, key, value):
             yield "all", value if key else len(value)
@@ -419,26 +440,29 @@ class NoMapper:
             lambda: Job("wrong", mapper=Words, reducer=Sum, combiner="count"),
             "the combiner 'count' would change the result",
         ),
-        (lambda: pieces_with(reducer=NoOutput), "NoOutput lacks output: a PartitionReducer has"),
+        (lambda: partition_job(reducer=NoOutput), "NoOutput lacks output: a PartitionReducer has"),
         (
-            lambda: pieces_with(reducer=TakesKeys),
+            lambda: partition_job(reducer=TakesKeys),
             r"TakesKeys.reduce .* called with a piece, and it",
         ),
         (
             lambda: Job("wrong", mapper=TakesOne),
             r"TakesOne.map .* called with a key and a value, and",
         ),
-        (lambda: pieces_with(combiner=max), "combiner is about keys .* a PartitionReducer gets"),
-        (lambda: pieces_with(group_key=len), "group_key is about keys"),
-        (lambda: pieces_with(sort_key=len), "sort_key is about keys"),
-        (lambda: pieces_with(sort_values=True), "sort_values is about keys"),
-        (lambda: pieces_with(descending=True), "descending is about keys"),
-        (lambda: pieces_with(total_order=True), "total_order is about keys"),
-        (lambda: pieces_with(skip_bad_records=1), "skip_bad_records would skip the whole output"),
-        (lambda: pieces_with(reducer=functools.partial(TakesPieces), combiner=max), "combiner is"),
+        (lambda: partition_job(combiner=max), "combiner is about keys .* a PartitionReducer gets"),
+        (lambda: partition_job(group_key=len), "group_key is about keys"),
+        (lambda: partition_job(sort_key=len), "sort_key is about keys"),
+        (lambda: partition_job(sort_values=True), "sort_values is about keys"),
+        (lambda: partition_job(descending=True), "descending is about keys"),
+        (lambda: partition_job(total_order=True), "total_order is about keys"),
+        (lambda: partition_job(skip_bad_records=1), "skip_bad_records would skip the whole output"),
+        (
+            lambda: partition_job(reducer=functools.partial(TakesPieces), combiner=max),
+            "combiner is",
+        ),
     ],
 )
-def test_what_is_no_mapper_or_reducer_is_refused_at_once(
+def test_invalid_mapper_or_reducer_is_refused_when_the_job_is_defined(
     wrong: Callable[[], Any], said: str
 ) -> None:
     with pytest.raises(JobError, match=said):
@@ -468,7 +492,7 @@ class MyReducer(Base):
         ),
     ],
 )
-def test_what_a_source_file_s_pieces_do_not_know_is_refused_before_anything_runs(
+def test_job_file_with_unsupported_partition_reducer_options_is_refused(
     more: str, options: dict[str, Any], said: str, tmp_path: Path
 ) -> None:
     (tmp_path / "job.py").write_text(PIECES + more)
@@ -476,14 +500,16 @@ def test_what_a_source_file_s_pieces_do_not_know_is_refused_before_anything_runs
         describe("job", tmp_path / "job.py", ("in",), "out", **options)
 
 
-def test_the_master_refuses_that_as_well(tmp_path: Path) -> None:
+def test_master_refuses_skip_bad_records_with_a_partition_reducer(tmp_path: Path) -> None:
     (tmp_path / "job.py").write_text(PIECES)
     spec, code = describe("job", tmp_path / "job.py", ("in",), "out")
     with pytest.raises(JobError, match="skip_bad_records would skip the whole output"):
         records.complete(msgspec.structs.replace(spec, skip_bad_records=1), code)
 
 
-def test_a_function_s_pieces_are_not_skipped_either(text: Path, tmp_path: Path) -> None:
+def test_skip_bad_records_is_refused_with_a_partition_reducer_factory(
+    text: Path, tmp_path: Path
+) -> None:
     (tmp_path / "job.py").write_text(PIECES + "def made(): return MyReducer()\n")
     out = str(tmp_path / "out")
     given = {"reducer": "made", "skip_bad_records": 1}
@@ -509,7 +535,9 @@ class TakesTables(Mapper):
 
 
 @pytest.mark.parametrize("mapper", ["MyMapper", "Records"])
-def test_input_without_tables_is_refused_before_anything_runs(mapper: str, tmp_path: Path) -> None:
+def test_map_table_refuses_non_tabular_input_before_anything_runs(
+    mapper: str, tmp_path: Path
+) -> None:
     (tmp_path / "job.py").write_text(TABLES)
 
     def described(input_format: str) -> Any:
@@ -550,13 +578,13 @@ class TakesOne(Mapper):
         yield value, 1
 
 
-def pieces_with(**options: Any) -> Job:
+def partition_job(**options: Any) -> Job:
     return Job("wrong", **{"mapper": Words, "reducer": TakesPieces, **options})
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_bytes_that_are_not_utf8_are_named_with_file_and_position(
+def test_invalid_utf8_error_names_the_file_and_position(
     runner: Runner, text: Path, tmp_path: Path
 ) -> None:
     text.write_bytes(b"to be\nor \xff not\n")
@@ -567,7 +595,9 @@ def test_bytes_that_are_not_utf8_are_named_with_file_and_position(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", [inline.run, local.run])
-def test_another_version_of_python_is_named(runner: Any, text: Path, tmp_path: Path) -> None:
+def test_error_names_the_other_python_version_that_pickled_the_job(
+    runner: Any, text: Path, tmp_path: Path
+) -> None:
     job = Job("wrong", mapper=Words, reducer=Sum, max_attempts=1)
     code, data = pickling.pickle_program(loading.Program((Words,), job.steps), same_machine=True)
     spec = job.spec(code, [text], str(tmp_path / "out"))
@@ -577,7 +607,7 @@ def test_another_version_of_python_is_named(runner: Any, text: Path, tmp_path: P
     assert not (tmp_path / "out").exists()
 
 
-def test_a_class_that_a_source_file_lacks_is_named_with_those_it_has() -> None:
+def test_missing_class_error_lists_the_classes_in_the_source_file() -> None:
     source = b"from mapreduce import Mapper, Reducer\nclass MyMaper(Mapper): ...\n"
     with pytest.raises(JobError, match=r"wc.py has no class MyMapper; .* Mapper, Reducer, MyMaper"):
         source_check.check_source(source, loading.Code(filename="wc.py"), [loading.StepSpec()])
@@ -586,7 +616,7 @@ def test_a_class_that_a_source_file_lacks_is_named_with_those_it_has() -> None:
 @pytest.mark.parametrize(
     "use", [len, reversed, lambda v: sum(v) / len(v), lambda v: v[0], lambda v: v.sort()]
 )
-def test_values_that_are_used_as_a_list_name_the_remedy(text: Path, use) -> None:
+def test_using_reducer_values_as_a_list_raises_an_error_with_the_remedy(text: Path, use) -> None:
     def function(key, values):
         yield key, use(values)
 

@@ -28,11 +28,12 @@ def nodes_by_member(layout):
         (shares(1, gib=1) * 16, [1, 1] + [0] * 14),
     ],
 )
-def test_nodes_follow_the_cpus_and_memory_of_hosts_up_to_a_limit(members, nodes):
+def test_node_count_scales_with_host_cpus_and_memory_up_to_a_limit(members, nodes):
     assert nodes_by_member(first := Layout(members)) == nodes
-    assert Layout(members, len(first.ranks)).ranks == first.ranks  # as the other members find it
+    # The other members compute the same layout from the number of nodes.
+    assert Layout(members, len(first.ranks)).ranks == first.ranks
 
 
 @pytest.mark.parametrize(("kept", "nodes"), [(1, [1, 0]), (2, [1, 1]), (15, [12, 3])])
-def test_a_kept_store_keeps_its_number_of_nodes(kept, nodes):
+def test_existing_store_keeps_its_node_count(kept, nodes):
     assert nodes_by_member(Layout(shares(64, 16), kept)) == nodes

@@ -11,20 +11,21 @@ from tests.support.waiting import wait_until
 
 
 class Masters:
-    """Members of an election, by name."""
+    """A group of in-process masters that hold an election, indexed by name."""
 
     def __init__(self, folder: Path, count: int) -> None:
         self._folder = folder
         self.cluster = ""
         names = [f"m{number}" for number in range(1, count + 1)]
-        ports = sorted(free_ports(count), key=str)  # a leader resigns to the last one
+        # A resigning leader hands over to the master whose address sorts last.
+        ports = sorted(free_ports(count), key=str)
         self.addresses = (
             {name: f"127.0.0.1:{port}" for name, port in zip(names, ports)}
             if count > 1
             else {"m1": ""}
         )
         self.keys: dict[str, KeyFile | None] = {}
-        """The current key of each master; none has one at first."""
+        """Each master's current key file. Masters start without keys."""
         self.listen: dict[str, str] = {}
         self.alive: dict[str, Election] = {}
 
@@ -45,7 +46,7 @@ class Masters:
         self.alive.pop(name).close()
 
     def leader(self) -> Election:
-        """The one that leads, when there is one that leads and all others know it."""
+        """Wait until all masters agree on a single leader, and return that leader."""
 
         def is_settled() -> bool:
             leader_infos = [one.leader_info for one in self.alive.values()]

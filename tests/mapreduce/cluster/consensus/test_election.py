@@ -1,4 +1,4 @@
-"""Masters that elect a leader: several in this process, on loopback."""
+"""Leader election among several masters that run in this process and talk over loopback."""
 
 import socket
 
@@ -11,7 +11,7 @@ from tests.support.volumes import Volume, mounted
 from tests.support.waiting import wait_until
 
 
-def test_one_leads_and_another_follows_it_with_a_higher_term_and_all_decisions(masters):
+def test_new_leader_has_a_higher_term_and_all_earlier_decisions(masters):
     three = masters(3)
     three.start()
     first = three.leader()
@@ -23,11 +23,11 @@ def test_one_leads_and_another_follows_it_with_a_higher_term_and_all_decisions(m
     assert second.decided == {"commit:a": "1"}
     assert second.decide("commit:a", "2", second.leader_info.term) == "1"
     three.start(old.leader)
-    three.leader()  # all agree again
+    three.leader()  # wait until all three masters agree on the leader
     wait_until(lambda: three.alive[old.leader].decided == second.decided, "catching up")
 
 
-def test_a_leader_that_resigns_is_followed_by_another_that_knows_all_it_did(masters):
+def test_successor_of_a_resigned_leader_knows_its_decisions(masters):
     three = masters(3)
     three.start()
     first = three.leader()
@@ -40,7 +40,7 @@ def test_a_leader_that_resigns_is_followed_by_another_that_knows_all_it_did(mast
     assert second.decided == {"commit:a": "1"}
 
 
-def test_an_old_term_decides_nothing(masters):
+def test_election_calls_with_an_old_term_raise_term_over(masters):
     three = masters(3)
     three.start()
     leader = three.leader()
@@ -60,7 +60,7 @@ def test_an_old_term_decides_nothing(masters):
     assert leader.decided == {}
 
 
-def test_without_a_majority_nobody_leads_and_nothing_is_decided(masters, monkeypatch):
+def test_leader_without_a_majority_steps_down_and_cannot_decide(masters, monkeypatch):
     three = masters(3)
     three.start()
     leader = three.leader()
@@ -73,7 +73,7 @@ def test_without_a_majority_nobody_leads_and_nothing_is_decided(masters, monkeyp
         leader.decide("a", "1", term)
 
 
-def test_a_master_alone_leads_and_remembers_when_it_is_started_again(masters):
+def test_single_master_leads_and_keeps_decisions_across_restarts(masters):
     alone = masters(1)
     terms = []
     for _ in range(3):
@@ -85,7 +85,7 @@ def test_a_master_alone_leads_and_remembers_when_it_is_started_again(masters):
     assert terms == sorted(set(terms))
 
 
-def test_what_is_forgotten_may_be_decided_anew(masters):
+def test_forgotten_decision_can_be_made_again_with_another_value(masters):
     alone = masters(1)
     alone.start()
     leader = alone.leader()
@@ -95,9 +95,10 @@ def test_what_is_forgotten_may_be_decided_anew(masters):
     assert leader.decide("a", "2", term) == "2"
 
 
-@pytest.mark.filterwarnings("ignore:unclosed file .*raft.dump:ResourceWarning")  # pysyncobj's
+# pysyncobj leaves its snapshot file open.
+@pytest.mark.filterwarnings("ignore:unclosed file .*raft.dump:ResourceWarning")
 @pytest.mark.slow
-def test_a_master_that_lacks_entries_which_the_others_have_dropped_gets_their_state(masters):
+def test_lagging_master_catches_up_after_log_compaction(masters):
     three = masters(3)
     three.start("m1", "m2")
     leader = three.leader()
@@ -111,7 +112,7 @@ def test_a_master_that_lacks_entries_which_the_others_have_dropped_gets_their_st
     wait_until(lambda: "end:a" in three.alive["m3"].decided, "m3 to follow")
 
 
-def test_changes_are_told(masters):
+def test_on_change_is_called_when_a_leader_is_elected(masters):
     alone = masters(1)
     changes: list[None] = []
     alone.start(on_change=lambda: changes.append(None))
@@ -119,7 +120,7 @@ def test_changes_are_told(masters):
     assert changes
 
 
-def test_it_listens_on_loopback_only_and_a_port_in_use_is_one_clear_line(masters, tmp_path):
+def test_election_binds_only_its_address_and_reports_a_port_in_use(masters, tmp_path):
     three = masters(3)
     three.start("m1")
     port = int(three.addresses["m1"].rpartition(":")[2])
@@ -134,7 +135,7 @@ def test_it_listens_on_loopback_only_and_a_port_in_use_is_one_clear_line(masters
 
 
 @pytest.mark.slow
-def test_who_has_lost_its_log_helps_to_elect_nobody_who_lacks_a_decision(masters, tmp_path):
+def test_master_that_lost_its_log_does_not_elect_an_outdated_candidate(masters, tmp_path):
     three = masters(3)
     three.start("m1", "m2")
     leader = three.leader()
@@ -143,7 +144,7 @@ def test_who_has_lost_its_log_helps_to_elect_nobody_who_lacks_a_decision(masters
     three.end("m1")
     three.end("m2")
     (tmp_path / "m2" / "raft.journal").write_bytes(b"")
-    three.start("m2", "m3")  # m3 knows nothing, and m2 nothing any more
+    three.start("m2", "m3")  # m3 never saw the decision, and m2 has lost it
     assert "lost its log" in three.alive["m2"].trouble
     candidate = three.alive["m3"]._raft
     wait_until(lambda: candidate.raftCurrentTerm >= 4, "several elections without a winner")
@@ -157,7 +158,7 @@ def test_who_has_lost_its_log_helps_to_elect_nobody_who_lacks_a_decision(masters
     assert three.leader().decided == {"end:a": "commit"}
 
 
-def test_a_master_alone_goes_on_with_what_can_be_read(masters, tmp_path, caplog):
+def test_single_master_continues_with_the_readable_part_of_a_damaged_log(masters, tmp_path, caplog):
     alone = masters(1)
     alone.start()
     leader = alone.leader()
@@ -185,7 +186,7 @@ def volume_of_m3(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
+def test_leader_with_a_full_disk_steps_down_and_rejoins_when_space_is_free(
     volume_of_m3, masters, monkeypatch, caplog
 ):
     monkeypatch.setattr("mapreduce.cluster.consensus.raftlog.RESERVED_BYTES", 4096)
@@ -217,7 +218,7 @@ def test_a_leader_whose_disk_is_full_lets_another_lead_until_there_is_room(
 
 
 @pytest.mark.slow
-def test_a_master_knows_whom_it_does_not_hear(masters):
+def test_master_lists_the_peers_that_it_does_not_hear_from(masters):
     three = masters(3)
     three.start("m1", "m2")
     wait_until(lambda: three.alive["m1"].unheard == ["m3"], "that m1 misses m3")

@@ -1,4 +1,4 @@
-"""A master that gets data of a later release says so and exits, and leaves its folder as it is."""
+"""A master that finds data from a later release explains why it exits, and changes no files."""
 
 import gzip
 import inspect
@@ -22,7 +22,7 @@ NEW_ARGUMENT = pickle.dumps((2, (1,), {"new": 1}))
 
 
 class Lease(msgspec.Struct, array_like=True, tag="lease"):
-    """A record that this release does not have."""
+    """A Raft log record of a type that this release does not know."""
 
 
 def journal(*changes):
@@ -45,7 +45,7 @@ def write(folder, files):
 
 
 @pytest.mark.parametrize("reason", LATER_FOLDERS)
-def test_a_later_folder_is_refused_with_the_remedy_and_not_changed(tmp_path, reason):
+def test_folder_of_a_later_release_is_refused_and_left_unchanged(tmp_path, reason):
     write(tmp_path, LATER_FOLDERS[reason])
     with pytest.raises(NodeFailed, match=f"m1 can't read its folder .*{reason}.*install that"):
         Election("m1", {"m1": ""}, tmp_path)
@@ -53,7 +53,7 @@ def test_a_later_folder_is_refused_with_the_remedy_and_not_changed(tmp_path, rea
 
 
 @pytest.mark.parametrize("name", ["raft.journal", "raft.dump"])
-def test_a_file_that_gives_an_error_is_not_taken_for_a_corrupt_one(tmp_path, name):
+def test_raft_file_that_cannot_be_opened_is_not_treated_as_corrupt(tmp_path, name):
     (tmp_path / name).mkdir()
     with pytest.raises(NodeFailed, match=f"can't use its folder .*{name}.*check the folder's"):
         Election("m1", {"m1": ""}, tmp_path)
@@ -61,7 +61,7 @@ def test_a_file_that_gives_an_error_is_not_taken_for_a_corrupt_one(tmp_path, nam
 
 
 @pytest.mark.parametrize("before", [{}, {"raft.journal": MAGIC + record(Vote(3, "m2"))}])
-def test_a_log_has_its_format_before_the_first_change(tmp_path, before):
+def test_raft_log_records_its_format_before_the_first_change(tmp_path, before):
     write(tmp_path, before)
     log = RaftLog(tmp_path)
     log.add(b"first change", 1, 3)
@@ -70,8 +70,11 @@ def test_a_log_has_its_format_before_the_first_change(tmp_path, before):
     assert raftfile.read(data.partition(b"first change")[0]).format == FORMAT
 
 
-def test_other_commands_need_another_format():
-    """If this fails, raise `FORMAT`. Earlier commands must keep their places and still apply."""
+def test_changing_the_raft_commands_requires_a_new_format_number():
+    """If this test fails, raise `FORMAT`.
+
+    Existing commands must keep their positions, and old log entries must still apply.
+    """
     methods = [getattr(raft.Replicated(), name) for name in raft.command_names()]
     commands = [(one.__name__, *inspect.signature(one).parameters) for one in methods]
     assert FORMAT == 5
@@ -84,8 +87,9 @@ def test_other_commands_need_another_format():
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:unclosed file .*raft.dump:ResourceWarning")  # pysyncobj's
-def test_a_master_gives_up_when_the_leader_sends_a_later_snapshot(masters, tmp_path):
+# pysyncobj leaves its snapshot file open.
+@pytest.mark.filterwarnings("ignore:unclosed file .*raft.dump:ResourceWarning")
+def test_master_fails_on_a_snapshot_from_a_later_release(masters, tmp_path):
     three = masters(3)
     three.start("m1", "m2")
     leader = three.leader()
@@ -93,7 +97,7 @@ def test_a_master_gives_up_when_the_leader_sends_a_later_snapshot(masters, tmp_p
         leader.decide(f"end:{number}", "killed", leader.leader_info.term)
     leader._raft.forceLogCompaction()
     wait_until(lambda: len(leader._log) < 5, "compaction")
-    for name in "m1", "m2":  # either may lead next
+    for name in "m1", "m2":  # either master may become the next leader
         three.alive[name]._raft._snapshots.serialize = lambda state, index: None
     for dump in tmp_path.glob("*/raft.dump"):
         dump.write_bytes(gzip.compress(pickle.dumps({})))
@@ -102,7 +106,7 @@ def test_a_master_gives_up_when_the_leader_sends_a_later_snapshot(masters, tmp_p
 
 
 @pytest.mark.slow
-def test_another_error_in_the_election_is_logged_once_and_passes(masters, caplog):
+def test_transient_election_error_is_logged_once_and_is_not_fatal(masters, caplog):
     one = masters(1)
     one.start()
     leader, errors = one.leader(), [ValueError("by chance")] * 3
@@ -118,7 +122,7 @@ def test_another_error_in_the_election_is_logged_once_and_passes(masters, caplog
 
 
 @pytest.mark.long
-def test_a_master_exits_on_an_unknown_command_and_up_shows_the_reason(masters, tmp_path):
+def test_master_exits_on_an_unknown_raft_command_and_mapreduce_up_says_why(masters, tmp_path):
     three = masters(3)
     three.cluster = "later"
     *ports, node_port = free_ports(4)
@@ -132,7 +136,7 @@ def test_a_master_exits_on_an_unknown_command_and_up_shows_the_reason(masters, t
     options = {"cwd": tmp_path, "stderr": subprocess.PIPE, "text": True}
     three.start("m1", "m2")
     for later in three.alive.values():
-        later._raft._idToMethod[4] = lambda argument, _doApply: None  # noqa: N803, theirs
+        later._raft._idToMethod[4] = lambda argument, _doApply: None  # noqa: N803, pysyncobj's name
     three.leader()
     with subprocess.Popen([*mapreduce, "master", "m3"], **options) as m3:
         try:

@@ -1,4 +1,4 @@
-"""The masters' election among strangers: with keys, only masters take part."""
+"""The masters' Raft transport: authentication, key rotation, and stale or invalid messages."""
 
 import math
 import os
@@ -40,8 +40,8 @@ REFUSED = (
 )
 
 
-class Touch:
-    """Its pickle creates a file."""
+class TouchWhenUnpickled:
+    """An object that creates a file when it is unpickled."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -57,7 +57,7 @@ def touch(path: Path) -> int:
 
 @pytest.fixture
 def three(masters: Callable[[int], Masters]) -> Masters:
-    """Masters with the servers' key, one of which leads."""
+    """Start three masters with the server key, and wait until they have a leader."""
     three = masters(3)
     three.keys = dict.fromkeys(three.addresses, SERVER)
     three.start()
@@ -73,7 +73,7 @@ def visitor() -> Iterator[zmq.Socket[bytes]]:
 
 
 def message(sender: str, sent_at_ns: int, **content: object) -> bytes:
-    """Without `content` it only says that the sender is there."""
+    """Encode a message between masters. A message without `content` is a heartbeat."""
     of_the_release = release.VERSION, release.numbers(release.SERVER_TO_MASTER)
     return msgspec.msgpack.encode((sender, sent_at_ns, content or None, "", *of_the_release))
 
@@ -84,23 +84,24 @@ def state(masters: Masters) -> list[tuple[object, ...]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("who", VISITORS)
-def test_only_who_has_the_servers_key_is_heard(
+def test_raft_messages_are_accepted_only_with_the_server_key(
     three: Masters, visitor: zmq.Socket[bytes], tmp_path: Path, who: str
 ) -> None:
-    """The visitor sends the leader a command in the name of another master. The pickle in the
-    command creates a file."""
+    """The test's socket poses as a master and sends the leader a command that creates a file."""
     before = state(three)
     term, name = three.leader().leader_info
     sender = next(address for one, address in three.addresses.items() if one != name)
-    command = b"\x03" + pickle.dumps(Touch(tmp_path / "proof"))  # 3: pysyncobj's code version
+    # Command type 3 is pysyncobj's command for setting the code version.
+    command = b"\x03" + pickle.dumps(TouchWhenUnpickled(tmp_path / "proof"))
 
     def send() -> None:
         now = time.monotonic_ns()
-        with suppress(zmq.Again):  # ZeroMQ has no connection any more if the visitor was refused
+        # ZeroMQ raises `Again` if the master has refused the connection.
+        with suppress(zmq.Again):
             visitor.send(message(sender, now, type="apply_command", command=command), zmq.NOBLOCK)
 
     def is_carried_out() -> bool:
-        send()  # again: a newer message of the real sender may have overtaken the last one
+        send()  # resend, because a newer message from the real master makes ours stale
         return (tmp_path / "proof").exists()
 
     if key := VISITORS[who]:
@@ -120,7 +121,7 @@ def test_only_who_has_the_servers_key_is_heard(
 
 
 @pytest.mark.slow
-def test_200_strangers_leave_an_election_as_it_was(three: Masters) -> None:
+def test_200_junk_connections_do_not_disturb_the_election(three: Masters) -> None:
     before = state(three)
     term, name = three.leader().leader_info
     host, port = three.addresses[name].split(":")
@@ -137,7 +138,7 @@ def test_200_strangers_leave_an_election_as_it_was(three: Masters) -> None:
         three.alive[name].decide("end:a", "commit", term)
         for stranger in strangers:
             with suppress(ConnectionError), stranger.makefile("rb") as answer:
-                answer.read()  # until the master closes the connection
+                answer.read()  # blocks until the master closes the connection
         assert state(three) == before
     wait_until(lambda: len(os.listdir("/proc/self/fd")) <= files, "the end of connections")  # noqa: PTH208
 
@@ -153,10 +154,10 @@ CHANGES: dict[str, list[KeyFile | None]] = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", CHANGES)
-def test_masters_get_another_key_one_after_the_other(
+def test_masters_keep_making_decisions_during_a_key_rotation(
     masters: Callable[[int], Masters], change: str
 ) -> None:
-    """In the steps of `keys_commands.Rotation`. A majority can decide after each of them."""
+    """The masters change their keys in the same steps as in `keys_commands.Rotation`."""
     first, *steps = CHANGES[change]
     three = masters(3)
     three.keys = dict.fromkeys(three.addresses, first)
@@ -171,7 +172,7 @@ def test_masters_get_another_key_one_after_the_other(
 
 
 def decide(masters: Masters, key: str) -> bool:
-    """False if the leader changes meanwhile."""
+    """Ask the leader to make a decision, and return False if the leader changes meanwhile."""
     leader = masters.leader()
     try:
         return bool(leader.decide(key, "commit", leader.leader_info.term))
@@ -180,16 +181,18 @@ def decide(masters: Masters, key: str) -> bool:
 
 
 def has_key(masters: Masters, name: str) -> bool:
-    """True once the master `name` uses its key."""
+    """Return whether the master `name` has switched to its current key."""
     transport = masters.alive[name]._raft._SyncObj__transport
     return bool(transport._key == masters.keys[name])
 
 
-def test_late_messages_and_those_of_others_are_dropped(
+def test_raft_messages_that_are_stale_or_not_from_a_peer_are_dropped(
     masters: Callable[[int], Masters], visitor: zmq.Socket[bytes]
 ) -> None:
-    """The visitor is the second of two masters without keys. A request for a vote has the number of
-    its term."""
+    """The test's socket acts as m2 in a cluster without keys.
+
+    Each vote request carries a term, so m1's term shows which requests m1 accepted.
+    """
     two = masters(2)
     two.start("m1")
     visitor.connect(f"tcp://{two.addresses['m1']}")
@@ -208,15 +211,16 @@ def test_late_messages_and_those_of_others_are_dropped(
     assert two.alive["m1"]._raft.raftCurrentTerm == 60
 
 
-def test_a_repeated_entry_deletes_no_later_ones(
+def test_resent_raft_entry_does_not_delete_later_entries(
     masters: Callable[[int], Masters], visitor: zmq.Socket[bytes]
 ) -> None:
-    """The visitor is the leader of two masters without keys."""
+    """The test's socket acts as the leader of two masters without keys."""
     two = masters(2)
     two.start("m1")
     visitor.connect(f"tcp://{two.addresses['m1']}")
     log = two.alive["m1"]._log
-    first, second, third = ((b"\x01", index, 50) for index in (2, 3, 4))  # 1: does nothing
+    # Command type 1 is pysyncobj's no-op.
+    first, second, third = ((b"\x01", index, 50) for index in (2, 3, 4))
     append = {"type": "append_entries", "term": 50, "commit_index": 1}
     after = {"prevLogIdx": 1, "prevLogTerm": 0}
     for number, (entries, last) in enumerate(
@@ -225,18 +229,18 @@ def test_a_repeated_entry_deletes_no_later_ones(
         sender = two.addresses["m2"]
         visitor.send(message(sender, 2 * number, entries=entries, **append, **after))
         visitor.send(message(sender, 2 * number + 1))
-        wait_until(lambda at=2 * number + 1: newest(two) == at, "both messages")
+        wait_until(lambda at=2 * number + 1: last_handled_send_time(two) == at, "both messages")
         assert log[-1][1] == last
 
 
-def newest(masters: Masters) -> int:
-    """When the last message that m1 has begun to handle was sent."""
+def last_handled_send_time(masters: Masters) -> int:
+    """Return the send time of the latest message that master m1 has begun to handle."""
     (peer,) = masters.alive["m1"]._raft._SyncObj__transport._peers.values()
     return int(peer._newest_ns)
 
 
 @pytest.mark.slow
-def test_another_master_with_a_key_leads_after_the_leader_was_killed(
+def test_masters_with_keys_elect_a_new_leader_after_the_leader_is_killed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     keyfiles.write(tmp_path / "server.key", SERVER)

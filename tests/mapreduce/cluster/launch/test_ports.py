@@ -1,4 +1,4 @@
-"""No port is given twice, also by different processes and before any server has bound it."""
+"""`free_ports` never returns a port twice, even across processes and before the port is bound."""
 
 import socket
 import subprocess
@@ -19,7 +19,7 @@ print(*ports.free_ports(1))
 """
 
 
-def test_ports_are_consecutive_and_given_once() -> None:
+def test_free_ports_are_consecutive_and_never_repeated() -> None:
     counts = [0, 1, 7, 2 * ports.BLOCK + 1, 3]
     given = [free_ports(count) for count in counts]
     assert [len(some) for some in given] == counts
@@ -27,14 +27,14 @@ def test_ports_are_consecutive_and_given_once() -> None:
     assert len(set().union(*given)) == sum(counts)
 
 
-def test_another_process_that_draws_the_same_port_does_not_get_it() -> None:
+def test_reserved_port_is_not_given_to_another_process() -> None:
     [ours] = free_ports(1)
     theirs = subprocess.check_output([sys.executable, "-c", ANOTHER_PROCESS, str(ours)])
     assert int(theirs) != ours
 
 
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
-def test_a_port_that_another_program_has_bound_is_left_out(kind, monkeypatch) -> None:
+def test_free_ports_skips_a_port_that_is_already_bound(kind, monkeypatch) -> None:
     taken, following = free_ports(2)
     monkeypatch.setattr(ports, "_unused", range(taken, following + 1))
     with socket.socket(type=kind) as other:
@@ -42,7 +42,7 @@ def test_a_port_that_another_program_has_bound_is_left_out(kind, monkeypatch) ->
         assert free_ports(1) == [following]
 
 
-def test_the_search_ends_if_every_block_that_it_draws_is_locked(monkeypatch) -> None:
+def test_free_ports_fails_if_every_port_block_it_tries_is_locked(monkeypatch) -> None:
     [ours] = free_ports(1)
     monkeypatch.setattr(ports, "_unused", range(0))
     monkeypatch.setattr(ports.secrets, "randbelow", lambda bound: ports.PORTS.index(ours))

@@ -1,4 +1,4 @@
-"""Background processes are told apart from strangers, and end with all their descendants."""
+"""Identifying background processes, and stopping them together with their descendants."""
 
 import os
 import signal
@@ -15,14 +15,14 @@ from mapreduce.engine.processes import killing
 from tests.support.waiting import wait_until
 
 SLEEPER = "import signal; print('ready', flush=True); signal.pause()"
-STUBBORN = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); " + SLEEPER
+NO_SIGTERM = "import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); " + SLEEPER
 PARENT = (
     "import subprocess, sys\n"
-    f"child = subprocess.Popen([sys.executable, '-c', {STUBBORN!r}], start_new_session=True)\n"
+    f"child = subprocess.Popen([sys.executable, '-c', {NO_SIGTERM!r}], start_new_session=True)\n"
     "child.wait()"
 )
 
-HEADLESS = (
+MAIN_THREAD_EXITS = (
     "import ctypes, threading, time\n"
     "def go_on():\n"
     "    print('ready', flush=True)\n"
@@ -34,7 +34,7 @@ HEADLESS = (
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Callable[[str], Process]]:
-    """Starts a Python program and waits until it, or its child, says that it is ready."""
+    """Yield a function that starts a Python program and waits until "ready" is printed."""
     started: list[Process] = []
 
     def run(program: str) -> Process:
@@ -54,13 +54,13 @@ def test_a_process_ends_on_sigterm(start: Callable[[str], Process]) -> None:
     assert not process.alive
 
 
-def test_a_process_that_does_not_end_is_killed(start: Callable[[str], Process]) -> None:
-    process = start(STUBBORN)
+def test_process_that_ignores_sigterm_is_killed(start: Callable[[str], Process]) -> None:
+    process = start(NO_SIGTERM)
     assert processes.stop([process], grace_s=0.2) == [process]
     assert not process.alive
 
 
-def test_descendants_go_too(start: Callable[[str], Process]) -> None:
+def test_stopping_a_process_also_stops_its_descendants(start: Callable[[str], Process]) -> None:
     process = start(PARENT)
     (child,) = processes.descendants([process])
     assert child.alive
@@ -69,7 +69,9 @@ def test_descendants_go_too(start: Callable[[str], Process]) -> None:
     assert not child.alive
 
 
-def test_a_stranger_with_the_same_id_is_left_alone(start: Callable[[str], Process]) -> None:
+def test_unrelated_process_with_a_reused_pid_is_not_signalled(
+    start: Callable[[str], Process],
+) -> None:
     process = start(SLEEPER)
     stranger = Process(process.pid, started="another time")
     assert not stranger.alive
@@ -79,10 +81,10 @@ def test_a_stranger_with_the_same_id_is_left_alone(start: Callable[[str], Proces
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="a zombie with threads is Linux's")
-def test_a_process_whose_first_thread_has_ended_is_alive_and_then_awaited(
+def test_process_whose_main_thread_exited_is_alive_until_stopped_and_reaped(
     start: Callable[[str], Process],
 ) -> None:
-    process = start(HEADLESS)
+    process = start(MAIN_THREAD_EXITS)
     wait_until(lambda: processes.start_time(process.pid) is None, "the end of the thread")
     assert process.alive
     assert processes.stop([process], grace_s=10) == []
@@ -90,7 +92,9 @@ def test_a_process_whose_first_thread_has_ended_is_alive_and_then_awaited(
         os.waitpid(process.pid, os.WNOHANG)
 
 
-def test_a_process_that_is_no_child_is_seen(start: Callable[[str], Process]) -> None:
+def test_running_process_is_reported_alive_even_if_it_is_not_a_child(
+    start: Callable[[str], Process],
+) -> None:
     own_parent = os.getppid()
     assert Process(own_parent, processes.start_time(own_parent) or "").alive
 
@@ -109,13 +113,13 @@ def test_descendants_are_found_where_the_kernel_lists_no_children(start, monkeyp
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
-def test_the_start_time_is_the_one_that_earlier_versions_have_stored(start):
+def test_process_start_time_has_the_format_that_earlier_releases_stored(start):
     process = start(PARENT)
     fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
     assert process.started == fields[19]
 
 
-def test_a_child_that_ends_unnoticed_is_awaited_without_a_warning(tmp_path: Path) -> None:
+def test_child_that_exits_unnoticed_causes_no_resource_warning(tmp_path: Path) -> None:
     program = (
         f"import os, pathlib, {processes.__name__} as processes\n"
         "child = processes.start(['true'], pathlib.Path('log'))\n"

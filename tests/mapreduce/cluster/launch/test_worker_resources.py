@@ -1,4 +1,4 @@
-"""What each worker of a cluster.ini has of its machine."""
+"""How the workers in a cluster.ini divide their machine's CPUs, memory and GPUs."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def shares(tmp_path, *sections: str, restriction: str = "CUDA_VISIBLE_DEVICES"):
     return [(one["cpus"], one["memory_bytes"] // GIB, "".join(one["gpu_devices"])) for one in found]
 
 
-def test_workers_of_a_machine_share_what_none_declares(tmp_path):
+def test_workers_on_a_machine_share_the_undeclared_resources(tmp_path):
     small = "slots = 1"
     assert shares(tmp_path, small, small) == [(8, 32, "45"), (8, 32, "6")]
     large = "cpus = 12\nmemory = 60 GiB\ngpus = 1"
@@ -29,7 +29,7 @@ def test_workers_of_a_machine_share_what_none_declares(tmp_path):
     assert shares(tmp_path, "slots = 20\nsandbox = bwrap", small) == [(20, 32, ""), (8, 32, "456")]
 
 
-def test_gpus_may_be_declared_beyond_those_found_but_not_beyond_those_made_visible(tmp_path):
+def test_declared_gpus_may_exceed_detected_gpus_but_not_cuda_visible_devices(tmp_path):
     two = "gpus = 2\ncpus = 1\nmemory = 1 GiB"
     assert shares(tmp_path, two, two, restriction="") == [(1, 1, "01"), (1, 1, "23")]
     with pytest.raises(ConfigError, match="declare 4 GPUs, but CUDA_VISIBLE_DEVICES has 3"):
@@ -44,6 +44,6 @@ def test_gpus_may_be_declared_beyond_those_found_but_not_beyond_those_made_visib
         ("slots = 1\nsandbox = limits\nmemory_mb = 512\nmemory = 1 GB", "leave one of them out"),
     ],
 )
-def test_wrong_declarations_are_refused(tmp_path, keys, error):
+def test_invalid_worker_resource_settings_are_refused(tmp_path, keys, error):
     with pytest.raises(ConfigError, match=error):
         shares(tmp_path, keys)

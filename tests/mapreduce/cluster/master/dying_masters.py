@@ -16,8 +16,8 @@ from tests.support.waiting import yield_until
 SPEC = job_spec(reducers=0, split_bytes=6)
 
 
-class Mortal(Store):
-    """What a master sees of the common store: nothing any more after `writes_left` writes."""
+class MortalStore(Store):
+    """A master's view of the shared store, in which all calls fail after `writes_left` writes."""
 
     def __init__(self, common: MemoryStore) -> None:
         self.common = common
@@ -52,7 +52,7 @@ class MortalElection:
     the store first, and dies a little later.
     """
 
-    def __init__(self, election: Election, store: Mortal) -> None:
+    def __init__(self, election: Election, store: MortalStore) -> None:
         self.last_decisions: tuple[str, ...] = ()
         self.proposed: set[str] = set()
         self.has_refused = False
@@ -72,7 +72,10 @@ class MortalElection:
 
 
 def die_after_last_decisions(term: Term) -> None:
-    """Wait until a master without a store has made its `last_decisions` about a commit, and die."""
+    """Wait until a master that has lost the store has made its `last_decisions` about a commit.
+
+    Then raise `Unreachable` to simulate the master's death.
+    """
     election = term.dispatcher.election
     if f"end:{term.requests.record('wc').run}.1" in election.proposed:
         yield_until(
@@ -85,14 +88,16 @@ def die_after_last_decisions(term: Term) -> None:
 Before = Callable[[Term, MemoryStore, TaskServer], object]
 
 
-def cut(
+def die_after_each_write(
     masters: Succession, before: Before, call: Callable[[Term], object]
 ) -> Iterator[tuple[Term, MemoryStore]]:
-    """The next leader and its store, for each number of writes after which a master that makes
-    `call` can die. What it did `before` went well."""
+    """Kill a master after each possible number of writes in `call`.
+
+    Yield the next leader and its store each time. `before` runs first, without faults.
+    """
     for writes in count():
         store = with_texts(MemoryStore())
-        mortal = Mortal(store)
+        mortal = MortalStore(store)
         first = masters.lead(mortal, MortalElection(masters.election, mortal))
         worker = TaskServer()
         worker.report(first)
@@ -113,6 +118,6 @@ def cut(
 
 
 def has_closed(term: Term) -> bool:
-    """True if the job has ended, and its final record is stored."""
+    """Return whether the job has ended and its final record is stored."""
     is_closing = any(run.end and not run.is_closed for run in term.dispatcher.tracker.runs())
     return term.requests.record("wc").state.ended and not is_closing

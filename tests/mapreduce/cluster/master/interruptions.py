@@ -27,10 +27,13 @@ from mapreduce.features.reuse.code.messages import FingerprintTask
 from tests.mapreduce.cluster.master.succession import TaskServer
 
 READS = ("_read", "_read_many", "_list")
-"""These calls change nothing, so they are interrupted only before they begin."""
+"""The store's read calls. They change nothing, so they are interrupted only before they begin."""
 STORE_CALLS = (*READS, "_write", "_drop_ephemeral")
 RAFT_CALLS = ("decide", "confirm", "forget")
-"""`confirm_write` is left out, because the moment before each write is a moment after that call."""
+"""The Raft calls to interrupt.
+
+`confirm_write` is omitted, because an interruption before a write already follows that call.
+"""
 
 
 class FillableStore(MemoryStore):
@@ -50,14 +53,14 @@ class FillableStore(MemoryStore):
 
 
 class Tripwire:
-    """Counts the moments before and after a leader's calls, and interrupts the leader at one."""
+    """A counter that interrupts a leader at a chosen moment, before or after one of its calls."""
 
     def __init__(self) -> None:
         self.moments = 0
         self.tripped_at = ""
         """A description of the interrupted call, or "" before the interruption."""
         self.death = threading.Event()
-        """Once this is set, no further call of the leader takes effect."""
+        """An event that marks the leader's death, after which none of its calls take effect."""
         self._chosen = None
         self._interrupt = lambda: None
         self._lock = threading.Lock()
@@ -175,7 +178,7 @@ class Worker:
     def _part(self, subjob: SubjobSpec, index: int) -> outputs.Part:
         data = subjob.spec.params["text"].encode()
         if not subjob.spec.accepts_inline_output:
-            data = data.ljust(SMALL_BYTES + 1)  # so that the part has a chunk
+            data = data.ljust(SMALL_BYTES + 1)  # pad the part so that it is stored in a chunk
         if subjob.output.startswith(KEYS):
             data = keys.encoder(subjob.output).add([(index, data)])
         folder = outputs.open_output("store", subjob.output, self._store, subjob.run)

@@ -1,7 +1,7 @@
-"""Masters that lead one after the other, without a network, over a store in memory.
+"""Masters that lead one after the other, with an in-memory store and no network.
 
-They are dispatchers of terms that follow each other. The earlier one is not stopped: it is what a
-master is that stood still for a while and does not know yet that it leads no more.
+Each master is the dispatcher of one term. Earlier dispatchers are not stopped, so they behave like
+a paused master that does not yet know that it has been replaced.
 """
 
 import contextlib
@@ -37,14 +37,14 @@ AnyStore = TypeVar("AnyStore", bound=Store)
 
 
 def with_texts(store: AnyStore) -> AnyStore:
-    """`store` with the job's input."""
+    """Write the job's input files to `store`, and return the store."""
     for path, text in TEXTS.items():
         files.write(store, path, io.BytesIO(text))
     return store
 
 
 class Gated(MemoryStore):
-    """A store in which puts of keys with a prefix wait until the gate is opened."""
+    """A store that blocks puts of keys with the prefix `closed_for` until `open` is called."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -90,7 +90,10 @@ class Succession:
 
 @contextlib.contextmanager
 def succession(store: Store, folder: Path) -> Iterator[Succession]:
-    """Masters over `store` that have their election in `folder`. They wait out no outage."""
+    """Yield masters that use `store` and keep their Raft log in `folder`.
+
+    These masters give up immediately during a store outage.
+    """
     election = Election("m1", {"m1": ""}, folder)
     masters = Succession(store, election)
     try:
@@ -104,7 +107,7 @@ def succession(store: Store, folder: Path) -> Iterator[Succession]:
 
 
 class TaskServer:
-    """A worker as masters see it; `slots` is what it says it has."""
+    """A fake worker that sends reports to a master but runs no tasks."""
 
     def __init__(self, slots: int = 2, name: str = "w1") -> None:
         self.slots, self.name = slots, name
@@ -119,7 +122,8 @@ class TaskServer:
             Report(
                 worker=self.name, node="", slots=self.slots, session="s", number=self.number,
                 running=tuple(self.running), finished=finished,
-                term=min(self.term, term.dispatcher.term),  # a former leader must not notice
+                # Hide newer terms, so that a former leader does not notice its replacement.
+                term=min(self.term, term.dispatcher.term),
             )
         )  # fmt: skip
         self.term = orders.term
@@ -128,7 +132,7 @@ class TaskServer:
 
 
 def part(store: MemoryStore, task: TaskId, text: bytes, output: str = "/out/wc") -> FullResult:
-    """What an attempt that writes its output has left."""
+    """Write a task's output part, and return the task's result."""
     run = task.job.rpartition(".")[0]
     written = StoreOutput(store, output, run).write(f"part-{task.index:05d}", "", [(text, 1)])
     return FullResult(parts=(written,), counters={"lines": 1})
@@ -147,7 +151,7 @@ def parts(store: MemoryStore) -> list[bytes]:
 
 
 def begin(masters: Succession, worker: TaskServer, **fields: object) -> tuple[Term, ReportReply]:
-    """A first master runs the job over two inputs, and the worker gets orders."""
+    """Start a job with two inputs, and return the first leader and its reply to `worker`."""
     term = masters.lead()
     fields = {"reducers": 0, "split_bytes": 6, **fields}
     term.requests.new_job(job_spec(**fields), SOURCE)
@@ -157,7 +161,7 @@ def begin(masters: Succession, worker: TaskServer, **fields: object) -> tuple[Te
 
 
 def kept(term: Term, worker: TaskServer) -> None:
-    """Wait until all that the worker has told is in the journal."""
+    """Wait until all results that the worker has reported are in the journal."""
     yield_until(lambda: worker.report(term).journaled == worker.number, "the journal")
 
 

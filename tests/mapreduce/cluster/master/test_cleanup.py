@@ -1,4 +1,4 @@
-"""What a run leaves in the store goes from every node, also from those that had missed it."""
+"""A run's intermediate data is deleted from every node, even through a node that lacks a copy."""
 
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,8 +15,10 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow
-def test_pieces_go_that_the_node_has_missed_which_is_asked_to_delete_them(tmp_path: Path) -> None:
-    """Ephemeral copies are compared by nobody, so it never gets them."""
+def test_shuffle_pieces_can_be_deleted_through_a_node_that_missed_their_puts(
+    tmp_path: Path,
+) -> None:
+    """Anti-entropy skips ephemeral values, so the restarted node never receives the pieces."""
     keys = [store_keys.block(store_keys.subjob("run", 0), 0, index, 1, 0, 0) for index in range(40)]
     with contextmanager(running)(tmp_path) as config:
         with Client(addresses(config), prefer="n1") as client:

@@ -1,10 +1,10 @@
-"""What a command loads that only asks a master: nothing that runs tasks."""
+"""A command that only queries a master does not import the modules that run tasks."""
 
 import subprocess
 import sys
 
 
-def test_a_client_of_the_masters_does_not_load_what_runs_tasks() -> None:
+def test_master_client_does_not_import_task_execution_modules() -> None:
     code = (
         "import sys, mapreduce.cluster.connection; "
         "print({'mapreduce.engine.processes', 'mapreduce.data', 'mapreduce.api'} "

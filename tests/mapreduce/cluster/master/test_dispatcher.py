@@ -1,4 +1,4 @@
-"""The master's inside, without a network: what happens while the store takes its time."""
+"""The master's dispatcher, tested without a network and with a store that can block or fail."""
 
 import io
 import threading
@@ -35,8 +35,8 @@ SOURCE = b"class MyMapper: ...\nclass MyReducer: ..."
 SPEC = job_spec(reducers=0)
 
 
-class Patient(MemoryStore):
-    """A store that waits with `locate` until it may go on, and can refuse puts of some key."""
+class BlockingStore(MemoryStore):
+    """A store whose `locate` waits for `may_go_on`, and that can refuse puts under a prefix."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -56,7 +56,7 @@ class Patient(MemoryStore):
 
 @pytest.fixture
 def store():
-    store = Patient()
+    store = BlockingStore()
     files.write(store, "/books/a", io.BytesIO(b"to be\n"))
     return store
 
@@ -77,7 +77,7 @@ def report(term: Term, number: int, *finished: Outcome, worker: str = "w1") -> R
     )
 
 
-def test_a_leader_whose_journal_the_store_does_not_take_lets_another_lead(store, monkeypatch):
+def test_leader_resigns_if_the_store_refuses_its_journal(store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.stored.journal.RESIGN_S", 0.0)
     monkeypatch.setattr("mapreduce.cluster.master.stored.journal.RETRY_S", 0.01)
     resigned = []
@@ -97,7 +97,7 @@ def test_a_leader_whose_journal_the_store_does_not_take_lets_another_lead(store,
     assert resigned == ["job:"]
 
 
-def test_the_scheduler_hears_of_the_machine_of_a_worker_and_of_progress(term):
+def test_worker_report_passes_host_and_progress_to_the_scheduler(term):
     report(term, 1)
     term.requests.run_job(SPEC.name)
     scheduler = term.dispatcher.scheduler
@@ -107,10 +107,11 @@ def test_the_scheduler_hears_of_the_machine_of_a_worker_and_of_progress(term):
     told = {"worker": "w1", "node": "n1", "host": "10.0.0.1", "slots": 1, "session": "s"}
     term.reports.report(Report(**told, number=2, running=(running.attempt,), progress=(note,)))
     assert [worker.host for worker in term.requests.workers()] == ["10.0.0.1"]
-    assert scheduler.status(job).map.seconds_left is not None  # known by progress only
+    # No task has finished, so the estimate can only come from the reported progress.
+    assert scheduler.status(job).map.seconds_left is not None
 
 
-def test_a_master_that_stood_still_takes_nobody_to_be_silent(term, monkeypatch):
+def test_paused_master_does_not_blame_workers_for_missed_heartbeats(term, monkeypatch):
     report(term, 1)
     moved = SimpleNamespace(monotonic=lambda: time.monotonic() + 10.0, time=time.time)
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.time", moved)
@@ -132,11 +133,11 @@ def test_a_worker_whose_connection_was_closed_is_lost_unless_it_reports_again(te
     board = term.requests.scoreboard()
     assert [worker.name for worker in board.workers] == ["w2"]
     assert [(worker.name, worker.state) for worker in board.gone] == [("w1", "lost")]
-    report(term, 2, worker="w1")  # it was only slow
+    report(term, 2, worker="w1")  # w1 was only slow, and now reports again
     assert len(term.requests.workers()) == 2
 
 
-def test_a_job_that_is_run_as_a_term_begins_waits_for_the_workers_to_find_the_leader(term):
+def test_run_job_waits_for_workers_to_find_a_new_leader(term):
     running = gevent.spawn(term.requests.run_job, SPEC.name)
     gevent.idle()
     assert not running.ready()
@@ -144,7 +145,7 @@ def test_a_job_that_is_run_as_a_term_begins_waits_for_the_workers_to_find_the_le
     assert running.get(timeout=DEADLINE_S).state is JobState.RUNNING
 
 
-def test_no_worker_looks_dead_that_has_yet_to_find_a_leader_that_has_just_begun(term):
+def test_await_workers_waits_for_all_workers_to_find_a_new_leader(term):
     asked = gevent.spawn(term.requests.await_workers, ["w1", "w2"])
     report(term, 1)
     gevent.idle()
@@ -153,7 +154,7 @@ def test_no_worker_looks_dead_that_has_yet_to_find_a_leader_that_has_just_begun(
     assert [worker.name for worker in asked.get(timeout=DEADLINE_S)] == ["w1", "w2"]
 
 
-def test_the_master_answers_while_the_store_does_not(term, store):
+def test_master_answers_calls_while_the_store_hangs(term, store):
     report(term, 1)
     store.may_go_on.clear()
     starting = gevent.spawn(term.requests.run_job, "wc")
@@ -165,7 +166,7 @@ def test_the_master_answers_while_the_store_does_not(term, store):
     assert len(report(term, 2).run) == 1
 
 
-def test_a_job_killed_while_it_is_planned_gives_no_orders(term, store):
+def test_job_killed_during_planning_assigns_no_tasks(term, store):
     report(term, 1)
     store.may_go_on.clear()
     starting = gevent.spawn(term.requests.run_job, "wc")
@@ -176,7 +177,7 @@ def test_a_job_killed_while_it_is_planned_gives_no_orders(term, store):
     assert report(term, 2).run == ()
 
 
-def test_a_plan_that_fails_leaves_the_job_as_it_was(term, store):
+def test_planning_failure_leaves_the_job_state_unchanged(term, store):
     report(term, 1)
     files.remove(store, "/books/a")
     with pytest.raises(JobError, match="no input '/books'"):
@@ -204,7 +205,7 @@ def test_two_running_jobs_do_not_write_to_one_folder(term, store, output):
     assert term.requests.run_job("second").state is JobState.RUNNING
 
 
-def test_a_commit_leaves_the_output_that_another_cluster_has_written(term, tmp_path):
+def test_commit_does_not_overwrite_another_clusters_output(term, tmp_path):
     output = UrlOutput(f"file://{tmp_path}/shared")
     report(term, 1)
     term.requests.submit_job(job_spec(name="late", output=str(output), reducers=0), SOURCE)
@@ -219,7 +220,7 @@ def test_a_commit_leaves_the_output_that_another_cluster_has_written(term, tmp_p
 
 
 @pytest.mark.slow
-def test_a_commit_that_fails_fails_the_job_and_leaves_no_output(term, store, monkeypatch):
+def test_failed_commit_fails_the_job_and_leaves_no_output(term, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.run_driver.OUTAGE_S", 0.0)
     report(term, 1)
     term.requests.run_job("wc")
@@ -233,7 +234,7 @@ def test_a_commit_that_fails_fails_the_job_and_leaves_no_output(term, store, mon
     assert files.paths_under(store, "/out/wc") == []
 
 
-def test_terms_that_end_and_tries_to_begin_one_leave_no_threads(store, tmp_path, monkeypatch):
+def test_failed_attempts_to_start_leading_leak_no_threads(store, tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.leadership.RETRY_S", 0.001)
     tries = []
 
@@ -250,7 +251,7 @@ def test_terms_that_end_and_tries_to_begin_one_leave_no_threads(store, tmp_path,
     assert tries[-1] < tries[0] + 20
 
 
-def test_a_master_that_cannot_begin_its_term_says_why_until_it_can(store, tmp_path, monkeypatch):
+def test_master_reports_why_it_cannot_start_leading_until_it_recovers(store, tmp_path, monkeypatch):
     def list_nothing(prefix, *_):
         raise DynamoError("partition 0 is unknown")
 

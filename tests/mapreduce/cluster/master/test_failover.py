@@ -1,7 +1,7 @@
-"""Three masters and two workers, each a process: what becomes of jobs when masters go.
+"""Jobs survive master failures on a cluster of three master and two worker processes.
 
-The jobs wait at gates, files that a test makes, so that a master goes at the very moment that is
-meant. `ran` gets a line for each attempt that began and `done` one for each that came to its end.
+Tasks wait until the test creates a gate file, so a master fails at exactly the intended moment.
+Each attempt appends a line to the file `ran` when it starts, and to `done` when it finishes.
 """
 
 import functools
@@ -86,7 +86,7 @@ def cluster(processes: Cluster) -> Iterator[Cluster]:
 
 
 @pytest.mark.slow
-def test_a_worker_that_reaches_only_masters_that_stand_by_does_its_work(cluster, tmp_path):
+def test_worker_that_reaches_only_standby_masters_still_runs_tasks(cluster, tmp_path):
     cluster.start_worker("far", cut_off_from=cluster.wait_for_leader())
     cluster.wait_for_workers(3)
     for name in ("w1", "w2"):
@@ -97,11 +97,11 @@ def test_a_worker_that_reaches_only_masters_that_stand_by_does_its_work(cluster,
     board = cluster.connection.scoreboard()["workers"]
     assert [w["done"] for w in board if w["name"] == "far"] == [MAPS + REDUCES]
     assert cluster.end("far", signal.SIGTERM) == 0
-    cluster.wait_for_workers(2)  # it has said goodbye
+    cluster.wait_for_workers(2)  # the stopped worker has deregistered
 
 
 class GatedJob:
-    """A job whose tasks of the stage `stage` wait, all but the first, until `open`."""
+    """A job in which all tasks of `stage` except the first wait until `open` is called."""
 
     def __init__(self, cluster: Cluster, folder: Path, name: str, stage: str) -> None:
         self.cluster = cluster
@@ -120,7 +120,7 @@ class GatedJob:
         return sorted(path.read_text().split()) if path.exists() else []
 
     def open(self) -> None:
-        """Let its tasks go on. What is done by now may not be done again."""
+        """Release the waiting tasks, and record the finished tasks, which must not run again."""
         self._done_before = self.lines("done")
         (self._folder / "open").touch()
 
@@ -128,7 +128,7 @@ class GatedJob:
         return self.cluster.connection.job_status(self.name)
 
     def journal(self) -> list[str]:
-        """The keys of the journal, as it is in the store."""
+        """Return the store keys of the run's journal."""
         run = self.record()["run"]
         return [
             key for key in self.cluster.store.list(store_keys.run_keys(run)) if ":journal:" in key
@@ -142,9 +142,11 @@ class GatedJob:
         }
 
     def check_end(self, is_taken_over: bool = True) -> None:
-        """It succeeds, its output is that of a job that nothing has happened to, each task counts
-        once, and none that was done has begun again. (One that was running may have, where its
-        worker was late to tell the new leader of it.)"""
+        """Check that the job succeeds with the output and counters of an undisturbed run.
+
+        Finished tasks must not have run again. A running task may have been repeated, if its worker
+        was late in reporting to the new leader.
+        """
         wait_until(lambda: self.record()["state"] not in ("new", "running"), "the end")
         record = self.record()
         assert record["state"] == "succeeded", record["error"]
@@ -154,7 +156,8 @@ class GatedJob:
         for task in self._done_before or done:
             assert ran.count(task) == 1, task
         assert record["counters"]["lines"] == 3 * MAPS
-        assert bool(record["takeovers"]) == is_taken_over  # an overloaded leader is replaced too
+        # The number of takeovers varies, because an overloaded leader is also replaced.
+        assert bool(record["takeovers"]) == is_taken_over
         assert self._parts() == self._expected()
 
     def _parts(self) -> dict[str, bytes]:
@@ -174,7 +177,7 @@ class GatedJob:
 
 
 @pytest.mark.slow
-def test_who_stands_by_says_who_leads_and_where(cluster):
+def test_standby_master_answers_with_the_leaders_name_and_address(cluster):
     leader = cluster.wait_for_leader()
     other = next(name for name in cluster.places if name != leader)
     address = cluster.places[other][0]
@@ -192,7 +195,7 @@ def test_who_stands_by_says_who_leads_and_where(cluster):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("stage", ["map", "reduce"])
-def test_a_leader_is_killed_and_another_goes_on(cluster, tmp_path, stage):
+def test_job_succeeds_after_the_leader_is_killed(cluster, tmp_path, stage):
     job = GatedJob(cluster, tmp_path, f"killed-in-{stage}", stage)
     first = f"{stage}-00000"
     wait_until(lambda: first in job.lines("done"), "the first task")
@@ -206,7 +209,7 @@ def test_a_leader_is_killed_and_another_goes_on(cluster, tmp_path, stage):
 
 
 @pytest.mark.slow
-def test_a_leader_is_killed_in_the_middle_of_a_commit(cluster, tmp_path):
+def test_job_succeeds_after_the_leader_is_killed_during_the_commit(cluster, tmp_path):
     cluster.hold_commits()
     job = GatedJob(cluster, tmp_path, "killed-in-commit", "none")
     wait_until(lambda: "part-00000" in job.output(), "a half of the output")
@@ -217,7 +220,7 @@ def test_a_leader_is_killed_in_the_middle_of_a_commit(cluster, tmp_path):
 
 
 @pytest.mark.slow
-def test_a_leader_that_stood_still_in_the_middle_of_a_commit_changes_nothing(cluster, tmp_path):
+def test_leader_paused_during_a_commit_changes_nothing_when_it_resumes(cluster, tmp_path):
     cluster.hold_commits()
     job = GatedJob(cluster, tmp_path, "stopped-in-commit", "none")
     wait_until(lambda: "part-00000" in job.output(), "a half of the output")
@@ -234,7 +237,7 @@ def test_a_leader_that_stood_still_in_the_middle_of_a_commit_changes_nothing(clu
 
 
 @pytest.mark.slow
-def test_a_leader_that_stood_still_while_maps_ran_gives_no_orders(cluster, tmp_path):
+def test_leader_paused_during_the_map_stage_does_not_disturb_the_job(cluster, tmp_path):
     job = GatedJob(cluster, tmp_path, "stopped-in-map", "map")
     wait_until(lambda: "map-00000" in job.lines("done"), "the first task")
     old = cluster.wait_for_leader()
@@ -246,7 +249,9 @@ def test_a_leader_that_stood_still_while_maps_ran_gives_no_orders(cluster, tmp_p
 
 
 @pytest.mark.slow
-def test_a_submission_leaves_a_frozen_leader_and_creates_one_job(cluster, tmp_path, monkeypatch):
+def test_submission_to_a_frozen_leader_can_be_retried_and_creates_one_job(
+    cluster, tmp_path, monkeypatch
+):
     call_one, frozen = Connection._call_one, []
 
     def freezing(connection, route, method, args, timeout_s, leader=""):
@@ -273,7 +278,7 @@ def test_a_submission_leaves_a_frozen_leader_and_creates_one_job(cluster, tmp_pa
 
 
 @pytest.mark.slow
-def test_workers_finish_what_they_have_while_no_master_lives(cluster, tmp_path):
+def test_workers_finish_their_tasks_while_all_masters_are_down(cluster, tmp_path):
     job = GatedJob(cluster, tmp_path, "no-master", "map")
     wait_until(lambda: len(job.lines("ran")) == MAPS, "all maps to begin")
     for name in cluster.places:
@@ -289,7 +294,7 @@ def test_workers_finish_what_they_have_while_no_master_lives(cluster, tmp_path):
 
 
 @pytest.mark.slow
-def test_without_a_majority_nobody_leads(cluster):
+def test_cluster_has_no_leader_without_a_majority_of_masters(cluster):
     leader = cluster.wait_for_leader()
     for name in [name for name in cluster.places if name != leader]:
         cluster.end(name, signal.SIGKILL)
@@ -300,7 +305,7 @@ def test_without_a_majority_nobody_leads(cluster):
 
 
 @pytest.mark.slow
-def test_a_leader_hands_over_to_the_named_master_and_cuts_no_call_short(cluster):
+def test_leader_hands_over_to_the_named_master_without_failing_any_call(cluster):
     masters, is_done = cluster.connection, threading.Event()
 
     def create_and_remove_jobs() -> None:

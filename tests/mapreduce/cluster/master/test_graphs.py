@@ -77,7 +77,7 @@ def cluster(processes):
 
 
 class Diamond:
-    """Each of its steps waits at a gate."""
+    """A job with four steps in a diamond shape, each of which waits for its own gate file."""
 
     def __init__(self, cluster, folder, name):
         self._cluster, self._folder, self._name = cluster, folder, name
@@ -117,7 +117,7 @@ class Diamond:
 
 
 @pytest.mark.slow
-def test_it_writes_the_same_bytes_though_its_leader_is_killed_at_each_step(cluster, tmp_path):
+def test_branching_job_has_the_same_output_if_the_leader_dies_in_each_step(cluster, tmp_path):
     job = Diamond(cluster, tmp_path, "killed")
     for step, gate in enumerate(GATES, 1):
         wait_until(lambda: gate in job.ran() and job.record()["step"] == step, gate)  # noqa: B023

@@ -1,6 +1,6 @@
-"""A master dies in the middle of a user's call: under the next one the call can be made again.
+"""A user's call can be repeated under the next leader if a master dies in the middle of the call.
 
-A call that writes several keys is cut after each number of writes in turn.
+Each call is interrupted after every possible number of writes to the store.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,7 +15,12 @@ from mapreduce.cluster import records
 from mapreduce.cluster.master.leadership import Term
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
-from tests.mapreduce.cluster.master.dying_masters import SPEC, Mortal, cut, has_closed
+from tests.mapreduce.cluster.master.dying_masters import (
+    SPEC,
+    MortalStore,
+    die_after_each_write,
+    has_closed,
+)
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Succession,
@@ -52,7 +57,7 @@ def run(term: Term) -> None:
 
 
 def again(call: Callable[[Term], None], term: Term) -> None:
-    """Make a call again, which the dead master may have completed."""
+    """Repeat a call, allowing for the dead master having completed it already."""
     try:
         call(term)
     except JobError as error:
@@ -60,7 +65,7 @@ def again(call: Callable[[Term], None], term: Term) -> None:
 
 
 def finish(term: Term, store: MemoryStore, worker: TaskServer) -> None:
-    """Run the tasks of the job to its end."""
+    """Finish all of the job's tasks, and check the job's output."""
     worker.report(term)
     worker.report(term, *(ended(store, attempt) for attempt in worker.running))
     yield_until(lambda: term.requests.record("wc").state is JobState.SUCCEEDED, "the end")
@@ -68,8 +73,10 @@ def finish(term: Term, store: MemoryStore, worker: TaskServer) -> None:
 
 
 @pytest.mark.parametrize("call", [submit, create])
-def test_a_job_can_be_stored_again(masters: Succession, call: Callable[[Term], None]) -> None:
-    for term, store in cut(masters, lambda *_: None, call):
+def test_job_creation_can_be_repeated_after_the_master_dies(
+    masters: Succession, call: Callable[[Term], None]
+) -> None:
+    for term, store in die_after_each_write(masters, lambda *_: None, call):
         worker = TaskServer()
         worker.report(term)
         again(call, term)
@@ -78,18 +85,20 @@ def test_a_job_can_be_stored_again(masters: Succession, call: Callable[[Term], N
         finish(term, store, worker)
 
 
-def test_a_job_can_be_started_again(masters: Succession) -> None:
-    for term, store in cut(masters, lambda term, *_: create(term), run):
+def test_run_job_can_be_repeated_after_the_master_dies(masters: Succession) -> None:
+    for term, store in die_after_each_write(masters, lambda term, *_: create(term), run):
         worker = TaskServer()
         worker.report(term)
         again(run, term)
         finish(term, store, worker)
 
 
-def test_a_commit_is_completed_with_the_same_winners(masters: Succession) -> None:
-    """A master dies after any number of writes at the end of a run, and its worker with it. Once it
-    is decided that the run is committed, the next master has the winners, even if nothing of them
-    is in the journal. Without a decision, the tasks run again."""
+def test_next_leader_completes_a_commit_with_the_same_task_results(masters: Succession) -> None:
+    """A master and its worker die after each possible number of writes at the end of a run.
+
+    Once Raft has decided to commit, the next master knows the winning attempts, even if they are
+    not in the journal. Without that decision, the tasks run again.
+    """
     workers: list[TaskServer] = []
 
     def start(term: Term, store: MemoryStore, worker: TaskServer) -> None:
@@ -99,14 +108,14 @@ def test_a_commit_is_completed_with_the_same_winners(masters: Succession) -> Non
 
     def commit(term: Term) -> None:
         store, worker = masters.store, workers[-1]
-        assert isinstance(store, Mortal)
+        assert isinstance(store, MortalStore)
         worker.report(term, *(ended(store.common, a, b"first\n") for a in worker.running))
         yield_until(lambda: store.writes_left < 0 or has_closed(term), "the end")
         if store.writes_left < 0:
             raise Unreachable("the master is dead")
 
     decided = 0
-    for term, store in cut(masters, start, commit):
+    for term, store in die_after_each_write(masters, start, commit):
         seen = {path: text for path, text in output(store).items() if "part" in path}
         end = f"end:{term.requests.record('wc').run}.1"
         is_decided = end in term.dispatcher.election.decided
@@ -129,11 +138,11 @@ def complete(term: Term, store: MemoryStore, worker: TaskServer) -> None:
     yield_until(lambda: has_closed(term), "the record")
 
 
-def test_a_job_can_be_removed_again(masters: Succession) -> None:
+def test_job_removal_can_be_repeated_after_the_master_dies(masters: Succession) -> None:
     def remove(term: Term) -> None:
         term.requests.remove_job("wc", True)
 
-    for term, store in cut(masters, complete, remove):
+    for term, store in die_after_each_write(masters, complete, remove):
         if term.requests.jobs():
             remove(term)
         assert [key for key in store.list("job:") if ".servers:" not in key] == ["job:.workers"]
@@ -144,7 +153,7 @@ def test_repeated_resubmission_runs_once_and_leaves_only_the_new_job(masters: Su
     def resubmit(term: Term) -> None:
         term.requests.resubmit_job(msgspec.structs.replace(NEW, submission="once"), NEW_SOURCE, [])
 
-    for term, store in cut(masters, complete, resubmit):
+    for term, store in die_after_each_write(masters, complete, resubmit):
         stored = records.read(store, "wc").state, records.read_spec(store, "wc")[1]
         assert stored in [(JobState.SUCCEEDED, SOURCE), (JobState.RUNNING, NEW_SOURCE)]
         worker = TaskServer()
@@ -154,13 +163,13 @@ def test_repeated_resubmission_runs_once_and_leaves_only_the_new_job(masters: Su
         assert [store.get(key).value for key in store.list("job:wc:code")] == [NEW_SOURCE]
 
 
-def test_a_job_can_be_replaced_again(masters: Succession) -> None:
-    """And until then it is the old one or the new one, never a mixture."""
+def test_job_replacement_can_be_repeated_after_the_master_dies(masters: Succession) -> None:
+    """An interrupted replacement leaves the old job or the new job, never a mixture."""
 
     def replace(term: Term) -> None:
         term.requests.replace_job(NEW, NEW_SOURCE)
 
-    for term, store in cut(masters, complete, replace):
+    for term, store in die_after_each_write(masters, complete, replace):
         spec, code = records.read_spec(store, "wc")
         assert (spec.params, code) in [(SPEC.params, SOURCE), (NEW.params, NEW_SOURCE)]
         replace(term)

@@ -96,7 +96,7 @@ def masters(tmp_path, monkeypatch):
 
 
 class Trial:
-    """One run of a job with one interruption, in a store of its own."""
+    """A single run of a job with one interruption, in a fresh store."""
 
     def __init__(self, masters, job: Job, fault: Fault, sequel: str) -> None:
         self.masters = masters
@@ -115,7 +115,10 @@ class Trial:
         self.has_sequel_begun = False
 
     def run(self, moment: int | None) -> int:
-        """Interrupt the job at `moment`, check the rules, and return the number of moments."""
+        """Interrupt the job at `moment` and check the invariants.
+
+        Return the number of moments at which the leader could have been interrupted so far.
+        """
         try:
             self.start(moment)
             self.work_until(lambda: self.tripwire.tripped_at or self.is_stored(), "the moment")
@@ -141,7 +144,7 @@ class Trial:
             del self.masters.terms[:-1]  # free the stores of earlier trials
         return moments
 
-    # What happens --------------------------------------------------------------------------------
+    # Driving the job and its faults --------------------------------------------------------------
 
     def start(self, moment: int | None) -> None:
         self.worker.step(self.term)
@@ -216,7 +219,7 @@ class Trial:
         if (record := self.record()) and not (record.state.ended or record.kill_wanted):
             self.term.requests.kill_job("job")
 
-    # What users see ------------------------------------------------------------------------------
+    # Observing the job as a user -----------------------------------------------------------------
 
     @property
     def removes_output(self) -> bool:
@@ -251,7 +254,7 @@ class Trial:
             uploads = uploads[1:]
         return [*self.store.list(store_keys.pieces(self.run_id)), *uploads]
 
-    # The rules -----------------------------------------------------------------------------------
+    # Checking the invariants ---------------------------------------------------------------------
 
     def watch(self) -> None:
         record = self.record()
@@ -313,9 +316,9 @@ def outcome(record) -> tuple:
 
 @pytest.mark.slow
 @lengths.pairs(job=JOBS, fault=FAULTS, sequel=SEQUELS)
-def test_rules_hold_at_sampled_moments(masters, job, fault, sequel, request):
+def test_job_invariants_hold_at_sampled_interruption_points(masters, job, fault, sequel, request):
     moments = Trial(masters, job, fault, sequel).run(None)
-    # Users can see the end only in the last moments, so the sample favours those.
+    # Users can see that the job has ended only late in the run, so favour late interruptions.
     dice = random.Random(request.node.name)
     for _ in range(SAMPLED_MOMENTS):
         Trial(masters, job, fault, sequel).run(int(dice.triangular(0, moments, moments)))
@@ -325,7 +328,7 @@ def test_rules_hold_at_sampled_moments(masters, job, fault, sequel, request):
 @pytest.mark.parametrize("sequel", SEQUELS)
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("job", JOBS)
-def test_rules_hold_at_every_moment(masters, job, fault, sequel):
+def test_job_invariants_hold_at_every_interruption_point(masters, job, fault, sequel):
     arguments = masters, JOBS[job], FAULTS[fault], sequel
     for moment in range(Trial(*arguments).run(None)):
         Trial(*arguments).run(moment)

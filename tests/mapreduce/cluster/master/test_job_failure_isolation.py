@@ -1,4 +1,4 @@
-"""What can't pass fails its own job and no other; what can pass is waited out."""
+"""A permanent error fails only the affected job, and the master waits out temporary errors."""
 
 import threading
 
@@ -28,8 +28,8 @@ from tests.support.waiting import DEADLINE_S, yield_until
 TEXT = b"be\t1\n"
 
 
-class Sick(MemoryStore):
-    """Calls `before_put` with each key that is put. While it `is_down`, all calls fail."""
+class FaultyStore(MemoryStore):
+    """A store that calls `before_put` before each put, and fails while `is_down` is set."""
 
     is_down = False
     failed_calls = 0
@@ -55,7 +55,7 @@ class Sick(MemoryStore):
 
 @pytest.fixture
 def store():
-    return with_texts(Sick())
+    return with_texts(FaultyStore())
 
 
 @pytest.fixture
@@ -88,7 +88,7 @@ def patiently(masters):
 
 
 def start(term, worker, name, **options):
-    """Submit a job of two tasks. Returns their attempts."""
+    """Submit a job with two tasks, and return their attempts."""
     spec = job_spec(name, reducers=0, split_bytes=6, output=f"/out/{name}", **options)
     term.requests.submit_job(spec, SOURCE)
     return [task.attempt for task in worker.report(term).run]
@@ -117,7 +117,7 @@ def test_a_result_that_is_too_large_fails_only_its_job(term, worker, store, is_l
     yield_until(lambda: worker.report(term).journaled >= worker.number - 1, "the confirmation")
 
 
-def test_any_entry_that_the_store_refuses_fails_its_job_with_the_cause(term, worker, store):
+def test_refused_journal_entry_fails_only_its_job_and_names_the_cause(term, worker, store):
     def refuse(key):
         if key.startswith("job:bad-") and ":journal:" in key:
             raise NotPermitted("this key may not write there")
@@ -129,7 +129,7 @@ def test_any_entry_that_the_store_refuses_fails_its_job_with_the_cause(term, wor
     assert stored_end(store, "wc").state is JobState.SUCCEEDED
 
 
-def test_a_job_with_too_many_counters_fails_and_its_end_is_stored(term, worker, store):
+def test_job_with_oversized_counters_fails_and_its_final_record_is_stored(term, worker, store):
     results = (
         Outcome(attempt=one, result=FullResult(counters={str(one) * (1 << 19): 1}))
         for one in start(term, worker, "wc")
@@ -141,7 +141,7 @@ def test_a_job_with_too_many_counters_fails_and_its_end_is_stored(term, worker, 
     assert "use fewer counters" in record.notes[0].text
 
 
-def test_a_run_that_no_leader_can_continue_keeps_none_from_leading(
+def test_unrecoverable_run_does_not_block_the_takeover_of_other_jobs(
     masters, term, worker, store, monkeypatch
 ):
     def load(store, run, *decided, load=takeover.load):
@@ -177,7 +177,7 @@ def test_commits_that_hang_leave_threads_for_other_jobs(term, worker, store):
         released.set()
 
 
-def test_the_clock_of_the_scheduler_outlasts_an_error(term, monkeypatch):
+def test_scheduler_keeps_ticking_after_an_error(term, monkeypatch):
     monkeypatch.setattr(dispatcher, "TICK_S", 0.002)
     monkeypatch.setattr(dispatcher, "RESTART_S", 0.002)
     ticks = []
@@ -192,7 +192,7 @@ def test_the_clock_of_the_scheduler_outlasts_an_error(term, monkeypatch):
     yield_until(lambda: ticks.count(Tick()) > 1, "the next tick")
 
 
-# Outages -----------------------------------------------------------------------------------------
+# Store outages -----------------------------------------------------------------------------------
 
 
 def go_down_at(store, ending):
@@ -222,12 +222,12 @@ def test_a_finished_job_waits_out_an_outage(term, worker, store, key, overwrite)
 
 
 @pytest.mark.usefixtures("patiently")
-def test_a_job_that_is_killed_while_it_waits_leaves_no_output(term, worker, store):
+def test_job_killed_during_a_store_outage_leaves_no_output(term, worker, store):
     results = done(store, *start(term, worker, "wc"))
     go_down_at(store, "/part-00001")
     worker.report(term, *results)
     yield_until(lambda: term.requests.job_status("wc").commit_waits_for, "the wait")
-    with pytest.raises(QuorumFailed):  # the wish is noted, and can't be stored
+    with pytest.raises(QuorumFailed):  # the master remembers the kill but can't store it
         term.requests.kill_job("wc")
     [run] = term.dispatcher.tracker.runs()
     yield_until(lambda: term.dispatcher.decisions.of(run)[1], "the commit to be given up")
@@ -236,11 +236,11 @@ def test_a_job_that_is_killed_while_it_waits_leaves_no_output(term, worker, stor
     assert output(store) == {}
 
 
-# Programs that are gone --------------------------------------------------------------------------
+# Jobs whose client program has exited ------------------------------------------------------------
 
 
 @pytest.mark.guarantee("a program exits during its action")
-def test_only_an_attached_run_that_nobody_waits_for_is_killed(masters, term, worker, store):
+def test_job_is_killed_only_if_its_attached_program_stops_waiting(masters, term, worker, store):
     for name in ("gone", "waiting"):
         start(term, worker, name, is_attached=True)
     start(term, worker, "submitted")
@@ -251,7 +251,8 @@ def test_only_an_attached_run_that_nobody_waits_for_is_killed(masters, term, wor
     silences = term.dispatcher.silences
     assert silences.add(PATIENCE_S) == []
     term.requests.await_job("waiting", 0.0)
-    term.requests.job_status("gone")  # as the dashboard does
+    # A status query, such as the dashboard's, does not count as waiting for the job.
+    term.requests.job_status("gone")
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr(abandoned, "LIMIT_S", PATIENCE_S)
         gone = stored_end(store, "gone")

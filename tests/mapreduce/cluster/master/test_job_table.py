@@ -1,4 +1,4 @@
-"""A master with many kept jobs loads them in batches, and lists them in pages."""
+"""A master with many stored jobs loads them in batches, and lists them in pages."""
 
 import contextlib
 import random
@@ -69,7 +69,7 @@ def random_record(dice):
         (JobQuery(hide_actions=True), lambda job: not unnamed.is_hidden(job)),
     ],
 )
-def test_pages_agree_with_a_filtered_dict(query, is_listed, oldest_first):
+def test_paged_job_listing_matches_a_filtered_and_sorted_dict(query, is_listed, oldest_first):
     dice = random.Random(1)
     table = JobTable()
     reference = {}
@@ -89,7 +89,7 @@ def test_pages_agree_with_a_filtered_dict(query, is_listed, oldest_first):
     assert max(len(page.jobs) for page in pages) == 3
 
 
-def test_loading_skips_logs_and_keys_of_users(monkeypatch):
+def test_loading_jobs_skips_logs_and_user_keys(monkeypatch):
     store = with_jobs(MemoryStore())
     store.multi_put({f"job:job0-1.1:log:map-{index:05d}.1": b"hello" for index in range(100)})
     store.multi_put(dict.fromkeys(["job:", "job:job1", f"job:{'x' * 1019}:"], b"mine"))
@@ -161,7 +161,7 @@ def listed_names(connection, **query):
 
 
 @pytest.mark.slow
-def test_client_joins_pages_up_to_its_limit(tmp_path):
+def test_list_jobs_joins_pages_up_to_the_requested_limit(tmp_path):
     with (
         serving(with_jobs(MemoryStore()), tmp_path) as (address, _),
         contextlib.closing(Connection(address, timeout_s=DEADLINE_S)) as connection,
@@ -173,7 +173,7 @@ def test_client_joins_pages_up_to_its_limit(tmp_path):
 
 
 @pytest.mark.slow
-def test_client_waits_beyond_its_timeout_while_the_leader_loads(tmp_path, monkeypatch):
+def test_client_waits_beyond_its_timeout_while_the_leader_loads_jobs(tmp_path, monkeypatch):
     store = with_jobs(HeldStore())
     rounds = []
 
@@ -195,7 +195,7 @@ def test_client_waits_beyond_its_timeout_while_the_leader_loads(tmp_path, monkey
 
 
 @pytest.mark.slow
-def test_load_is_reported_after_a_failed_start(tmp_path):
+def test_leader_reports_that_it_is_loading_jobs_after_a_failed_start(tmp_path):
     store = with_jobs(HeldStore())
 
     def fail_once(key, options):
@@ -210,7 +210,7 @@ def test_load_is_reported_after_a_failed_start(tmp_path):
 
 
 @pytest.mark.slow
-def test_load_is_reported_through_a_standby(tmp_path):
+def test_standby_reports_that_the_leader_is_loading_jobs(tmp_path):
     store = with_jobs(HeldStore())
     masters = write_config(tmp_path, masters=3).masters
     with contextlib.ExitStack() as stack:
@@ -223,7 +223,7 @@ def test_load_is_reported_through_a_standby(tmp_path):
 
 
 @pytest.mark.slow
-def test_start_deadline_is_postponed_only_while_the_leader_loads(tmp_path, monkeypatch):
+def test_start_deadline_is_postponed_only_while_the_leader_loads_jobs(tmp_path, monkeypatch):
     store = with_jobs(HeldStore())
     config = write_config(tmp_path, masters=1)
     now = 0.0

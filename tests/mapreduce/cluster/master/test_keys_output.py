@@ -39,14 +39,15 @@ from tests.support.waiting import yield_until
 def store(monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.0)
-    monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)  # so that leftovers have chunks
+    # Store even small files in chunks, so that the tests can detect leftover files.
+    monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)
     store = with_texts(Gated())
     yield store
     store.open()
 
 
 @pytest.mark.parametrize("leaders", [1, 2])
-def test_only_winners_write_and_no_part_is_left(leaders, store, tmp_path):
+def test_only_winning_attempts_write_keys_and_temporary_parts_are_deleted(leaders, store, tmp_path):
     with succession(store, tmp_path) as masters:
         worker = TaskServer()
         term, assigned = begin(masters, worker, output=OUTPUT)
@@ -111,7 +112,7 @@ def test_a_killed_job_writes_no_key(store, tmp_path):
     assert not written(store)
 
 
-def test_the_last_value_of_a_key_stays():
+def test_keys_output_keeps_the_last_value_of_a_repeated_key():
     store = MemoryStore()
     parts = [part_of(store, "r", [("a", 1)]), part_of(store, "r", [("a", 2)], [("a", 3), ("a", 4)])]
     keys.KeysOutput(store, OUTPUT, "r").commit(parts, {})
@@ -167,7 +168,8 @@ def test_a_kill_stops_the_commit_under_any_leader(store, tmp_path, monkeypatch, 
     with succession(store, tmp_path) as masters:
         term = finish_tasks(masters, [("a", 1)], [("b", 1)], [("c", 1)], overwrite=True)
         yield_until(lambda: store.waiting, "the second batch")
-        if takeover == "after the decision":  # only the decision tells the successor of the kill
+        # The successor must learn of the kill from the Raft decision alone.
+        if takeover == "after the decision":
             monkeypatch.setattr(term.dispatcher, "save", lambda name: True)
             monkeypatch.setattr(term.dispatcher, "settle", lambda run, unneeded: None)
         term.requests.kill_job("wc")
@@ -206,7 +208,9 @@ def test_the_job_warns_of_keys_that_kept_a_newer_value(store, tmp_path):
         ([("a", 1)], {"skipped_records": 1}, "the job skipped some records"),
     ],
 )
-def test_an_incomplete_result_deletes_nothing(store, tmp_path, pairs, counters, reason):
+def test_overwrite_deletes_no_keys_if_the_result_is_incomplete(
+    store, tmp_path, pairs, counters, reason
+):
     store.put("n:stale", b"")
     with succession(store, tmp_path) as masters:
         record = final_record(finish_tasks(masters, pairs, counters=counters, overwrite=True))
@@ -225,7 +229,7 @@ def test_overwrite_needs_a_prefix_that_ends_in_a_separator(output):
 
 
 @pytest.mark.parametrize("path", ["scan:n:", "scan:", "scan:n:a", "keys:n"])
-def test_an_overlapping_input_causes_a_warning_and_rules_out_overwrite(path):
+def test_input_that_overlaps_a_keys_output_warns_and_forbids_overwrite(path):
     inputs = "scan:no:", path
     [warning] = rewrite_warnings(job_spec(output=OUTPUT, inputs=inputs))
     assert "loses its time to live and its siblings" in warning
@@ -234,7 +238,7 @@ def test_an_overlapping_input_causes_a_warning_and_rules_out_overwrite(path):
         check_spec(job_spec(output=OUTPUT, inputs=inputs, overwrite=True))
 
 
-def test_values_are_bytes_texts_or_json_in_frames_of_any_size():
+def test_keys_output_stores_large_bytes_strings_and_json_values():
     store, large = MemoryStore(), bytes(3 << 20)
     part = part_of(store, "r", [(7, large), (b"b", "é")], [("c", {"x": [1.5, None]})])
     keys.KeysOutput(store, OUTPUT, "r").commit([part], {})
@@ -246,7 +250,7 @@ def test_values_are_bytes_texts_or_json_in_frames_of_any_size():
 
 
 @pytest.mark.parametrize("pair", [((1, 2), 0), (None, 0), ("k" * 5000, 0), ("k", object())])
-def test_a_pair_that_is_no_key_fails_its_task(pair):
+def test_pair_that_cannot_be_stored_as_a_key_raises_bad_record(pair):
     with pytest.raises(BadRecord, match="can't be written as a key"):
         keys.encoder(OUTPUT).add([pair])
 

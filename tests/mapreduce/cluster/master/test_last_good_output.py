@@ -1,4 +1,4 @@
-"""The output of a replaced job stays until the new job has committed, under every leader."""
+"""A replaced job's output is kept until the new job has committed, even across takeovers."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from dynamo.store import MemoryStore
 from mapreduce.engine.scheduling.events import JobState
 from tests.mapreduce.cluster.master.dying_masters import (
     SPEC,
-    cut,
+    die_after_each_write,
     die_after_last_decisions,
     has_closed,
 )
@@ -51,7 +51,7 @@ def start_replacing(term, store, worker):
     term.requests.run_job("wc")
 
 
-def test_it_outlasts_killed_runs_takeovers_and_further_replacements(masters):
+def test_old_output_survives_kills_takeovers_and_repeated_replacement(masters):
     store = with_texts(MemoryStore())
     first = masters.lead(store)
     start_replacing(first, store, TaskServer())
@@ -64,8 +64,8 @@ def test_it_outlasts_killed_runs_takeovers_and_further_replacements(masters):
     assert output(store) == {}
 
 
-class Failing(MemoryStore):
-    """Refuses to write `_SUCCESS`, `refusals` times."""
+class RefusingStore(MemoryStore):
+    """A store that refuses the next `refusals` writes of `_SUCCESS`."""
 
     refusals = 0
 
@@ -78,8 +78,8 @@ class Failing(MemoryStore):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("refusals", [1, 2, 1000])
-def test_it_comes_back_after_a_commit_that_fails(masters, refusals):
-    store, worker = with_texts(Failing()), TaskServer()
+def test_old_output_is_restored_after_a_failed_commit(masters, refusals):
+    store, worker = with_texts(RefusingStore()), TaskServer()
     term = masters.lead(store)
     start_replacing(term, store, worker)
     before, store.refusals = output(store), refusals
@@ -92,9 +92,11 @@ def test_it_comes_back_after_a_commit_that_fails(masters, refusals):
     assert parts(store) == [NEW, NEW]
 
 
-class Unconfirming(MemoryStore):
-    """Once `silences` is set, it writes `_SUCCESS` without a reply, and then leaves that many reads
-    of it without one."""
+class LostReplyStore(MemoryStore):
+    """A store that writes `_SUCCESS` but loses the reply, once `silences` is set.
+
+    The next `silences` reads of that file fail too.
+    """
 
     silences = None
     _left = 0
@@ -121,8 +123,8 @@ class Unconfirming(MemoryStore):
         (2, JobState.FAILED, "it is the new output if that file names the run"),
     ],
 )
-def test_a_job_tells_that_its_unconfirmed_commit_took_effect(masters, silences, state, error):
-    store, worker = with_texts(Unconfirming()), TaskServer()
+def test_job_reports_whether_its_unconfirmed_commit_took_effect(masters, silences, state, error):
+    store, worker = with_texts(LostReplyStore()), TaskServer()
     term = masters.lead(store)
     start_replacing(term, store, worker)
     store.silences = silences
@@ -134,7 +136,7 @@ def test_a_job_tells_that_its_unconfirmed_commit_took_effect(masters, silences, 
 
 
 @pytest.mark.slow
-def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters):
+def test_next_leader_leaves_a_complete_output_wherever_the_commit_stopped(masters):
     workers = []
 
     def start(term, store, worker):
@@ -150,7 +152,7 @@ def test_the_next_leader_has_a_whole_output_wherever_the_commit_stopped(masters)
             die_after_last_decisions(term)
 
     states = set()
-    for term, store in cut(masters, start, commit):
+    for term, store in die_after_each_write(masters, start, commit):
         record = work(term, store, TaskServer(), NEW)
         states.add(record.state)
         is_new = b'"run"' in output(store)["/out/wc/_SUCCESS"]

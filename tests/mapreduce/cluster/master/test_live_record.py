@@ -1,4 +1,4 @@
-"""Many readers watch a large job: its progress is always current, its sums are computed seldom."""
+"""A running job's status always shows current progress, but its counter totals are cached."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -25,12 +25,12 @@ from mapreduce.features.outcomes import FullResult
 from tests.mapreduce.specs import job_spec
 
 SUMMING_S = 0.03
-"""How long each computation of the sums takes."""
+"""The simulated time that it takes to add up a job's counters."""
 
 
 @pytest.fixture
 def service(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """The job wc has three tasks, which count lines. `win` ends one of them."""
+    """Return a client service with a job of three tasks. Its `win` method finishes a task."""
     clock = SimpleNamespace(now=100.0, worked_s=0.0, time=lambda: 0.0)
     clock.monotonic, clock.thread_time = lambda: clock.now, lambda: clock.worked_s
     monkeypatch.setattr(queries, "time", clock)
@@ -68,26 +68,26 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
     return service
 
 
-def seen(service: Any) -> tuple[int, int]:
-    """How many maps are done, and the lines that they have counted, for a reader."""
+def maps_and_lines(service: Any) -> tuple[int, int]:
+    """Return the number of finished maps and the "lines" counter from the job's status."""
     record = service.job_status("wc")
     return record.map.done, record.counters.get("lines", 0)
 
 
-def test_readers_share_the_sums_for_a_while(service: Any) -> None:
+def test_job_status_caches_counter_totals_briefly(service: Any) -> None:
     service.win(0)
-    assert seen(service) == (1, 10)
+    assert maps_and_lines(service) == (1, 10)
     service.win(1)
     service.clock.now += 0.9 * SUMMING_S / queries.SUMS_SHARE
-    assert seen(service) == (2, 10)
+    assert maps_and_lines(service) == (2, 10)
     assert service.clock.worked_s == SUMMING_S
     service.clock.now += 0.2 * SUMMING_S / queries.SUMS_SHARE
-    assert seen(service) == (2, 20)
+    assert maps_and_lines(service) == (2, 20)
 
 
-def test_users_see_their_own_changes_with_current_sums(service: Any) -> None:
+def test_reply_to_a_users_change_bypasses_the_cached_counter_totals(service: Any) -> None:
     service.win(0)
-    assert seen(service) == (1, 10)
+    assert maps_and_lines(service) == (1, 10)
     service.win(1)
     assert service.record("wc").counters["lines"] == 20
     service.records["wc"] = ended = records.unrecoverable(service.records["wc"], "")

@@ -17,13 +17,13 @@ from tests.support.waiting import wait_until
 
 
 class Synced:
-    """What survives a power failure: the contents of files and folders at their last fsync."""
+    """The state that survives a power failure: each file and folder as of its last fsync."""
 
     def __init__(self):
         self._files = {}
         self._folders = {}
         self.failures = 0
-        """So many of the next calls fail."""
+        """The number of upcoming `fsync` calls that will fail."""
 
     def fsync(self, descriptor):
         if self.failures:

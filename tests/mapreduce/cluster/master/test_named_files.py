@@ -9,7 +9,7 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.dying_masters import (
     SPEC,
-    cut,
+    die_after_each_write,
     die_after_last_decisions,
     has_closed,
 )
@@ -72,7 +72,7 @@ def interrupted_commits(masters, old, last_decisions):
         if mortal.writes_left < 0:
             die_after_last_decisions(term)
 
-    for term, store in cut(masters, start, commit):
+    for term, store in die_after_each_write(masters, start, commit):
         yield work(term, store, TaskServer(), NEW), store
 
 
@@ -85,7 +85,7 @@ def check_files(store, expected):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
-def test_the_next_leader_has_all_files_of_one_run(masters, old):
+def test_interrupted_commit_leaves_all_old_files_or_all_new_files(masters, old):
     states = set()
     for record, store in interrupted_commits(
         masters, old, lambda n: () if n % 2 else ("retract:",)
@@ -98,7 +98,7 @@ def test_the_next_leader_has_all_files_of_one_run(masters, old):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("old", [{}, OLD], ids=["first", "replacing"])
-def test_error_describes_the_folder_if_an_outage_outlasts_the_retraction(masters, old):
+def test_error_describes_the_output_if_an_outage_prevents_the_rollback(masters, old):
     states = set()
     for record, store in interrupted_commits(masters, old, lambda _: ("retract:", "concluded:")):
         states.add(record.state)

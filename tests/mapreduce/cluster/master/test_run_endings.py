@@ -132,7 +132,9 @@ def test_run_fails_early_if_the_store_fills_between_steps(
     assert "is full" in term.requests.record("wc").error
 
 
-def test_job_is_not_restarted_or_replaced_while_its_end_is_unstored(masters, store, monkeypatch):
+def test_job_cannot_be_restarted_or_replaced_until_its_final_record_is_stored(
+    masters, store, monkeypatch
+):
     set_policy(monkeypatch, full_store_wait_s=0.0)
     run = start(term := masters.lead(), TaskServer())
     store.is_full = True
@@ -146,14 +148,16 @@ def test_job_is_not_restarted_or_replaced_while_its_end_is_unstored(masters, sto
     assert term.requests.record("wc").run == run
 
 
-def test_repeated_submission_is_answered_while_the_end_is_unstored(masters, store):
+def test_repeated_submission_is_answered_before_the_final_record_is_stored(masters, store):
     run = start(term := masters.lead(), worker := TaskServer(), submission="token")
     store.is_full = True
     term.requests.kill_job("wc")
     assert start(term, worker, submission="token") == run
 
 
-def test_cache_of_an_ended_job_is_not_in_use_while_the_end_is_unstored(masters, store, monkeypatch):
+def test_ended_job_releases_its_cache_before_its_final_record_is_stored(
+    masters, store, monkeypatch
+):
     term = masters.lead()
     refuse_final_records(monkeypatch, term)
     worker = Worker(store)
@@ -204,7 +208,7 @@ def test_success_stays_final_if_an_interrupted_removal_has_deleted_the_run(
 
 
 def test_repeated_commit_keeps_the_chunks_that_a_table_uses(masters, store, monkeypatch):
-    """Release 0.6.0 records no conclusion, so its successor repeats the commit."""
+    """A 0.6.0 master does not record that a commit finished, so its successor commits again."""
     run = start(term := masters.lead(), worker := TaskServer())
     refuse_final_records(monkeypatch, term)
     finish(term, worker, store)
@@ -229,7 +233,7 @@ def test_old_output_does_not_return_after_the_new_output_is_deleted(masters, sto
     assert output(store) == {}
 
 
-def test_end_is_stored_although_the_output_is_unreachable(masters, store, monkeypatch):
+def test_final_record_is_stored_although_the_output_is_unreachable(masters, store, monkeypatch):
     def fail(*args, **kwargs):
         raise RuntimeError("could not connect")  # like botocore's errors, this is no OSError
 

@@ -1,4 +1,4 @@
-"""The master of sandboxed workers does not look at URLs for its callers."""
+"""A master whose workers are sandboxed does not access URLs on behalf of its callers."""
 
 import contextlib
 from functools import partial
@@ -16,7 +16,7 @@ from tests.support.running import running
 
 @needs_bwrap
 @pytest.mark.slow
-def test_no_call_tells_what_is_on_the_masters_disk(tmp_path):
+def test_master_of_sandboxed_workers_refuses_urls_to_its_own_disk(tmp_path):
     config = write_config(
         tmp_path, nodes=1, masters=1, workers=1, worker_settings="sandbox = bwrap"
     )

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from dynamo.store import MemoryStore
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError, OutputExists, TermOver
-from tests.mapreduce.cluster.master.dying_masters import SPEC, Mortal
+from tests.mapreduce.cluster.master.dying_masters import SPEC, MortalStore
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
     Gated,
@@ -38,7 +38,7 @@ def submit(term, worker, *names):
 
 
 def work(term, store, worker, until):
-    """Each task writes the name of its job."""
+    """Finish tasks until `until()` is true. Each task writes the name of its job."""
 
     def step():
         done = (ended(store, one, one.task.job[:1].encode()) for one in worker.running)
@@ -56,7 +56,7 @@ def states(term, *names):
     return {term.requests.record(name).state for name in names}
 
 
-def test_a_commit_waits_for_that_of_another_job_also_after_a_takeover(masters):
+def test_commits_to_one_table_take_turns_even_after_a_takeover(masters):
     store, worker = with_texts(Gated()), TaskServer(4)
     first = masters.lead(store)
     store.closed_for = "/out/wc/part-"
@@ -73,10 +73,10 @@ def test_a_commit_waits_for_that_of_another_job_also_after_a_takeover(masters):
     assert sorted(parts(store)) == [b"a", b"a", b"b", b"b"]
 
 
-def test_rows_are_added_once_after_any_write_at_which_the_master_dies(masters):
+def test_rows_are_appended_exactly_once_wherever_the_master_dies(masters):
     for writes in count(0, 3):
         store, worker = with_texts(MemoryStore()), TaskServer(4)
-        mortal = Mortal(store)
+        mortal = MortalStore(store)
         first = masters.lead(mortal)
         submit(first, worker, "a", "b")
         dead = dies_after(first, mortal, writes)
@@ -93,8 +93,10 @@ def test_rows_are_added_once_after_any_write_at_which_the_master_dies(masters):
 
 
 def dies_after(term, mortal, writes):
-    """End the term after so many writes, before it can decide anything about their failure. The
-    list that is returned has an item from then on."""
+    """End the leader's term after `writes` writes, before the leader can react to the failure.
+
+    Return a list that becomes non-empty when the term ends.
+    """
     dead, write = [], mortal._after_write
 
     def after_write():
@@ -107,7 +109,7 @@ def dies_after(term, mortal, writes):
     return dead
 
 
-def test_no_other_job_writes_there_meanwhile_and_no_removal_deletes_the_table(masters):
+def test_appended_table_is_protected_from_concurrent_overwrite_and_job_removal(masters):
     store, worker = with_texts(MemoryStore()), TaskServer()
     term = masters.lead(store)
     submit(term, worker, "a")

@@ -33,7 +33,7 @@ TEXT = "to be or not to be\n"
 
 @contextmanager
 def served(service: object, address: str = "") -> Iterator[str]:
-    """The address at which `service` answers."""
+    """Serve `service` over zerorpc, and yield its address."""
     server = zerorpc.Server(service, heartbeat=None)
     address = address or f"127.0.0.1:{free_ports(1)[0]}"
     server.bind(f"tcp://{address}")
@@ -58,8 +58,8 @@ def working(folder: Path, *masters: str) -> Iterator[TaskServer]:
         running.join()
 
 
-class Played:
-    """A master that gives the same orders for each report, or none that count."""
+class ScriptedMaster:
+    """A fake master that answers every report with `orders`, or with an error unless it `leads`."""
 
     def __init__(self, orders: ReportReply) -> None:
         self.orders = orders

@@ -1,4 +1,4 @@
-"""A worker whose reports would be too large, or that has lost what tasks need."""
+"""How a worker handles oversized reports, and the loss of files that its tasks need."""
 
 import io
 import shutil
@@ -23,20 +23,26 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.bench import Bench
 from tests.mapreduce.cluster.serving import OneNode
-from tests.mapreduce.cluster.worker.scripted_master import SOURCE, TEXT, Played, served, working
+from tests.mapreduce.cluster.worker.scripted_master import (
+    SOURCE,
+    TEXT,
+    ScriptedMaster,
+    served,
+    working,
+)
 from tests.mapreduce.engine.scheduling.helpers import map_attempt
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import yield_until
 
 
-def of_size(index, size_bytes):
+def outcome_of_size(index, size_bytes):
     return Outcome(attempt=map_attempt(index), result=FullResult(worker="w" * size_bytes))
 
 
 @pytest.mark.slow
-def test_many_results_travel_in_several_reports_and_none_seems_lost(tmp_path):
-    master = Played(ReportReply(term=1))
-    outcomes = [of_size(index, FINISHED_BYTES // 3) for index in range(7)]
+def test_large_results_are_split_over_reports_and_pending_tasks_stay_listed(tmp_path):
+    master = ScriptedMaster(ReportReply(term=1))
+    outcomes = [outcome_of_size(index, FINISHED_BYTES // 3) for index in range(7)]
     with served(master) as address, working(tmp_path, address) as worker:
         yield_until(lambda: master.heard, "the first report")
         for outcome in outcomes:
@@ -48,8 +54,12 @@ def test_many_results_travel_in_several_reports_and_none_seems_lost(tmp_path):
     assert [*first, *reports[0].running] == [outcome.attempt for outcome in outcomes]
 
 
-def test_a_result_that_fits_into_no_report_becomes_a_failure():
-    small, large, huge = of_size(0, 1), of_size(1, 2 * FINISHED_BYTES), of_size(2, OUTCOME_BYTES)
+def test_task_result_too_large_for_a_report_becomes_a_failure():
+    small, large, huge = (
+        outcome_of_size(0, 1),
+        outcome_of_size(1, 2 * FINISHED_BYTES),
+        outcome_of_size(2, OUTCOME_BYTES),
+    )
     assert messages.for_one_report([small, large]) == [small]
     assert messages.for_one_report([large, small]) == [large]
     [failed] = messages.for_one_report([huge, small])
@@ -60,7 +70,7 @@ def test_a_result_that_fits_into_no_report_becomes_a_failure():
 
 @pytest.fixture
 def temporary(tmp_path, monkeypatch):
-    """The system's temporary folder."""
+    """Redirect the system's temporary folder to a new folder, and return its path."""
     folder = tmp_path / "tmp"
     folder.mkdir()
     monkeypatch.setenv("TMPDIR", str(folder))
@@ -79,7 +89,7 @@ def test_scratch_folders_that_were_deleted_are_made_again(tmp_path, temporary):
         assert list(temporary.glob(f"{scratch.PREFIX}*"))
 
 
-def test_a_worker_that_has_joined_makes_its_files_again(temporary, monkeypatch):
+def test_joined_worker_recreates_its_deleted_config_and_key_link(temporary, monkeypatch):
     path, key = temporary / "worker" / "cluster.ini", SimpleNamespace(path=temporary / "own.key")
     monkeypatch.setattr(joining, "KEEP_S", 0.002)
     keeping = gevent.spawn(joining._keep, path, "[cluster]\n", key)
@@ -93,7 +103,7 @@ def test_a_worker_that_has_joined_makes_its_files_again(temporary, monkeypatch):
         keeping.kill()
 
 
-def test_a_worker_whose_python_is_gone_says_so(monkeypatch, tmp_path):
+def test_health_check_reports_a_missing_python_executable(monkeypatch, tmp_path):
     own = health_check.Fitness(UNLIMITED)
     own.check()
     assert own.trouble == ""
@@ -123,7 +133,7 @@ class Leading:
 
 
 @pytest.mark.slow
-def test_a_worker_that_can_run_nothing_steps_back_until_it_can(
+def test_unhealthy_worker_takes_no_tasks_until_it_recovers(
     term, tmp_path, temporary, monkeypatch, capfd
 ):
     monkeypatch.setattr(health_check, "AGAIN_S", 0.01)

@@ -1,4 +1,4 @@
-"""A real worker, and masters whose messages go astray: played in this process."""
+"""A real worker with in-process masters whose messages are lost, delayed or duplicated."""
 
 import io
 from collections import Counter
@@ -20,14 +20,20 @@ from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.features.outcomes import Outcome
 from tests.mapreduce.cluster.serving import OneNode
-from tests.mapreduce.cluster.worker.scripted_master import SOURCE, TEXT, Played, served, working
+from tests.mapreduce.cluster.worker.scripted_master import (
+    SOURCE,
+    TEXT,
+    ScriptedMaster,
+    served,
+    working,
+)
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
 
 
 @pytest.mark.slow
-def test_orders_of_an_older_term_are_not_obeyed(tmp_path):
-    new, old = Played(ReportReply(term=5)), Played(ReportReply(term=4, drain=True))
+def test_worker_ignores_instructions_from_an_older_term(tmp_path):
+    new, old = ScriptedMaster(ReportReply(term=5)), ScriptedMaster(ReportReply(term=4, drain=True))
     with served(new) as first, served(old) as second, working(tmp_path, first, second):
         yield_until(lambda: len(new.heard) > 2, "orders to be taken")
         new.leads = False
@@ -42,10 +48,10 @@ def test_orders_of_an_older_term_are_not_obeyed(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_worker_obeys_a_reply_that_is_larger_than_any_call(tmp_path, monkeypatch):
+def test_worker_accepts_a_reply_above_the_call_size_limit(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
 
-    class Wordy(Played):
+    class Wordy(ScriptedMaster):
         def report(self, data):
             reply = super().report(data)
             return messages.encode(ReportReply(term=1)) if self.heard[-1].draining else reply
@@ -55,8 +61,8 @@ def test_a_worker_obeys_a_reply_that_is_larger_than_any_call(tmp_path, monkeypat
         yield_until(lambda: any(one.draining for one in master.heard), "the reply to be obeyed")
 
 
-class Paused(Played):
-    """A leader that holds the first report with results until it is `resumed`."""
+class Paused(ScriptedMaster):
+    """A leader that blocks on the first report with results until `resumed` is set."""
 
     def __init__(self, orders: ReportReply) -> None:
         super().__init__(orders)
@@ -70,9 +76,9 @@ class Paused(Played):
 
 
 @pytest.mark.slow
-def test_a_new_leader_gets_the_results_that_a_paused_one_still_holds(tmp_path, monkeypatch):
+def test_worker_resends_results_to_a_new_leader_while_the_old_leader_hangs(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
-    old, new = Paused(ReportReply(term=1)), Played(ReportReply(term=2))
+    old, new = Paused(ReportReply(term=1)), ScriptedMaster(ReportReply(term=2))
     held, later = (Outcome(attempt=AttemptId(TaskId("wc.1", "map", n), 1)) for n in (0, 1))
     with served(old) as first, served(new) as second, working(tmp_path, first, second) as worker:
         yield_until(lambda: len(old.heard) > 1, "the first term")
@@ -86,11 +92,13 @@ def test_a_new_leader_gets_the_results_that_a_paused_one_still_holds(tmp_path, m
 
 
 class Lossy:
-    """A master whose first assignment of each task is lost. The first report of each result does
-    not reach it, the answer to the second is lost, and it hears the third twice.
+    """A master that loses and duplicates messages.
 
-    The faults follow the content. A rhythm of calls can fall into step with the master's timeout,
-    and then loses each new assignment of a task until the job fails.
+    Each task's first assignment is lost. For each result, the first report is lost, the reply to
+    the second report is lost, and the third report arrives twice.
+
+    The faults depend on the messages' content. Periodic faults could synchronise with the master's
+    timeout, and then lose every new assignment of a task until the job fails.
     """
 
     def __init__(self, leadership: Leadership) -> None:
@@ -113,7 +121,7 @@ class Lossy:
 
 
 def next_turn(sent: Counter, items) -> int:
-    """Count a message for the task of each item. Returns the least count; 0 without items."""
+    """Count one message for each item's task, and return the lowest count, or 0 without items."""
     tasks = [item.attempt.task for item in items]
     sent.update(tasks)
     return min((sent[task] for task in tasks), default=0)
@@ -156,8 +164,11 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
 
 
 class LosesAssignments:
-    """A master whose first reply with each attempt is lost. It holds up the maps until a reduce has
-    started early, and loses the assignment of that until its last update was sent too."""
+    """A master that loses the first reply that assigns each attempt.
+
+    The last map task waits until a reduce task has been assigned early. That assignment keeps being
+    lost until the final map output update has been sent too.
+    """
 
     def __init__(self, leadership: Leadership, gate: Path) -> None:
         self._hear = leadership.term.reports.report
@@ -180,7 +191,7 @@ class LosesAssignments:
 
 @pytest.mark.slow
 def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
-    # After a timeout the worker would ask for the updates itself.
+    # Disable the timeout, after which the worker would request the map output updates itself.
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
     folder, gate = tmp_path / "store", tmp_path / "gate"
     folder.mkdir()
@@ -209,7 +220,7 @@ def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
         leadership.stop()
 
 
-def test_of_silent_workers_only_those_that_joined_are_forgotten(tmp_path, monkeypatch):
+def test_silent_worker_is_forgotten_unless_it_is_in_the_configuration(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.LOST_SHOWN_S", 1.0)
     me = MasterConfig("m1", "127.0.0.1:1", "", tmp_path / "m1")
     leadership = Leadership("m1", [me], OneNode(tmp_path), Policy(worker_timeout_s=0.2))
@@ -227,7 +238,7 @@ def test_of_silent_workers_only_those_that_joined_are_forgotten(tmp_path, monkey
 
 
 @pytest.mark.slow
-def test_without_any_master_it_goes_on_asking(tmp_path, capfd):
+def test_worker_keeps_retrying_until_a_master_starts(tmp_path, capfd):
     addresses = [f"127.0.0.1:{port}" for port in free_ports(2)]
     log: list[str] = []
 
@@ -237,12 +248,12 @@ def test_without_any_master_it_goes_on_asking(tmp_path, capfd):
 
     with working(tmp_path, *addresses):
         yield_until(has_tried_all, "the worker's complaint")
-        late = Played(ReportReply(term=1))
+        late = ScriptedMaster(ReportReply(term=1))
         with served(late, addresses[1]):
             yield_until(lambda: len(late.heard) > 2, "reports to the master that started late")
 
 
 @pytest.fixture(autouse=True)
 def quick_answers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A master that does not answer is given up sooner than it would be."""
+    """Shorten the time for which a worker waits for a master's reply."""
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", 0.4)

@@ -1,4 +1,4 @@
-"""A client's link to a master without keys, which a test can cut."""
+"""A TCP proxy that lets a test cut a client's connection to an unencrypted master."""
 
 import contextlib
 import select
@@ -10,18 +10,18 @@ from mapreduce.cluster.launch.ports import free_ports
 
 
 class Link:
-    """Forwards connections from `address` to the master at `target`."""
+    """A proxy that forwards connections from `address` to the master at `target`."""
 
     def __init__(self, target: str) -> None:
         self.address = f"127.0.0.1:{free_ports(1)[0]}"
         self.fails_after = b""
-        """The name of a call. The link fails once, in place of the reply to it."""
+        """The name of a call. The link fails once, instead of delivering that call's reply."""
         self.has_failed = threading.Event()
         self._target = target
         self._thread: threading.Thread | None = None
-        self.mend()
+        self.restore()
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         self.cut()
         self._is_cut = False
         listener = socket.create_server(split(self.address))

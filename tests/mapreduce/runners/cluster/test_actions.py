@@ -42,7 +42,7 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture
 def ini(cluster, tmp_path, monkeypatch):
-    """A copy of the cluster's file and keys, in the current folder."""
+    """Copy cluster.ini and the keys to a new current folder, and return the copy's path."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.delenv("DYNAMO_CONFIG", raising=False)
     monkeypatch.delenv("DYNAMO_KEY", raising=False)
@@ -52,7 +52,7 @@ def ini(cluster, tmp_path, monkeypatch):
 
 
 @pytest.mark.long
-def test_threads_share_the_connections(ini):
+def test_actions_in_different_threads_share_cluster_connections(ini):
     first = connections.kept(None)
 
     def times(count):
@@ -80,8 +80,11 @@ def test_concurrent_jobs_leave_only_one_expiry_timer(ini, monkeypatch):
     assert sum(not timer.finished.is_set() for timer in timers) == 1
 
 
-def test_the_store_is_connected_before_the_next_job_checks_it(ini):
-    """Otherwise the check times out on a slow link, and each job opens new connections."""
+def test_cached_cluster_connects_to_the_store_before_the_first_request(ini):
+    """A lazy connection would make the next job's connection check time out on a slow link.
+
+    Each job would then open new connections.
+    """
     threads_before = set(threading.enumerate())
     store = connections.kept(ini).store
     new_threads = set(threading.enumerate()) - threads_before
@@ -99,7 +102,7 @@ def test_each_job_has_its_own_process_which_ends_with_it(cluster):
     wait_until(lambda: not (alive(one) or alive(two)), "the end of the processes")
 
 
-def test_a_quiet_action_needs_five_requests(ini, monkeypatch):
+def test_action_that_prints_nothing_needs_five_requests(ini, monkeypatch):
     kept, requests = connections.kept(ini), []
     begin, call = kept.store._begin, kept.master._call
     monkeypatch.setattr(
@@ -108,7 +111,8 @@ def test_a_quiet_action_needs_five_requests(ini, monkeypatch):
     monkeypatch.setattr(kept.master, "_call", lambda *a: requests.append(a[0]) or call(*a))
     result = WORDS.to_job().run(cluster=ini)
     assert list(result) == ["word"]
-    if requests.count("await_job") == 1:  # else it took so long that its logs were looked for
+    # A slow job causes extra requests, because the client then looks for its logs.
+    if requests.count("await_job") == 1:
         assert requests == ["get", "submit_job", "await_job", "get", "get"]
 
 
@@ -125,14 +129,14 @@ ACTIONS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ACTIONS)
-def test_a_small_result_has_no_folder_unless_a_job_reads_it(cluster, name):
+def test_small_result_is_returned_inline_unless_another_job_reads_it(cluster, name):
     action, expected, is_inline = ACTIONS[name]
     assert action(cluster=cluster, name=name) == expected
     assert {job.record()["has_inline_output"] for job in cluster.jobs(f"{name}-*")} == {is_inline}
 
 
 @pytest.mark.slow
-def test_a_small_action_reuses_its_tasks(cluster):
+def test_action_with_inline_output_reuses_cached_task_results(cluster):
     for _ in range(2):
         assert WORDS.map(str.upper).collect(cluster=cluster, name="again", reuse=True) == ["WORD"]
     record = cluster.jobs("again-*")[1].record()
@@ -140,7 +144,7 @@ def test_a_small_action_reuses_its_tasks(cluster):
 
 
 @pytest.mark.slow
-def test_a_small_result_outlasts_its_program_and_all_servers(tmp_path):
+def test_small_result_survives_a_restart_of_the_client_and_all_servers(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=1)
     with running(config), Cluster(config.path) as cluster:
         NUMBERS.collect(cluster=cluster)
@@ -150,7 +154,7 @@ def test_a_small_result_outlasts_its_program_and_all_servers(tmp_path):
 
 
 @pytest.mark.slow
-def test_only_a_run_that_has_printed_nothing_is_silent(ini, cluster):
+def test_run_is_marked_silent_only_if_its_tasks_printed_nothing(ini, cluster):
     assert WORDS.map(print).collect(cluster=ini, name="talks") == [None]
     assert WORDS.collect(cluster=ini, name="quiet") == ["word"]
     [talks], [quiet] = cluster.jobs("talks-*"), cluster.jobs("quiet-*")
@@ -168,7 +172,7 @@ def test_only_an_action_without_an_output_is_attached_to_its_program(ini, cluste
     assert attached == {"collected": True, "written": False, "submitted": False}
 
 
-def test_an_edited_file_counts_at_once(ini, cluster, tmp_path):
+def test_edited_cluster_ini_takes_effect_at_the_next_action(ini, cluster, tmp_path):
     assert WORDS.collect(runner="cluster") == ["word"]
     (tmp_path / "down").mkdir()
     down = write_config(tmp_path / "down", nodes=1, workers=1).masters[0].address
@@ -177,7 +181,7 @@ def test_an_edited_file_counts_at_once(ini, cluster, tmp_path):
         WORDS.collect(runner="cluster")
 
 
-def test_an_edited_key_counts_at_once(ini):
+def test_edited_key_file_takes_effect_at_the_next_action(ini):
     assert WORDS.collect(runner="cluster") == ["word"]
     path = Path("keys", keyfiles.SERVER_KEY)
     key = keyfiles.read(path)
@@ -208,7 +212,7 @@ print(persisted.collect(), words.collect(runner="cluster"))
 
 
 @pytest.mark.long
-def test_a_program_that_forks_ends_and_leaves_no_output(ini, cluster):
+def test_forking_program_exits_cleanly_and_leaves_no_temporary_output(ini, cluster):
     before = set(files.paths_under(cluster.store, "/tmp"))
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", FORKS]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
@@ -227,7 +231,7 @@ def test_closing_a_cluster_waits_until_temporary_outputs_are_gone(ini, cluster):
 
 
 @pytest.mark.long
-def test_actions_go_on_after_a_restart_and_on_a_new_cluster_at_the_same_addresses(tmp_path):
+def test_actions_work_after_the_cluster_is_restarted_or_recreated(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=1)
     for word, is_wiped in (("first", False), ("restarted", False), ("new", True)):
         if is_wiped:
@@ -237,7 +241,7 @@ def test_actions_go_on_after_a_restart_and_on_a_new_cluster_at_the_same_addresse
             assert WORDS.collect(cluster=config.path) == [word]
 
 
-def test_dynamo_config_counts_where_there_is_no_other_cluster(ini, tmp_path, monkeypatch):
+def test_dynamo_config_variable_is_used_without_a_local_cluster_ini(ini, tmp_path, monkeypatch):
     monkeypatch.setenv("DYNAMO_CONFIG", str(ini.rename("named.ini")))
     assert WORDS.collect(runner="cluster") == ["word"]
     monkeypatch.setenv("DYNAMO_CONFIG", "missing.ini")
@@ -246,7 +250,7 @@ def test_dynamo_config_counts_where_there_is_no_other_cluster(ini, tmp_path, mon
 
 
 @pytest.mark.slow
-def test_a_program_stays_on_its_cluster_and_is_told_of_the_other(
+def test_local_cluster_ini_overrides_dynamo_config_with_one_warning(
     ini, tmp_path, monkeypatch, capsys
 ):
     (tmp_path / "other").mkdir()
@@ -257,7 +261,7 @@ def test_a_program_stays_on_its_cluster_and_is_told_of_the_other(
 
 
 @pytest.mark.long
-def test_lists_for_people_leave_out_only_unnamed_actions_that_have_succeeded(ini, cluster):
+def test_job_lists_hide_only_successful_unnamed_actions(ini, cluster):
     def names(*options):
         return CliRunner().invoke(main, ["jobs", *options], env={"COLUMNS": "200"}).stdout
 

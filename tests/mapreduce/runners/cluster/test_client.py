@@ -1,4 +1,4 @@
-"""A job on a cluster from a Python program: over real store nodes, master and worker."""
+"""Running jobs from a Python program on a cluster of real nodes, a master and workers."""
 
 import gc
 import io
@@ -105,7 +105,7 @@ def test_a_job_runs_on_the_cluster_and_gives_the_objects_that_were_yielded(ini):
     assert seen[-1].map.done == 1
 
 
-def test_a_job_in_hadoops_style_runs_there_and_is_asked_how_far_it_is(ini):
+def test_hadoop_style_job_runs_on_a_cluster_and_reports_progress(ini):
     job = hadoop_wordcount.word_count(runner="cluster", cluster=ini)
     job.set_num_reduce_tasks(2)
     job.add_input_path("/books")
@@ -121,7 +121,7 @@ def test_a_job_in_hadoops_style_runs_there_and_is_asked_how_far_it_is(ini):
         hadoop_wordcount.main("/books", "/out/hadoop", ini)
 
 
-def test_an_output_without_a_name_goes_with_its_result(ini):
+def test_temporary_output_is_deleted_when_its_result_is_garbage_collected(ini):
     result = Job("wc", mapper=Words, reducer=Sum).run("/books", runner="cluster", cluster=ini)
     folder = result.output
     with open_store(ini) as store:
@@ -130,7 +130,7 @@ def test_an_output_without_a_name_goes_with_its_result(ini):
         wait_until(lambda: not files.paths_under(store, folder), "the output to go")
 
 
-def test_a_result_may_die_in_any_thread_even_in_that_of_its_store(ini):
+def test_result_can_be_garbage_collected_in_the_store_clients_thread(ini):
     with Cluster(ini) as cluster:
         results = [cluster.run(Job("dying", mapper=Words, reducer=Sum), "/books")]
         folder = results[0].output
@@ -138,7 +138,7 @@ def test_a_result_may_die_in_any_thread_even_in_that_of_its_store(ini):
         wait_until(lambda: not files.paths_under(cluster.store, folder), "the output to go")
 
 
-def test_a_named_output_stays(ini):
+def test_explicit_output_is_kept_after_its_result_is_garbage_collected(ini):
     job = Job("wc", mapper=Words, reducer=Sum)
     result = job.run("/books", output="/out/named", runner="cluster", cluster=ini)
     assert list(result) == [(word, str(count)) for word, count in EXPECTED]
@@ -152,7 +152,7 @@ def test_a_named_output_stays(ini):
         job.run("/books", output="/out/named", runner="cluster", cluster=ini)
 
 
-def test_a_job_step_by_step(cluster):
+def test_submitted_job_can_be_awaited_read_and_listed(cluster):
     seen = []
     job = submit(cluster, "steps", Words)
     assert job.wait(DEADLINE_S, progress=seen.append).state is JobState.SUCCEEDED
@@ -166,12 +166,12 @@ def test_a_job_step_by_step(cluster):
         cluster.job("nobody")
 
 
-def test_results_wait_for_the_jobs_end_and_outlive_the_cluster(ini):
+def test_results_wait_for_the_job_and_outlive_the_cluster_object(ini):
     result = Cluster(ini).submit(Job("late", mapper=Words, reducer=Sum), "/books").results()
     assert list(result) == EXPECTED
 
 
-def test_the_store_outlives_its_cluster_and_is_closed_when_it_is_dropped_too(ini):
+def test_store_client_outlives_the_cluster_object_and_closes_when_unreferenced(ini):
     store = Cluster(ini).store
     gc.collect()
     files.write(store, "/colour", io.BytesIO(b"green"))
@@ -188,7 +188,7 @@ def test_a_request_in_flight_keeps_the_store_open(ini):
     assert Cluster(ini).store.get("shade").value == b"dark"
 
 
-def test_waiting_has_an_end_and_a_killed_job_has_no_results(cluster):
+def test_wait_obeys_its_timeout_and_a_killed_job_has_no_results(cluster):
     job = submit(cluster, "endless", Endless)
     wait_until(lambda: job.status().map.running, "the job to run")
     assert job.wait(timeout_s=0).state is JobState.RUNNING
@@ -197,7 +197,7 @@ def test_waiting_has_an_end_and_a_killed_job_has_no_results(cluster):
         job.results()
 
 
-def test_ctrl_c_ends_the_waiting_and_says_how_to_come_back(cluster):
+def test_ctrl_c_during_wait_leaves_the_job_running_and_says_how_to_reattach(cluster):
     def press(status):
         raise KeyboardInterrupt
 
@@ -211,7 +211,7 @@ def test_ctrl_c_ends_the_waiting_and_says_how_to_come_back(cluster):
         job.kill()
 
 
-def test_a_job_is_paused_resumed_looked_back_at_and_removed(cluster):
+def test_finished_job_has_a_history_and_can_be_removed_but_not_paused(cluster):
     job = submit(cluster, "steered", Words, least_split_bytes=1 << 20)
     job.wait(DEADLINE_S)
     with pytest.raises(JobError, match="not running, it has succeeded"):
@@ -231,7 +231,7 @@ def test_a_job_is_paused_resumed_looked_back_at_and_removed(cluster):
         job.status()
 
 
-def test_a_cluster_in_a_notebook_is_a_table_of_its_jobs(cluster):
+def test_notebook_shows_a_cluster_as_a_table_of_jobs(cluster):
     job = submit(cluster, "shown", Words)
     job.wait(DEADLINE_S)
     assert "<td>shown</td><td>succeeded</td>" in cluster._repr_html_()
@@ -239,7 +239,7 @@ def test_a_cluster_in_a_notebook_is_a_table_of_its_jobs(cluster):
     assert [worker["name"] for worker in cluster.workers()] == ["w1", "w2"]
 
 
-def test_what_tasks_print_is_in_the_logs(cluster):
+def test_job_logs_contain_the_lines_that_tasks_print(cluster):
     job = submit(cluster, "talks", Talks)
     job.wait(DEADLINE_S)
     wait_until(job.logs, "the log to be kept")
@@ -259,7 +259,7 @@ def test_a_failed_job_raises_the_users_traceback(ini):
     assert "ValueError: my own mistake" in caught.value.traceback
 
 
-def test_what_is_no_pair_is_told_by_its_place_and_record(ini):
+def test_error_for_a_non_pair_names_the_mapper_and_the_record(ini):
     job = Job("wrong", mapper=NoPair, reducer=Sum, max_attempts=1)
     with pytest.raises(JobFailed) as caught:
         job.run("/books", runner="cluster", cluster=ini)
@@ -271,7 +271,7 @@ def test_what_is_no_pair_is_told_by_its_place_and_record(ini):
         assert said in caught.value.error
 
 
-def test_side_files_go_when_their_job_has_ended(ini, tmp_path):
+def test_side_files_are_deleted_when_their_job_ends(ini, tmp_path):
     (tmp_path / "side.txt").write_text("side")
     options = {"files": [tmp_path / "side.txt"], "max_attempts": 1}
     job = Job("wc", mapper=Words, reducer=Sum, **options)
@@ -288,7 +288,8 @@ def test_side_files_go_when_their_job_has_ended(ini, tmp_path):
 
 def test_a_program_with_another_python_is_refused_before_any_upload(cluster, tmp_path, monkeypatch):
     theirs = loading.PYTHON
-    monkeypatch.setattr(loading, "PYTHON", "3.1")  # the beginning of theirs
+    # "3.1" is a prefix of the workers' version, but must not match it.
+    monkeypatch.setattr(loading, "PYTHON", "3.1")
     monkeypatch.chdir(tmp_path)
     Path("local.txt").write_text("to be\n")
     monkeypatch.setattr(cluster.store, "_begin", lambda *args: pytest.fail("it has used the store"))
@@ -329,7 +330,7 @@ def test_status_shows_the_versions_of_each_server(ini, cluster):
         assert (worker["python"], worker["version"]) == (python, version)
 
 
-def test_a_cluster_without_a_master_is_named(tmp_path):
+def test_error_names_a_missing_master_section_in_cluster_ini(tmp_path):
     ini = tmp_path / "cluster.ini"
     ini.write_text("[node n1]\naddress = 127.0.0.1:1\n")
     with pytest.raises(ConfigError, match=r"no \[master NAME\]"):
@@ -359,7 +360,7 @@ def test_every_task_of_a_job_can_be_replayed(cluster, monkeypatch):
     assert job.wait(DEADLINE_S).state is JobState.SUCCEEDED
     wait_until(job.history, "the end to be written down")
     record, store = of_reply(job.record()), cluster.store
-    # The servers write meanwhile, so the keys of the store would not show who has changed it.
+    # Intercept writes instead of comparing keys, because the servers also write meanwhile.
     for write in ("put", "put_async", "multi_put", "delete", "multi_delete"):
         monkeypatch.setattr(
             store, write, lambda *args, **options: pytest.fail("replay has written")
@@ -380,12 +381,12 @@ class FailsLast(Mapper):
 
 
 @pytest.mark.slow
-def test_of_several_steps_the_one_that_failed_can_be_replayed(cluster, tmp_path):
+def test_failed_step_of_a_multi_step_job_can_be_replayed(cluster, tmp_path):
     steps = [Step(mapper=Words, reducer="sum"), Step(mapper=FailsLast), Step(mapper=FailsLast)]
     third = Job("third", steps=steps, max_attempts=1, params={"gate": str(tmp_path / "gate")})
     job = cluster.submit(third, "/books", output="/out/third")
     wait_until((tmp_path / "reached").exists, "the third step")
-    # The deletion runs beside the third step, and a run that has failed keeps what is left.
+    # Wait for the background deletion of step 1's output, because a failed run stops deleting.
     first = step_folder(work_folder(job.record()["run"]), 0)
     wait_until(lambda: not files.paths_under(cluster.store, first), "the first step's files to go")
     (tmp_path / "gate").touch()
@@ -403,7 +404,7 @@ class Locks(Mapper):
         yield value, threading.Lock() if value == "not to be" else 1
 
 
-def test_a_replay_names_the_record_of_what_is_seen_late(cluster):
+def test_replay_names_the_record_that_produced_an_unpicklable_value(cluster):
     job = submit(cluster, "late", Locks, max_attempts=1)
     assert job.wait(DEADLINE_S).state is JobState.FAILED
     for task in ("map-0", "reduce-0"):
@@ -411,7 +412,7 @@ def test_a_replay_names_the_record_of_what_is_seen_late(cluster):
             list(replay(cluster.store, of_reply(job.record()), parse_task(task)))
 
 
-def test_what_can_not_be_replayed_is_named(cluster):
+def test_replay_explains_why_a_task_name_is_invalid(cluster):
     job = submit(cluster, "once", Words)
     job.wait(DEADLINE_S)
     for task, says in (
@@ -450,7 +451,7 @@ print(left_open.store.get("nothing").value)
 """
 
 
-def test_a_program_that_has_patched_itself_for_gevent_closes_what_it_opens_and_goes_on(ini):
+def test_gevent_patched_program_can_open_and_close_clients_repeatedly(ini):
     command = [sys.executable, "-c", PATCHED, str(ini)]
     ended = subprocess.run(command, capture_output=True, text=True, timeout=DEADLINE_S)
     assert (ended.returncode, ended.stderr) == (0, "")

@@ -1,4 +1,4 @@
-"""An excerpt of a local input has its splits and its first records, in every format."""
+"""An excerpt (a partial upload) of a local input has the same splits and first records."""
 
 import bz2
 import gzip
@@ -23,7 +23,7 @@ _DRAW = random.Random(1).getrandbits
 WORDS = [f"{_DRAW(128):032x}" for _ in range(50_000)]
 TEXT = "".join(f"{word}\n" for word in WORDS).encode()
 FIRST_BYTES = 530_000
-"""The end of a file then has the 64 KiB that pyarrow reads first."""
+"""The excerpt size, chosen so that the file's uploaded tail covers pyarrow's first 64 KiB read."""
 
 
 def parquet(path: Path) -> None:
@@ -94,7 +94,7 @@ def here(tmp_path, monkeypatch):
 
 
 def read(kind, paths, format, store):
-    """The name and size of each split, and the values of its records up to a missing byte."""
+    """Return each split's name and size, and the record values up to the first missing byte."""
     specs = [inputs.InputSpec(path, format) for path in paths]
     splits, values = inputs.plan(kind, specs, store, split_bytes=60_000), []
     reader = inputs.open_reader(store)
@@ -121,7 +121,7 @@ def uploaded(store, first_bytes):
 @pytest.mark.max_cases(slow=7)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CASES)
-def test_an_excerpt_has_the_first_records_and_then_says_that_it_ends(name):
+def test_partly_uploaded_input_yields_its_first_records_then_not_uploaded(name):
     format, content = CASES[name]
     content(Path(name)) if callable(content) else Path(name).write_bytes(content)
     store = MemoryStore()
@@ -133,7 +133,7 @@ def test_an_excerpt_has_the_first_records_and_then_says_that_it_ends(name):
     assert first or name == "whole"
 
 
-def test_a_file_that_another_input_needs_is_complete():
+def test_file_is_uploaded_whole_if_another_input_needs_all_of_it():
     folder(Path("folder"))
     store = MemoryStore()
     found = uploaded(store, {"folder": 1000, "folder/8": 0})

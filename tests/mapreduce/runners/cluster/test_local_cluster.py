@@ -1,4 +1,4 @@
-"""`LocalCluster`: starts a real cluster, and leaves no server however the program ends."""
+"""`LocalCluster` starts a real cluster, and stops its servers however the program ends."""
 
 import io
 import os
@@ -21,7 +21,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow
-def test_jobs_run_on_it_and_a_folder_keeps_its_data(tmp_path: Path) -> None:
+def test_local_cluster_runs_jobs_and_keeps_its_data_in_the_given_folder(tmp_path: Path) -> None:
     job = Job("words", mapper=MyMapper, reducer=MyReducer)
     counts = {"to": 2, "be": 2, "or": 1, "not": 1}
     with pytest.raises(ZeroDivisionError), LocalCluster(1, 1, tmp_path) as cluster:
@@ -45,7 +45,8 @@ def test_jobs_run_on_it_and_a_folder_keeps_its_data(tmp_path: Path) -> None:
             assert b"".join(files.read(client, "/book")) == b"to be or\nnot to be\n"
         with pytest.raises(DynamoError, match=r"3 servers of .* are running already"):
             LocalCluster(1, 1, tmp_path)
-        assert cluster.store.get("nothing").value is None  # the other call has stopped nothing
+        # The refused second `LocalCluster` has not stopped the running servers.
+        assert cluster.store.get("nothing").value is None
 
 
 def test_a_cluster_without_nodes_is_refused(tmp_path: Path) -> None:
@@ -68,9 +69,7 @@ with LocalCluster(nodes=1, workers=1) as cluster:
 
 @pytest.mark.long
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL])
-def test_a_program_that_a_signal_ends_leaves_no_server_and_no_file(
-    tmp_path: Path, number: int
-) -> None:
+def test_program_ended_by_a_signal_leaves_no_servers_or_files(tmp_path: Path, number: int) -> None:
     program = subprocess.Popen(
         [sys.executable, "-c", PROGRAM], env={**os.environ, "TMPDIR": str(tmp_path)},
         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True, start_new_session=True,
@@ -78,7 +77,7 @@ def test_a_program_that_a_signal_ends_leaves_no_server_and_no_file(
     assert program.stdout
     servers = ClusterProcesses(load(program.stdout.readline().strip())).running().values()
     assert len(servers) == 3
-    os.killpg(program.pid, number)  # as a terminal does
+    os.killpg(program.pid, number)  # signal the whole process group, as a terminal does
     program.communicate(timeout=DEADLINE_S)
     if number == signal.SIGKILL:
         wait_until(lambda: not list(tmp_path.iterdir()), "the end of the cluster")

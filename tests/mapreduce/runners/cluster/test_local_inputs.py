@@ -1,4 +1,4 @@
-"""Python programs upload the inputs that have relative paths: on a real cluster."""
+"""Python programs upload inputs with relative paths to a real cluster."""
 
 import datetime
 import random
@@ -32,8 +32,8 @@ def cluster(common_cluster):
 
 
 @pytest.fixture
-def there(cluster, tmp_path, monkeypatch):
-    """The options of an action on the cluster, in a folder with books/."""
+def on_cluster(cluster, tmp_path, monkeypatch):
+    """Change to a folder that contains books/, and return the options for a cluster action."""
     monkeypatch.chdir(tmp_path)
     Path("books/old").mkdir(parents=True)
     for name, text in BOOKS.items():
@@ -45,14 +45,14 @@ def copies(cluster: Cluster) -> set[str]:
     return {path for path in files.paths_under(cluster.store, "/uploads") if path.endswith(".txt")}
 
 
-def test_a_local_folder_is_counted_into_the_store(there):
-    WORDS.write("/out/words", format="parquet", **there)
-    rows = Dataset.read("/out/words").collect(**there)
+def test_cluster_job_reads_a_local_folder_and_writes_to_the_store(on_cluster):
+    WORDS.write("/out/words", format="parquet", **on_cluster)
+    rows = Dataset.read("/out/words").collect(**on_cluster)
     assert {row["key"]: row["value"] for row in rows} == COUNTS
 
 
-def test_only_a_changed_file_is_uploaded_and_mapped_again(cluster, there):
-    options = {**there, "reuse": True, "task_per_file": True}
+def test_only_a_changed_file_is_uploaded_and_mapped_again(cluster, on_cluster):
+    options = {**on_cluster, "reuse": True, "task_per_file": True}
     WORDS.write("/out/first", **options)
     before = copies(cluster)
     Path("books/a.txt").write_text("changed\n")
@@ -61,21 +61,21 @@ def test_only_a_changed_file_is_uploaded_and_mapped_again(cluster, there):
     assert result.summary["steps"][0]["map"]["reused"] == 2
 
 
-def test_several_inputs_have_the_items_that_they_have_here(there):
+def test_overlapping_local_inputs_give_the_same_items_on_a_cluster_as_inline(on_cluster):
     overlapping = Dataset.read("books/b.txt", "books/old/b.txt", "books", "books/a*")
     lines = overlapping.union(Dataset.read("books/a.txt").map(str.upper))
-    assert lines.collect(**there) == lines.collect(runner="inline")
+    assert lines.collect(**on_cluster) == lines.collect(runner="inline")
 
 
-def test_a_small_local_side_is_broadcast_and_results_persist(there, capsys):
+def test_small_local_join_input_is_broadcast_and_the_result_can_be_persisted(on_cluster, capsys):
     marked = Dataset.read("books/b.txt").map(lambda line: (line.split()[0], "marked"))
     joined = WORDS.join(marked)
-    joined.explain(**there)
+    joined.explain(**on_cluster)
     assert "join(broadcast)" in capsys.readouterr().out
-    assert joined.persist(**there).take(1) == [("that", (2, "marked"))]
+    assert joined.persist(**on_cluster).take(1) == [("that", (2, "marked"))]
 
 
-def test_take_hashes_and_uploads_only_what_it_needs(cluster, there, monkeypatch):
+def test_take_hashes_and_uploads_only_what_it_needs(cluster, on_cluster, monkeypatch):
     hashed, digest = [], transfers.digest
 
     def noted(path, progress, missing):
@@ -89,16 +89,16 @@ def test_take_hashes_and_uploads_only_what_it_needs(cluster, there, monkeypatch)
     lines, before = Dataset.read("logs").sample(0.5).map(str.split), copies(cluster)
     every = lines.collect(runner="inline", split_bytes=50_000)
 
-    assert lines.take(3, **there, split_bytes=50_000) == every[:3]
+    assert lines.take(3, **on_cluster, split_bytes=50_000) == every[:3]
     (copy,) = copies(cluster) - before
     assert files.stat(cluster.store, copy).size_bytes == sum(hashed) == 112_500
-    assert lines.take(1000, **there, split_bytes=50_000) == every[:1000]
+    assert lines.take(1000, **on_cluster, split_bytes=50_000) == every[:1000]
     assert {Path(path).name for path in copies(cluster) - before} == {"a.txt"}
 
 
 _DRAW = random.Random(1).getrandbits
 TEXTS = [f"{_DRAW(500_000):x}" for _ in range(40)]
-"""5 MB."""
+"""Random strings with a total size of 5 MB."""
 
 
 def in_zip() -> Dataset[str]:
@@ -116,7 +116,7 @@ def in_parquet() -> Dataset[str]:
 
 
 def in_whole_files() -> Dataset[str]:
-    """Each is an input of its own."""
+    """Write each string to its own file, and read each file as a separate input."""
     for number, text in enumerate(TEXTS):
         Path(str(number)).write_text(text)
     whole = Dataset.read(*map(str, range(len(TEXTS))), format="whole")
@@ -124,39 +124,41 @@ def in_whole_files() -> Dataset[str]:
 
 
 @pytest.mark.parametrize("written", [in_zip, in_parquet, in_whole_files])
-def test_take_uploads_a_beginning_for_an_earlier_step(written, cluster, there, monkeypatch):
+def test_take_on_a_multi_step_pipeline_uploads_only_the_start_of_the_input(
+    written, cluster, on_cluster, monkeypatch
+):
     monkeypatch.setattr(taking, "FIRST_BYTES", 1_500_000)
     large = written().map(lambda text: ("key", text), cpus=1)
     small = Dataset.read("books/b.txt").map(lambda line: ("key", line))
     texts = large.join(small, broadcast=True).map(lambda pair: pair[1][0], memory=1 << 20)
     before = set(files.paths_under(cluster.store, "/uploads"))
-    assert texts.take(1, **there) == TEXTS[:1]
+    assert texts.take(1, **on_cluster) == TEXTS[:1]
     new = set(files.paths_under(cluster.store, "/uploads")) - before
     assert sum(files.stat(cluster.store, path).size_bytes for path in new) < 2_000_000
 
 
-def test_take_uploads_more_until_the_input_ends(there, monkeypatch):
+def test_take_uploads_more_until_the_input_ends(on_cluster, monkeypatch):
     monkeypatch.setattr(taking, "FIRST_BYTES", 8000)
-    assert Dataset.read("books").take(9, **there) == "".join(BOOKS.values()).splitlines()
+    assert Dataset.read("books").take(9, **on_cluster) == "".join(BOOKS.values()).splitlines()
     pairs = Dataset.read("books").map(lambda line: (line, 1))
     assert pairs.join(pairs.reduce_by_key("sum"), broadcast=True).filter(
         lambda pair: pair[1][1] > 1
-    ).take(1, **there) == [("that is", (1, 2))]
+    ).take(1, **on_cluster) == [("that is", (1, 2))]
 
 
-def test_nothing_is_uploaded_for_a_job_that_is_refused(cluster, there):
+def test_nothing_is_uploaded_for_a_job_that_is_refused(cluster, on_cluster):
     Path("books/new.txt").write_text("new\n")
     before = copies(cluster)
     with pytest.raises(InputMissing, match="no such local file"):
-        Dataset.read("books", "boks").collect(**there)
+        Dataset.read("books", "boks").collect(**on_cluster)
     with pytest.raises(DynamoError, match="no input"):
-        Dataset.read(Path("books").absolute()).collect(**there)
+        Dataset.read(Path("books").absolute()).collect(**on_cluster)
     with pytest.raises(DynamoError):
-        WORDS.write("relative", **there)
+        WORDS.write("relative", **on_cluster)
     assert copies(cluster) == before
 
 
-def test_copies_are_kept_as_long_as_their_job(cluster, there):
+def test_uploaded_inputs_are_kept_until_their_job_is_removed(cluster, on_cluster):
     def delete_uploads() -> None:
         words = ["rm", "--uploads", "--config", str(cluster.config.path)]
         assert not CliRunner().invoke(main, words).exit_code

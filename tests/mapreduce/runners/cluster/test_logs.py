@@ -1,4 +1,4 @@
-"""Logs as they are read, and as they are followed while attempts print."""
+"""Reading task logs, and following them while the tasks print."""
 
 from collections.abc import Iterator
 
@@ -17,7 +17,7 @@ def key(kind: str, index: int, step: int = 1) -> str:
     return store_keys.log(AttemptId(TaskId(f"wc-1.{step}", kind, index), 1))
 
 
-def test_logs_are_read_in_order_and_other_keys_are_not(monkeypatch):
+def test_task_logs_are_read_in_order_and_unrelated_keys_are_skipped(monkeypatch):
     monkeypatch.setattr(logs, "READ_AT_ONCE", 2)
     store = MemoryStore()
     for number in range(3):
@@ -34,12 +34,12 @@ def test_logs_are_read_in_order_and_other_keys_are_not(monkeypatch):
     assert [log.text for log in logs.read(store, "wc-1", "map-00001")] == ["1\n"]
 
 
-def test_who_follows_gets_each_line_once_up_to_the_last(monkeypatch):
+def test_follow_yields_every_log_line_exactly_once(monkeypatch):
     monkeypatch.setattr(logs, "POLL_S", 0)
     store = MemoryStore()
 
     def steps() -> Iterator[JobRecord]:
-        yield record("running", "map-00000.1")  # which run it is
+        yield record("running", "map-00000.1")  # `follow` takes the run id from this record
         store.put(key("map", 0), b"one\n")
         yield record("running", "map-00000.1")
         store.put(key("map", 0), b"one\ntwo\n")
@@ -47,7 +47,8 @@ def test_who_follows_gets_each_line_once_up_to_the_last(monkeypatch):
         yield record("running", "map-00001.1")
         yield record("running", "map-00001.1")
         yield record("succeeded")
-        store.put(key("map", 1), b"other\nlast\n")  # kept a moment after the job's end
+        # This line is stored just after the job has ended.
+        store.put(key("map", 1), b"other\nlast\n")
         yield record("succeeded")
 
     moments = steps()
@@ -69,7 +70,7 @@ def test_who_follows_gets_each_line_once_up_to_the_last(monkeypatch):
         ("a\n", "x\ny\n", "x\ny\n"),
     ],
 )
-def test_of_a_log_that_has_lost_its_beginning_the_new_lines_are_told(before, now, new):
+def test_new_lines_are_found_in_a_log_whose_start_was_truncated(before, now, new):
     assert logs.news(before, now) == new
 
 

@@ -1,4 +1,4 @@
-"""What a notebook shows of jobs: HTML that is whole, and that user text can't break."""
+"""Jobs are shown in notebooks as well-formed HTML in which user text is escaped."""
 
 import sys
 import types
@@ -26,7 +26,7 @@ RECORD = JobRecord(
 
 
 class Reader(HTMLParser):
-    """Texts and bars of a page; every tag has to be closed."""
+    """A parser that collects a page's text and progress bars, and checks that tags are closed."""
 
     def __init__(self, page: str) -> None:
         super().__init__()
@@ -48,7 +48,7 @@ class Reader(HTMLParser):
         self.texts.append(data)
 
 
-def test_a_job_is_a_bar_and_a_table_for_each_stage_that_has_tasks():
+def test_job_html_shows_progress_only_for_stages_with_tasks():
     page = Reader(notebook.job(RECORD))
     assert page.bars == [{"value": "3", "max": "4"}]
     assert [text for text in page.texts if text in ("map", "reduce")] == ["map"]
@@ -56,7 +56,7 @@ def test_a_job_is_a_bar_and_a_table_for_each_stage_that_has_tasks():
         assert text in page.texts
 
 
-def test_jobs_are_a_table():
+def test_job_list_is_rendered_as_an_html_table():
     new = JobRecord(name="new", state=JobState.NEW, inputs=(), output="/out", output_format="text",
                     created_at=0.0)  # fmt: skip
     texts = Reader(notebook.jobs([RECORD, new])).texts
@@ -64,7 +64,7 @@ def test_jobs_are_a_table():
     assert {"wc", "3/4", "2.50", "/out/<wc>", "new", "-"} <= set(texts)
 
 
-def test_a_running_job_is_followed_in_one_place(monkeypatch):
+def test_running_job_updates_a_single_notebook_display(monkeypatch):
     shown = []
 
     class Handle:

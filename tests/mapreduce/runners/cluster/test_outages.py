@@ -1,4 +1,4 @@
-"""A client loses its link to the master of a real cluster, and its job takes no harm."""
+"""A job is unharmed when its client loses the connection to the master of a real cluster."""
 
 import io
 import signal
@@ -34,7 +34,7 @@ EXPECTED = [("word", "meaning")]
 
 
 class Gated(Mapper):
-    """Needs its side file only when the gate is open."""
+    """A mapper that waits for the gate file before it reads its side file."""
 
     def map(self, key, value):
         wait_until(Path(self.context.params["gate"]).exists, "the gate")
@@ -42,27 +42,27 @@ class Gated(Mapper):
 
 
 @pytest.fixture(scope="module")
-def near(common_cluster):
-    """The cluster for a client whose link never fails."""
+def direct(common_cluster):
+    """Yield a cluster client that connects directly, so its connection never fails."""
     with Cluster(common_cluster.path) as cluster:
         files.write(cluster.store, "/in", io.BytesIO(b"word\n"))
         yield cluster
 
 
 @pytest.fixture
-def link(near, tmp_path, monkeypatch):
-    """The link of clients that use the cluster.ini in the current folder."""
-    master = near.config.masters[0].address
+def link(direct, tmp_path, monkeypatch):
+    """Yield a proxy to the master, and point the current folder's cluster.ini at the proxy."""
+    master = direct.config.masters[0].address
     link = Link(master)
     monkeypatch.chdir(tmp_path)
-    Path("cluster.ini").write_text(near.config.path.read_text().replace(master, link.address))
+    Path("cluster.ini").write_text(direct.config.path.read_text().replace(master, link.address))
     Path("side.txt").write_text("meaning")
     yield link
     link.cut()
 
 
 @pytest.fixture
-def far(link):
+def proxied(link):
     with Cluster("cluster.ini") as cluster:
         yield cluster
 
@@ -77,116 +77,121 @@ def command(*arguments: str) -> subprocess.Popen[str]:
     return subprocess.Popen(whole, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-def of_source(name: str) -> tuple[str, ...]:
+def job_file_arguments(name: str) -> tuple[str, ...]:
     Path("job.py").write_text(SOURCE)
     options = "--reducers", "0", "--file", "side.txt", "--set", f"gate={Path('gate').absolute()}"
     return "job.py", "--input", "/in", "--output", f"/out/{name}", *options
 
 
-def test_a_submission_whose_reply_is_lost_is_repeated_and_runs_once(link, far):
+def test_a_submission_whose_reply_is_lost_is_repeated_and_runs_once(link, proxied):
     link.fails_after = b"submit_job"
     with ThreadPoolExecutor(1) as thread:
-        submitting = thread.submit(far.submit, gated("lost"), "/in")
+        submitting = thread.submit(proxied.submit, gated("lost"), "/in")
         assert link.has_failed.wait(DEADLINE_S)
-        link.mend()
+        link.restore()
         job = submitting.result(DEADLINE_S)
     Path("gate").touch()
     assert list(job.results()) == EXPECTED
-    assert len(far.jobs("lost-*")) == len(wait_until(job.history, "the history")) == 1
+    assert len(proxied.jobs("lost-*")) == len(wait_until(job.history, "the history")) == 1
 
 
-def test_a_client_that_never_gets_the_reply_leaves_the_side_files(near, link, far, monkeypatch):
+def test_side_files_are_kept_if_the_submission_reply_never_arrives(
+    direct, link, proxied, monkeypatch
+):
     monkeypatch.setattr(outages, "PATIENCE_S", 0)
     link.fails_after = b"submit_job"
     with pytest.raises(Unreachable, match="may have been accepted: see `mapreduce status unsure`"):
-        far.submit(gated("unsure"), "/in", name="unsure")
+        proxied.submit(gated("unsure"), "/in", name="unsure")
     Path("gate").touch()
-    assert list(near.job("unsure").results()) == EXPECTED
+    assert list(direct.job("unsure").results()) == EXPECTED
 
 
-def test_a_job_that_was_never_sent_leaves_nothing(near, link, far):
+def test_unsent_submission_leaves_no_side_files_in_the_store(direct, link, proxied):
     link.cut()
-    before = files.paths_under(near.store, "/_jobs")
+    before = files.paths_under(direct.store, "/_jobs")
     with pytest.raises(Unreachable, match="no master answers"):
-        far.submit(gated("unsent"), "/in")
-    assert files.paths_under(near.store, "/_jobs") == before
+        proxied.submit(gated("unsent"), "/in")
+    assert files.paths_under(direct.store, "/_jobs") == before
 
 
-def test_the_master_takes_a_submission_once_and_refuses_another_of_that_name(near):
+def test_submission_is_idempotent_and_a_different_job_of_that_name_is_refused(direct):
     job = Job("twice", mapper=Gated, reducers=0, max_attempts=1)
     spec, code = job.pickled("/in", output="/out/twice", as_objects=True)
     spec = msgspec.structs.replace(spec, submission="first")
     with ThreadPoolExecutor(4) as threads:
-        runs = set(threads.map(lambda _: near._master.submit_job(spec, code)["run"], range(4)))
-    near.job("twice").wait(DEADLINE_S)
-    assert runs == {near._master.submit_job(spec, code)["run"]}
+        runs = set(threads.map(lambda _: direct._master.submit_job(spec, code)["run"], range(4)))
+    direct.job("twice").wait(DEADLINE_S)
+    assert runs == {direct._master.submit_job(spec, code)["run"]}
     for other in ("second", ""):
         with pytest.raises(JobError, match="there is a job 'twice' already"):
-            near._master.submit_job(msgspec.structs.replace(spec, submission=other), code)
+            direct._master.submit_job(msgspec.structs.replace(spec, submission=other), code)
 
 
-def test_a_run_outlasts_an_outage(link, far, monkeypatch, capsys):
+def test_a_run_outlasts_an_outage(link, proxied, monkeypatch, capsys):
     monkeypatch.setattr(outages, "BRIEF_S", 0)
     link.fails_after = b"await_job"
     with ThreadPoolExecutor(1) as thread:
-        result = thread.submit(far.run, gated("patient"), "/in")
+        result = thread.submit(proxied.run, gated("patient"), "/in")
         wait_until(lambda: "lost the cluster" in capsys.readouterr().err, "the notice")
-        link.mend()
+        link.restore()
         Path("gate").touch()
         assert list(result.result(DEADLINE_S)) == EXPECTED
 
 
-def test_a_run_that_gives_up_does_not_kill_its_job_when_the_link_is_back(near, link, far):
+def test_client_that_gives_up_during_an_outage_does_not_kill_its_job(direct, link, proxied):
     def lose_cluster(status):
         raise Unreachable("no master answers")
 
     with pytest.raises(Unreachable, match=r"job left-\w+ was not killed; `mapreduce status left-"):
-        far.run(gated("left"), "/in", progress=lose_cluster)
+        proxied.run(gated("left"), "/in", progress=lose_cluster)
     Path("gate").touch()
-    assert list(near.jobs("left-*")[0].results()) == EXPECTED
+    assert list(direct.jobs("left-*")[0].results()) == EXPECTED
 
 
-def test_ctrl_c_without_a_link_does_not_claim_to_have_killed_the_job(near, link, far):
+def test_ctrl_c_during_an_outage_does_not_claim_to_have_killed_the_job(direct, link, proxied):
     def press(status):
         link.cut()
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt, match="may still be running, `mapreduce kill_job cut-"):
-        far.run(gated("cut"), "/in", progress=press)
+        proxied.run(gated("cut"), "/in", progress=press)
     Path("gate").touch()
-    assert list(near.jobs("cut-*")[0].results()) == EXPECTED
+    assert list(direct.jobs("cut-*")[0].results()) == EXPECTED
 
 
-def test_a_wait_with_a_timeout_ends_in_an_outage_too(link, far, monkeypatch):
+def test_wait_obeys_its_timeout_during_an_outage(link, proxied, monkeypatch):
     monkeypatch.setattr(outages, "BRIEF_S", 0)
-    job = far.submit(gated("hurried"), "/in")
+    job = proxied.submit(gated("hurried"), "/in")
     link.cut()
     with pytest.raises(Unreachable, match="was not killed"):
         job.wait(timeout_s=0)
 
 
 @pytest.mark.parametrize("call", ["new_job", "replace_job"])
-def test_a_command_repeats_the_creation_of_a_job(near, link, call):
+def test_new_job_command_retries_after_a_lost_reply(direct, link, call):
     link.fails_after = call.encode()
-    with command("new_job", call, *of_source(call), *["--replace"] * ("replace" in call)) as client:
+    with command(
+        "new_job", call, *job_file_arguments(call), *["--replace"] * ("replace" in call)
+    ) as client:
         assert link.has_failed.wait(DEADLINE_S)
-        created = near.job(call).record()
-        link.mend()
+        created = direct.job(call).record()
+        link.restore()
         assert f"job {call} is ready" in client.communicate(timeout=DEADLINE_S)[0]
-    assert near.job(call).record() == created
+    assert direct.job(call).record() == created
     Path("gate").touch()
-    near.job(call).run()
-    assert list(near.job(call).results()) == EXPECTED
+    direct.job(call).run()
+    assert list(direct.job(call).results()) == EXPECTED
 
 
 @pytest.mark.parametrize("call", ["submit_job", "await_job"])
-def test_ctrl_c_ends_a_command_in_an_outage_and_the_job_goes_on(near, link, call):
+def test_ctrl_c_ends_a_command_in_an_outage_and_the_job_goes_on(direct, link, call):
     link.fails_after = call.encode()
-    name = call.replace("_", "-")  # the link would fail at the first call with this name
-    with command("submit", *of_source(name), "--name", name) as client:
+    # The link fails at the first message that contains `call`, so the job's name must differ.
+    name = call.replace("_", "-")
+    with command("submit", *job_file_arguments(name), "--name", name) as client:
         assert link.has_failed.wait(DEADLINE_S)
         client.send_signal(signal.SIGINT)
         assert f"`mapreduce status {name}" in client.communicate(timeout=DEADLINE_S)[0]
     assert client.returncode == 1
     Path("gate").touch()
-    assert list(near.job(name).results()) == EXPECTED
+    assert list(direct.job(name).results()) == EXPECTED

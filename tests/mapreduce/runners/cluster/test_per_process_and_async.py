@@ -24,7 +24,7 @@ def ini(common_cluster):
 
 
 @pytest.mark.long
-def test_a_worker_ends_the_processes_with_results_when_their_run_has_ended(ini):
+def test_processes_that_hold_per_process_values_exit_when_the_run_ends(ini):
     names = set()
     for _ in range(2):
         pairs = list(model_job.job.run("range:6", runner="cluster", cluster=ini))
@@ -35,7 +35,7 @@ def test_a_worker_ends_the_processes_with_results_when_their_run_has_ended(ini):
 
 
 @pytest.mark.long
-def test_170_records_make_170_calls_on_a_cluster(ini):
+def test_async_mapper_makes_one_call_per_record_on_a_cluster(ini):
     with serving(together=50) as service:
         job = Job("ask", mapper=Asks, concurrency=50, params={"url": service.url})
         assert list(job.run("/words", runner="cluster", cluster=ini)) == ANSWERS

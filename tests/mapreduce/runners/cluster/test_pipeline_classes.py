@@ -28,7 +28,9 @@ with Cluster("../cluster.ini") as cluster:
 """
 
 
-def test_as_items_as_keys_and_after_persist(common_cluster, tmp_path):
+def test_objects_of_a_client_only_package_work_as_items_keys_and_persisted_data(
+    common_cluster, tmp_path
+):
     work, ini = tmp_path / "work", tmp_path / "cluster.ini"
     (work / "shop/sales").mkdir(parents=True)
     (work / "shop/__init__.py").touch()

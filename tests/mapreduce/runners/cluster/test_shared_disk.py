@@ -1,4 +1,4 @@
-"""Reuse on a cluster whose jobs write to a file system."""
+"""Reuse of cached task results on a cluster whose jobs write to a file system."""
 
 import os
 
@@ -11,7 +11,8 @@ pytestmark = pytest.mark.slow
 
 
 def test_only_the_unfinished_maps_run_again(common_cluster, tmp_path):
-    def work(number):  # reuse must not see these files, which change
+    # Use the shell for the changing files, so that they are not part of the task's fingerprint.
+    def work(number):
         line = f"echo {number} >> calls; test {number} != 2 -o -e mended"
         if os.system(f"{bytes.fromhex(enter).decode()}; {line}"):
             raise ValueError
@@ -33,7 +34,7 @@ def test_only_the_unfinished_maps_run_again(common_cluster, tmp_path):
     assert (tmp_path / "calls").read_text().split() == [*"0122"]
 
 
-def test_tasks_that_write_to_other_urls_say_that_they_always_run(common_cluster, tmp_path):
+def test_reuse_warns_that_tasks_writing_to_non_file_urls_always_run(common_cluster, tmp_path):
     with Cluster(common_cluster.path) as cluster:
         result = Dataset.range(1).map(str).write(f"local://{tmp_path}", reuse=True, cluster=cluster)
     (warning,) = (note.text for note in result.notes if note.topic == "warning")

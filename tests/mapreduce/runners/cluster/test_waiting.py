@@ -1,4 +1,4 @@
-"""Waiting for a job's end, from what a master answers, or does not."""
+"""Waiting for a job to end while the master or the store is sometimes unreachable."""
 
 from collections.abc import Iterator
 
@@ -11,7 +11,7 @@ from tests.support.waiting import FOREVER_S
 
 
 def asker(*answers: str):
-    """Asks a master that gives these states; for "" none answers."""
+    """Return a function that reports each job state in turn, and raises `Unreachable` for ""."""
     states: Iterator[str] = iter(answers)
 
     def ask():
@@ -27,7 +27,7 @@ def no_pauses(monkeypatch):
     monkeypatch.setattr(outages, "ASK_AGAIN_S", 0)
 
 
-def test_a_master_that_is_away_for_a_moment_is_waited_for_in_silence(monkeypatch, capsys):
+def test_brief_master_outage_is_waited_out_silently(monkeypatch, capsys):
     monkeypatch.setattr(outages, "BRIEF_S", FOREVER_S)
     ask = asker("running", "", "", "running", "succeeded", "never asked")
     states = [one.state for one in polling.records("wc", ask)]
@@ -35,7 +35,7 @@ def test_a_master_that_is_away_for_a_moment_is_waited_for_in_silence(monkeypatch
     assert capsys.readouterr().err == ""
 
 
-def test_a_longer_outage_and_its_end_are_told_once(monkeypatch, capsys):
+def test_long_outage_and_the_recovery_are_each_reported_once(monkeypatch, capsys):
     monkeypatch.setattr(outages, "BRIEF_S", -1)
     list(polling.records("wc", asker("running", "", "", "running", "succeeded")))
     assert capsys.readouterr().err.splitlines() == [
@@ -44,19 +44,19 @@ def test_a_longer_outage_and_its_end_are_told_once(monkeypatch, capsys):
     ]
 
 
-def test_a_master_that_stays_away_is_an_error_after_two_tries_at_least(monkeypatch):
+def test_permanent_master_outage_raises_after_at_least_two_tries(monkeypatch):
     monkeypatch.setattr(outages, "PATIENCE_S", -1)
     assert len(list(polling.records("wc", asker("running", "", "succeeded")))) == 2
     with pytest.raises(Unreachable, match="`mapreduce status wc --wait` waits for it again"):
         list(polling.records("wc", asker("running", "", "", "succeeded")))
 
 
-def test_the_caller_may_give_up_sooner():
+def test_caller_can_stop_waiting_early_during_an_outage():
     with pytest.raises(Unreachable, match="job wc was not killed"):
         list(polling.records("wc", asker("", "succeeded"), lambda lost_s: True))
 
 
-def test_a_store_that_does_not_answer_is_waited_for_too():
+def test_request_is_retried_during_a_store_outage():
     errors = [BatchFailed("get", {}, {"/a": Unreachable("no node answered")})]
 
     def ask() -> str:

@@ -1,4 +1,4 @@
-"""A JSON master without sockets and files: tests say what comes, and look at what it does."""
+"""Drive the JSON master without sockets or files, by feeding it events and reading its actions."""
 
 from collections.abc import Iterable
 
@@ -32,12 +32,12 @@ Given = list[tuple[int, Task]]
 
 
 def register(pid: int) -> Register:
-    """Worker n listens at port 6000 + n."""
+    """Return the registration message of a worker that listens on port 6000 + `pid`."""
     return Register("127.0.0.1", 6000 + pid, pid)
 
 
 class Play:
-    """A master with living workers of these pids, at a time that only `at` moves on."""
+    """A JSON master with a registered worker for each pid, and a simulated clock."""
 
     def __init__(self, *pids: int) -> None:
         self.master = Master()
@@ -50,7 +50,7 @@ class Play:
             self.tell(register(pid))
 
     def tell(self, *events: object) -> list[Action]:
-        """What the master does of each, one after the other; reports are left out."""
+        """Feed `events` to the master, and return all of its actions except reports."""
         return [
             action
             for event in events
@@ -59,7 +59,10 @@ class Play:
         ]
 
     def given(self, *events: object) -> Given:
-        """Who is given what, the master's own work on files being done at once."""
+        """Feed `events` to the master, and return the (pid, task) pairs that it assigns.
+
+        The master's own file operations complete immediately.
+        """
         given: Given = []
         waiting = self.tell(*events)
         while waiting:
@@ -71,17 +74,17 @@ class Play:
         return given
 
     def done(self, action: Action) -> list[InputListed | FilesDone]:
-        """What the shell tells when the master's own work is done."""
+        """Return the events that tell the master that a file operation has completed."""
         if isinstance(action, ListInput):
             return [InputListed(action.job, self.files)]
         return [FilesDone(action.job)] if isinstance(action, Group | CopyOutput) else []
 
     def finish(self, given: Given) -> Given:
-        """All of these tasks are answered; what is given then."""
+        """Report the `given` tasks as finished, and return the tasks that are assigned next."""
         return [new for pid, order in given for new in self.given(answer(pid, order))]
 
     def sleep(self, seconds: float, *beating: int) -> list[Action]:
-        """Time passes, in which only these workers send heartbeats, each second."""
+        """Advance the clock, while only the `beating` workers send a heartbeat each second."""
         actions: list[Action] = []
         for _ in range(round(seconds)):
             self.now += 1.0

@@ -1,6 +1,6 @@
-"""Real processes of our master and worker in a folder, and counterparts that follow the text alone.
+"""Real JSON master and worker processes, and scripted peers that follow the specification.
 
-The counterparts share nothing with the product: plain sockets, `json`, and what the text says.
+The scripted peers share no code with the product. They use only sockets and `json`.
 """
 
 import contextlib
@@ -65,7 +65,7 @@ class Site:
         wait_until(lambda: "master listens" in self.said("master"), "the master")
 
     def start_worker(self, number: int = 0) -> subprocess.Popen[bytes]:
-        """The n-th one listens at the master's port + n."""
+        """Start a worker that listens on the master's port plus `number`."""
         number = number or len(self.workers) + 1
         worker = self._start("worker", str(self.port), str(self.port + number))
         self.workers.append(worker)
@@ -101,7 +101,7 @@ class Site:
         self.tell(**{**job, **changes})
 
     def check(self, job: int = 0, output: str = "out") -> None:
-        """The text's own two checks, and the output folder."""
+        """Check that the reducer output and the output folder match a plain shell pipeline."""
         truth = self.shell("cat in/* | ./map.py | sort | ./reduce.sh | sort")
         assert truth
         assert self.shell(f"cat var/job-{job}/reducer-output/* | sort") == truth
@@ -127,19 +127,22 @@ def site_in(folder: Path) -> Iterator[Site]:
 
 
 def free_master_port() -> int:
-    """A free port, with one below it for heartbeats and four above it for workers."""
+    """Return a free port, with one free port below for heartbeats and four above for workers."""
     return free_ports(6)[1]
 
 
 def tell(port: int, **message: object) -> None:
-    """One message on one connection, as the text says."""
+    """Send a message on its own connection, as the specification requires."""
     with socket.create_connection((HOST, port), timeout=DEADLINE_S) as connection:
         connection.sendall(json.dumps(message).encode())
 
 
 class Scripted:
-    """Somebody who listens at a port, and keeps the messages that come, each until the end of its
-    stream: so it sees if a connection carries more than one, or stays open."""
+    """A peer that listens on a port and queues the messages that it receives.
+
+    The peer reads each connection to its end, so it detects a connection that carries several
+    messages or stays open.
+    """
 
     def __init__(self, port: int, listening: bool = True) -> None:
         self.port = port
@@ -166,7 +169,7 @@ class Scripted:
                     self.messages.put(json.loads(stream.read()))
 
     def next(self, *kinds: str) -> Json:
-        """The next message, which must be of one of these kinds."""
+        """Return the next message, and check that its type is one of `kinds`."""
         message = self.messages.get(timeout=DEADLINE_S)
         assert not kinds or message["message_type"] in kinds, message
         return message
@@ -179,7 +182,7 @@ class Scripted:
 
 
 class ScriptedMaster(Scripted):
-    """A master at `port`, with a socket for heartbeats below it."""
+    """A scripted master that listens on `port`, and receives heartbeats on `port - 1`."""
 
     def __init__(self, port: int, listening: bool = True) -> None:
         super().__init__(port, listening)
@@ -197,8 +200,10 @@ class ScriptedMaster(Scripted):
 
 
 class ScriptedWorker(Scripted):
-    """A worker of any pid that does its tasks when `work` is called. It sends heartbeats until it
-    is told to be `silent`."""
+    """A scripted worker that runs a task each time `work` is called.
+
+    The worker sends heartbeats until `silent` is set.
+    """
 
     def __init__(self, master_port: int, port: int, pid: int, listening: bool = True) -> None:
         super().__init__(port, listening)
@@ -227,7 +232,7 @@ class ScriptedWorker(Scripted):
                     udp.sendto(beat, (HOST, self.master_port - 1))
 
     def work(self, folder: Path) -> Json:
-        """Do the next task and answer."""
+        """Run the next task, and report its result to the master."""
         task = self.next("new_worker_job", "new_sort_job")
         self.answer(task, folder)
         return task
@@ -257,7 +262,7 @@ class ScriptedWorker(Scripted):
 
 
 def end(process: subprocess.Popen[bytes]) -> int:
-    """The exit status of a process that is about to end."""
+    """Wait for a process to exit, and return its exit status."""
     return process.wait(timeout=DEADLINE_S)
 
 

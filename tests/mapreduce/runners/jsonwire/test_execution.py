@@ -1,4 +1,4 @@
-"""Programs over files, and sorted files: what a worker does for a task, also if it goes wrong."""
+"""How the JSON worker runs programs and sorts files, and how it handles their failures."""
 
 import asyncio
 import tempfile
@@ -17,7 +17,7 @@ GUARD = Guard()
 
 @pytest.fixture(scope="module", autouse=True)
 def guard() -> Iterator[None]:
-    """One for all tests here: it is a process."""
+    """Share one `Guard` among this module's tests, because each guard starts a process."""
     GUARD.watch(0)
     wait_until(lambda: "kill_marked" in str(child_processes()), "the guard")
     yield
@@ -34,7 +34,7 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def perform(order: Task) -> list[str]:
-    """Do it; what was told."""
+    """Run a task, and return the messages that the executor reported."""
     told: list[str] = []
     asyncio.run(Executor(told.append, GUARD).perform(order))
     return told
@@ -57,36 +57,38 @@ def outputs() -> dict[str, str]:
 
 class TestRunning:
     @pytest.mark.parametrize("name", ["program", "./program", "tools/program"])
-    def test_a_program_reads_each_file_and_writes_one_of_its_name(self, name: str) -> None:
+    def test_program_writes_an_output_file_named_after_each_input_file(self, name: str) -> None:
         Path("tools").mkdir()
         script("tr a-z A-Z", name)
         assert run(name, "in/a", "in/b") == []
         assert outputs() == {"a": "X Y\nX\n", "b": "Z\n"}
 
-    def test_a_program_of_the_system_is_found_by_its_name(self) -> None:
+    def test_program_on_the_path_is_found_by_name(self) -> None:
         assert run("cat", "in/b") == []
         assert outputs() == {"b": "z\n"}
 
-    def test_what_was_there_is_overwritten(self) -> None:
+    def test_existing_output_file_is_overwritten(self) -> None:
         for text in ("echo a long first line", "echo second"):
             run(script(text), "in/a")
         assert outputs() == {"a": "second\n"}
 
-    def test_without_a_file_nothing_runs(self) -> None:
+    def test_program_is_not_run_without_input_files(self) -> None:
         assert run(script("touch ran")) == []
         assert not Path("ran").exists()
 
-    def test_no_trace_is_left_beside_the_output(self) -> None:
+    def test_task_leaves_no_temporary_files_beside_its_output(self) -> None:
         run("cat", "in/a")
         assert [path.name for path in Path("var/job-0").iterdir()] == ["mapper-output"]
 
-    def test_a_status_is_told_and_what_was_written_stays_as_in_a_pipeline(self) -> None:
+    def test_nonzero_exit_status_is_reported_and_the_output_is_kept(self) -> None:
         [told] = run(script("cat; exit 3"), "in/a")
         assert told == "program on in/a: exit status 3; its output is kept"
         assert outputs() == {"a": "x y\nx\n"}
 
     @pytest.mark.parametrize("reason", ["missing", "not executable", "no program", "no such input"])
-    def test_what_can_t_be_run_has_an_empty_output(self, reason: str) -> None:
+    def test_program_that_cannot_run_is_reported_and_leaves_an_empty_output(
+        self, reason: str
+    ) -> None:
         name, source = script("cat"), "in/a"
         if reason == "missing":
             name = "nowhere"
@@ -100,35 +102,35 @@ class TestRunning:
         assert "could not be run" in told
         assert outputs() == {"a": ""}
 
-    def test_the_other_files_of_a_task_are_done_all_the_same(self) -> None:
+    def test_missing_input_file_does_not_stop_the_tasks_other_files(self) -> None:
         [told] = run("cat", "in/nowhere", "in/b")
         assert "in/nowhere" in told
         assert outputs() == {"nowhere": "", "b": "z\n"}
 
-    def test_a_name_that_no_file_can_have_is_told(self) -> None:
+    def test_file_name_with_a_null_byte_is_reported(self) -> None:
         assert "null byte" in run("cat", "in/\0", "in/b")[0]
         assert outputs()["b"] == "z\n"
 
-    def test_a_program_that_something_has_killed_runs_again_from_the_beginning(self) -> None:
+    def test_killed_program_is_rerun_from_the_start(self) -> None:
         killed_once = "echo one; [ -e ran ] || { touch ran; kill -9 $$; }; echo two"
         [told] = run(script(killed_once), "in/a")
         assert "killed by SIGKILL, try 1 of 3" in told
         assert outputs() == {"a": "one\ntwo\n"}
 
-    def test_a_signal_without_a_name_has_its_number(self) -> None:
+    def test_unnamed_signal_is_reported_by_number(self) -> None:
         [told] = run(script("[ -e ran ] || { touch ran; kill -63 $$; }"), "in/a")
         assert "killed by signal 63, try 1 of 3" in told
 
-    def test_after_three_tries_its_output_stays_as_it_is(self) -> None:
+    def test_crashing_program_is_tried_three_times_and_its_output_is_kept(self) -> None:
         assert len(run(script("echo ran >> runs; echo one; kill -SEGV $$"), "in/a")) == 3
         assert Path("runs").read_text() == "ran\n" * 3
         assert outputs() == {"a": "one\n"}
 
-    def test_what_a_program_has_started_may_write_on_as_in_a_pipeline(self) -> None:
+    def test_output_that_a_child_writes_after_the_program_exits_is_kept(self) -> None:
         assert run(script("exec > >(sleep 0.1; sort -r); cat"), "in/a") == []
         assert outputs() == {"a": "x y\nx\n"}
 
-    def test_much_that_is_said_on_stderr_keeps_nobody_waiting(
+    def test_large_stderr_output_does_not_block_the_program(
         self, capfd: pytest.CaptureFixture[str]
     ) -> None:
         assert run(script("head -c 1000000 /dev/zero >&2; cat"), "in/b") == []
@@ -143,7 +145,7 @@ class TestRunning:
             assert run("cat", "in/b") == []
             assert outputs() == {"b": "z\n"}
 
-    def test_a_program_and_what_it_has_started_end_with_the_worker(self) -> None:
+    def test_cancelling_a_task_kills_its_program_and_child_processes(self) -> None:
         name = script("echo $$ > pid; sleep 1000 & echo $! > child; wait")
 
         async def cut_short() -> None:
@@ -162,9 +164,14 @@ class TestRunning:
         assert not list(Path().glob(".worker*")) and not list(Path("out").glob(".worker*"))
 
     @pytest.mark.parametrize("turns", range(1, 6))
-    def test_also_where_it_ends_while_a_program_is_being_started(self, turns: int) -> None:
-        """So many turns of the loop after the task has begun; in the last one the program comes
-        far, and the loop has not heard of it yet."""
+    def test_cancelling_a_task_during_program_startup_kills_child_processes(
+        self, turns: int
+    ) -> None:
+        """Cancel the task after `turns` iterations of the event loop.
+
+        In the last iteration, the program starts its child before the loop learns that the program
+        is running.
+        """
         name = script("sleep 1000 & echo $! > new; mv new child; wait")
         before = child_processes()
 
@@ -184,7 +191,7 @@ class TestRunning:
             wait_until(lambda: ended(Path("child").read_text()), "the end of the child")
 
 
-def test_a_guard_that_was_closed_starts_again() -> None:
+def test_guard_process_restarts_after_it_was_closed() -> None:
     guard, before = Guard(), child_processes().keys()
     for _ in range(2):
         guard.watch(0)
@@ -209,26 +216,26 @@ class TestSorting:
         told = perform(NewSortJob([*names, *also], "var/job-0/grouper-output/s", 7))
         return Path("var/job-0/grouper-output/s").read_bytes(), told
 
-    def test_lines_of_all_files_in_the_order_of_their_bytes(self, monkeypatch) -> None:
+    def test_lines_of_all_files_are_sorted_in_byte_order(self, monkeypatch) -> None:
         monkeypatch.setenv("LC_ALL", "C.UTF-8")
         contents = b"b\t1\na 1\n", "B\t1\né\t1\na\t2\na\n".encode(), b"a\x01\t1\n"
         expected = sorted(line for content in contents for line in content.splitlines())
         assert self.sort(*contents) == (b"".join(line + b"\n" for line in expected), [])
 
-    def test_a_last_line_without_an_end_stays_a_line(self) -> None:
+    def test_sort_adds_a_missing_final_newline(self) -> None:
         assert self.sort(b"b", b"a")[0] == b"a\nb\n"
 
     @pytest.mark.parametrize("contents", [(), (b"",), (b"", b"")])
-    def test_nothing_is_an_empty_file(self, contents: tuple[bytes, ...]) -> None:
+    def test_sorting_empty_input_writes_an_empty_file(self, contents: tuple[bytes, ...]) -> None:
         assert self.sort(*contents) == (b"", [])
 
-    def test_a_file_that_is_not_there_is_told_and_the_others_are_sorted(self) -> None:
+    def test_missing_file_is_reported_and_the_other_files_are_sorted(self) -> None:
         sorted_lines, [told] = self.sort(b"b\na\n", also=("in/nowhere",))
         assert sorted_lines == b"a\nb\n"
         assert "in/nowhere does not exist" in told
 
     @pytest.mark.slow
-    def test_more_names_than_a_command_line_holds(self) -> None:
+    def test_sort_accepts_more_file_names_than_fit_on_a_command_line(self) -> None:
         long = Path("in") / ("x" * 200)
         long.write_text("a\n")
         assert self.sort(also=(str(long),) * 15_000)[0] == b"a\n" * 15_000

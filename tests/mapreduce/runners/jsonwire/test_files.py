@@ -1,4 +1,4 @@
-"""The master's work on files: `var` is made anew, input is listed, output copied."""
+"""The JSON master's file operations: recreating `var`, listing input and copying output."""
 
 import os
 from pathlib import Path
@@ -34,7 +34,7 @@ def write(path: str, text: str = "x\n") -> None:
 
 
 @pytest.mark.parametrize("before", ["nothing", "folder", "file", "link"])
-def test_var_is_made_anew(before: str) -> None:
+def test_var_folder_is_recreated_empty(before: str) -> None:
     if before == "folder":
         write("var/job-0/mapper-output/old")
     elif before == "file":
@@ -48,14 +48,14 @@ def test_var_is_made_anew(before: str) -> None:
     assert before != "link" or Path("elsewhere/kept").exists()
 
 
-def test_the_system_s_own_folder_is_never_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_system_var_folder_is_never_deleted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(files, "VAR", Path("/var"))
     with pytest.raises(JobError, match="start it elsewhere"):
         files.make_var()
 
 
 @pytest.mark.parametrize("folder", ["in", "in/", "./in"])
-def test_the_input_is_the_files_that_the_shell_s_star_finds(folder: str) -> None:
+def test_input_listing_skips_hidden_files_and_subfolders(folder: str) -> None:
     for path in ("in/b", "in/a", "in/.hidden", "in/folder/c"):
         write(path)
     Path("in/link").symlink_to("a")
@@ -65,7 +65,7 @@ def test_the_input_is_the_files_that_the_shell_s_star_finds(folder: str) -> None
     assert all(path.startswith(folder) for path in listed.files)
 
 
-def test_an_empty_folder_has_no_files_and_a_missing_one_fails() -> None:
+def test_listing_accepts_an_empty_input_folder_but_not_a_missing_folder() -> None:
     Path("in").mkdir()
     assert work_on(ListInput(0, "in")) == [InputListed(0, [])]
     [failed] = work_on(ListInput(1, "nowhere"))
@@ -74,7 +74,7 @@ def test_an_empty_folder_has_no_files_and_a_missing_one_fails() -> None:
     assert failed.error == "nowhere: No such file or directory"
 
 
-def test_executables_that_are_not_here_are_told() -> None:
+def test_missing_executables_are_reported() -> None:
     for path in ("in/a", "bin/map", "plain"):
         write(path)
     Path("bin/map").chmod(0o755)
@@ -83,7 +83,7 @@ def test_executables_that_are_not_here_are_told() -> None:
     assert work_on(ListInput(0, "in", executables)) == [InputListed(0, ["in/a"], lacking)]
 
 
-def test_a_name_that_json_can_t_say_fails() -> None:
+def test_input_listing_fails_on_a_file_name_that_is_not_utf8() -> None:
     Path("in").mkdir()
     Path(os.fsdecode(b"in/\xff")).write_text("x")
     [failed] = work_on(ListInput(0, "in"))
@@ -91,7 +91,7 @@ def test_a_name_that_json_can_t_say_fails() -> None:
     assert "rename the file" in failed.error
 
 
-def test_output_is_copied_into_a_folder_that_is_made_and_what_else_is_there_stays() -> None:
+def test_copying_output_overwrites_old_parts_and_keeps_unrelated_files() -> None:
     write("red/input_0", "new")
     write("red/input_1", "")
     write("out/deep/input_0", "old")
@@ -102,21 +102,21 @@ def test_output_is_copied_into_a_folder_that_is_made_and_what_else_is_there_stay
     assert there == {"input_0": "new", "input_1": "", "other": "kept"}
 
 
-def test_what_an_earlier_job_with_more_reducers_has_left_beside_the_output_is_told() -> None:
+def test_leftover_output_files_of_an_earlier_job_are_reported() -> None:
     for path in ("red/input_0", "out/input_0", "out/input_1", "out/other"):
         write(path)
     copied = CopyOutput(0, ["red/input_0"], "out")
     assert work_on(copied) == [FilesDone(0, older=("input_1",))]
 
 
-def test_a_file_that_no_worker_has_written_is_told_and_taken_as_empty() -> None:
+def test_missing_sorted_file_is_reported_and_treated_as_empty() -> None:
     write("sorted_0", "a\t1\n")
     group = Group(0, ["sorted_0", "sorted_1"], ["input_0"], ".")
     assert work_on(group) == [FilesDone(0, missing=("sorted_1",))]
     assert Path("input_0").read_text() == "a\t1\n"
 
 
-def test_output_that_can_t_be_copied_fails() -> None:
+def test_copying_output_fails_if_the_destination_is_a_file() -> None:
     write("red/input_0")
     write("out")
     [failed] = work_on(CopyOutput(0, ["red/input_0"], "out"))

@@ -1,4 +1,4 @@
-"""Sorted files become the reducers' files: by bytes, each key in one of them, in bounded memory."""
+"""Merging sorted files into reducer inputs: in byte order, grouped by key, in bounded memory."""
 
 import os
 import random
@@ -21,7 +21,7 @@ def key_of(line: bytes) -> bytes:
     return line.partition(b"\t")[0]
 
 
-def hands(lines: list[bytes], count: int) -> list[list[bytes]]:
+def lines_by_reducer(lines: list[bytes], count: int) -> list[list[bytes]]:
     dealt: list[list[bytes]] = [[] for _ in range(count)]
     for hand, line in distribute_keys([line + b"\n" for line in lines], count):
         dealt[hand].append(line.removesuffix(b"\n"))
@@ -29,10 +29,10 @@ def hands(lines: list[bytes], count: int) -> list[list[bytes]]:
 
 
 @given(LINES, st.integers(1, 4))
-def test_all_lines_of_a_key_go_to_one_hand_and_keys_are_dealt_evenly(
+def test_each_key_goes_to_one_reducer_and_keys_are_spread_evenly(
     lines: list[bytes], count: int
 ) -> None:
-    dealt = hands(sorted(lines), count)
+    dealt = lines_by_reducer(sorted(lines), count)
     assert sorted(line for hand in dealt for line in hand) == sorted(lines)
     assert all(hand == sorted(hand) for hand in dealt)
     places = defaultdict(set)
@@ -44,8 +44,8 @@ def test_all_lines_of_a_key_go_to_one_hand_and_keys_are_dealt_evenly(
     assert max(keys) - min(keys) <= 1
 
 
-def test_a_key_without_a_tab_is_the_same_as_with_one_though_others_stand_between() -> None:
-    assert hands([b"a", b"a\x01", b"a\x01\t1", b"a\t1", b"b"], 3) == [
+def test_line_without_a_tab_is_grouped_with_non_adjacent_lines_of_its_key() -> None:
+    assert lines_by_reducer([b"a", b"a\x01", b"a\x01\t1", b"a\t1", b"b"], 3) == [
         [b"a", b"a\t1"],
         [b"a\x01", b"a\x01\t1"],
         [b"b"],
@@ -54,7 +54,7 @@ def test_a_key_without_a_tab_is_the_same_as_with_one_though_others_stand_between
 
 @pytest.fixture
 def group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """Groups files of these bytes, and gives what is in the reducers' files."""
+    """Return a function that groups the given file contents and returns each reducer's input."""
     monkeypatch.chdir(tmp_path)
     (tmp_path / "scratch").mkdir()
 
@@ -69,7 +69,7 @@ def group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     return call
 
 
-def test_files_are_merged_and_dealt(group) -> None:
+def test_sorted_files_are_merged_and_distributed_to_reducers(group) -> None:
     assert group(2, b"a\t1\nc\t1\n", b"a\t2\nb\t1\n") == [b"a\t1\na\t2\nc\t1\n", b"b\t1\n"]
 
 
@@ -79,24 +79,24 @@ def test_more_reducers_than_keys_leave_empty_files(group) -> None:
     assert group(2, b"", b"") == [b"", b""]
 
 
-def test_the_order_is_that_of_bytes_and_not_of_a_locale(group, monkeypatch) -> None:
+def test_grouping_uses_byte_order_regardless_of_the_locale(group, monkeypatch) -> None:
     monkeypatch.setenv("LC_ALL", "C.UTF-8")
     lines = ["B\t1", "a\t1", "b\t1", "é\t1", "\U0001f600\t1"]
     data = "".join(f"{line}\n" for line in lines).encode()
     assert group(1, data) == [data]
 
 
-def test_what_a_worker_has_sorted_in_another_order_is_sorted_again(group) -> None:
+def test_file_that_a_worker_sorted_in_locale_order_is_sorted_again(group) -> None:
     as_in_a_locale = b"a\t1\nB\t1\nb\t1\n"
     assert group(1, as_in_a_locale, b"B\t2\na\t2\n") == [b"B\t1\nB\t2\na\t1\na\t2\nb\t1\n"]
 
 
-def test_a_last_line_without_an_end_stays_a_line(group) -> None:
+def test_grouping_adds_a_missing_final_newline(group) -> None:
     assert group(1, b"a\t1", b"b\t1") == [b"a\t1\nb\t1\n"]
 
 
 @pytest.mark.slow
-def test_more_reducers_than_files_may_be_open_at_once(group, monkeypatch) -> None:
+def test_grouping_supports_more_reducers_than_the_open_file_limit(group, monkeypatch) -> None:
     monkeypatch.setattr(files, "BUFFER_BYTES", 5000)
     lines = [b"%05d\t1\n" % i for i in range(3000)]
     random.Random(1).shuffle(lines)
@@ -105,13 +105,15 @@ def test_more_reducers_than_files_may_be_open_at_once(group, monkeypatch) -> Non
     assert given == [b"%05d\t1\n%05d\t1\n" % (i, i + 1500) for i in range(1500)]
 
 
-def test_a_file_that_can_t_be_read_is_an_error_that_names_the_command(group, tmp_path) -> None:
+def test_unreadable_file_raises_an_error_that_names_the_sort_command(group, tmp_path) -> None:
     (tmp_path / "sorted_0").mkdir()
     with pytest.raises(OSError, match=r"sort.*exit status"):
         files.group(["sorted_0"], ["input_0"], "scratch")
 
 
-def test_a_machine_whose_sort_lacks_options_groups_without_it(group, monkeypatch, tmp_path) -> None:
+def test_grouping_falls_back_to_python_if_the_sort_command_lacks_options(
+    group, monkeypatch, tmp_path
+) -> None:
     contents = [b"b\nb\x00\t1\na\t2\nb\t1", b"\na\x01\nb\xff\n", b"a\t1\n"]
     expected = group(2, *contents)
     (tmp_path / "sort").write_text(

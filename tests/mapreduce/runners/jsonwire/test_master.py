@@ -1,4 +1,4 @@
-"""The rules of the JSON master, each as what comes and what it does."""
+"""The JSON master's state machine: the actions with which it responds to each event."""
 
 import itertools
 import random
@@ -65,27 +65,27 @@ class TestRegistration:
             given = play.finish(given)
         assert play.states() == {1: "ready"}
 
-    def test_who_registers_again_begins_anew_and_gets_its_tasks_again(self):
+    def test_worker_that_registers_again_is_resent_its_tasks(self):
         play = Play(1)
         given = play.given(JOB)
         ack, *again = [a for a in play.tell(register(1)) if not isinstance(a, Drop)]
         assert isinstance(ack.message, RegisterAck)
         assert orders(again) == given
 
-    def test_a_worker_that_comes_in_the_middle_of_a_phase_waits_for_the_next(self):
+    def test_worker_that_registers_during_a_phase_gets_tasks_in_the_next_phase(self):
         play = Play(1)
         given = play.given(JOB)
         assert play.given(register(2)) == []
         assert {pid for pid, _ in play.finish(given)} == {1, 2}
 
 
-class TestAJob:
-    def test_its_folders_are_made_and_its_input_is_listed(self):
+class TestJobPhases:
+    def test_new_job_creates_its_folders_and_lists_its_input(self):
         folders = [f"var/job-0/{name}-output" for name in ("mapper", "grouper", "reducer")]
         assert Play(1).tell(JOB) == [MakeFolders(folders), LIST]
 
-    def test_five_files_and_four_map_tasks_are_two_tasks_for_each_of_two_workers(self):
-        """The example of the text: three tasks have one file, and one has two."""
+    def test_five_files_are_spread_over_four_map_tasks_and_two_workers(self):
+        """As in the specification's example, three tasks get one file and one task gets two."""
         assert Play(1, 2).given(JOB) == [
             map_order(1, ["in/f0", "in/f4"]),
             map_order(2, ["in/f1"]),
@@ -93,7 +93,7 @@ class TestAJob:
             map_order(2, ["in/f3"]),
         ]
 
-    def test_it_goes_through_its_phases_each_when_the_last_answer_of_the_one_before_has_come(self):
+    def test_each_phase_starts_when_all_tasks_of_the_previous_phase_finish(self):
         play = Play(1, 2)
         *most, last = play.given(JOB)
         assert play.finish(most) == []
@@ -123,7 +123,7 @@ class TestAJob:
         assert play.tell(FilesDone(0)) == []
         assert play.states() == {1: "ready", 2: "ready"}
 
-    def test_tasks_without_a_file_are_given_and_answered_too(self):
+    def test_map_tasks_without_input_files_are_still_assigned(self):
         play = Play(1)
         play.files = ["in/a"]
         given = play.given(JOB)
@@ -143,7 +143,7 @@ class TestAJob:
         sorting = play.finish(play.given(JOB))
         assert len({pid for pid, _ in sorting}) == len(sorting) == 2
 
-    def test_a_slash_behind_the_input_folder_changes_nothing_of_what_comes_back(self):
+    def test_trailing_slash_on_the_input_folder_does_not_change_output_paths(self):
         play = Play(1)
         play.files = ["in//a"]
         given = play.given(JOB)
@@ -151,7 +151,7 @@ class TestAJob:
 
     @pytest.mark.parametrize("files", range(9))
     @pytest.mark.parametrize("tasks", range(1, 5))
-    def test_files_are_dealt_evenly_and_each_once(self, files: int, tasks: int):
+    def test_files_are_distributed_evenly_and_exactly_once(self, files: int, tasks: int):
         dealt = distribute([str(i) for i in range(files)], tasks)
         assert len(dealt) == tasks
         assert sorted(itertools.chain(*dealt)) == sorted(str(i) for i in range(files))
@@ -170,8 +170,8 @@ class TestAJob:
             given = play.finish(given)
 
 
-class TestTheQueue:
-    def test_a_job_that_comes_before_any_worker_begins_with_the_first(self):
+class TestJobQueue:
+    def test_job_submitted_without_workers_starts_when_a_worker_registers(self):
         play = Play()
         assert [type(a) for a in play.tell(JOB)] == [MakeFolders]
         ack, begin = play.tell(register(1))
@@ -194,7 +194,7 @@ class TestTheQueue:
         assert set(jobs) == {"job-0", "job-1", "job-2"}
 
     @pytest.mark.parametrize("failing", [ListInput, Group, CopyOutput])
-    def test_a_job_whose_files_fail_is_given_up_and_the_next_begins(self, failing: type):
+    def test_job_is_abandoned_after_a_file_error_and_the_next_job_starts(self, failing: type):
         play = Play(1)
         done, failed = play.done, []
 
@@ -211,7 +211,7 @@ class TestTheQueue:
         assert failed
         assert [order.output_directory for _, order in given] == ["var/job-1/mapper-output"] * 4
 
-    def test_what_is_told_of_a_job_that_is_over_changes_nothing(self):
+    def test_file_events_for_another_job_or_phase_are_ignored(self):
         play = Play(1)
         play.given(JOB)
         assert play.tell(FilesDone(7), FilesFailed(7, "late"), InputListed(7, ["x"])) == []
@@ -219,12 +219,12 @@ class TestTheQueue:
         assert play.states() == {1: "busy"}
 
 
-class TestDeath:
+class TestWorkerFailures:
     def test_the_command_waits_twelve_seconds_for_a_heartbeat_by_default(self):
         options = json_commands.master.make_context("master", ["6000"]).params
         assert Master(options["heartbeat_s"], options["missed"]).timeout_s == 12.0
 
-    def test_after_five_missed_heartbeats_a_worker_lives_and_after_more_it_is_dead(self):
+    def test_worker_is_declared_dead_after_more_than_five_missed_heartbeats(self):
         play = Play(1, 2)
         given = play.given(JOB)
         assert play.sleep(12, 2) == []
@@ -234,7 +234,7 @@ class TestDeath:
         lost = [order.input_files for pid, order in given if pid == 1]
         assert again == [map_order(2, files) for files in lost]
 
-    def test_its_tasks_are_dealt_evenly_to_those_that_live(self):
+    def test_tasks_of_a_dead_worker_are_spread_evenly_over_live_workers(self):
         play = Play(1, 2, 3)
         wanted = NewMasterJob("in", "out", "map.py", "r", num_mappers=12, num_reducers=1)
         play.given(wanted)
@@ -242,7 +242,7 @@ class TestDeath:
         assert Counter(pid for pid, _ in again) == {2: 2, 3: 2}
 
     @pytest.mark.parametrize("phase", ["map", "group", "reduce"])
-    def test_in_each_phase_the_job_goes_on_without_it(self, phase: str):
+    def test_job_continues_after_a_worker_dies_in_any_phase(self, phase: str):
         play = Play(1, 2)
         given = play.given(JOB)
         for _ in range(["map", "group", "reduce"].index(phase)):
@@ -256,7 +256,7 @@ class TestDeath:
             given = play.finish(given)
         assert play.states() == {1: "dead", 2: "ready"}
 
-    def test_its_late_answer_counts_for_nothing(self):
+    def test_late_status_from_a_dead_worker_is_ignored(self):
         play = Play(1, 2)
         given = play.given(JOB)
         again = orders(play.sleep(13, 2))
@@ -265,12 +265,12 @@ class TestDeath:
         assert play.finish([pair for pair in given if pair[0] == 2]) == []
         assert len(play.finish(again)) == 1
 
-    def test_it_stays_in_the_table_and_what_is_on_its_way_to_it_is_dropped(self):
+    def test_dead_worker_stays_listed_and_its_pending_messages_are_dropped(self):
         play = Play(1)
         assert play.sleep(13) == [Drop(HOST, 6001)]
         assert play.states() == {1: "dead"}
 
-    def test_heartbeats_bring_it_back_without_its_old_tasks(self):
+    def test_heartbeat_revives_a_dead_worker_without_its_old_tasks(self):
         play = Play(1, 2)
         given = play.given(JOB)
         play.sleep(13, 2)
@@ -278,7 +278,7 @@ class TestDeath:
         assert play.states()[1] == "ready"
         assert play.finish([pair for pair in given if pair[0] == 1]) == []
 
-    def test_when_all_are_dead_the_next_that_comes_does_everything(self):
+    def test_new_worker_receives_all_tasks_if_all_other_workers_are_dead(self):
         play = Play(1)
         given = play.given(JOB)
         play.sleep(13)
@@ -287,13 +287,13 @@ class TestDeath:
         while again:
             again = play.finish(again)
 
-    def test_no_job_begins_while_all_are_dead(self):
+    def test_no_job_starts_while_all_workers_are_dead(self):
         play = Play(1)
         play.sleep(13)
         assert [type(a) for a in play.tell(JOB)] == [MakeFolders]
         assert play.given(Heartbeat(1))
 
-    def test_who_accepts_no_connection_is_dead_though_its_heartbeats_come(self):
+    def test_worker_that_refuses_connections_is_dead_despite_heartbeats(self):
         play = Play(1, 2)
         given = play.given(JOB)
         again = orders(play.tell(Undelivered(HOST, 6001, "refused")))
@@ -303,7 +303,7 @@ class TestDeath:
         play.tell(register(1))
         assert play.states()[1] == "ready"
 
-    def test_who_registers_at_the_port_of_another_takes_its_place_at_once(self):
+    def test_new_worker_on_the_same_port_replaces_the_old_worker_at_once(self):
         play = Play(1)
         lost = [order.input_files for _, order in play.given(JOB)]
         drop, ack, *given = play.tell(Register(HOST, 6001, 2))
@@ -313,7 +313,7 @@ class TestDeath:
         play.tell(Heartbeat(1))
         assert play.states() == {1: "dead", 2: "busy"}
 
-    def test_a_task_that_brings_down_twenty_workers_ends_its_job(self):
+    def test_job_is_abandoned_if_a_task_kills_more_than_twenty_workers(self):
         play = Play()
         play.tell(NewMasterJob("in", "out", "map.py", "r", 1, 1), JOB)
         for pid in range(1, 22):
@@ -324,7 +324,7 @@ class TestDeath:
         assert {order.output_directory for _, order in given} == {"var/job-1/mapper-output"}
 
 
-class TestAnswers:
+class TestStatusMessages:
     @pytest.mark.parametrize(
         "written",
         [
@@ -334,7 +334,7 @@ class TestAnswers:
         ],
         ids=["dot", "absolute", "two slashes"],
     )
-    def test_paths_may_be_written_in_another_way(self, written):
+    def test_status_may_use_an_equivalent_spelling_of_output_paths(self, written):
         play = Play(1)
         [*most, last] = play.given(JOB)
         play.finish(most)
@@ -342,7 +342,7 @@ class TestAnswers:
         told = Status(output_files=files, status="finished", worker_pid=1)
         assert len(play.given(told)) == 1
 
-    def test_either_form_does_for_a_task_of_either_kind(self):
+    def test_status_may_use_output_file_or_output_files_for_any_task(self):
         play = Play(1)
         play.files = ["in/a"]
         play.given(NewMasterJob("in", "out", "map.py", "reduce.py", 1, 1))
@@ -352,12 +352,12 @@ class TestAnswers:
         told = Status(output_files=[sort.output_file], status="finished", worker_pid=1)
         assert play.given(told) == [reduce_order(1, 0)]
 
-    def test_answers_may_come_in_any_order(self):
+    def test_task_statuses_may_arrive_in_any_order(self):
         play = Play(1)
         given = play.given(JOB)
         assert len(play.finish(given[::-1])) == 1
 
-    def test_an_answer_counts_once(self):
+    def test_repeated_task_status_is_counted_once(self):
         play = Play(1, 2)
         given = play.given(JOB)
         assert play.finish([given[0]] * 9) == []
@@ -376,7 +376,7 @@ class TestAnswers:
             Tick(),
         ],
     )
-    def test_what_means_nothing_changes_nothing(self, told):
+    def test_irrelevant_events_do_not_change_the_masters_state(self, told):
         play = Play(1)
         play.files = ["in/f0"]
         play.given(NewMasterJob("in", "out", "map.py", "reduce.py", 1, 1))
@@ -386,7 +386,7 @@ class TestAnswers:
 
 
 class TestShutdown:
-    def test_all_that_have_ever_registered_are_told_and_then_it_ends(self):
+    def test_master_sends_shutdown_to_live_and_dead_workers_and_then_stops(self):
         play = Play(1, 2)
         play.sleep(13, 2)
         *told, stop = play.tell(Shutdown())
@@ -397,7 +397,7 @@ class TestShutdown:
         ]
         assert isinstance(stop, Stop)
 
-    def test_a_port_is_told_once_though_it_has_had_several_workers_and_before_all_that_waits(self):
+    def test_shutdown_is_sent_once_per_port_and_replaces_pending_messages(self):
         play = Play(1, 2)
         play.tell(Register(HOST, 6001, 3))
         *told, _ = play.tell(Shutdown())
@@ -408,14 +408,14 @@ class TestShutdown:
             Send(HOST, 6002, Shutdown(), timeout_s=1.0),
         ]
 
-    def test_nothing_begins_any_more(self):
+    def test_master_stops_on_shutdown_despite_a_queued_job(self):
         play = Play()
         play.tell(JOB)
         assert play.tell(Shutdown())[-1] == Stop(flush_s=2.0)
 
 
 class TestReports:
-    def test_a_job_that_lacks_what_a_worker_said_it_had_written_is_not_called_whole(self):
+    def test_job_is_reported_incomplete_if_a_workers_output_is_missing(self):
         play = Play(1)
         done = play.done
         play.done = lambda action: [  # type: ignore[method-assign]
@@ -434,14 +434,14 @@ class TestReports:
         assert "incomplete: workers finished sorted_0" in texts[1]
         assert texts[2] == "out also has input_2, which job-0 did not write"
 
-    def test_an_executable_that_is_not_here_is_told_and_workers_may_find_it_all_the_same(self):
+    def test_executable_missing_on_the_master_is_reported_but_the_job_starts(self):
         play = Play(1)
         play.tell(JOB)
         report, *_ = play.master.handle(InputListed(0, ["in/f0"], lacking=("map.py",)), 0.0)
         assert "job-0: 'map.py' is neither an executable file here" in report.text
         assert play.states() == {1: "busy"}
 
-    def test_results_that_can_t_be_copied_are_not_lost(self):
+    def test_failed_output_copy_reports_where_the_results_are(self):
         play = Play(1)
         given = play.given(JOB)
         while not given[0][1].input_files[0].endswith("input_0"):
@@ -450,7 +450,7 @@ class TestReports:
         [report] = play.master.handle(FilesFailed(0, "out: File exists"), 0.0)
         assert report.text.endswith("out: File exists; its results are in var/job-0/reducer-output")
 
-    def test_who_looks_on_is_told_of_each_step(self):
+    def test_master_reports_registrations_phases_and_ignored_messages(self):
         master = Master()
         told = [
             action.text
@@ -472,8 +472,8 @@ class TestReports:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
-def test_whatever_dies_every_job_ends_and_no_task_is_with_two_living_workers(seed: int) -> None:
-    """Workers come, fall silent, wake up and answer late, by chance."""
+def test_jobs_finish_despite_worker_failures_and_no_task_has_two_live_workers(seed: int) -> None:
+    """Workers randomly register, fall silent, wake up and answer late."""
     chance = random.Random(seed)
     play = Play(1, 2)
     play.files = [f"in/f{i}" for i in range(chance.randrange(6))]

@@ -1,4 +1,4 @@
-"""Our master, a real process, with workers that follow the text alone."""
+"""A real JSON master process, tested with scripted workers that follow the specification."""
 
 import contextlib
 import json
@@ -18,7 +18,7 @@ from tests.mapreduce.runners.jsonwire.site import (
 )
 from tests.support.waiting import stall
 
-Hire = Callable[..., ScriptedWorker]
+AddWorker = Callable[..., ScriptedWorker]
 
 
 @pytest.fixture
@@ -29,8 +29,8 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 @pytest.fixture
-def hire(site: Site) -> Iterator[Hire]:
-    """Workers that have registered, the n-th of them with the pid 100 + n."""
+def add_worker(site: Site) -> Iterator[AddWorker]:
+    """Yield a function that registers a scripted worker. Worker n has the pid 100 + n."""
     with contextlib.ExitStack() as ends:
         count = 0
 
@@ -47,8 +47,10 @@ def hire(site: Site) -> Iterator[Hire]:
 
 
 @pytest.mark.slow
-def test_a_whole_job_in_exactly_the_messages_of_the_text(site: Site, hire: Hire) -> None:
-    workers = [hire(), hire()]
+def test_master_runs_a_job_with_exactly_the_specified_messages(
+    site: Site, add_worker: AddWorker
+) -> None:
+    workers = [add_worker(), add_worker()]
     site.job()
     assert {path.name for path in (site.folder / "var").iterdir()} <= {"job-0"}
 
@@ -90,9 +92,9 @@ def test_a_whole_job_in_exactly_the_messages_of_the_text(site: Site, hire: Hire)
 
 @pytest.mark.slow
 def test_a_worker_that_begins_to_listen_late_gets_its_ack_and_its_tasks(
-    site: Site, hire: Hire
+    site: Site, add_worker: AddWorker
 ) -> None:
-    worker = hire(listening=False)
+    worker = add_worker(listening=False)
     site.job(num_mappers=1, num_reducers=1)
     stall(HEARTBEAT_S)
     worker.listen()
@@ -109,10 +111,10 @@ def test_a_worker_that_begins_to_listen_late_gets_its_ack_and_its_tasks(
 
 
 @pytest.mark.long
-def test_a_silent_worker_s_task_goes_to_another_and_its_late_answer_counts_for_nothing(
-    site: Site, hire: Hire
+def test_silent_workers_task_is_reassigned_and_its_late_status_is_ignored(
+    site: Site, add_worker: AddWorker
 ) -> None:
-    silent, living = hire(), hire()
+    silent, living = add_worker(), add_worker()
     site.job(num_mappers=2)
     silent.silent = True
     late = silent.next("new_worker_job")
@@ -128,7 +130,7 @@ def test_a_silent_worker_s_task_goes_to_another_and_its_late_answer_counts_for_n
 
 
 @pytest.mark.slow
-def test_no_junk_over_tcp_or_udp_brings_it_down(site: Site, hire: Hire) -> None:
+def test_master_survives_junk_over_tcp_and_udp(site: Site, add_worker: AddWorker) -> None:
     udp = socket.socket(type=socket.SOCK_DGRAM)
     big = json.dumps({"message_type": "heartbeat", "worker_pid": 1, "x": "y" * 300_000}).encode()
     unknown = b'{"message_type": "heartbeat", "worker_pid": 4711}'
@@ -140,7 +142,7 @@ def test_no_junk_over_tcp_or_udp_brings_it_down(site: Site, hire: Hire) -> None:
     site.tell(message_type="status", output_files=["x"], status="finished", worker_pid=4711)
     with socket.create_connection((HOST, site.port)) as hanging:
         hanging.sendall(b'{"message_type": "reg')
-        worker = hire()
+        worker = add_worker()
         site.job(num_mappers=1, num_reducers=1)
         for _ in range(3):
             worker.work(site.folder)
@@ -153,10 +155,10 @@ def test_no_junk_over_tcp_or_udp_brings_it_down(site: Site, hire: Hire) -> None:
 
 
 @pytest.mark.slow
-def test_heartbeats_without_a_break_keep_a_slow_worker_s_task_its_own(
-    site: Site, hire: Hire
+def test_slow_worker_keeps_its_task_while_it_sends_heartbeats(
+    site: Site, add_worker: AddWorker
 ) -> None:
-    slow, other = hire(), hire()
+    slow, other = add_worker(), add_worker()
     site.job(num_mappers=1, num_reducers=1)
     task = slow.next("new_worker_job")
     stall(8 * HEARTBEAT_S)

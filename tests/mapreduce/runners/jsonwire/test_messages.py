@@ -1,4 +1,4 @@
-"""What travels has exactly the keys of the specification; what does not fit is refused."""
+"""JSON messages have exactly the specified keys, and invalid messages are refused."""
 
 import json
 
@@ -19,7 +19,7 @@ from mapreduce.runners.jsonwire.messages import (
     Status,
 )
 
-AS_IN_THE_TEXT: list[tuple[Message, dict]] = [
+SPECIFIED_MESSAGES: list[tuple[Message, dict]] = [
     (
         Register("localhost", 6001, 77),
         {
@@ -85,24 +85,22 @@ AS_IN_THE_TEXT: list[tuple[Message, dict]] = [
     (Heartbeat(77), {"message_type": "heartbeat", "worker_pid": 77}),
     (Shutdown(), {"message_type": "shutdown"}),
 ]
-NAMES = [text["message_type"] for _, text in AS_IN_THE_TEXT]
+NAMES = [text["message_type"] for _, text in SPECIFIED_MESSAGES]
 
 
-@pytest.mark.parametrize(("message", "text"), AS_IN_THE_TEXT, ids=NAMES)
-def test_a_message_has_the_keys_of_the_text_in_its_order_and_no_others(
+@pytest.mark.parametrize(("message", "text"), SPECIFIED_MESSAGES, ids=NAMES)
+def test_encoded_message_has_exactly_the_specified_keys_in_order(
     message: Message, text: dict
 ) -> None:
     assert list(json.loads(messages.encode(message)).items()) == list(text.items())
 
 
-@pytest.mark.parametrize(("message", "text"), AS_IN_THE_TEXT, ids=NAMES)
-def test_a_message_is_read_in_any_layout_and_with_further_keys(
-    message: Message, text: dict
-) -> None:
+@pytest.mark.parametrize(("message", "text"), SPECIFIED_MESSAGES, ids=NAMES)
+def test_decoding_ignores_whitespace_and_extra_keys(message: Message, text: dict) -> None:
     assert messages.decode(json.dumps({"more": [1], **text}, indent=2).encode()) == message
 
 
-@pytest.mark.parametrize(("message", "text"), AS_IN_THE_TEXT, ids=NAMES)
+@pytest.mark.parametrize(("message", "text"), SPECIFIED_MESSAGES, ids=NAMES)
 def test_a_message_that_lacks_a_key_is_refused(message: Message, text: dict) -> None:
     for key in text:
         lacking = {k: value for k, value in text.items() if k != key}
@@ -112,27 +110,27 @@ def test_a_message_that_lacks_a_key_is_refused(message: Message, text: dict) -> 
 
 @pytest.mark.parametrize("key", ["worker_port", "worker_pid"])
 @pytest.mark.parametrize("wrong", ["6001", 6001.0, True, None, -1, [6001]])
-def test_ports_and_pids_are_whole_numbers(key: str, wrong: object) -> None:
-    _, text = AS_IN_THE_TEXT[0]
+def test_message_with_an_invalid_port_or_pid_is_refused(key: str, wrong: object) -> None:
+    _, text = SPECIFIED_MESSAGES[0]
     with pytest.raises(NotAMessage):
         messages.decode(json.dumps({**text, key: wrong}).encode())
 
 
 @pytest.mark.parametrize("wrong", [0, -1, 10**9, "4", 1.5])
-def test_a_job_has_at_least_one_task_of_each_kind_and_not_too_many(wrong: object) -> None:
-    _, text = AS_IN_THE_TEXT[2]
+def test_job_message_with_an_invalid_task_count_is_refused(wrong: object) -> None:
+    _, text = SPECIFIED_MESSAGES[2]
     for key in ("num_mappers", "num_reducers"):
         with pytest.raises(NotAMessage):
             messages.decode(json.dumps({**text, key: wrong}).encode())
 
 
-def test_input_files_are_always_a_list() -> None:
-    _, text = AS_IN_THE_TEXT[3]
+def test_input_files_must_be_a_list() -> None:
+    _, text = SPECIFIED_MESSAGES[3]
     with pytest.raises(NotAMessage):
         messages.decode(json.dumps({**text, "input_files": "a"}).encode())
 
 
-def test_a_task_s_outputs_are_its_folder_a_slash_and_the_inputs_names() -> None:
+def test_task_output_paths_join_the_output_folder_and_the_input_file_names() -> None:
     order = NewWorkerJob(["in/a.txt", "/abs/b"], "map.py", "var/job-0/mapper-output", 7)
     assert order.outputs == ["var/job-0/mapper-output/a.txt", "var/job-0/mapper-output/b"]
 
@@ -140,13 +138,13 @@ def test_a_task_s_outputs_are_its_folder_a_slash_and_the_inputs_names() -> None:
 @pytest.mark.parametrize(
     "data", [b"", b'{"message_type": "shut', b"\xff\xfe", b'{"message_type": "shutdown"}{', b"no"]
 )
-def test_what_is_no_whole_json_value_may_become_one(data: bytes) -> None:
+def test_unparsable_json_is_treated_as_an_incomplete_message(data: bytes) -> None:
     with pytest.raises(Incomplete):
         messages.decode(data)
 
 
 @pytest.mark.parametrize("data", [b"[]", b"{}", b"7", b'{"message_type": "hello"}'])
-def test_other_json_is_no_message(data: bytes) -> None:
+def test_valid_json_that_is_not_a_message_is_refused(data: bytes) -> None:
     with pytest.raises(NotAMessage) as caught:
         messages.decode(data)
     assert not isinstance(caught.value, Incomplete)

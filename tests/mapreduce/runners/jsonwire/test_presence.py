@@ -1,4 +1,4 @@
-"""A worker sees from outside whether its master is still the same one."""
+"""A worker detects from the system's socket tables whether its master has exited or restarted."""
 
 import contextlib
 import socket
@@ -17,7 +17,7 @@ PORT = free_master_port()
 
 
 class Sockets:
-    """Those of a master, or of something like one."""
+    """The TCP and UDP sockets of a simulated master."""
 
     def __init__(self) -> None:
         self._open: dict[str, socket.socket] = {}
@@ -48,7 +48,7 @@ def master() -> Iterator[Sockets]:
 
 
 @pytest.mark.parametrize("restarted", [(), ("tcp", "udp")])
-def test_one_that_has_ended_or_was_started_anew_has_gone(
+def test_master_that_exited_or_restarted_is_detected_as_gone(
     master: Sockets, restarted: tuple[str, ...]
 ) -> None:
     master.open("tcp", "udp")
@@ -59,7 +59,7 @@ def test_one_that_has_ended_or_was_started_anew_has_gone(
     assert presence.is_gone()
 
 
-def test_where_the_lists_can_t_be_read_nobody_is_missed(
+def test_master_is_assumed_alive_if_the_socket_tables_are_unreadable(
     master: Sockets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     master.open("tcp", "udp")
@@ -77,7 +77,9 @@ def test_where_the_lists_can_t_be_read_nobody_is_missed(
 
 
 @pytest.mark.parametrize("kind", ["tcp", "udp"])
-def test_one_that_keeps_either_socket_has_not(master: Sockets, kind: str) -> None:
+def test_master_that_keeps_either_socket_open_is_considered_alive(
+    master: Sockets, kind: str
+) -> None:
     master.open("tcp", "udp")
     presence = MasterLiveness(PORT)
     assert not presence.is_gone()
@@ -87,7 +89,7 @@ def test_one_that_keeps_either_socket_has_not(master: Sockets, kind: str) -> Non
     assert not presence.is_gone()
 
 
-def test_one_that_never_listens_for_heartbeats_is_not_missed(master: Sockets) -> None:
+def test_master_without_a_heartbeat_socket_is_never_reported_gone(master: Sockets) -> None:
     master.open("tcp")
     presence = MasterLiveness(PORT)
     assert not presence.is_gone()
@@ -95,7 +97,7 @@ def test_one_that_never_listens_for_heartbeats_is_not_missed(master: Sockets) ->
     assert not presence.is_gone()
 
 
-def test_one_that_began_late_to_listen_for_heartbeats_is_missed(master: Sockets) -> None:
+def test_master_exit_is_detected_even_if_its_heartbeat_socket_opened_late(master: Sockets) -> None:
     master.open("tcp")
     presence = MasterLiveness(PORT)
     master.open("udp")

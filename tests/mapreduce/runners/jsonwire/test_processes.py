@@ -1,4 +1,4 @@
-"""Our master and our workers, all real processes: whole jobs, deaths, the queue, the end."""
+"""Real JSON master and worker processes: whole jobs, worker failures, queueing and shutdown."""
 
 import os
 import random
@@ -20,7 +20,7 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 @pytest.mark.long
-def test_jobs_that_come_before_any_worker_are_done_one_after_the_other_and_all_is_shut_down(
+def test_queued_jobs_run_once_workers_start_and_shutdown_stops_all_processes(
     site: Site,
 ) -> None:
     (site.folder / "var/job-7").mkdir(parents=True)
@@ -65,7 +65,7 @@ PHASES = ("map", "sort", "reduce")
     [PHASES, *(pytest.param((phase,), marks=pytest.mark.systems) for phase in PHASES)],
     ids=" ".join,
 )
-def test_a_worker_that_is_killed_in_any_phase_changes_nothing_of_the_output(
+def test_killing_a_worker_in_any_phase_does_not_change_the_output(
     site: Site, phases: tuple[str, ...]
 ) -> None:
     site.program("bin/sort", HELD.format(name="sort", command="/usr/bin/sort"))
@@ -86,8 +86,7 @@ def test_a_worker_that_is_killed_in_any_phase_changes_nothing_of_the_output(
 
 
 def kill_one(site: Site, phase: str, living: set[int]) -> int:
-    """Wait until each living worker has a task of `phase` under way, kill one of them, and let the
-    others go on."""
+    """Wait until every live worker runs a task of `phase`, then kill one and release the rest."""
     log = site.folder / f"{phase}.held-by"
     wait_until(lambda: log.exists() and set(map(int, log.read_text().split())) == living, phase)
     victim = int(log.read_text().split()[0])
@@ -98,7 +97,7 @@ def kill_one(site: Site, phase: str, living: set[int]) -> int:
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_a_worker_that_was_stopped_comes_back_and_works(site: Site) -> None:
+def test_paused_worker_runs_tasks_again_after_it_resumes(site: Site) -> None:
     site.start_master()
     worker = site.start_worker()
     site.wait_for("has registered")
@@ -114,12 +113,10 @@ def test_a_worker_that_was_stopped_comes_back_and_works(site: Site) -> None:
 @pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.parametrize("seed", lengths.first(range(3), in_ci=1))
-def test_workers_that_die_stop_and_come_at_random_never_change_the_output(
-    site: Site, seed: int
-) -> None:
-    """Four places for workers; whoever dies is followed by another at its port."""
+def test_random_worker_kills_and_pauses_do_not_change_the_output(site: Site, seed: int) -> None:
+    """Four workers run at a time, and each killed worker is replaced on the same port."""
     chance = random.Random(seed)
-    # A map whose worker dies may still say that nobody reads what it writes: that is not looked at.
+    # Discard the mapper's stderr, because it may report a broken pipe when its worker dies.
     quiet = "exec ./map.py 2> /dev/null"
     site.program("slow-map", f"#!/bin/bash\nsleep 0.$((RANDOM % 3))\n{quiet}\n")
     site.program("slow-reduce", "#!/bin/bash\nsleep 0.$((RANDOM % 3))\nexec ./reduce.sh\n")
@@ -146,7 +143,7 @@ def test_workers_that_die_stop_and_come_at_random_never_change_the_output(
 
 
 @pytest.mark.systems
-def test_a_master_that_was_stopped_takes_nobody_for_dead(site: Site) -> None:
+def test_paused_master_does_not_declare_workers_dead_when_it_resumes(site: Site) -> None:
     site.start_master()
     assert site.master
     site.start_worker()

@@ -1,4 +1,4 @@
-"""The run in docs/origins/json-protocol.md does what it says, with other ports."""
+"""The example session in docs/origins/json-protocol.md works as documented, on free ports."""
 
 import os
 import re
@@ -24,7 +24,7 @@ def with_ports(text: str, port: int) -> str:
 
 
 class Shell:
-    """Types the lines of a block one after the other, and compares what they print."""
+    """A shell that runs the commands of a console block and checks their output."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -57,7 +57,9 @@ class Shell:
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_the_lines_of_the_document(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commands_on_the_protocol_page_print_the_documented_output(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
     for name in ("examples", "docs"):
         (tmp_path / name).symlink_to(ROOT / name)

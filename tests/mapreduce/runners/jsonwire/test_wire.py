@@ -1,4 +1,4 @@
-"""Messages on sockets: one connection each, whole however they come; junk keeps nobody waiting."""
+"""Sending and receiving JSON messages on sockets, despite fragmentation, junk and slow peers."""
 
 import asyncio
 import json
@@ -24,7 +24,7 @@ BIG = NewWorkerJob([f"input/file-{i:07}" for i in range(20_000)], "map.py", "out
 
 
 class Site:
-    """An inbox and an outbox, and what they have heard."""
+    """An inbox and an outbox, with a list of the events that they have produced."""
 
     def __init__(self) -> None:
         self.heard: list[object] = []
@@ -60,7 +60,7 @@ def on_a_site(play: Callable[[Site], Awaitable[None]], listening: bool = True) -
     asyncio.run(run())
 
 
-def test_messages_come_as_they_were_sent_in_order_also_large_ones() -> None:
+def test_small_and_large_messages_arrive_intact_and_in_order() -> None:
     async def play(site: Site) -> None:
         sent = [BIG, Shutdown(), BIG, *(NewSortJob([], str(i), 7) for i in range(50))]
         for message in sent:
@@ -71,7 +71,7 @@ def test_messages_come_as_they_were_sent_in_order_also_large_ones() -> None:
     on_a_site(play)
 
 
-def test_a_message_may_come_in_many_segments_and_end_without_the_stream() -> None:
+def test_fragmented_message_is_received_before_the_sender_closes() -> None:
     async def play(site: Site) -> None:
         data = json.dumps({"message_type": "heartbeat", "x": "}", "worker_pid": 7}).encode()
         reader, writer = await asyncio.open_connection(HOST, site.port)
@@ -87,7 +87,7 @@ def test_a_message_may_come_in_many_segments_and_end_without_the_stream() -> Non
 
 
 @pytest.mark.parametrize("end", [b"", b"\n", b" \r\n\r\n"])
-def test_what_stands_behind_a_message_may_be_space(end: bytes) -> None:
+def test_whitespace_after_a_message_is_accepted(end: bytes) -> None:
     async def play(site: Site) -> None:
         _, writer = await asyncio.open_connection(HOST, site.port)
         writer.write(encode(Shutdown()) + end)
@@ -100,7 +100,7 @@ def test_what_stands_behind_a_message_may_be_space(end: bytes) -> None:
 @pytest.mark.parametrize(
     "junk", [b"", b"[]", b"{}", b"\xff\x00", b'{"message_type": ', b"GET / HTTP/1.1\r\n\r\n", b"7"]
 )
-def test_junk_is_reported_and_the_next_message_heard(junk: bytes) -> None:
+def test_junk_is_reported_and_the_next_message_is_received(junk: bytes) -> None:
     async def play(site: Site) -> None:
         _, writer = await asyncio.open_connection(HOST, site.port)
         writer.write(junk)
@@ -113,7 +113,7 @@ def test_junk_is_reported_and_the_next_message_heard(junk: bytes) -> None:
     on_a_site(play)
 
 
-def test_who_connects_and_says_nothing_keeps_nobody_waiting_for_long() -> None:
+def test_silent_connection_does_not_block_other_messages() -> None:
     async def play(site: Site) -> None:
         _, silent = await asyncio.open_connection(HOST, site.port)
         _, half = await asyncio.open_connection(HOST, site.port)
@@ -126,7 +126,7 @@ def test_who_connects_and_says_nothing_keeps_nobody_waiting_for_long() -> None:
     on_a_site(play)
 
 
-def test_silence_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_silent_connection_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(wire, "SILENCE_S", 0.05)
 
     async def play(site: Site) -> None:
@@ -137,7 +137,7 @@ def test_silence_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     on_a_site(play)
 
 
-def test_more_than_anybody_means_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_message_over_the_size_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(wire, "LIMIT_BYTES", 1000)
 
     async def play(site: Site) -> None:
@@ -152,7 +152,7 @@ def test_more_than_anybody_means_is_refused(monkeypatch: pytest.MonkeyPatch) -> 
 
 @pytest.fixture
 def failures(monkeypatch: pytest.MonkeyPatch) -> asyncio.Queue[OSError]:
-    """The error of each attempt to send that fails."""
+    """Return a queue that receives the error of each failed attempt to send."""
     errors: asyncio.Queue[OSError] = asyncio.Queue()
     send_once = wire.send_once
 
@@ -167,7 +167,7 @@ def failures(monkeypatch: pytest.MonkeyPatch) -> asyncio.Queue[OSError]:
     return errors
 
 
-def test_a_message_is_tried_again_until_somebody_listens(failures) -> None:
+def test_message_is_resent_until_the_receiver_listens(failures) -> None:
     async def play(site: Site) -> None:
         site.send(Shutdown())
         for _ in range(2):
@@ -179,7 +179,7 @@ def test_a_message_is_tried_again_until_somebody_listens(failures) -> None:
     on_a_site(play, listening=False)
 
 
-def test_what_nobody_takes_is_told_when_patience_ends() -> None:
+def test_message_is_reported_undelivered_after_its_timeout() -> None:
     async def play(site: Site) -> None:
         site.send(Shutdown(), timeout_s=0.0)
         [told] = await site.until(1)
@@ -190,7 +190,7 @@ def test_what_nobody_takes_is_told_when_patience_ends() -> None:
 
 
 @pytest.mark.parametrize("host", ["x" * 100, "127.0.0.1\0"])
-def test_an_address_that_nobody_has_is_told_like_one_where_nobody_listens(host: str) -> None:
+def test_message_to_an_invalid_host_is_reported_undelivered(host: str) -> None:
     async def play(site: Site) -> None:
         site.outbox.send(Send(host, 6001, Shutdown(), timeout_s=0.0))
         [told] = await site.until(1)
@@ -199,12 +199,14 @@ def test_an_address_that_nobody_has_is_told_like_one_where_nobody_listens(host: 
     on_a_site(play)
 
 
-def test_who_listens_and_is_busy_gets_its_message_however_long_that_takes(
+def test_message_to_a_busy_listener_is_retried_beyond_its_timeout(
     failures,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its queue of connections is full, as of one that does its tasks before it accepts the next:
-    that is not the silence of one who does not listen."""
+    """A full listen backlog must not be mistaken for a peer that does not listen.
+
+    A worker's backlog can fill if it finishes each task before accepting the next connection.
+    """
     monkeypatch.setattr(wire, "CONNECT_S", 0.05)
 
     async def play(site: Site) -> None:
@@ -223,12 +225,12 @@ def test_who_listens_and_is_busy_gets_its_message_however_long_that_takes(
 
 
 @pytest.mark.slow
-def test_who_accepts_and_reads_later_gets_a_large_message_once(
+def test_slow_reader_receives_a_large_message_exactly_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(wire, "CONNECT_S", 0.05)
     names = [f"input/file-{i:07}" for i in range(600_000)]
-    message = NewSortJob(names, "out", 7)  # more than the system holds for a connection
+    message = NewSortJob(names, "out", 7)  # larger than the kernel's socket buffers
 
     async def play(site: Site) -> None:
         site.socket.listen(5)
@@ -243,10 +245,10 @@ def test_who_accepts_and_reads_later_gets_a_large_message_once(
     on_a_site(play, listening=False)
 
 
-def test_what_is_dropped_never_comes(failures) -> None:
+def test_dropped_message_is_never_delivered(failures) -> None:
     async def play(site: Site) -> None:
         site.send(NewSortJob([], "old", 7))
-        await failures.get()  # it has been refused, and will be tried again
+        await failures.get()  # the first send was refused, and a retry is pending
         site.outbox.drop(HOST, site.port)
         site.send(NewSortJob([], "new", 7))
         server = await site.listen()
@@ -256,7 +258,7 @@ def test_what_is_dropped_never_comes(failures) -> None:
     on_a_site(play, listening=False)
 
 
-def test_flushing_waits_for_what_is_on_its_way_but_not_for_ever() -> None:
+def test_flush_waits_for_pending_messages_until_its_timeout() -> None:
     async def play(site: Site) -> None:
         for _ in range(20):
             site.send(Shutdown())
@@ -268,7 +270,7 @@ def test_flushing_waits_for_what_is_on_its_way_but_not_for_ever() -> None:
     on_a_site(play)
 
 
-def test_datagrams_are_heartbeats_or_nothing() -> None:
+def test_datagrams_other_than_heartbeats_are_ignored() -> None:
     heard: list[object] = []
     beats = Heartbeats(heard.append)
     for data in (
@@ -283,7 +285,7 @@ def test_datagrams_are_heartbeats_or_nothing() -> None:
     assert heard == [Heartbeat(7)]
 
 
-def test_a_port_that_is_taken_is_named() -> None:
+def test_bind_error_names_the_port_in_use() -> None:
     with bind(socket.SOCK_DGRAM, HOST, 0) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(OSError, match=f"UDP port {port} of {HOST}"):

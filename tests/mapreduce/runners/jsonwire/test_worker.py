@@ -1,4 +1,4 @@
-"""The rules of the JSON worker, each as what comes and what it does."""
+"""The JSON worker's state machine: the actions with which it responds to each event."""
 
 from copy import copy
 
@@ -39,12 +39,12 @@ def worker() -> Worker:
 
 
 def finished(**outputs: object) -> Send:
-    """An answer with the worker's own pid, whatever the task said."""
+    """Return the expected status message, which has the worker's pid rather than the task's."""
     status = Status(**outputs, status="finished", worker_pid=7)  # type: ignore[arg-type]
     return Send(HOST, 6000, status, timeout_s=12.0)
 
 
-def test_it_registers_until_a_master_is_there(worker: Worker) -> None:
+def test_worker_tries_to_register_without_a_timeout(worker: Worker) -> None:
     [send] = worker.begin()
     assert send == Send(HOST, 6000, Register("localhost", 6001, 7), timeout_s=float("inf"))
 
@@ -66,14 +66,14 @@ def test_heartbeats_begin_with_the_first_acknowledgement(worker: Worker) -> None
     ],
     ids=["map", "without a file", "sort"],
 )
-def test_a_task_is_done_and_answered_in_its_form(
+def test_worker_runs_a_task_and_sends_the_status_for_that_task_type(
     worker: Worker, order: NewWorkerJob | NewSortJob, outputs: dict
 ) -> None:
     assert worker.handle(order) == [Perform(order)]
     assert worker.handle(Performed(order)) == [finished(**outputs)]
 
 
-def test_tasks_are_done_one_at_a_time_in_their_order_with_an_answer_each(worker: Worker) -> None:
+def test_worker_runs_tasks_sequentially_and_sends_a_status_for_each(worker: Worker) -> None:
     first, second = copy(NOTHING), copy(NOTHING)
     assert worker.handle(SORT) == [Perform(SORT)]
     assert worker.handle(first) == []
@@ -84,7 +84,7 @@ def test_tasks_are_done_one_at_a_time_in_their_order_with_an_answer_each(worker:
     assert worker.handle(SORT) == [Perform(SORT)]
 
 
-def test_for_the_next_master_it_begins_anew_without_the_tasks_of_the_one_before(
+def test_worker_drops_its_tasks_and_registers_again_when_the_master_is_gone(
     worker: Worker,
 ) -> None:
     old, new = copy(SORT), copy(SORT)
@@ -101,7 +101,7 @@ def test_for_the_next_master_it_begins_anew_without_the_tasks_of_the_one_before(
     assert worker.handle(Performed(new)) == [finished(output_file="sorted")]
 
 
-def test_shutdown_ends_it_in_the_middle_of_a_task_and_at_once(worker: Worker) -> None:
+def test_shutdown_stops_the_worker_immediately_during_a_task(worker: Worker) -> None:
     worker.handle(SORT)
     assert worker.handle(Shutdown()) == [Stop(flush_s=0.0)]
 
@@ -109,7 +109,7 @@ def test_shutdown_ends_it_in_the_middle_of_a_task_and_at_once(worker: Worker) ->
 @pytest.mark.parametrize(
     "event", [Heartbeat(7), Register(HOST, 1, 7), Undelivered(HOST, 6000, "refused")]
 )
-def test_what_means_nothing_to_a_worker_is_reported(
+def test_worker_reports_unexpected_events(
     worker: Worker, event: Heartbeat | Register | Undelivered
 ) -> None:
     [report] = worker.handle(event)

@@ -1,4 +1,4 @@
-"""Our worker, a real process, with a master that follows the text alone."""
+"""A real JSON worker process, tested with a scripted master that follows the specification."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,7 +26,7 @@ def master(site: Site) -> Iterator[ScriptedMaster]:
 
 @pytest.fixture
 def worker(site: Site, master: ScriptedMaster) -> int:
-    """A worker that has registered and was acknowledged; the port at which it listens."""
+    """Start a worker, acknowledge its registration, and return its port."""
     process = site.start_worker()
     port = site.port + 1
     assert master.next() == {
@@ -50,7 +50,7 @@ def task(*files: str, program: str = "./map.py", folder: str = "made") -> dict:
     }
 
 
-def test_several_tasks_are_done_in_order_with_an_answer_each_of_exactly_the_text_s_keys(
+def test_worker_runs_tasks_in_order_and_sends_the_specified_statuses(
     site: Site, master: ScriptedMaster, worker: int
 ) -> None:
     pid = site.workers[0].pid
@@ -80,7 +80,7 @@ def test_heartbeats_begin_with_the_ack_and_go_on_while_a_task_runs(
     site.program("slow", "#!/bin/sh\nwhile [ ! -e go-on ]; do sleep 0.02; done; cat\n")
     pid = site.start_worker().pid
     master.next("register")
-    tell(site.port + 1, message_type="register_ack")  # nothing that is an ack
+    tell(site.port + 1, message_type="register_ack")  # invalid, because its fields are missing
     tell(site.port + 1, **task("in/f0", program="slow"))
     ack = {"worker_host": "localhost", "worker_port": site.port + 1, "worker_pid": pid}
     tell(site.port + 1, message_type="register_ack", **ack)
@@ -92,10 +92,10 @@ def test_heartbeats_begin_with_the_ack_and_go_on_while_a_task_runs(
 
 
 @pytest.mark.parametrize("way", ["shutdown", "kill -9"])
-def test_all_that_its_program_has_started_ends_with_it_at_once(
+def test_task_processes_end_when_the_worker_is_shut_down_or_killed(
     site: Site, master: ScriptedMaster, worker: int, way: str
 ) -> None:
-    """Also what has left the program's session, and holds its output."""
+    """A child process must end even if it has left the session and holds the output open."""
     endless = "setsid sleep 1000 & echo $! $$ > pids\nwhile :; do sleep 0.1; done\n"
     site.program("endless", f"#!/bin/sh\n{endless}")
     tell(worker, **task("in/f0", program="endless"))
@@ -113,7 +113,7 @@ def test_all_that_its_program_has_started_ends_with_it_at_once(
 
 
 @pytest.mark.skipif(not Path("/proc/net/udp").exists(), reason="see `MasterLiveness`")
-def test_it_registers_with_the_next_master_and_does_no_more_for_the_one_before(
+def test_worker_registers_with_a_new_master_and_abandons_its_old_tasks(
     site: Site, master: ScriptedMaster, worker: int
 ) -> None:
     site.program("endless", "#!/bin/sh\necho $$ > pid\nwhile :; do sleep 0.1; done\n")
@@ -137,7 +137,7 @@ def test_it_registers_with_the_next_master_and_does_no_more_for_the_one_before(
         following.close()
 
 
-def test_what_goes_wrong_is_told_on_stderr_and_answered_and_junk_is_passed_over(
+def test_worker_logs_task_errors_still_sends_a_status_and_ignores_junk(
     site: Site, master: ScriptedMaster, worker: int
 ) -> None:
     site.program("failing", "#!/bin/sh\ncat\necho my own words >&2\nexit 3\n")
@@ -155,7 +155,7 @@ def test_what_goes_wrong_is_told_on_stderr_and_answered_and_junk_is_passed_over(
     assert "Traceback" not in said
 
 
-def test_it_may_start_before_its_master_and_an_answer_waits_for_one_that_is_away(
+def test_worker_started_before_its_master_delivers_its_messages_later(
     site: Site,
 ) -> None:
     pid = site.start_worker().pid

@@ -1,4 +1,4 @@
-"""Both stores in a folder keep what is put into them, under any key."""
+"""`FolderStore` and `PackStore` store values under any valid key."""
 
 from pathlib import Path
 
@@ -32,7 +32,7 @@ def test_any_key_can_be_put_got_listed_and_deleted(
 
 @STORES
 @pytest.mark.parametrize("key", [".", "..", "a/../b", "/", "+a", "=a", "x" * 1024])
-def test_keys_that_look_like_paths_stay_inside(
+def test_keys_that_look_like_paths_stay_inside_the_store_folder(
     tmp_path: Path, kind: type[FolderStore], key: str
 ) -> None:
     store = kind(tmp_path / "store")
@@ -42,14 +42,14 @@ def test_keys_that_look_like_paths_stay_inside(
 
 
 @STORES
-def test_lists_by_prefix_and_after(tmp_path: Path, kind: type[FolderStore]) -> None:
+def test_list_filters_keys_by_prefix_and_start_key(tmp_path: Path, kind: type[FolderStore]) -> None:
     store = kind(tmp_path)
     store.multi_put(dict.fromkeys(["a:1", "a:2", "a:3", "b:1"], b""))
     assert list(store.list("a:", after="a:1")) == ["a:2", "a:3"]
 
 
 @STORES
-def test_limits_are_those_of_every_store(tmp_path: Path, kind: type[FolderStore]) -> None:
+def test_oversized_keys_and_values_are_refused(tmp_path: Path, kind: type[FolderStore]) -> None:
     store = kind(tmp_path)
     with pytest.raises(TooLarge):
         store.put("k" * 1025, b"")

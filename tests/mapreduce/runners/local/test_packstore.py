@@ -1,4 +1,4 @@
-"""Pieces in packs: few files, read by every process, and no end of the job when one is damaged."""
+"""`PackStore` keeps shuffle pieces in a few pack files, and jobs survive damage to those files."""
 
 import itertools
 import os
@@ -24,8 +24,8 @@ from mapreduce.runners.local.packstore import PackStore
 MAPS, REDUCERS = 20, 30
 
 
-def mapped(folder: Path, index: int) -> list[Piece]:
-    """The pieces of a map with a pair for each reducer, by a store of its own."""
+def run_map(folder: Path, index: int) -> list[Piece]:
+    """Write one pair per reducer through a new `PackStore`, and return the map's pieces."""
     sink = PieceSink(PackStore(folder), AttemptId(TaskId("job", "map", index), 1))
     partitioning = Partitioning(REDUCERS, lambda key, count: key % count)
     collector = Collector(PieceWriter(index, 1, sink.put), partitioning)
@@ -35,20 +35,20 @@ def mapped(folder: Path, index: int) -> list[Piece]:
     return list(pieces)
 
 
-def reduced(store: PackStore, pieces: list[Piece], reducer: int, scratch: Path) -> list[object]:
+def run_reduce(store: PackStore, pieces: list[Piece], reducer: int, scratch: Path) -> list[object]:
     wanted = [piece for piece in pieces if piece.partition == reducer]
     groups = grouped(wanted, make_fetch(store, "job"), scratch=scratch)
     return [(key, list(values)) for key, values in groups]
 
 
-def test_a_map_makes_one_file_however_many_reducers(tmp_path: Path) -> None:
+def test_map_task_writes_one_pack_file_for_all_reducers(tmp_path: Path) -> None:
     folder = tmp_path / "pieces"
-    pieces = [piece for index in range(MAPS) for piece in mapped(folder, index)]
+    pieces = [piece for index in range(MAPS) for piece in run_map(folder, index)]
     assert len(pieces) == MAPS * REDUCERS
     assert len(list(folder.iterdir())) == MAPS
     store = PackStore(folder)
     for reducer in range(REDUCERS):
-        assert reduced(store, pieces, reducer, tmp_path) == [(reducer, list(range(MAPS)))]
+        assert run_reduce(store, pieces, reducer, tmp_path) == [(reducer, list(range(MAPS)))]
 
 
 def key(partition: int, run: int = 0, block: int = 0, map_index: int = 0) -> str:
@@ -56,7 +56,9 @@ def key(partition: int, run: int = 0, block: int = 0, map_index: int = 0) -> str
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_other_stores_of_the_folder_read_what_a_dict_has(tmp_path: Path, seed: int) -> None:
+def test_pack_store_reads_the_latest_values_written_by_other_instances(
+    tmp_path: Path, seed: int
+) -> None:
     draw, reader, model = random.Random(seed), PackStore(tmp_path), {}
     keys = ["other", *itertools.starmap(key, itertools.product((0, 1, 9), *[range(2)] * 3))]
     for _ in range(12):
@@ -67,7 +69,7 @@ def test_other_stores_of_the_folder_read_what_a_dict_has(tmp_path: Path, seed: i
         assert {one: reading.value for one, reading in found.items() if reading.values} == model
 
 
-def test_a_reader_reads_nothing_of_other_partitions(tmp_path: Path, monkeypatch) -> None:
+def test_pack_store_reads_only_the_requested_partition(tmp_path: Path, monkeypatch) -> None:
     PackStore(tmp_path).multi_put({key(partition): b"value" for partition in range(1000)})
     pread, sizes = os.pread, []
     monkeypatch.setattr(os, "pread", lambda *args: sizes.append(args[1]) or pread(*args))
@@ -75,7 +77,7 @@ def test_a_reader_reads_nothing_of_other_partitions(tmp_path: Path, monkeypatch)
     assert sum(sizes) < 50
 
 
-def test_a_delete_frees_the_pack_of_its_attempt(tmp_path: Path) -> None:
+def test_deleting_a_key_removes_its_attempts_whole_pack_file(tmp_path: Path) -> None:
     store, other = PackStore(tmp_path), PackStore(tmp_path)
     store.multi_put({key(0): b"1", key(1): b"2", key(0, map_index=1): b"3"})
     assert other.get(key(1)).value == b"2"
@@ -84,7 +86,7 @@ def test_a_delete_frees_the_pack_of_its_attempt(tmp_path: Path) -> None:
     assert [other.get(one).value for one in (key(1), key(0, map_index=1))] == [None, b"3"]
 
 
-def test_no_damage_gives_a_key_the_value_of_another(tmp_path: Path) -> None:
+def test_damaged_pack_file_never_returns_another_keys_value(tmp_path: Path) -> None:
     items = {key(n % 2, 0, n // 2): bytes([n]) * 8 for n in range(4)}
     PackStore(tmp_path).multi_put(items)
     [pack] = tmp_path.iterdir()
@@ -117,20 +119,20 @@ DAMAGES = {
 
 
 @pytest.mark.parametrize("damage", DAMAGES.values(), ids=DAMAGES.keys())
-def test_a_damaged_pack_is_lost_with_its_map_task(
+def test_damaged_pack_file_raises_piece_lost_for_its_map_task(
     tmp_path: Path, damage: Callable[[bytes], bytes]
 ) -> None:
     folder = tmp_path / "pieces"
-    pieces = mapped(folder, 7)
+    pieces = run_map(folder, 7)
     [pack] = folder.iterdir()
     pack.write_bytes(damage(pack.read_bytes()))
     with pytest.raises(PieceLost) as caught:
-        reduced(PackStore(folder), pieces, REDUCERS - 1, tmp_path)
+        run_reduce(PackStore(folder), pieces, REDUCERS - 1, tmp_path)
     assert caught.value.map_index == 7
 
 
 class Cutting(Mapper):
-    """The map of the line "cut" damages what maps have stored before it."""
+    """A mapper that truncates the existing pack files when it reads the line "cut"."""
 
     def map(self, key, value):
         if value == "cut":
@@ -147,7 +149,7 @@ class Counts(Reducer):
 
 
 @pytest.mark.slow
-def test_the_map_of_a_damaged_pack_runs_again(
+def test_map_task_runs_again_if_its_pack_file_is_damaged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))

@@ -1,4 +1,4 @@
-"""Input through pipes, which tasks could not read twice."""
+"""Job input from pipes and stdin, which can be read only once."""
 
 import gzip
 import io
@@ -26,7 +26,7 @@ class Names(Mapper):
 
 @contextmanager
 def pipe(content: bytes) -> Iterator[str]:
-    """The name that a shell gives to what a command writes."""
+    """Yield the /dev/fd path of a pipe with `content`, like a shell's process substitution."""
     reading, writing = os.pipe()
 
     def write() -> None:
@@ -43,14 +43,14 @@ def pipe(content: bytes) -> Iterator[str]:
 
 
 @pytest.mark.slow
-def test_what_a_shell_opens_is_read_in_parts_as_a_file_is() -> None:
+def test_pipe_from_process_substitution_is_split_like_a_file() -> None:
     content = b"".join(b"%d\n" % number for number in range(100_000))
     with pipe(content) as path:
         result = Job("all", split_bytes=50_000).run(path, path, runner="local")
     assert sorted(int(line) for _, line in result) == list(range(100_000))
 
 
-def test_a_named_pipe_is_read_once_and_its_name_tells_the_codec(tmp_path: Path) -> None:
+def test_named_pipe_is_read_once_and_decompressed_by_its_extension(tmp_path: Path) -> None:
     path = tmp_path / "words.txt.gz"
     os.mkfifo(path)
     content = gzip.compress(b"to be\n", mtime=0)
@@ -74,7 +74,9 @@ def test_a_dash_is_stdin_on_the_command_line(
     assert "'out' exists already" in str(again.exception) + again.output
 
 
-def test_unless_a_file_is_called_so(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_existing_file_takes_precedence_over_special_input_names(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
     for name in ("-", "keys:a", "range:3", "zip::a"):
         Path(name).write_text("line\n")
@@ -83,7 +85,7 @@ def test_unless_a_file_is_called_so(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("path", ["-", "/dev/stdin", "/dev/fd/63"])
-def test_a_cluster_says_how_to_give_it_a_pipe(path: str) -> None:
+def test_cluster_refuses_pipe_input_and_says_how_to_upload_it(path: str) -> None:
     with pytest.raises(JobError, match="put it there first, as in `dynamo put - /input"):
         inputs.check("store", [InputSpec(path)], MemoryStore())
 

@@ -41,7 +41,7 @@ def processes_used(**options) -> int:
         ({"reducers": 1}, 8192, 16),
     ],
 )
-def test_the_default_processes_fit_into_memory(options, memory_mib, processes):
+def test_default_process_count_fits_into_memory(options, memory_mib, processes):
     assert process_count.default(job_spec(**options), 16, memory_mib * MIB) == processes
 
 
@@ -61,14 +61,15 @@ def test_zero_and_numpy_integers_are_valid_numbers_of_processes(processes):
 def test_little_memory_limits_the_processes_unless_the_user_chooses(monkeypatch, capsys):
     monkeypatch.setattr(runner, "usable_memory_bytes", lambda: 200 * MIB)
     assert processes_used(processes=2) == 2
-    assert Dataset.range(1).map(abs).collect() == [0]  # one task loses nothing by the limit
+    # A single task is not slowed by the process limit, so it causes no warning.
+    assert Dataset.range(1).map(abs).collect() == [0]
     assert "warning" not in capsys.readouterr().err
     assert processes_used() == processes_used() == 1
     assert capsys.readouterr().err.count("using 1 of 2 processes") == 1
 
 
 @pytest.mark.slow
-def test_a_step_may_request_more_cpus_and_memory_than_the_limited_processes(monkeypatch, capsys):
+def test_step_may_request_more_resources_than_the_reduced_process_count_allows(monkeypatch, capsys):
     monkeypatch.setattr(runner, "usable_memory_bytes", lambda: 200 * MIB)
     assert Dataset.range(2).map(abs, cpus=2, memory=300 * MIB).collect() == [0, 1]
     assert "using 1 of 2 processes" in capsys.readouterr().err
@@ -88,7 +89,7 @@ def test_killed_tasks_are_reported_although_retries_succeed(tmp_path, capsys, nu
 
 
 @pytest.mark.slow
-def test_a_memory_limit_that_the_system_lacks_is_ignored_with_one_warning(monkeypatch, capsys):
+def test_unsupported_memory_limit_is_ignored_with_one_warning(monkeypatch, capsys):
     monkeypatch.setattr(task_limits, "CAN_LIMIT_MEMORY", False)
     before = resource.getrlimit(resource.RLIMIT_DATA)
     with task_limits.memory(1 << 30):

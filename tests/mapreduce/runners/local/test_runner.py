@@ -1,4 +1,4 @@
-"""Inline and local runs give the bytes of a plain sequential evaluation; errors are the user's."""
+"""Inline and local runs match a sequential evaluation, and their errors point to user code."""
 
 import os
 import subprocess
@@ -36,7 +36,7 @@ class Sum(Reducer):
 
 
 class Positions(Mapper):
-    """Values whose order matters."""
+    """A mapper whose values reveal the order in which they reach the reducer."""
 
     def map(self, key: Any, value: Any) -> Any:
         return [(word, (key, value)) for word in value.split()]
@@ -64,7 +64,7 @@ TEXTS = {
 
 
 def sequential(mapper: Mapper, reducer: Reducer | None, text: str, reducers: int) -> list[Pair]:
-    """What a job must give, the plain way; with the one split that such a small file is."""
+    """Compute a job's expected output sequentially, treating `text` as a single split."""
     pairs: list[Pair] = []
     position = 0
     for raw in text.encode().split(b"\n"):
@@ -94,7 +94,7 @@ JOBS = {
 
 @pytest.mark.slow
 @lengths.pairs(output_format=["text", "pickle"], reducers=[1, 3], text=TEXTS, job=JOBS)
-def test_an_inline_run_gives_what_a_sequential_evaluation_gives(
+def test_inline_run_matches_a_sequential_evaluation(
     job: tuple[Any, Any, Any], text: str, reducers: int, output_format: str, tmp_path: Path
 ) -> None:
     mapper, reducer, combiner = job
@@ -126,7 +126,7 @@ def test_an_inline_run_gives_what_a_sequential_evaluation_gives(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_small_splits_cut_no_line(runner: Runner, tmp_path: Path) -> None:
+def test_small_input_splits_keep_lines_intact(runner: Runner, tmp_path: Path) -> None:
     text = "".join(f"word{n % 11} é{n}\n" for n in range(300))
     (tmp_path / "in.txt").write_text(text)
     job = Job("job", mapper=Positions, reducer=Listed, reducers=2, split_bytes=137)
@@ -135,7 +135,9 @@ def test_small_splits_cut_no_line(runner: Runner, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_objects_come_back_and_leave_no_folder(tmp_path: Path, monkeypatch: Any) -> None:
+def test_run_without_an_output_returns_objects_and_leaves_no_temporary_folder(
+    tmp_path: Path, monkeypatch: Any
+) -> None:
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temp"))
     (tmp_path / "temp").mkdir()
     (tmp_path / "in.txt").write_text("b a b\n")
@@ -148,7 +150,7 @@ def test_objects_come_back_and_leave_no_folder(tmp_path: Path, monkeypatch: Any)
     assert list((tmp_path / "temp").iterdir()) == []
 
 
-def test_a_job_s_output_is_the_next_job_s_input(tmp_path: Path) -> None:
+def test_job_can_read_the_output_folder_of_another_job(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("b a b\n")
     first = Job("wc", mapper=Words, reducer=Sum, reducers=2, output_format="pickle")
     first.run(tmp_path / "in.txt", output=tmp_path / "counts", runner="inline")
@@ -167,7 +169,7 @@ class Remarks(Mapper):
 @pytest.mark.parametrize("merged", [False, True])
 @pytest.mark.parametrize("reducers", [1, 2])
 @pytest.mark.parametrize("folder", ["out", "out [*]"])
-def test_named_outputs_are_no_part_of_the_next_job_s_input(
+def test_named_outputs_are_excluded_when_a_result_is_used_as_input(
     tmp_path: Path, merged: bool, reducers: int, folder: str
 ) -> None:
     (tmp_path / "in.txt").write_text("b\na\nb\n")
@@ -195,7 +197,7 @@ class Balance(Mapper):
         self.context.count(f"less in step {self.context.step}", -self.context.reducers)
 
 
-def test_counters_may_be_zero_or_less(tmp_path: Path) -> None:
+def test_counters_may_be_zero_or_negative(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("a\n")
     steps = [Step(mapper=Balance, reducer=Sum, reducers=reducers) for reducers in (2, 3)]
     counters = Job("job", steps=steps).run(tmp_path / "in.txt", runner="inline").counters
@@ -209,7 +211,7 @@ class Breaks(Mapper):
         yield value, 1 / int(value)
 
 
-def test_inline_raises_in_the_user_s_own_frame(tmp_path: Path) -> None:
+def test_inline_runner_raises_from_the_users_own_frame(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("1\n0\n")
     with pytest.raises(ZeroDivisionError) as caught:
         Job("breaks", mapper=Breaks).run(tmp_path / "in.txt", runner="inline")
@@ -217,7 +219,7 @@ def test_inline_raises_in_the_user_s_own_frame(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_local_fails_with_the_user_s_traceback_and_leaves_nothing(tmp_path: Path) -> None:
+def test_failed_local_run_shows_the_users_traceback_and_leaves_no_output(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("1\n0\n")
     job = Job("breaks", mapper=Breaks, reducers=0, max_attempts=2)
     with pytest.raises(JobFailed) as caught:
@@ -230,7 +232,7 @@ def test_local_fails_with_the_user_s_traceback_and_leaves_nothing(tmp_path: Path
 
 
 class DiesOnce(Mapper):
-    """Ends its process, the first time."""
+    """A mapper that exits its process on the first attempt."""
 
     def setup(self) -> None:
         mark = Path(os.environ["DIES_ONCE"])
@@ -243,7 +245,7 @@ class DiesOnce(Mapper):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_an_interrupted_job_takes_back_output_that_was_just_made_visible(
+def test_interrupted_job_removes_the_output_that_it_just_published(
     runner: Runner, tmp_path: Path
 ) -> None:
     (tmp_path / "in.txt").write_text("a b\n")
@@ -263,7 +265,7 @@ def test_an_interrupted_job_takes_back_output_that_was_just_made_visible(
 
 
 @pytest.mark.slow
-def test_local_tries_again_when_a_process_dies(tmp_path: Path, monkeypatch: Any) -> None:
+def test_local_runner_retries_a_task_whose_process_dies(tmp_path: Path, monkeypatch: Any) -> None:
     monkeypatch.setenv("DIES_ONCE", str(tmp_path / "mark"))
     (tmp_path / "in.txt").write_text("a b a\n")
     result = Job("dies", mapper=DiesOnce, reducer=Sum).run(tmp_path / "in.txt")
@@ -273,7 +275,7 @@ def test_local_tries_again_when_a_process_dies(tmp_path: Path, monkeypatch: Any)
 
 
 @pytest.mark.slow
-def test_progress_is_told(tmp_path: Path) -> None:
+def test_progress_callback_receives_the_final_status(tmp_path: Path) -> None:
     (tmp_path / "in.txt").write_text("a b a\n")
     told: list[JobStatus] = []
     Job("wc", mapper=Words, reducer=Sum).run(tmp_path / "in.txt", progress=told.append)
@@ -282,7 +284,7 @@ def test_progress_is_told(tmp_path: Path) -> None:
 
 
 class Awaited(Reducer):
-    """Does not finish its last key before the file `seen` exists."""
+    """A reducer that waits at its last key until the file `seen` exists."""
 
     def reduce(self, key: Any, values: Any) -> Any:
         if key == "d":
@@ -323,7 +325,7 @@ def test_bad_jobs_fail_before_anything_has_changed(runner: Runner, tmp_path: Pat
     assert sorted(tmp_path.rglob("*")) == before
 
 
-def test_wrong_jobs_are_refused(tmp_path: Path) -> None:
+def test_invalid_job_options_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="is not a valid job name"):
         Job("no name", mapper=Words)
     with pytest.raises(JobError, match='0 or more reduce tasks, or "auto", not -1'):
@@ -357,7 +359,7 @@ for key, seen in Job("longest", mapper=Lines, reducer=Longest).run(sys.argv[1], 
 
 
 @pytest.mark.slow
-def test_classes_and_values_of_a_script_without_a_guard_work(tmp_path: Path) -> None:
+def test_script_without_a_main_guard_can_use_its_own_classes(tmp_path: Path) -> None:
     (tmp_path / "script.py").write_text(SCRIPT)
     (tmp_path / "in.txt").write_text("a\nab\nb\n")
     told = subprocess.run(
@@ -392,7 +394,7 @@ def test_a_program_that_has_patched_itself_for_gevent_runs_jobs(tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_the_cycles_that_a_task_leaves_are_freed_before_the_next() -> None:
+def test_reference_cycles_of_a_task_are_freed_before_the_next_task() -> None:
     def leave_a_cycle(number: int) -> int:
         import gc
 

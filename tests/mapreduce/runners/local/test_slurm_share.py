@@ -1,4 +1,4 @@
-"""The CPUs and memory of a Slurm job bound tasks, also where nothing enforces them."""
+"""Tasks stay within a Slurm job's CPUs and memory, even if Slurm does not enforce the limits."""
 
 import os
 
@@ -33,12 +33,12 @@ def enter(monkeypatch):
         ({"CPUS_ON_NODE": "4(x2)"}, (0, 0)),
     ],
 )
-def test_the_share_of_a_task_of_slurm(enter, variables, share):
+def test_cpu_and_memory_share_is_derived_from_slurm_variables(enter, variables, share):
     enter(**variables)
     assert (resources.slurm_cpus(), resources.slurm_memory_bytes() // MIB) == share
 
 
-def test_a_worker_offers_its_share_and_runs_a_larger_task_alone(enter):
+def test_worker_offers_its_slurm_share_and_runs_a_larger_task_alone(enter):
     enter(CPUS_ON_NODE=1, MEM_PER_NODE=100)
     me = WorkerConfig("w1", "n1", 3, "here")
     has = WorkerLimits(**declared(me, [me], machine.whole(), gpu_restriction="")).capacity
@@ -47,7 +47,7 @@ def test_a_worker_offers_its_share_and_runs_a_larger_task_alone(enter):
 
 
 @pytest.mark.slow
-def test_a_local_run_keeps_to_its_share_and_warns_of_larger_tasks(enter, capsys):
+def test_local_run_stays_within_its_slurm_share_and_warns_of_larger_tasks(enter, capsys):
     enter(CPUS_ON_NODE=1, MEM_PER_NODE=100)
     assert len(set(Dataset.range(8).map(lambda _: os.getpid()).collect())) == 1
     assert Dataset.range(2).map(abs, memory="200MiB").collect() == [0, 1]

@@ -1,4 +1,4 @@
-"""Async mappers on Spark, also from a function, in a context that the job starts itself."""
+"""Async mappers and their factories on Spark, in a context that the job starts itself."""
 
 from collections import Counter
 
@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, needs_spark]
 
 @pytest.fixture(scope="module", autouse=True)
 def java():
-    """It outlives the first context, and those of the tests share it."""
+    """Start the JVM, which outlives the first Spark context and is shared by later contexts."""
     with context.opened(context.DEFAULTS, None, {}):
         pass
     yield
@@ -24,7 +24,7 @@ def java():
 
 
 @pytest.mark.long
-def test_170_records_make_170_calls(tmp_path):
+def test_async_mapper_makes_one_call_per_record_on_spark(tmp_path):
     (tmp_path / "words").write_text(TEXT)
     for mapper, concurrency in (Asks, 50), (lambda: Asks(), 0):
         together = concurrency or CONCURRENCY
@@ -36,7 +36,7 @@ def test_170_records_make_170_calls(tmp_path):
 
 
 @pytest.mark.long
-def test_a_context_that_speculates_refuses_one_from_a_function_before_any_record(tmp_path):
+def test_async_mapper_factory_is_refused_up_front_if_spark_speculation_is_on(tmp_path):
     mapped = tmp_path / "mapped"
 
     def marks(key, value):

@@ -1,4 +1,4 @@
-"""What Spark makes of a job's resources, variables and requirements."""
+"""How the Spark runner handles a job's resources, environment variables and requirements."""
 
 import os
 import subprocess
@@ -26,13 +26,13 @@ class MyMapper(Mapper):
 
 
 @pytest.mark.parametrize("request_", [{"gpus": 1}, {"memory": "1GiB"}])
-def test_what_spark_can_not_reserve_is_refused_before_it_starts(request_, tmp_path):
+def test_gpu_and_memory_requests_are_refused_before_spark_starts(request_, tmp_path):
     with pytest.raises(JobError, match=f"spark does not support {next(iter(request_))}"):
         Job("large", **request_).run("range:1", output=tmp_path / "out", runner="spark")
     assert not (tmp_path / "out").exists()
 
 
-def test_cpus_that_spark_does_not_give_are_refused():
+def test_request_for_more_cpus_than_spark_provides_is_refused():
     spec = JobSpec(name="wc", inputs=(), output="out", steps=(StepSpec(cpus=4),))
     with pytest.raises(JobError, match=r"cpus=4, but spark\.task\.cpus is 1"):
         context.check_agrees(spec, {"spark.master": "yarn"})
@@ -42,7 +42,7 @@ def test_cpus_that_spark_does_not_give_are_refused():
 
 @needs_spark
 @pytest.mark.long
-def test_cpus_variables_and_requirements_reach_the_tasks(tmp_path):
+def test_spark_tasks_receive_cpus_env_variables_and_requirements(tmp_path):
     (tmp_path / "job.py").write_text(SOURCE)
     (tmp_path / "r.txt").write_text(f"--no-index\n{wheel(tmp_path, 'greet', '5.0').name}\n")
     command = f"run job.py range:1 -o file://{tmp_path}/out --reducers 0 --runner spark"

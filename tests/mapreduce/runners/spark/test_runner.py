@@ -1,4 +1,4 @@
-"""Jobs on Spark: what is refused, and whole runs of the commands that people use."""
+"""Jobs on Spark: unsupported options, and end-to-end runs of the commands."""
 
 import os
 import signal
@@ -34,18 +34,18 @@ COMMAND = Path(sys.executable).with_name("mapreduce")
         ("slow_start", 0.5),
     ],
 )
-def test_what_only_our_own_scheduler_does_is_refused(field: str, value: float) -> None:
+def test_spark_runner_refuses_unsupported_scheduler_options(field: str, value: float) -> None:
     spec = JobSpec(name="wc", inputs=(), output="out", **{field: value})
     with pytest.raises(JobError, match=f"the runner spark does not support {field}: leave it out"):
         spark_context.check(spec)
 
 
-def test_a_job_that_waits_for_all_maps_is_what_spark_does() -> None:
+def test_spark_runner_accepts_a_slow_start_that_waits_for_all_maps() -> None:
     spark_context.check(JobSpec(name="wc", inputs=(), output="out", slow_start=1.0))
 
 
 class Conf(dict[str, str]):
-    """What a `SparkConf` has, for the checks that read it."""
+    """A stand-in for `SparkConf` in the checks that read settings."""
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ class Conf(dict[str, str]):
         ({"steps": (StepSpec(concurrency=4),), "backups": True}, {"spark.speculation": "true"}, ""),
     ],
 )
-def test_a_context_that_contradicts_the_job_is_refused(asked, conf, error) -> None:
+def test_spark_settings_that_contradict_the_job_are_refused(asked, conf, error) -> None:
     spec = JobSpec(name="wc", inputs=(), output="out", **asked)
     if not error:
         spark_context.check_agrees(spec, Conf(conf))
@@ -71,7 +71,7 @@ def test_a_context_that_contradicts_the_job_is_refused(asked, conf, error) -> No
         spark_context.check_agrees(spec, Conf(conf))
 
 
-def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_error_says_how_to_install_missing_pyspark(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("importlib.util.find_spec", lambda name: None)
     spec = JobSpec(name="wc", inputs=(), output="out")
     with (
@@ -89,11 +89,11 @@ def test_missing_packages_are_named(monkeypatch: pytest.MonkeyPatch) -> None:
         ("sc://127.0.0.1/;token=secret", {}, ""),
         (None, {"spark.remote": "local"}, ""),
         (None, {}, "SPARK_REMOTE"),
-        (None, {}, "SPARK_CONNECT_MODE_ENABLED"),  # as a session of Spark Connect sets it
+        (None, {}, "SPARK_CONNECT_MODE_ENABLED"),  # a Spark Connect session sets this variable
     ],
 )
 def test_spark_connect_is_refused(master, settings, variable, monkeypatch) -> None:
-    monkeypatch.delattr(spark_context, "_started")  # nothing may start
+    monkeypatch.delattr(spark_context, "_started")  # fail if the runner tries to start Spark
     if variable:
         monkeypatch.setenv(variable, "local")
     with (
@@ -104,7 +104,7 @@ def test_spark_connect_is_refused(master, settings, variable, monkeypatch) -> No
     assert "secret" not in str(refused.value)
 
 
-def test_a_machine_without_the_local_files_says_so(tmp_path: Path) -> None:
+def test_executor_reports_a_missing_local_input_file(tmp_path: Path) -> None:
     (tmp_path / "here").touch()
     local = [Slice(str(tmp_path / name), 0, 1, source="local") for name in ("here", "there")]
     task = MapTask(
@@ -115,7 +115,7 @@ def test_a_machine_without_the_local_files_says_so(tmp_path: Path) -> None:
         spark_tasks.check_paths(str(tmp_path), task)
 
 
-# Whole runs --------------------------------------------------------------------------------------
+# End-to-end runs ---------------------------------------------------------------------------------
 
 FAULTY = '''
 import os, signal, time
@@ -159,17 +159,18 @@ def cluster_folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def url(cluster_folder: Path) -> Iterator[str]:
-    """Of a cluster for all tests. Each program gets executors of its own."""
+    """Yield the URL of a shared Spark cluster, on which each program gets its own executors."""
     with spark.standalone_cluster(cluster_folder) as url:
         yield url
 
 
 def run_command(folder: Path, *words: str | Path) -> str:
-    """Run a command in `folder`, which also has its temporary files. Returns its stderr."""
+    """Run a command in `folder`, check that it leaves no temporary files, and return its stderr."""
     (folder / "tmp").mkdir()
     environment = os.environ | {
         **spark.QUICK_JAVA,
-        "PATH": f"{COMMAND.parent}:{os.environ['PATH']}",  # as in an activated environment
+        # Set PATH as an activated virtual environment does.
+        "PATH": f"{COMMAND.parent}:{os.environ['PATH']}",
         "SPARK_LOCAL_IP": "127.0.0.1",
         "TMPDIR": str(folder / "tmp"),
     }
@@ -185,11 +186,10 @@ def run_command(folder: Path, *words: str | Path) -> str:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
-def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(
+def test_spark_job_survives_a_killed_executor_a_killed_process_and_a_hung_task(
     url: str, cluster_folder: Path, tmp_path: Path
 ) -> None:
-    """The job has the output of an undisturbed run, and nothing else. The task that hangs loses to
-    a backup."""
+    """The output equals that of an undisturbed run. A backup attempt overtakes the hung task."""
     (tmp_path / "faulty.py").write_text(FAULTY)
     lines = [f"line {number}" for number in range(12)]
     lines[2], lines[5], lines[8] = "!process", "!executor", "!hangs"
@@ -212,7 +212,8 @@ def test_a_cluster_loses_an_executor_and_a_process_and_one_task_hangs(
     assert written == {f"lines-m-{n:05d}": f"{line}\t1\n" for n, line in enumerate(lines)}
     assert {path.name for path in (tmp_path / "marks").iterdir()} == {lines[n] for n in (2, 5, 8)}
     for folder in tmp_path, cluster_folder:
-        assert not list(folder.rglob("mapreduce-*"))  # folders of tasks, also of killed ones
+        # No task leaves its scratch folder behind, even if the task was killed.
+        assert not list(folder.rglob("mapreduce-*"))
 
 
 OWN_CONTEXT = """
@@ -260,7 +261,7 @@ with SparkContext(appName="own", conf=conf) as context:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
-def test_a_cluster_gets_files_and_modules_and_the_programs_context_goes_on(
+def test_job_ships_files_and_modules_and_leaves_the_users_spark_context_usable(
     url: str, tmp_path: Path
 ) -> None:
     (tmp_path / "program.py").write_text(OWN_CONTEXT)
@@ -282,7 +283,7 @@ def MyMapper():
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
-def test_a_cluster_runs_an_async_mapper_from_a_function_without_speculation(
+def test_spark_cluster_runs_an_async_mapper_factory_without_speculation(
     url: str, tmp_path: Path
 ) -> None:
     (tmp_path / "job.py").write_text(FROM_A_FUNCTION)
@@ -346,7 +347,9 @@ def test_spark_submit_runs_a_job_of_two_steps_from_s3_to_s3(tmp_path: Path) -> N
 @pytest.mark.long
 @pytest.mark.timeout(600)
 @spark.needs_spark
-def test_an_interrupted_job_leaves_nothing(tmp_path: Path) -> None:
+def test_interrupted_spark_job_leaves_no_output_processes_or_temporary_files(
+    tmp_path: Path,
+) -> None:
     (tmp_path / "faulty.py").write_text(FAULTY)
     (tmp_path / "given").write_text("!hangs\n")
     for folder in ("marks", "tmp"):
@@ -367,7 +370,7 @@ def test_an_interrupted_job_leaves_nothing(tmp_path: Path) -> None:
 
 
 def in_session(leader: int) -> bool:
-    """True if a process of the session runs."""
+    """Return whether any process in the process group of `leader` is still running."""
     try:
         os.killpg(leader, 0)
     except ProcessLookupError:

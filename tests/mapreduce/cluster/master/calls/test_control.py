@@ -1,4 +1,4 @@
-"""What users do with jobs that run, and with those that have: on a real master and workers."""
+"""Killing, pausing and removing jobs, and draining workers, on a real master and workers."""
 
 import pytest
 
@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-NOTES_ITSELF = b"""\
+RECORDS_PID = b"""\
         import os, pathlib, time
         with open("%s", "a") as f: print(os.getpid(), file=f)
 """
@@ -48,8 +48,8 @@ LEAVES_A_DAEMON = b"""\
 WAITS = b"        while not pathlib.Path('%s').exists(): time.sleep(0.01)\n"
 
 
-def mapping(*lines: bytes) -> bytes:
-    """The word count whose mapper does more, for each record."""
+def wordcount_with(*lines: bytes) -> bytes:
+    """Return the source of a word count whose mapper also runs `lines` for each record."""
     return WORDCOUNT.replace(b'        self.context.count("lines")\n', b"".join(lines))
 
 
@@ -67,19 +67,19 @@ def wait_for_tasks(cluster: Cluster, name: str, count: int) -> None:
 
 
 def past_tasks(cluster: Cluster, record: dict) -> list[PastTask]:
-    """The history of a run, which is written when it has ended."""
+    """Wait until a finished run's history is stored, and return the run's tasks."""
     name, run = record["name"], record["run"]
     wait_until(lambda: run in [r.run for r in history.runs(cluster.store, name)], "the history")
     return list(history.tasks(cluster.store, name, run))
 
 
-def keys_of(cluster: Cluster, run: str) -> list[str]:
-    """The keys of pieces of a run."""
+def piece_keys(cluster: Cluster, run: str) -> list[str]:
+    """Return the store keys of a run's shuffle pieces."""
     return list(cluster.store.list(store_keys.pieces(run)))
 
 
 PIECE = b"        yield __import__('os').urandom(9000).hex(), 1\n"
-"""Too large to travel with the task's result, so it is stored."""
+"""Mapper code whose output is too large to send with the task's result, so the output is stored."""
 HANGS = {
     "loop": LOOPS,
     "deaf": IGNORES_SIGNALS,
@@ -91,27 +91,31 @@ HANGS = {
 @pytest.mark.guarantee("a job is killed")
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("hangs", HANGS.values(), ids=HANGS.keys())
-def test_a_killed_job_leaves_no_process_and_no_piece(cluster, tmp_path, hangs, request):
-    """The last of its eight maps hangs, so that there are pieces of the others."""
+def test_killed_job_leaves_no_processes_or_shuffle_pieces(cluster, tmp_path, hangs, request):
+    """Only the last of eight map tasks hangs, so the other seven have stored their output."""
     marker = tmp_path / "pids"
     hangs = hangs.replace(b"%s", str(marker).encode())
     last = b"        if '7.txt' not in str(self.context.input):\n            return\n"
     name = f"hangs-{request.node.callspec.id.replace(' ', '-')}"
-    code = mapping(PIECE, last, NOTES_ITSELF % str(marker).encode(), hangs)
+    code = wordcount_with(PIECE, last, RECORDS_PID % str(marker).encode(), hangs)
     start(cluster, name, code)
     run_id = cluster.connection.job_status(name)["run"]
     wait_until(lambda: cluster.connection.job_status(name)["map"]["done"] == 7, "7 maps")
     enough = 2 if "forks" in name else 1
     wait_until(lambda: marker.exists() and len(processes_with(marker)) == enough, "the hang")
-    assert keys_of(cluster, run_id)
+    assert piece_keys(cluster, run_id)
     assert cluster.connection.kill_job(name)["state"] == "killed"
     wait_until(lambda: not processes_with(marker), "the end of its processes")
-    wait_until(lambda: not keys_of(cluster, run_id), "the end of its pieces")
+    wait_until(lambda: not piece_keys(cluster, run_id), "the end of its pieces")
 
 
-def test_a_killed_task_starts_again_and_is_no_failure(cluster, tmp_path):
+def test_killed_task_restarts_and_is_not_counted_as_a_failure(cluster, tmp_path):
     go = tmp_path / "go"
-    start(cluster, "again", mapping(b"        import pathlib, time\n", WAITS % str(go).encode()))
+    start(
+        cluster,
+        "again",
+        wordcount_with(b"        import pathlib, time\n", WAITS % str(go).encode()),
+    )
     wait_for_tasks(cluster, "again", 4)
     record = cluster.connection.job_status("again")
     assert record["map"]["waits"] == {"for a free slot": 4}
@@ -137,7 +141,11 @@ def test_a_killed_task_starts_again_and_is_no_failure(cluster, tmp_path):
 
 def test_a_paused_job_starts_nothing_until_it_is_resumed(cluster, tmp_path):
     go = tmp_path / "go"
-    start(cluster, "paused", mapping(b"        import pathlib, time\n", WAITS % str(go).encode()))
+    start(
+        cluster,
+        "paused",
+        wordcount_with(b"        import pathlib, time\n", WAITS % str(go).encode()),
+    )
     wait_for_tasks(cluster, "paused", 4)
     assert cluster.connection.pause_job("paused")["paused"]
     go.touch()
@@ -157,7 +165,7 @@ def test_a_paused_job_starts_nothing_until_it_is_resumed(cluster, tmp_path):
         cluster.connection.pause_job("paused")
 
 
-def test_a_drained_worker_ends_what_it_runs_and_gets_no_more(cluster, tmp_path):
+def test_drained_worker_receives_no_new_tasks(cluster, tmp_path):
     def drained() -> dict[str, bool]:
         return {worker["name"]: worker["draining"] for worker in cluster.connection.workers()}
 
@@ -172,10 +180,10 @@ def test_a_drained_worker_ends_what_it_runs_and_gets_no_more(cluster, tmp_path):
         cluster.connection.drain_worker("w9")
 
 
-def test_the_history_of_each_run_stays_until_the_job_is_removed(cluster, tmp_path):
+def test_job_history_records_each_run_and_its_tasks(cluster, tmp_path):
     first = tmp_path / "first"
     fails = f"        if not os.path.exists('{first}'): raise OSError('the first run fails')\n"
-    code = mapping(b"        import os\n", fails.encode())
+    code = wordcount_with(b"        import os\n", fails.encode())
     failed = run(cluster, "twice", code, max_attempts=1)
     assert failed["state"] == "failed"
     assert failed["first_error"].startswith("map-0000")
@@ -203,28 +211,32 @@ def test_the_history_of_each_run_stays_until_the_job_is_removed(cluster, tmp_pat
     assert record["slowest"][0]["seconds"] == pytest.approx(slowest)
 
 
-def test_a_removed_job_leaves_nothing_but_its_output_and_that_only_if_it_may_stay(cluster):
+def test_removing_a_job_deletes_its_keys_and_optionally_its_output(cluster):
     for name, with_output in (("kept", False), ("gone", True)):
         run(cluster, name)
         cluster.connection.remove_job(name, with_output)
         with pytest.raises(JobError, match=f"no job '{name}'"):
             cluster.connection.job_status(name)
     kept = {f"/out/kept/{name}" for name in ("_SUCCESS", "part-00000", "part-00001")}
-    assert {key for key in _names(cluster, "kept", "gone") if ".servers:" not in key} == kept
-    wait_until(lambda: _names(cluster, "kept", "gone") == kept, "servers to delete their late logs")
-    run(cluster, "gone")  # its name and its output are free again
+    assert {key for key in _job_keys(cluster, "kept", "gone") if ".servers:" not in key} == kept
+    wait_until(
+        lambda: _job_keys(cluster, "kept", "gone") == kept, "servers to delete their late logs"
+    )
+    run(cluster, "gone")  # the removed job's name and output path can be used again
     assert output_of(cluster, "gone") == expected()
 
 
-def _names(cluster: Cluster, *jobs: str) -> set[str]:
-    """All keys of these jobs but the chunks of files, which their manifests name."""
+def _job_keys(cluster: Cluster, *jobs: str) -> set[str]:
+    """Return all store keys of `jobs`, except for the keys of file chunks."""
     keys = (key for key in cluster.store.list("") if key.startswith(("/", "job:", "piece:")))
     return {key for key in keys if any(job in key for job in jobs)}
 
 
-def test_a_job_that_runs_is_not_removed(cluster, tmp_path):
+def test_running_job_cannot_be_removed(cluster, tmp_path):
     go = tmp_path / "go"
-    start(cluster, "busy", mapping(b"        import pathlib, time\n", WAITS % str(go).encode()))
+    start(
+        cluster, "busy", wordcount_with(b"        import pathlib, time\n", WAITS % str(go).encode())
+    )
     with pytest.raises(JobError, match="'busy' is running; `mapreduce kill_job busy` ends it"):
         cluster.connection.remove_job("busy")
     cluster.connection.kill_job("busy")

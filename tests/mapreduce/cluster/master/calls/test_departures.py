@@ -1,4 +1,4 @@
-"""Connections that are closed, and whose they were."""
+"""How the master learns which client connection has closed."""
 
 import gevent
 
@@ -16,7 +16,7 @@ class Master:
         return connection.get()
 
 
-def test_a_closed_connection_is_the_one_that_its_calls_came_over():
+def test_closed_connection_is_reported_with_the_same_id_as_its_calls():
     address = f"127.0.0.1:{free_ports(1)[0]}"
     server = Server(Master(), 1 << 20)
     server.listen(address)

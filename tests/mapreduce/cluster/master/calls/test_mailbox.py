@@ -1,4 +1,4 @@
-"""Orders that wait for a worker."""
+"""The mailbox in which the master queues task assignments and kills for a worker."""
 
 import gevent
 
@@ -16,21 +16,21 @@ def order(number: int) -> Task:
     return Task(attempt=AttemptId(TaskId("wc.1", "map", 0), number))
 
 
-def test_orders_are_given_once():
+def test_task_assignment_is_delivered_once():
     box = Mailbox()
     box.run(PHASE, order(1))
     assert box.collect(1, 0) == ReportReply(phases=(PHASE,), run=(order(1),))
     assert box.collect(1, 0) == ReportReply()
 
 
-def test_a_kill_takes_back_an_order_that_was_not_given():
+def test_kill_cancels_an_undelivered_assignment():
     box = Mailbox()
     box.run(PHASE, order(1))
     box.kill(order(1).attempt)
     assert box.collect(1, 0) == ReportReply()
 
 
-def test_a_kill_follows_an_order_that_was_given():
+def test_kill_is_sent_to_the_worker_if_the_assignment_was_delivered():
     box = Mailbox()
     box.run(PHASE, order(1))
     box.collect(1, 0)
@@ -49,7 +49,7 @@ def with_sent_order() -> Mailbox:
     return box
 
 
-def test_an_order_is_given_again_once_for_each_reply_that_is_lost():
+def test_assignment_is_resent_once_for_each_lost_reply():
     box = with_sent_order()
     for number in (2, 3):
         assert box.resend(report(unanswered=tuple(range(1, number)))) == [order(1)]
@@ -57,11 +57,11 @@ def test_an_order_is_given_again_once_for_each_reply_that_is_lost():
     assert box.resend(report(unanswered=(1, 2))) == []
 
 
-def test_an_order_whose_reply_may_be_on_its_way_is_not_given_again():
+def test_assignment_is_not_resent_while_its_reply_may_be_in_flight():
     assert with_sent_order().resend(report(unanswered=(2,))) == []
 
 
-def test_an_order_is_forgotten_when_it_is_killed_or_confirmed_or_its_worker_restarts():
+def test_assignment_is_not_resent_after_a_kill_confirmation_or_worker_restart():
     killed, confirmed, restarted = (with_sent_order() for _ in range(3))
     killed.kill(order(1).attempt)
     confirmed.resend(report(running=(order(1).attempt,)))
@@ -70,7 +70,7 @@ def test_an_order_is_forgotten_when_it_is_killed_or_confirmed_or_its_worker_rest
         assert box.resend(report(unanswered=(1,))) == []
 
 
-def test_a_held_report_gets_orders_as_soon_as_they_come():
+def test_waiting_worker_receives_a_new_assignment_immediately():
     box = Mailbox()
     held = gevent.spawn(box.collect, 1, FOREVER_S)
     gevent.idle()
@@ -78,7 +78,7 @@ def test_a_held_report_gets_orders_as_soon_as_they_come():
     assert held.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
 
 
-def test_a_held_report_gets_a_kill_as_soon_as_it_comes():
+def test_waiting_worker_receives_a_kill_immediately():
     box = Mailbox()
     held = gevent.spawn(box.collect, 1, FOREVER_S)
     gevent.idle()
@@ -86,7 +86,7 @@ def test_a_held_report_gets_a_kill_as_soon_as_it_comes():
     assert held.get(timeout=DEADLINE_S) == ReportReply(kill=(order(1).attempt,))
 
 
-def test_a_newer_report_gets_the_orders_and_the_older_is_let_go_at_once():
+def test_newer_worker_report_receives_the_tasks_and_releases_the_older_report():
     box = Mailbox()
     older = gevent.spawn(box.collect, 1, FOREVER_S)
     gevent.idle()
@@ -97,12 +97,12 @@ def test_a_newer_report_gets_the_orders_and_the_older_is_let_go_at_once():
     assert newer.get(timeout=DEADLINE_S) == ReportReply(phases=(PHASE,), run=(order(1),))
 
 
-def test_a_worker_is_told_to_drain_until_it_reports_that_it_does():
+def test_drain_request_is_repeated_until_the_worker_confirms_it():
     mailbox = Mailbox()
     mailbox.drain(True)
-    assert mailbox.is_draining(reported=False)  # a report that was on its way
+    assert mailbox.is_draining(reported=False)  # this report was sent before the drain request
     assert mailbox.collect(1, 0).drain is True
-    assert mailbox.collect(1, 0).drain is True  # the answer before may have been lost
+    assert mailbox.collect(1, 0).drain is True  # the previous reply may have been lost
     assert mailbox.is_draining(reported=True)
     assert mailbox.collect(1, 0).drain is None
     mailbox.drain(False)
@@ -112,6 +112,6 @@ def test_a_worker_is_told_to_drain_until_it_reports_that_it_does():
     assert mailbox.collect(1, 0).drain is None
 
 
-def test_a_later_leader_believes_what_a_worker_reports_of_itself():
+def test_new_leader_adopts_the_drain_state_that_a_worker_reports():
     assert Mailbox().is_draining(reported=True)
     assert not Mailbox().is_draining(reported=False)

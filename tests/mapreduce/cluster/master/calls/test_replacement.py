@@ -1,4 +1,4 @@
-"""A job that replaces another one in the store: completely, or not at all."""
+"""Replacing a stored job is atomic: the job is replaced completely or not at all."""
 
 import io
 
@@ -21,7 +21,7 @@ OLD = job_spec(files=(SideFile(name="stop", path="/_jobs/wc-1/files/stop"),))
 NEW = job_spec(reducers=7)
 
 
-class Unsteady(MemoryStore):
+class RefusingStore(MemoryStore):
     """A store that can refuse to write one key."""
 
     refused = ""
@@ -33,9 +33,9 @@ class Unsteady(MemoryStore):
 
 
 @pytest.fixture
-def store() -> Unsteady:
-    """It has a job whose run has failed, and what such a run leaves."""
-    store = Unsteady()
+def store() -> RefusingStore:
+    """Return a store that contains a failed job and the keys that its run left behind."""
+    store = RefusingStore()
     files.write(store, OLD.files[0].path, io.BytesIO(b"the\n"))
     record = records.started(records.create(store, OLD, b"old code"), "wc-1a2b3c4d")
     records.save(store, msgspec.structs.replace(record, state=JobState.FAILED))
@@ -58,7 +58,7 @@ def contents(store: MemoryStore) -> dict[str, bytes | None]:
     return {key: store.get(key).value for key in store.list("")}
 
 
-def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
+def test_replacing_a_job_leaves_only_the_new_job_and_the_run_history(store: RefusingStore) -> None:
     old = records.read(store, "wc")
     record = replace_job(store, old, term=3)
     assert records.read(store, "wc") == record
@@ -68,7 +68,7 @@ def test_only_the_new_job_and_past_runs_are_left(store: Unsteady) -> None:
     assert set(store.list("")) == {*new, "job:wc:status", "job:wc:history:wc-1a2b3c4d:record"}
 
 
-def test_keys_of_an_application_outlive_a_replacement_and_a_removal(store: Unsteady) -> None:
+def test_application_keys_survive_job_replacement_and_removal(store: RefusingStore) -> None:
     theirs = dict.fromkeys(["job:wc:owner", "job:wc:history:2024", "job:wc:code:python"], b"ann")
     theirs["job:wc:history:wc-notes"] = b"bo"
     store.multi_put(theirs)
@@ -78,7 +78,9 @@ def test_keys_of_an_application_outlive_a_replacement_and_a_removal(store: Unste
 
 
 @pytest.mark.parametrize("refused", [store_keys.replaced("wc"), store_keys.status("wc")])
-def test_if_the_store_fails_the_old_job_is_left(store: Unsteady, refused: str) -> None:
+def test_old_job_is_intact_if_the_store_fails_during_replacement(
+    store: RefusingStore, refused: str
+) -> None:
     before = contents(store)
     store.refused = refused
     with pytest.raises(QuorumFailed):
@@ -87,7 +89,9 @@ def test_if_the_store_fails_the_old_job_is_left(store: Unsteady, refused: str) -
     assert records.read_spec(store, "wc") == (OLD, b"old code")
 
 
-def test_only_the_output_of_the_replaced_job_may_exist(store: Unsteady) -> None:
+def test_replacement_accepts_an_existing_output_only_from_the_replaced_job(
+    store: RefusingStore,
+) -> None:
     old = msgspec.structs.replace(records.read(store, "wc"), state=JobState.SUCCEEDED)
     for job, reads in (("other", "/books"), ("wc", "/out/*")):
         files.write(store, "/out/wc/_SUCCESS", io.BytesIO(b'{"job": "%s"}' % job.encode()))

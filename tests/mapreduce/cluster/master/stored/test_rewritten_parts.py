@@ -1,4 +1,4 @@
-"""Parts that tasks write again for one schema: with takeovers, failures and a kill."""
+"""Rewriting output parts to a common schema, despite takeovers, task failures and kills."""
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -33,7 +33,8 @@ from tests.support.waiting import yield_until
 def store(monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.0)
-    monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)  # so that leftovers have chunks
+    # Store even small files in chunks, so that the tests can detect leftover files.
+    monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)
     store = with_texts(Gated())
     yield store
     store.open()
@@ -47,7 +48,7 @@ def part_of(folder, index, values):
 
 
 def finish_tasks(masters, store, values, worker):
-    """Start a job whose two tasks each write one of `values`. Returns the term and the run."""
+    """Start a job whose two tasks each write one of `values`, and return its term and run id."""
     term, assigned = begin(masters, worker, output_format="parquet")
     run = term.requests.record("wc").run
     for task in assigned.run:
@@ -58,7 +59,7 @@ def finish_tasks(masters, store, values, worker):
 
 
 class Rewriter(TaskServer):
-    """A worker that notes the parts that it is told to write again."""
+    """A fake worker that records the rewrite tasks assigned to it."""
 
     def __init__(self):
         super().__init__()
@@ -76,7 +77,7 @@ class Rewriter(TaskServer):
         return self.rewrites.pop()
 
     def rewrite(self, term, store):
-        """Returns the outcome of the next such task."""
+        """Run the next rewrite task, and return its outcome."""
         subjob, task = self.next_rewrite(term)
         host = handlers.Host(store, "store", None, None, None)
         return Outcome(attempt=task.attempt, result=handlers.dispatch(host, subjob, task))
@@ -90,7 +91,9 @@ def assert_published(masters, store, run):
 
 
 @pytest.mark.parametrize("leaders", [1, 2])
-def test_all_leaders_publish_the_same_parts_and_the_others_are_deleted(leaders, store, tmp_path):
+def test_all_leaders_publish_the_same_rewritten_parts_and_delete_the_originals(
+    leaders, store, tmp_path
+):
     with succession(store, tmp_path) as masters:
         store.closed_for = "/out/wc/"
         term, run = finish_tasks(masters, store, [6, 0.5], worker := Rewriter())
@@ -106,7 +109,7 @@ def test_all_leaders_publish_the_same_parts_and_the_others_are_deleted(leaders, 
 
 
 @pytest.mark.parametrize("fault", ["takeover", "failure"])
-def test_a_part_whose_rewriting_is_lost_is_written_once_more(fault, store, tmp_path):
+def test_rewrite_task_runs_again_after_a_takeover_or_failure(fault, store, tmp_path):
     with succession(store, tmp_path) as masters:
         term, run = finish_tasks(masters, store, [6, 0.5], worker := Rewriter())
         lost = worker.rewrite(term, store)
@@ -120,7 +123,7 @@ def test_a_part_whose_rewriting_is_lost_is_written_once_more(fault, store, tmp_p
         assert_published(masters, store, run)
 
 
-def test_a_job_can_be_killed_while_it_waits_for_these_tasks(store, tmp_path):
+def test_job_can_be_killed_while_it_waits_for_rewrite_tasks(store, tmp_path):
     with succession(store, tmp_path) as masters:
         term, run = finish_tasks(masters, store, [6, 0.5], worker := Rewriter())
         worker.rewrite(term, store)
@@ -139,11 +142,11 @@ def test_parts_without_a_common_schema_fail_the_job_and_are_deleted(store, tmp_p
     assert not output(store)
 
 
-def test_a_master_reads_no_part(store):
+def test_master_unifies_schemas_without_reading_output_parts(store):
     folder, spec = StoreOutput(store, "/out"), job_spec(output_format="parquet")
     own = empty, whole, _ = [part_of(folder, *one) for one in enumerate([[], [6], [0.5]])]
     for part in own:
-        folder.discard(part)  # to read it would fail
+        folder.discard(part)  # any attempt to read the part now fails
     written, tasks = schemas.unify(Run("run", spec, None, "store", "/work"), folder, own, "errand")
     assert [part.name for part in written] == [empty.name]
     assert [task.part for task in tasks] == [whole]

@@ -1,4 +1,4 @@
-"""A new leader waits for each worker that may have attempts, and for no fixed time."""
+"""A new leader waits for the workers that may be running attempts, not for a fixed time."""
 
 import gevent
 import pytest
@@ -39,7 +39,7 @@ def run_job(term):
 
 @pytest.mark.parametrize("takeovers", [1, 2])
 def test_the_finished_map_of_a_late_worker_does_not_run_again(masters, takeovers):
-    """The late one has arrived just before the first leader's end."""
+    """The late worker joins just before the first leader is replaced."""
     early, late = TaskServer(1, "early"), TaskServer(1, "late")
     run_job(term := masters.lead())
     [lost], [finished] = early.report(term).run, late.report(term).run
@@ -54,7 +54,7 @@ def test_the_finished_map_of_a_late_worker_does_not_run_again(masters, takeovers
     assert [attempt.task for attempt in early.running + late.running] == [lost.attempt.task]
 
 
-def test_a_name_is_stored_before_its_worker_gets_a_task(masters, monkeypatch):
+def test_worker_name_is_stored_before_the_worker_receives_a_task(masters, monkeypatch):
     monkeypatch.setattr(HOLD_S, FOREVER_S)
     run_job(term := masters.lead())
     masters.store.closed_for = store_keys.WORKERS
@@ -71,7 +71,7 @@ def test_a_worker_gets_its_reply_while_the_store_hangs(masters):
     assert TaskServer().report(term).run
 
 
-def test_a_failed_put_is_repeated_and_a_lost_worker_is_dropped(masters, monkeypatch):
+def test_worker_roster_retries_a_failed_put_and_drops_a_lost_worker(masters, monkeypatch):
     def fail(key, value, options):
         del masters.store._write
         raise Unreachable("no node answers")

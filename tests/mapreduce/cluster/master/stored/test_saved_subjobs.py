@@ -16,7 +16,7 @@ from mapreduce.features.report.reporter import FullSubjobResult
 
 
 @pytest.mark.slow
-def test_the_result_of_a_step_with_the_most_portions_fits_into_the_store():
+def test_step_result_with_the_maximum_number_of_splits_fits_in_one_value():
     spec, _ = Dataset.range(1).to_job().pickled(output="/out", as_objects=True)
     run, store = Run("job", spec, Scheduler(), "store", "/work"), MemoryStore()
     draw = random.Random(1)

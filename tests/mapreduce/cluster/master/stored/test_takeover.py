@@ -1,4 +1,4 @@
-"""A run goes on under another master: without a network, over a store in memory."""
+"""A new master takes over a running job. The tests use an in-memory store and no network."""
 
 import functools
 import json
@@ -52,13 +52,13 @@ def store() -> Iterator[Gated]:
 
 @pytest.fixture(autouse=True)
 def short_holds(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Reports without orders are answered sooner than they would be."""
+    """Shorten the time for which the master holds a worker's report when it has no tasks."""
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
 
 
 @pytest.fixture(autouse=True)
 def parts_with_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Parts have chunks, though they are small: what is left of an attempt can be seen."""
+    """Store even small parts in chunks, so that the tests can detect an attempt's leftovers."""
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)
 
 
@@ -68,14 +68,14 @@ def masters(store, tmp_path) -> Iterator[Succession]:
         yield masters
 
 
-def test_what_was_finished_is_not_done_again_and_the_rest_is(masters, store):
+def test_takeover_reruns_only_unfinished_tasks(masters, store):
     worker = TaskServer(slots=1)
     first, orders = begin(masters, worker)
     [done] = orders.run
     [waiting] = worker.report(first, ended(store, done.attempt, b"first\n")).run
     kept(first, worker)
     second = masters.lead()
-    restarted = TaskServer(slots=1)  # nothing of what it ran is left
+    restarted = TaskServer(slots=1)  # the restarted worker has lost its running attempts
     [again] = restarted.report(second).run
     assert again.attempt.task == waiting.attempt.task
     assert again.attempt.number > waiting.attempt.number
@@ -87,7 +87,7 @@ def test_what_was_finished_is_not_done_again_and_the_rest_is(masters, store):
     assert record.counters["lines"] == 2
 
 
-def test_what_runs_goes_on_under_the_new_master(masters, store):
+def test_running_attempts_continue_under_the_new_master(masters, store):
     worker = TaskServer()
     _, orders = begin(masters, worker)
     second = masters.lead()
@@ -99,7 +99,7 @@ def test_what_runs_goes_on_under_the_new_master(masters, store):
     assert parts(store) == [b"be\t1\n"] * 2
 
 
-def test_what_is_not_in_the_journal_is_not_called_kept(masters, store):
+def test_task_result_is_not_acknowledged_before_it_is_journaled(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
     store.closed_for = store_keys.journal(orders.run[0].attempt.task.job)
@@ -108,13 +108,13 @@ def test_what_is_not_in_the_journal_is_not_called_kept(masters, store):
     assert worker.report(first, told[0]).journaled == before
     yield_until(lambda: store.waiting, "the journal's first key")
     second = masters.lead()
-    worker.report(second, *told)  # as it was not kept
+    worker.report(second, *told)  # the worker resends its unacknowledged results
     store.open()
     yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
     assert parts(store) == [b"be\t1\n"] * 2
 
 
-def test_two_masters_in_the_middle_of_one_commit_write_the_same(masters, store):
+def test_two_masters_in_the_same_commit_write_the_same_output(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
     inputs = set(store.list("file:"))
@@ -133,10 +133,10 @@ def test_two_masters_in_the_middle_of_one_commit_write_the_same(masters, store):
     assert summary["counters"]["lines"] == 2
     yield_until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the record")
     assert records.load(store)["wc"].term == second.dispatcher.term
-    assert len(set(store.list("file:")) - inputs) == 2  # those of the winners' parts
+    assert len(set(store.list("file:")) - inputs) == 2  # one chunk for each published part
 
 
-def test_a_master_that_was_followed_neither_commits_nor_ends_anything(masters, store):
+def test_deposed_master_cannot_commit_kill_or_create_jobs(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
     second = masters.lead()
@@ -157,7 +157,7 @@ def test_a_master_that_was_followed_neither_commits_nor_ends_anything(masters, s
     assert list(records.load(store)) == ["wc"]
 
 
-def test_a_loser_is_deleted_only_when_the_journal_names_the_winner(masters, store):
+def test_output_of_a_losing_attempt_is_kept_until_the_winner_is_journaled(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
     attempt = orders.run[0].attempt
@@ -168,13 +168,13 @@ def test_a_loser_is_deleted_only_when_the_journal_names_the_winner(masters, stor
     both = set(store.list("file:")) - chunks
     worker.report(first, loser)
     yield_until(lambda: store.waiting, "the journal")
-    stall(0.05, gevent.sleep)  # the store
+    stall(0.05, gevent.sleep)  # simulate a slow store
     assert set(store.list("file:")) - chunks == both
     store.open()
     yield_until(lambda: len(set(store.list("file:")) - chunks) == 1, "the loser's chunk to go")
 
 
-def test_a_master_that_was_followed_deletes_nothing(masters, store):
+def test_deposed_master_deletes_no_task_output(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
     chunks = set(store.list("file:"))
@@ -182,7 +182,7 @@ def test_a_master_that_was_followed_deletes_nothing(masters, store):
     second = masters.lead()
     worker.report(first, ended(store, attempt, b"first\n"))
     chosen = ended(store, AttemptId(attempt.task, attempt.number + 1), b"second\n")
-    worker.report(first, chosen)  # to the first master it has lost
+    worker.report(first, chosen)  # the first master regards this attempt as the loser
     yield_until(lambda: first.dispatcher.journal.kept == 1, "the first one's journal")
     assert len(set(store.list("file:")) - chunks) == 2
     worker.report(second, chosen)
@@ -191,14 +191,14 @@ def test_a_master_that_was_followed_deletes_nothing(masters, store):
     assert b"".join(files.read(store, f"/out/wc/part-{attempt.task.index:05d}")) == b"second\n"
 
 
-def test_a_kill_is_remembered(masters, store):
+def test_killed_job_stays_killed_after_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker)
     worker.report(first, ended(store, orders.run[0].attempt))
     kept(first, worker)
     inputs = set(store.list("file:"))
     assert first.requests.kill_job("wc").state is JobState.KILLED
-    first.dispatcher.stop()  # before it could note more than its decision
+    first.dispatcher.stop()  # the master has recorded the kill only in Raft
     second = masters.lead()
     yield_until(lambda: state(second) is JobState.KILLED, "the end")
     assert set(worker.report(second).kill) == {orders.run[1].attempt}
@@ -206,7 +206,7 @@ def test_a_kill_is_remembered(masters, store):
     assert output(store) == {}
 
 
-def test_a_paused_job_stays_paused(masters, store):
+def test_paused_job_stays_paused_after_a_takeover(masters, store):
     first, _ = begin(masters, TaskServer(slots=1))
     first.requests.pause_job("wc")
     second = masters.lead()
@@ -216,10 +216,11 @@ def test_a_paused_job_stays_paused(masters, store):
     assert len(restarted.report(second).run) == 2
 
 
-def test_a_failure_that_was_decided_stays_one(masters, store):
+def test_failed_job_stays_failed_after_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker, max_attempts=1)
-    store.closed_for = store_keys.status("wc")  # the first master does not come to note it
+    # Keep the first master from storing the failure in the job's record.
+    store.closed_for = store_keys.status("wc")
     worker.report(first, Outcome(attempt=orders.run[0].attempt, error="Traceback: my own mistake"))
     yield_until(lambda: store.waiting, "the record")
     first.dispatcher.stop()
@@ -231,7 +232,7 @@ def test_a_failure_that_was_decided_stays_one(masters, store):
     assert set(worker.report(second).kill) == {orders.run[1].attempt}
 
 
-def test_lost_output_is_not_taken_for_done(masters, store):
+def test_map_with_lost_output_runs_again_after_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker, reducers=1, slow_start=1.0)
     maps = [order.attempt for order in orders.run]
@@ -251,9 +252,7 @@ def test_lost_output_is_not_taken_for_done(masters, store):
     assert once_more.attempt.task == maps[0].task
 
 
-def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
-    masters, store, monkeypatch
-):
+def test_output_of_an_unreported_attempt_is_deleted_when_the_run_ends(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.05)
     worker = TaskServer()
     term, orders = begin(masters, worker)
@@ -280,7 +279,7 @@ def test_what_an_attempt_has_left_that_nobody_heard_of_goes_with_the_run(
     assert parts(store) == [b"be\t1\n"] * 2
 
 
-def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store, monkeypatch):
+def test_shuffle_pieces_are_deleted_again_if_a_replica_was_down(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.PENDING_DELETIONS_S", 0.02)
     replicas = ["memory", "down"]
     drop = store._drop_ephemeral
@@ -292,7 +291,7 @@ def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store
     monkeypatch.setattr(store, "_drop_ephemeral", drop_where_up)
     worker = TaskServer()
     term, orders = begin(masters, worker, reducers=1, slow_start=1.0)
-    done, key = mapped(orders)
+    done, key = map_outcomes(orders)
     put = functools.partial(store.put, key, b"x", ephemeral=True, ttl_s=600)
     put()
     [reduce] = worker.report(term, *done).run
@@ -300,17 +299,18 @@ def test_pieces_go_at_the_end_and_once_more_if_a_replica_was_down(masters, store
     yield_until(lambda: records.load(store)["wc"].state is JobState.SUCCEEDED, "the final record")
     assert list(store.list("piece:{")) == []
     masters.lead()
-    put()  # as the replica is up again, and still has it
+    put()  # simulate a replica that returns with its copy of the piece
     replicas.remove("down")
     yield_until(lambda: not any(store.list("piece:")), "it to go too")
 
 
-def test_a_run_without_failures_is_cleaned_up_without_a_listing(masters, store, monkeypatch):
-    for interval in "PENDING_DELETIONS_S", "SECOND_LOAD_S":  # of the leader's own listings
+def test_run_without_failures_is_cleaned_up_without_listing_keys(masters, store, monkeypatch):
+    # Turn off the leader's periodic key listings.
+    for interval in "PENDING_DELETIONS_S", "SECOND_LOAD_S":
         monkeypatch.setattr(f"mapreduce.cluster.master.dispatcher.{interval}", FOREVER_S)
     worker = TaskServer()
     term, orders = begin(masters, worker, reducers=1, slow_start=1.0)
-    done, key = mapped(orders)
+    done, key = map_outcomes(orders)
     store.put(key, b"x", ephemeral=True, ttl_s=600)
     [reduce] = worker.report(term, *done).run
     listed = []
@@ -322,8 +322,8 @@ def test_a_run_without_failures_is_cleaned_up_without_a_listing(masters, store, 
     assert listed == []
 
 
-def mapped(orders: ReportReply) -> tuple[list[Outcome], str]:
-    """The outcomes of all maps, and the key of a block that the first one has stored."""
+def map_outcomes(orders: ReportReply) -> tuple[list[Outcome], str]:
+    """Return outcomes for all map tasks, and the key of a block that the first task stored."""
     attempt = orders.run[0].attempt
     piece = Piece(
         map_index=attempt.task.index, attempt=attempt.number, partition=0, run=0, blocks=1,
@@ -337,14 +337,14 @@ def mapped(orders: ReportReply) -> tuple[list[Outcome], str]:
     return outcomes, store_keys.block_key(attempt.task.job, piece, 0)
 
 
-def test_failures_count_on_and_each_once(masters, store):
+def test_failed_attempts_are_counted_exactly_once_across_a_takeover(masters, store):
     worker = TaskServer()
     first, orders = begin(masters, worker, max_attempts=2)
     failed = Outcome(attempt=orders.run[0].attempt, error="boom")
     [again] = worker.report(first, failed).run
     kept(first, worker)
     second = masters.lead()
-    worker.report(second, failed)  # it has not heard that this is kept
+    worker.report(second, failed)  # the worker resends the failure, as if unacknowledged
     assert second.requests.record("wc").map.failed_attempts == 1
     assert state(second) is JobState.RUNNING
     worker.report(second, Outcome(attempt=again.attempt, error="boom"))
@@ -352,7 +352,7 @@ def test_failures_count_on_and_each_once(masters, store):
     assert "failed in all 2 attempts" in second.requests.record("wc").error
 
 
-def test_a_run_of_several_steps_goes_on_in_the_step_it_was_in(masters, store):
+def test_multi_step_run_continues_in_its_current_step_after_a_takeover(masters, store):
     worker = TaskServer()
     steps = StepSpec(reducers=0), StepSpec(reducers=0)
     first, orders = begin(masters, worker, steps=steps)
@@ -377,7 +377,7 @@ def test_a_run_of_several_steps_goes_on_in_the_step_it_was_in(masters, store):
     assert [skipped.step for skipped in record.skipped] == [1, 1]
 
 
-def test_nothing_is_left_of_a_run_that_was_taken_over(masters, store, monkeypatch):
+def test_journal_and_decisions_are_deleted_after_a_taken_over_run_ends(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.SECOND_LOAD_S", 0.1)
     worker = TaskServer()
     _, orders = begin(masters, worker)
@@ -395,30 +395,30 @@ def test_nothing_is_left_of_a_run_that_was_taken_over(masters, store, monkeypatc
     yield_until(lambda: second.dispatcher.election.decided == {}, "the decisions to be forgotten")
 
 
-def test_each_master_tells_of_a_run_what_it_did(masters, store):
+def test_each_master_logs_its_own_part_of_a_run(masters, store):
     worker = TaskServer()
     _, orders = begin(masters, worker)
     assigned = f"assigned {orders.run[0].attempt}"
-    yield_until(lambda: assigned in said(store, masters.terms[0]), "the log of the first")
+    yield_until(lambda: assigned in master_log(store, masters.terms[0]), "the log of the first")
     second = masters.lead()
     worker.report(second)
     worker.report(second, *(ended(store, order.attempt) for order in orders.run))
     yield_until(lambda: state(second) is JobState.SUCCEEDED, "the end")
-    yield_until(lambda: "run succeeded" in said(store, second), "the log of the second")
-    assert "started step 1: 2 map and 0 reduce tasks" in said(store, masters.terms[0])
-    assert "took over step 1: 0 of 2 map and 0 reduce tasks done" in said(store, second)
-    assert "run succeeded" not in said(store, masters.terms[0])
+    yield_until(lambda: "run succeeded" in master_log(store, second), "the log of the second")
+    assert "started step 1: 2 map and 0 reduce tasks" in master_log(store, masters.terms[0])
+    assert "took over step 1: 0 of 2 map and 0 reduce tasks done" in master_log(store, second)
+    assert "run succeeded" not in master_log(store, masters.terms[0])
 
 
-def said(store: Gated, term: Term) -> str:
-    """What the master of a term has said of the run of wc."""
+def master_log(store: Gated, term: Term) -> str:
+    """Return the lines that the leader of `term` has logged about the job "wc"."""
     run = term.requests.record("wc").run
     keys = store.list(store_keys.server_log(run))
     own = [key for key in keys if f":{term.dispatcher.term:010d}:" in key]
     return "".join((store.get(key).value or b"").decode() for key in own)
 
 
-def test_a_run_of_which_too_little_is_known_has_failed(masters, store):
+def test_run_with_missing_state_fails_at_takeover_and_can_be_restarted(masters, store):
     worker = TaskServer()
     _, orders = begin(masters, worker)
     phase = orders.run[0].attempt.task.job
@@ -434,7 +434,7 @@ def test_a_run_of_which_too_little_is_known_has_failed(masters, store):
 
 
 @pytest.mark.guarantee("all masters lose their disks")
-def test_terms_in_the_store_are_not_undercut_by_masters_that_have_forgotten(store, tmp_path):
+def test_master_with_an_empty_disk_raises_its_term_above_the_stored_terms(store, tmp_path):
     records.create(store, job_spec(), b"", term=41)
     election = Election("m1", {"m1": ""}, tmp_path / "new")
     yield_until(lambda: election.leader_info.term, "a first term")
@@ -446,7 +446,7 @@ def test_terms_in_the_store_are_not_undercut_by_masters_that_have_forgotten(stor
     election.close()
 
 
-def test_large_plans_and_journals_go_over_several_keys(masters, store, monkeypatch):
+def test_large_plans_and_journals_are_split_over_several_keys(masters, store, monkeypatch):
     monkeypatch.setattr(journal, "KEY_BYTES", 100)
     worker = TaskServer()
     first, orders = begin(masters, worker)
@@ -458,14 +458,14 @@ def test_large_plans_and_journals_go_over_several_keys(masters, store, monkeypat
     yield_until(lambda: second.requests.record("wc").map.done == 1, "what was done")
 
 
-def test_standing_by_names_the_leader():
+def test_not_leader_error_names_the_leader():
     error = NotLeader("m2", "m1", "127.0.0.1:7400")
     assert str(error) == "master m2 is not the leader; master m1 is: ask it at 127.0.0.1:7400"
     assert str(NotLeader("m2")) == "master m2 is not the leader; no master is yet"
 
 
 def stored_late(masters: Succession, store: Gated, worker: TaskServer) -> Term:
-    """A master acknowledges a job that it stores after the next one has read them all; the next."""
+    """Let a master store a job after its successor has loaded all jobs; return the successor."""
     first = masters.lead()
     worker.report(first)
     store.closed_for = store_keys.status("wc")
@@ -479,7 +479,7 @@ def stored_late(masters: Succession, store: Gated, worker: TaskServer) -> Term:
     return second
 
 
-def test_a_job_that_was_stored_late_is_found_by_who_asks_for_it(masters, store):
+def test_job_stored_after_a_takeover_is_found_on_request(masters, store):
     worker = TaskServer()
     second = stored_late(masters, store, worker)
     assert state(second) is JobState.RUNNING
@@ -489,7 +489,7 @@ def test_a_job_that_was_stored_late_is_found_by_who_asks_for_it(masters, store):
     assert parts(store) == [b"be\t1\n"] * 2
 
 
-def test_a_job_that_was_stored_late_runs_though_nobody_asks(masters, store, monkeypatch):
+def test_job_stored_after_a_takeover_runs_without_a_request(masters, store, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.dispatcher.SECOND_LOAD_S", 0.2)
     second = stored_late(masters, store, TaskServer())
     yield_until(second.requests.jobs, "the job")

@@ -1,7 +1,8 @@
-"""A job that a master of an earlier version has begun ends under this one.
+"""A job that was started by a master of an earlier version finishes under the current version.
 
-`half_done_8ca54fd.json` has the store as that version left it, with two of three map tasks in the
-journal. To record another version, run this file with that version's Python, from its root folder.
+`half_done_8ca54fd.json` contains the store as that version left it, with two of three map tasks in
+the journal. To record another version, run this file with that version's Python, from its root
+folder.
 """
 
 import base64
@@ -70,7 +71,7 @@ def half_done(folder: Path) -> dict[str, str]:
 
 
 @pytest.mark.slow
-def test_a_job_runs_through_the_upgrade(tmp_path, monkeypatch):
+def test_job_started_by_an_earlier_version_finishes_after_the_upgrade(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.02)
     stored = json.loads(Path(__file__).with_name("half_done_8ca54fd.json").read_text())
     assert any(key.startswith("piece:") for key in stored)
@@ -79,7 +80,7 @@ def test_a_job_runs_through_the_upgrade(tmp_path, monkeypatch):
         lifetime = {"ttl_s": 3600, "ephemeral": True} if key.startswith("piece:") else {}
         store.put(key, base64.b64decode(value), **lifetime)
     with succession(MemoryStore(), tmp_path) as masters:
-        masters.lead()  # the term of the earlier version
+        masters.lead()  # use up the term in which the earlier version was the leader
         term = masters.lead(store)
 
         def has_ended() -> bool:
