@@ -1,6 +1,6 @@
-"""Damaged blocks make the compiled core raise `CorruptBlock`, and nothing worse.
+"""Fuzz tests of the compiled core: a damaged block may raise `CorruptBlock`, but must not crash.
 
-`make fuzz` runs this under AddressSanitizer, which sees each read outside an allocation.
+`make fuzz` runs these tests under AddressSanitizer, which detects out-of-bounds reads.
 """
 
 import contextlib
@@ -23,26 +23,26 @@ EDITS = st.lists(st.tuples(st.integers(0, 3), st.integers(0, 999), st.integers(0
 
 @pytest.fixture(scope="module", autouse=True)
 def nothing_is_unpickled():
-    """Random bytes as a pickle could run any code."""
+    """Disable unpickling, because unpickling random bytes could run arbitrary code."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(_core, "loads", bytes)
         yield
 
 
 @given(NOISE, st.integers(0, 5))
-def test_any_bytes_are_values_or_corrupt(data, count):
+def test_random_bytes_are_decoded_or_raise_corrupt_block(data, count):
     with contextlib.suppress(CorruptBlock):
         assert len(_core.decoded(data, count)) == count
 
 
 @pytest.mark.parametrize("data", [b"(" * 1_000_000, b"X\xff\xff\xff\xff", b"\x8c\1\xff", b"NN"])
-def test_deep_long_and_invalid_values_are_corrupt(data):
+def test_too_deep_too_long_or_invalid_values_raise_corrupt_block(data):
     with pytest.raises(CorruptBlock):
         _core.decoded(data, 1)
 
 
 @given(st.lists(st.tuples(RANKED, VALUES), min_size=1, max_size=5), EDITS, st.booleans())
-def test_damaged_blocks_are_read_or_corrupt(pairs, edits, joins_groups):
+def test_damaged_blocks_are_read_or_raise_corrupt_block(pairs, edits, joins_groups):
     buffer = _core.Buffer(Ordering(group_key=first_part))
     buffer.gather(iter(pairs), LARGE)
     buffer.sort()

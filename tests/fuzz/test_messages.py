@@ -1,5 +1,7 @@
-"""What anybody with a key, or with a network, may send: it is understood or refused, and nothing
-else happens. `make fuzz` tries many more messages than `make test`."""
+"""Fuzz tests of network messages: each message must be handled or cleanly rejected.
+
+`make fuzz` tries many more messages than `make test`.
+"""
 
 from dataclasses import replace
 
@@ -75,7 +77,8 @@ FRAMES = st.builds(
 
 @given(FRAMES)
 def test_a_node_survives_every_request_that_a_user_may_send(frame: wire.Frame) -> None:
-    received = wire.decode(wire.encode(frame))  # as it comes from the network
+    # Encode and decode the frame, as if it had arrived over the network.
+    received = wire.decode(wire.encode(frame))
     if received.address == "n2":
         with pytest.raises(NotPermitted):
             filter_frame(received, refusal_for(ANN))
@@ -91,7 +94,9 @@ def test_a_node_survives_every_request_that_a_user_may_send(frame: wire.Frame) -
 
 
 @given(st.binary(max_size=200), FRAMES, st.integers(0, 200))
-def test_bytes_are_a_frame_or_are_refused(noise: bytes, frame: wire.Frame, place: int) -> None:
+def test_random_bytes_are_decoded_as_a_frame_or_rejected(
+    noise: bytes, frame: wire.Frame, place: int
+) -> None:
     valid = bytes(wire.encode(frame))
     for data in noise, wire.VERSION + noise, valid[:place], valid[:place] + noise + valid[place:]:
         try:
@@ -128,7 +133,7 @@ FIELDS = [
 
 @pytest.mark.slow
 @given(st.dictionaries(st.sampled_from(FIELDS) | st.text(max_size=5), PLAIN))
-def test_a_job_is_understood_or_refused(fields: dict[str, object]) -> None:
+def test_random_job_spec_is_parsed_or_raises_request_error(fields: dict[str, object]) -> None:
     try:
         plain_spec.read(fields, "")
     except RequestError as error:
@@ -136,7 +141,7 @@ def test_a_job_is_understood_or_refused(fields: dict[str, object]) -> None:
 
 
 @given(st.binary(max_size=100))
-def test_a_report_is_understood_or_refused(data: bytes) -> None:
+def test_random_worker_report_is_decoded_or_raises_request_error(data: bytes) -> None:
     try:
         decode_report(VERSION + data)
     except RequestError as error:
@@ -144,7 +149,7 @@ def test_a_report_is_understood_or_refused(data: bytes) -> None:
 
 
 @given(st.lists(st.binary(max_size=100), max_size=2))
-def test_the_list_of_people_is_understood_or_refused(values: list[bytes]) -> None:
+def test_random_user_list_is_decoded_or_raises_corrupt_data(values: list[bytes]) -> None:
     try:
         users.decode(values)
     except DynamoError as error:

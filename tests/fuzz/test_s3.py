@@ -1,4 +1,4 @@
-"""What a client may send to the S3 gateway is understood or refused, and nothing else happens."""
+"""Fuzz tests of the S3 gateway: each request must be handled or cleanly rejected."""
 
 import hashlib
 import io
@@ -37,15 +37,15 @@ DOCUMENTS = (
 
 
 @st.composite
-def near(draw, *texts):
-    """One of `texts`, perhaps with some bytes replaced."""
+def mutated(draw, *texts):
+    """Draw one of the strings as bytes, possibly with a few bytes replaced."""
     data = draw(st.sampled_from(texts)).encode()
     at, length = draw(st.integers(0, len(data))), draw(st.integers(0, 3))
     new = draw(st.none() | st.binary(max_size=3) | st.sampled_from([b"9" * 30, b"-", b"%ff"]))
     return data if new is None else data[:at] + new + data[at + length :]
 
 
-def cut(data, places):
+def split_at(data, places):
     return [data[start:stop] for start, stop in pairwise([0, *sorted(places), len(data)])]
 
 
@@ -65,30 +65,33 @@ def reply_to(run, call, blocks):
 
 
 CUTS = st.lists(st.integers(0, 60), max_size=5)
-VALUES = near("", "1", "2", "a", "url", "b/a", "bytes=0-1", "REPLACE", DATE, UPLOAD)
+VALUES = mutated("", "1", "2", "a", "url", "b/a", "bytes=0-1", "REPLACE", DATE, UPLOAD)
 
 
 @given(st.lists(st.binary(min_size=1, max_size=20), max_size=4), CUTS, st.integers(0, 200))
-def test_chunks_are_decoded_however_they_arrive_and_a_cut_body_is_refused(chunks, places, end):
+def test_chunked_body_is_decoded_however_split_and_rejected_if_truncated(chunks, places, end):
     body = b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in chunks) + b"0\r\n"
-    assert decoded(cut(body + b"\r\n", places)) == b"".join(chunks)
+    assert decoded(split_at(body + b"\r\n", places)) == b"".join(chunks)
     with suppress(S3Error):
-        decoded(cut(body[:end], places))
+        decoded(split_at(body[:end], places))
         assert end >= len(body)
 
 
-@given(near("4\r\ntext\r\n0\r\nx-amz-checksum-crc32:O4unxw==\r\n\r\n"), CUTS)
-def test_a_changed_body_is_refused_or_has_the_same_bytes(data, places):
+@given(mutated("4\r\ntext\r\n0\r\nx-amz-checksum-crc32:O4unxw==\r\n\r\n"), CUTS)
+def test_mutated_body_is_rejected_or_decodes_to_the_original_bytes(data, places):
     headers = {bodies.TRAILER: "x-amz-checksum-crc32"}
     with suppress(S3Error):
         body = bodies.Body(headers, bodies.UNSIGNED_CHUNKS, SIGNER)
-        assert reply_to(documents.receive, body, cut(data, places)) == b"text"
+        assert reply_to(documents.receive, body, split_at(data, places)) == b"text"
 
 
 @given(
-    near("/b/a%20b"), near("", PRESIGNED), near("", AUTHORIZATION), near("20260101T000000Z", DATE)
+    mutated("/b/a%20b"),
+    mutated("", PRESIGNED),
+    mutated("", AUTHORIZATION),
+    mutated("20260101T000000Z", DATE),
 )
-def test_no_signature_is_right_by_chance(path, query, authorization, date):
+def test_request_with_a_made_up_signature_is_never_accepted(path, query, authorization, date):
     headers = {b"authorization": authorization, b"date": date, b"host": b"here"}
     headers |= {b"x-amz-content-sha256": b""} if authorization else {}
     headers[b"authorization"] = authorization.replace(b"=host", b"=host;x-amz-content-sha256")
@@ -98,19 +101,19 @@ def test_no_signature_is_right_by_chance(path, query, authorization, date):
         raise AssertionError("it was accepted")
 
 
-@given(near("bytes=2-4", "bytes=-3", "bytes=2-"), st.integers(0, 10))
-def test_a_range_is_within_its_file(text, size_bytes):
+@given(mutated("bytes=2-4", "bytes=-3", "bytes=2-"), st.integers(0, 10))
+def test_parsed_byte_range_lies_within_the_file(text, size_bytes):
     with suppress(S3Error):
         start, stop = conditions.range_of(text.decode("latin-1"), size_bytes)
         assert 0 <= start < stop <= size_bytes
 
 
 @given(st.text().filter(documents.can_hold))
-def test_a_text_returns_from_xml(text):
+def test_string_survives_an_xml_round_trip(text):
     assert documents.parse(documents.reply("A", B=text).body, "A").findtext("B") == text
 
 
-def with_an_upload():
+def store_with_upload():
     store, folder = MemoryStore(), f"/b/.s3-uploads/{UPLOAD}/"
     files.write(store, "/b/a", io.BytesIO(b"text"))
     for name, etag, headers in [("upload", "", ((":key", "a"),)), ("00001", "0" * 32, ())]:
@@ -123,21 +126,21 @@ def with_an_upload():
 
 @pytest.mark.slow
 @given(st.data())
-def test_each_call_replies_or_refuses(data):
+def test_mutated_s3_request_succeeds_or_is_cleanly_rejected(data):
     for route in data.draw(st.permutations(routes.ROUTES))[:5]:
         method, kind, *needed = route.form.split()
-        path = data.draw(near({"/": "/", "bucket": "/b", "key": "/b/a"}[kind]))
+        path = data.draw(mutated({"/": "/", "bucket": "/b", "key": "/b/a"}[kind]))
         optional = [*route.parameters, *route.headers]
         chosen = data.draw(st.lists(st.sampled_from(optional), max_size=3)) if optional else []
         usual = {"uploadId": UPLOAD, "list-type": "2", "x-amz-copy-source": "b/a"}
-        values = {name: data.draw(near(usual.get(name, ""))) for name in needed}
+        values = {name: data.draw(mutated(usual.get(name, ""))) for name in needed}
         values |= {name: data.draw(VALUES) for name in chosen}
         headers = {n: values.pop(n) for n in list(values) if n.startswith(routes.MEANINGFUL)}
         query = b"&".join(name.encode() + b"=" + value for name, value in values.items())
-        content = data.draw(near(*DOCUMENTS))
+        content = data.draw(mutated(*DOCUMENTS))
         pairs = [(name.encode(), value) for name, value in headers.items()]
         with suppress(S3Error, RequestError):
             request = messages.parse(method, path, query, [*pairs, (b"content-length", b"1")])
             sha256 = hashlib.sha256(content).hexdigest()
-            call = Call(request, bodies.Body(request.headers, sha256, SIGNER), with_an_upload())
+            call = Call(request, bodies.Body(request.headers, sha256, SIGNER), store_with_upload())
             assert reply_to(routes.route_of(request).run, call, [content]).status < 400

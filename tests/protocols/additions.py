@@ -1,4 +1,4 @@
-"""What protocols have gained without a new number: `dynamo.release` has the rule."""
+"""Protocol additions that needed no new protocol number. See `dynamo.release` for the rule."""
 
 _DROPS = (
     "tests/protocols/test_drops_beside_0_2.py"
@@ -24,6 +24,9 @@ PROVEN = {
         ),
     },
 }
-"""By protocol and number: each addition, with the test that runs the earlier release beside this
-one. If `comparison.breaks` reports the addition, use its words. It stays here as long as the number
-does, even once it is recorded."""
+"""For each protocol and number, the additions and the tests that prove them compatible.
+
+Each test runs the earlier release together with the current release. If `comparison.breaks` reports
+the addition, use its message as the key. Keep the entry until the protocol number changes, even
+after the addition has been recorded.
+"""

@@ -1,4 +1,4 @@
-"""Decides whether two schemas (see `schemas`) can share the number of a protocol.
+"""Decides whether two schemas (see `schemas`) can share a protocol number.
 
 Classes are paired by where they are used. Their names are not on the network, so a class may be
 renamed or moved, unless its tag changes with it.
@@ -7,11 +7,11 @@ renamed or moved, unless its tag changes with it.
 import re
 
 WORD = re.compile(r"'[^']*'|\w+")
-"""A quoted value is one word, so that nothing in it is taken for the name of a class."""
+"""Matches a word or a whole quoted value, so quoted text is never mistaken for a class name."""
 
 
 def breaks(old, new):
-    """The changes from `old` to `new` that need a new number, one line each."""
+    """Return one line for each change from `old` to `new` that needs a new protocol number."""
     return list(_Comparison(old, new).of_entries())
 
 
@@ -62,6 +62,6 @@ class _Comparison:
 
 
 def _split(text, types):
-    """`text` without the names of classes, and those names."""
+    """Return `text` with its class names replaced by "*", and the list of those names."""
     shape = WORD.sub(lambda word: "*" if word[0] in types else word[0], text)
     return shape, [word for word in WORD.findall(text) if word in types]

@@ -1,4 +1,4 @@
-"""What each protocol of `dynamo.release` consists of, and which structs are in none."""
+"""The contents of each protocol in `dynamo.release`, and the structs outside all protocols."""
 
 import inspect
 
@@ -44,7 +44,7 @@ FIXED = {
     manifest.Chunk,
     record.Copy,  # outlines are read as tuples
 }
-"""Structs that would decode with a further field, but must not get one."""
+"""Structs that must not gain a field, even though they would still decode."""
 
 MESSAGES = messages.Message.__args__
 """All requests and replies of the store."""
@@ -53,10 +53,10 @@ REPLIES_TO_CLIENTS = {
     *(messages.ClusterReply, messages.RoundReply, messages.ErrorReply, messages.Progress),
 }
 OF_CLIENTS = [one for one in MESSAGES if one in permissions.ROLES or one in REPLIES_TO_CLIENTS]
-"""A node refuses all other requests unless they come from a member."""
+"""The messages of the client protocol. A node accepts other requests only from cluster members."""
 
 CALLS_OF_SERVERS = {"call_for", "describe", "relay", "report"}
-"""Of `MasterService`."""
+"""The `MasterService` methods that only other servers call."""
 
 KEYS = ("", "colour", "/books/größe", "piece:{route}:1")
 SHUFFLED = (*KEYS, b"\x00\xff", 0, -1, 1 << 70, 2.5, True, None, ("a", (1, 2.0)))
@@ -144,7 +144,7 @@ def worker(schema):
 
 
 def described():
-    """The `Describer` of each protocol, by its name."""
+    """Return a mapping from each protocol's name to its `Describer`."""
     found = {}
     for protocol in client, node, job, worker:
         schema = found[protocol.__name__] = Describer(FIXED, MESSAGES)
@@ -178,4 +178,7 @@ IN_NO_PROTOCOL = {
         mapreduce.cluster.launch.cluster_processes mapreduce.cluster.launch.processes""",
     "they belong to the separate cluster that speaks JSON": "mapreduce.runners.jsonwire.messages",
 }
-"""Modules and classes, by the reason. A struct that is in a protocol needs no place here."""
+"""The modules and classes whose structs belong to no protocol, grouped by the reason.
+
+A struct that is part of a protocol need not be listed here.
+"""

@@ -1,4 +1,4 @@
-"""Writes the recorded copies: `python -m tests.protocols.record`. See `dynamo.release`."""
+"""Records the protocol schemas: `python -m tests.protocols.record`. See `dynamo.release`."""
 
 import argparse
 import json
@@ -17,7 +17,7 @@ def path_of(protocol, folder):
 
 
 def objection(protocol, schema, folder=FOLDER):
-    """Why `schema` can't have the current number of `protocol`, and what to do; "" if it can."""
+    """Explain why `schema` can't use the current protocol number, or return "" if it can."""
     path, number = path_of(protocol, folder), release.PROTOCOLS[protocol]
     if not path.exists():
         return f"the {protocol} protocol {number} is not recorded: run `{COMMAND}`"
@@ -37,8 +37,10 @@ def objection(protocol, schema, folder=FOLDER):
 
 
 def write(schemas, folder=FOLDER, *, is_unreleased=False):
-    """Record the schema of each protocol in place of its earlier ones. Exits without a change if
-    one of them needs a new number."""
+    """Record each protocol's schema, replacing the earlier recordings.
+
+    Exit without writing anything if a protocol needs a new number.
+    """
     recorded = [] if is_unreleased else [one for one in schemas if path_of(one, folder).exists()]
     if objections := [text for one in recorded if (text := objection(one, schemas[one], folder))]:
         sys.exit("\n\n".join(objections))

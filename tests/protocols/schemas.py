@@ -1,8 +1,8 @@
-"""Describes types as they appear on the network, in strings that people can read in a diff.
+"""Describes the wire format of types, in strings that are readable in a diff.
 
 A schema is plain JSON:
 
-    "entries": what the protocol has -> its type, its signature, or the value of a sample
+    "entries": an item of the protocol -> its type, its signature, or the value of a sample
     "types":   name of a class -> its "form", its "tag" if it has one, and its "fields"
 
 A field is `name: type` or `name: type = default`. The form is "map" or "array" if a decoder skips
@@ -35,14 +35,17 @@ LIMITS = ("gt", "ge", "lt", "le", "multiple_of", "min_length", "max_length", "pa
 
 
 class Describer:
-    """Builds one schema. No field may be added to the classes in `fixed`. Those in `apart` are
-    entries of their own, so a union of them is not spelled out."""
+    """A builder for the schema of one protocol.
+
+    The classes in `fixed` must not gain fields. The classes in `apart` have their own entries, so a
+    union of them is not spelled out.
+    """
 
     def __init__(self, fixed=(), apart=()):
         self._fixed, self._apart = fixed, apart
         self._entries, self._types = {}, {}
         self.names = {}
-        """The name in the schema of each class that it has."""
+        """Maps each described class to its name in the schema."""
 
     @property
     def schema(self):
@@ -66,7 +69,7 @@ class Describer:
         self._entries[label] = f"({', '.join(arguments)}) -> {self._of(hints['return'])}"
 
     def _of_argument(self, annotation):
-        """An argument may have a union that msgspec can't decode, such as `bytes | str`."""
+        """Describe an argument type, even a union that msgspec can't decode (`bytes | str`)."""
         if typing.get_origin(annotation) in (typing.Union, types.UnionType):
             return " | ".join(sorted(map(self._of, typing.get_args(annotation))))
         return self._of(annotation)
@@ -101,7 +104,7 @@ class Describer:
     def _union(self, members):
         if all(getattr(member, "cls", None) in self._apart for member in members):
             return "any message"
-        # By tag, not by name: a class may be renamed.
+        # Sort by tag instead of by name, because a class may be renamed.
         tagged = sorted((one for one in members if _tag(one)), key=_tag)
         others = sorted(self._type(one) for one in members if not _tag(one))
         return " | ".join([*map(self._type, tagged), *others])
@@ -155,9 +158,12 @@ def _text(value):
 
 
 def _plain(value):
-    """Of a struct only the fields that differ from their defaults, so that it can get more."""
+    """Convert a value to plain JSON data.
+
+    Struct fields that equal their defaults are omitted, so a new field does not change the result.
+    """
     match value:
-        case msgspec.UNSET | msgspec.NODEFAULT:  # `msgspec.inspect` gives the second for the first
+        case msgspec.UNSET | msgspec.NODEFAULT:  # `msgspec.inspect` reports UNSET as NODEFAULT
             return "left out"
         case msgspec.Struct():
             given = ((one, getattr(value, one.name)) for one in msgspec.structs.fields(value))

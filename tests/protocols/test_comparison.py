@@ -1,4 +1,4 @@
-"""Which changes pass the comparison, and that msgspec agrees."""
+"""Tests of which schema changes are compatible, checked against msgspec's real behaviour."""
 
 import enum
 from typing import Annotated, Literal, NamedTuple
@@ -62,7 +62,7 @@ ADDITIONS = {
 }
 
 
-def arrives(sender, receiver):
+def decodes_correctly(sender, receiver):
     values = {"key": "k", "tries": 3, "note": "new"}
     sent = sender(**{name: values[name] for name in sender.__match_args__})
     try:
@@ -74,9 +74,9 @@ def arrives(sender, receiver):
 
 
 @pytest.mark.parametrize(("old", "new"), ADDITIONS.values(), ids=ADDITIONS)
-def test_a_new_field_passes_only_if_messages_arrive_in_both_directions(old, new):
+def test_new_field_is_compatible_only_if_messages_decode_in_both_directions(old, new):
     passes = not comparison.breaks(schema(old), schema(new))
-    assert passes == (arrives(old, new) and arrives(new, old))
+    assert passes == (decodes_correctly(old, new) and decodes_correctly(new, old))
 
 
 HARMLESS = {
@@ -88,7 +88,7 @@ HARMLESS = {
 
 
 @pytest.mark.parametrize(("old", "new"), HARMLESS.values(), ids=HARMLESS)
-def test_what_changes_no_message_passes(old, new):
+def test_change_that_keeps_the_wire_format_is_compatible(old, new):
     assert comparison.breaks(schema(old), schema(new)) == []
 
 
@@ -112,30 +112,30 @@ BREAKING = {
 
 
 @pytest.mark.parametrize("line", BREAKING)
-def test_any_other_change_is_named(line):
+def test_incompatible_schema_change_is_reported(line):
     old, new = BREAKING[line]
     [found] = comparison.breaks(schema(old), schema(new))[:1]
     assert line in found
 
 
-def test_a_new_or_removed_message_is_named():
+def test_new_or_removed_message_is_reported_as_incompatible():
     assert comparison.breaks(schema(GET), schema(GET, PUT)) == ["message 1 is new"]
     assert comparison.breaks(schema(GET, PUT), schema(GET)) == ["message 1 was removed"]
 
 
-def test_two_classes_of_one_name_are_kept_apart():
+def test_two_classes_with_the_same_name_are_compared_separately():
     old, new = (schema(struct(KEY), of_type(kind)) for kind in (int, str))
     assert comparison.breaks(old, new) == ["Put_.value was `int`, and is now `str`"]
 
 
-def test_a_struct_whose_bytes_count_gets_no_field():
+def test_new_field_in_a_struct_with_a_fixed_layout_is_incompatible():
     old, new = array(KEY), array(KEY, NOTE)
     assert comparison.breaks(schema(old, fixed=[old]), schema(new, fixed=[new])) == [
         "Put.note is new, but Put can't get further fields"
     ]
 
 
-def test_a_call_gets_no_argument_because_an_older_server_would_refuse_it():
+def test_new_optional_rpc_argument_is_incompatible_with_older_servers():
     def before(self, key: str) -> Pair: ...
 
     def after(self, key: str, tries: int = 0) -> Pair: ...
@@ -148,7 +148,7 @@ def test_a_call_gets_no_argument_because_an_older_server_would_refuse_it():
     ]
 
 
-def test_a_break_is_recorded_only_under_a_new_or_unreleased_number(tmp_path, monkeypatch):
+def test_breaking_change_is_recorded_only_under_a_new_or_unreleased_number(tmp_path, monkeypatch):
     first, extended, broken = (schema(struct(*one)) for one in ([KEY], [KEY, NOTE], [TRIES]))
     monkeypatch.setitem(release.PROTOCOLS, "node", 3)
     assert "is not recorded" in record.objection("node", first, tmp_path)
@@ -167,7 +167,7 @@ def test_a_break_is_recorded_only_under_a_new_or_unreleased_number(tmp_path, mon
     assert not record.objection("node", first, tmp_path)
 
 
-def test_a_proven_addition_keeps_the_number_and_excuses_no_other_change(tmp_path, monkeypatch):
+def test_only_a_listed_addition_may_keep_the_protocol_number(tmp_path, monkeypatch):
     monkeypatch.setitem(release.PROTOCOLS, "node", 3)
     record.write({"node": schema(GET)}, tmp_path)
     assert record.objection("node", schema(GET, PUT), tmp_path)

@@ -1,4 +1,7 @@
-"""`DropEphemeral` has no new number: pieces go in the middle of an upgrade from the real 0.2.0."""
+"""Shuffle pieces are deleted during a rolling upgrade from the real release 0.2.0.
+
+This shows that `DropEphemeral` needs no new protocol number.
+"""
 
 import pytest
 
@@ -32,8 +35,8 @@ def test_pieces_are_deleted_by_name_until_the_last_node_is_upgraded(
     config = write_config(tmp_path, nodes=3, masters=0, workers=0)
     keys = {run: [store_keys.block(f"{run}.1", n, 0, 1, 0, 0) for n in range(9)] for run in RUNS}
 
-    def left(run):
-        """The values that any node has; None for a tombstone."""
+    def remaining_values(run):
+        """Return the run's values that remain on any node, with None for a tombstone."""
         copies = store.multi_get_versions(keys[run], r=3, timeout_s=DEADLINE_S).values()
         return {version.value for copy in copies for version in copy.versions}
 
@@ -45,20 +48,20 @@ def test_pieces_are_deleted_by_name_until_the_last_node_is_upgraded(
         for some in keys.values():
             store.multi_put(dict.fromkeys(some, b"x"), w=3, ttl_s=3600, ephemeral=True)
         servers.down(str, only=["node-n3"])
-        records.clean_up(store, "missed")  # nothing shows the release of a node that is down
+        records.clean_up(store, "missed")  # the release of a node that is down is unknown
         old.run(tmp_path, "mapreduce", "up").check_returncode()
         wait_until(has_nothing_pending, "the repetition by name")
-        assert left("missed") == {None}
+        assert remaining_values("missed") == {None}
 
         assert drop_ephemeral(store, "piece:") is None
         records.clean_up(store, "by-name")
         arguments = "-c", CLEAN_UP, config.node_addresses["n1"], "old-master"
         old.run(tmp_path, "python", *arguments).check_returncode()
-        assert left("by-name") == left("old-master") == {None}
-        assert left("upgraded") == {b"x"}
+        assert remaining_values("by-name") == remaining_values("old-master") == {None}
+        assert remaining_values("upgraded") == {b"x"}
 
         servers.down(str, only=["node-n3"])
         servers.up(str)
         records.clean_up(store, "upgraded")
         wait_until(has_nothing_pending, "the drop")
-        assert left("upgraded") == set()
+        assert remaining_values("upgraded") == set()

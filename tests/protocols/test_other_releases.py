@@ -1,6 +1,6 @@
-"""Callers are refused for the numbers that they need, and for nothing else.
+"""A server refuses a caller only if they differ in a protocol that the caller needs.
 
-The servers are real ones. This process plays the other release, by changing its own numbers.
+The servers are real. The test process poses as another release by changing its protocol numbers.
 """
 
 import json
@@ -43,15 +43,18 @@ def config(tmp_path_factory):
 
 
 @pytest.fixture
-def become(monkeypatch):
-    """Makes this process the release 9.0.0, in which the given protocols have the number 99."""
+def pose_as_newer_release(monkeypatch):
+    """Return a function that makes this process pose as release 9.0.0.
 
-    def become(*protocols):
+    The protocols passed to the function are given the number 99.
+    """
+
+    def pose_as_newer_release(*protocols):
         monkeypatch.setattr(release, "VERSION", "9.0.0")
         for protocol in protocols:
             monkeypatch.setitem(release.PROTOCOLS, protocol, 99)
 
-    return become
+    return pose_as_newer_release
 
 
 def use_the_store(config):
@@ -67,7 +70,7 @@ def ping_as_a_node(config):
     try:
         links.send("n1", [Envelope("n2", "n1", Ping(1))])
         while not (end := ends.get(timeout=DEADLINE_S)):
-            continue  # an exchange has returned before the reply
+            continue  # the exchange call returned before the reply arrived
     finally:
         links.close()
         context.destroy(linger=0)
@@ -95,8 +98,8 @@ NEEDS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("call", NEEDS)
-def test_a_release_works_if_the_numbers_that_it_needs_are_equal(call, config, become):
-    become(*NUMBERS.keys() - NEEDS[call])
+def test_other_release_works_if_the_protocols_it_needs_match(call, config, pose_as_newer_release):
+    pose_as_newer_release(*NUMBERS.keys() - NEEDS[call])
     call(config)
 
 
@@ -104,8 +107,10 @@ def test_a_release_works_if_the_numbers_that_it_needs_are_equal(call, config, be
 @pytest.mark.parametrize(
     ("call", "protocol"), [(call, protocol) for call in NEEDS for protocol in sorted(NEEDS[call])]
 )
-def test_a_refusal_names_the_releases_the_numbers_and_the_remedy(call, protocol, config, become):
-    become(protocol)
+def test_protocol_mismatch_error_names_releases_numbers_and_remedy(
+    call, protocol, config, pose_as_newer_release
+):
+    pose_as_newer_release(protocol)
     with pytest.raises(Unreachable, match="install the same release") as refused:
         call(config)
     words = set(re.findall(r"[\w.]+", str(refused.value)))
@@ -113,18 +118,20 @@ def test_a_refusal_names_the_releases_the_numbers_and_the_remedy(call, protocol,
 
 
 @pytest.mark.slow
-def test_a_refusal_by_one_of_several_masters_is_not_taken_for_an_election(tmp_path, become):
+def test_protocol_mismatch_with_masters_is_not_mistaken_for_an_election(
+    tmp_path, pose_as_newer_release
+):
     config = write_config(tmp_path, nodes=1, workers=0, masters=2)
     addresses = config.master_addresses.values()
     with running(config), closing(Connection(addresses, timeout_s=DEADLINE_S)) as masters:
-        become("job")
+        pose_as_newer_release("job")
         with pytest.raises(Unreachable, match="install the same release"):
             masters.kill_job("words")
 
 
 @pytest.mark.slow
-def test_status_shows_the_versions_of_servers_that_refuse_it(config, become):
-    become("client", "job")
+def test_status_shows_the_versions_of_incompatible_servers(config, pose_as_newer_release):
+    pose_as_newer_release("client", "job")
     status = CliRunner().invoke(main, ["status", "--json", "--config", str(config.path)])
     node, master = json.loads(status.stdout)
     assert node["version"] == master["version"] == OURS
@@ -132,7 +139,7 @@ def test_status_shows_the_versions_of_servers_that_refuse_it(config, become):
     assert f"the job protocol is {NUMBERS['job']} for the master" in master["details"]
 
 
-def test_status_names_masters_that_ignore_each_other(tmp_path):
+def test_status_reports_masters_with_different_worker_protocols(tmp_path):
     config = write_config(tmp_path, nodes=1, workers=0, masters=2)
     info = {"leads": False, "leader": "", "version": OURS}
     infos = {
@@ -144,7 +151,7 @@ def test_status_names_masters_that_ignore_each_other(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_client_from_before_the_numbers_recognizes_its_refusal(config):
+def test_client_of_release_0_1_receives_a_version_error_it_recognizes(config):
     with (
         closing(zerorpc.Client(f"tcp://{config.nodes[0].address}", timeout=DEADLINE_S)) as node,
         pytest.raises(zerorpc.RemoteError) as refused,
@@ -154,7 +161,7 @@ def test_a_client_from_before_the_numbers_recognizes_its_refusal(config):
     assert f"uses version 12 of the protocol, this one {NUMBERS['client']}" in refused.value.msg
 
 
-def test_the_refusal_of_a_node_from_before_the_numbers_is_recognized():
+def test_version_error_from_a_node_of_release_0_1_is_recognized():
     text = "the other side uses version 14 of the protocol, this one 12: run the same release"
     error = refusal("127.0.0.1:7401", "CorruptData", text)
     assert isinstance(error, Incompatible)
@@ -163,13 +170,13 @@ def test_the_refusal_of_a_node_from_before_the_numbers_is_recognized():
 
 
 @pytest.mark.parametrize("protocol", ["", *NUMBERS])
-def test_up_over_ssh_compares_the_numbers_and_not_the_version(
-    protocol, tmp_path, become, monkeypatch
+def test_up_over_ssh_compares_protocol_numbers_instead_of_versions(
+    protocol, tmp_path, pose_as_newer_release, monkeypatch
 ):
     printed = CliRunner().invoke(main, ["--version"]).stdout.splitlines()
     monkeypatch.setattr(ssh, "run", lambda *_: ssh.CommandResult(0, [*printed, "same"], []))
     config = write_config(tmp_path, nodes=1, workers=0)
-    become(*filter(None, [protocol]))
+    pose_as_newer_release(*filter(None, [protocol]))
     if protocol:
         with pytest.raises(CommandError, match=f"the {protocol} protocol is {NUMBERS[protocol]} "):
             remote_hosts.prepare(config, config.hosts[0], False, print)
@@ -177,7 +184,7 @@ def test_up_over_ssh_compares_the_numbers_and_not_the_version(
         remote_hosts.prepare(config, config.hosts[0], False, print)
 
 
-def test_the_version_stands_in_one_place():
+def test_package_version_is_defined_in_one_place():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     assert project["tool"]["setuptools"]["dynamic"]["version"] == {"attr": "dynamo.release.VERSION"}
     assert dynamo.__version__ == mapreduce.__version__ == OURS

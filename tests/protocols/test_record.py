@@ -1,4 +1,4 @@
-"""The messages are those that were recorded for their numbers. `dynamo.release` has the rule."""
+"""Each protocol matches the schema recorded for its number. See `dynamo.release` for the rule."""
 
 import importlib
 import itertools
@@ -18,12 +18,12 @@ def described():
 
 
 @pytest.mark.parametrize("protocol", release.PROTOCOLS)
-def test_a_protocol_has_only_gained_optional_fields(protocol, described):
+def test_protocol_is_compatible_with_its_recorded_schema(protocol, described):
     if objection := record.objection(protocol, described[protocol].schema):
         pytest.fail(objection, pytrace=False)
 
 
-def test_each_addition_without_a_number_has_a_test_with_the_earlier_release():
+def test_each_listed_protocol_addition_is_tested_against_an_earlier_release():
     for (protocol, number), proven in additions.PROVEN.items():
         assert release.PROTOCOLS[protocol] == number, f"remove the additions to {protocol} {number}"
         for change, test in proven.items():
@@ -33,7 +33,7 @@ def test_each_addition_without_a_number_has_a_test_with_the_earlier_release():
             assert "releases.earlier(" in source, change
 
 
-def test_the_stores_protocols_know_nothing_of_jobs(described):
+def test_store_protocols_use_no_mapreduce_classes(described):
     modules = {cls.__module__ for name in ("client", "node") for cls in described[name].names}
     assert {module.partition(".")[0] for module in modules} == {"dynamo"}
 
@@ -45,7 +45,7 @@ def subclasses(cls):
 
 
 def all_structs():
-    """The structs of the package. Imports each module that has a class with such a base."""
+    """Return all structs in the project, importing each module that defines a struct."""
     bases = {}
     sources = (ROOT.glob(f"{package}/**/*.py") for package in ("dynamo", "mapreduce", "cli"))
     for path in itertools.chain(*sources):
@@ -63,7 +63,7 @@ def all_structs():
 
 
 @pytest.mark.slow
-def test_every_struct_is_in_a_protocol_or_known_to_be_in_none(described):
+def test_every_struct_is_in_a_protocol_or_listed_as_exempt(described):
     recorded = {base for one in described.values() for cls in one.names for base in cls.__mro__}
     others = {(cls.__module__, cls.__name__) for cls in all_structs() - recorded}
     places = set(" ".join(contents.IN_NO_PROTOCOL.values()).split())

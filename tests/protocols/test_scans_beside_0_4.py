@@ -1,4 +1,4 @@
-"""Scans have no new number, although a node of the real 0.4.0 ignores their partition."""
+"""Scans need no new protocol number, although a real 0.4.0 node ignores the requested partition."""
 
 import pytest
 
@@ -11,7 +11,9 @@ from tests.support.waiting import DEADLINE_S
 
 
 @pytest.mark.slow
-def test_each_key_comes_once_whichever_release_coordinates(tmp_path, tmp_path_factory, monkeypatch):
+def test_scan_returns_each_key_once_whichever_release_coordinates(
+    tmp_path, tmp_path_factory, monkeypatch
+):
     monkeypatch.setattr(scanning, "PAGE_LIMIT", 20)
     old = releases.earlier(releases.V0_4, tmp_path_factory)
     config = write_config(tmp_path, nodes=2, masters=0, workers=0, settings="partitions = 4")

@@ -1,4 +1,7 @@
-"""Segments have another hash, and `node` no new number: repair works beside the real 0.4.0."""
+"""Repair works together with real 0.4.0 nodes, which hash tree segments differently.
+
+This shows that the `node` protocol needs no new number.
+"""
 
 from contextlib import closing
 
@@ -46,7 +49,7 @@ def await_comparisons(store):
 
 
 def loaded_trees(node):
-    """The number of trees that a stopped node would load. Each must be that of its index."""
+    """Count a stopped node's saved hash trees, and check that each tree matches its index."""
     with closing(disk_class(engine_of(node.data))(node.data)) as disk:
         trees = saved_trees.take(WriteBatch(disk))
         assert all(tree.root == fresh_tree(disk, p).root for p, tree in trees.items())
@@ -80,7 +83,7 @@ def test_nodes_of_both_releases_repair_each_other_and_take_a_new_member(old, tmp
 
 
 @pytest.mark.parametrize("engine", first(ENGINES, in_ci=1))
-def test_a_run_of_the_old_release_leaves_no_saved_tree(old, tmp_path, engine):
+def test_running_the_old_release_invalidates_saved_hash_trees(old, tmp_path, engine):
     engine_named(engine)
     config = configure(tmp_path, nodes=2, settings=f"engine = {engine}\nreplicas = 2")
     with running(config) as servers, open_store(config) as store:
@@ -94,7 +97,7 @@ def test_a_run_of_the_old_release_leaves_no_saved_tree(old, tmp_path, engine):
 
 
 @pytest.mark.long
-def test_saved_trees_have_the_keys_of_a_restored_backup_of_the_old_release(old, tmp_path):
+def test_saved_hash_trees_include_keys_restored_from_an_old_release_backup(old, tmp_path):
     for name in "lost", "new":
         (tmp_path / name).mkdir()
     lost = configure(tmp_path / "lost")

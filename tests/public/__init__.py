@@ -1,1 +1,1 @@
-"""The public names of the project, and the record that holds them."""
+"""Tests of the public API, and the recorded list of its names."""

@@ -16,7 +16,7 @@ API_MODULES = [
 
 
 def public_code():
-    """The public classes, functions, methods and properties, by their full names."""
+    """Yield the full name and object of each public class, function, method and property."""
     for path, value in names.exported().items():
         if callable(value):
             yield path, value

@@ -1,6 +1,6 @@
 """Lists the public names, and compares them with the record in recorded.txt.
 
-    python -m tests.public.names      adds what is new to the record; it refuses to record a break
+    python -m tests.public.names      records new names, but refuses breaking changes
 
 The record has one line for each promise of docs/reference/stability.md that can be read from code:
 
@@ -10,7 +10,7 @@ The record has one line for each promise of docs/reference/stability.md that can
     $ mapreduce up --ssh                        a command, or one of its flags
     [cluster] replicas                          a key of cluster.ini
 
-It has no annotations, no default values and no members that come from other libraries, so it is
+The record omits annotations, default values and members inherited from other libraries, so it is
 the same for all versions of Python and of these libraries.
 
 A member whose docstring begins with "Internal:" is not public, and is never added. Some are in the
@@ -49,7 +49,7 @@ INTERNAL = "Internal:"
 SPECIAL_METHODS = ("__enter__", "__exit__", "__fspath__", "__getitem__", "__iter__", "__len__")
 
 Promises = dict[str, str]
-"""From a line without its parameters to these, with their parentheses; "" if it has none."""
+"""Maps each recorded name to its parenthesized parameters, or to "" if it has no signature."""
 
 
 class Name(NamedTuple):
@@ -58,11 +58,11 @@ class Name(NamedTuple):
     is_internal: bool = False
 
 
-# Python ------------------------------------------------------------------------------------------
+# Names in Python modules -------------------------------------------------------------------------
 
 
 def exported() -> dict[str, Any]:
-    """The objects that the public modules list in `_PUBLIC` or `__all__`, by their full names."""
+    """Return the objects that the public modules list in `_PUBLIC` or `__all__`, by full name."""
     return {
         f"{module.__name__}.{name}": getattr(module, name)
         for module in map(importlib.import_module, MODULES)
@@ -84,8 +84,11 @@ def _source_of(module: str) -> ast.Module:
 
 
 def _declared(body: list[ast.stmt], owner: str = "") -> Iterator[tuple[str, str]]:
-    """The names that the body of a class defines, with their docstrings. Only the source has those
-    of attributes. In the body of a method, `owner` is "self"."""
+    """Yield the names that a class body defines, with their docstrings.
+
+    The source is parsed because attribute docstrings don't exist at run time. For a method body,
+    `owner` is "self".
+    """
     for statement, following in itertools.zip_longest(body, body[1:]):
         if isinstance(statement, ast.FunctionDef) and not owner:
             yield statement.name, ast.get_docstring(statement) or ""
@@ -100,7 +103,7 @@ def _declared(body: list[ast.stmt], owner: str = "") -> Iterator[tuple[str, str]
 
 
 def members(kind: type) -> dict[str, str]:
-    """The methods and attributes that a class has from our code, with their docstrings."""
+    """Return the docstrings of the class members that this project defines, by member name."""
     found: dict[str, str] = {}
     for base in filter(is_ours, kind.__mro__):
         module = _source_of(base.__module__)
@@ -111,7 +114,7 @@ def members(kind: type) -> dict[str, str]:
 
 
 def parameters_of(function: Any, without: Iterable[str] = ()) -> str:
-    """The names and kinds of the parameters, and which of them have a default."""
+    """Return a function's signature without annotations, and with "..." for each default."""
     shown = [
         one.replace(annotation=one.empty, default=one.empty if one.default is one.empty else ...)
         for one in inspect.signature(function).parameters.values()
@@ -164,14 +167,14 @@ def _of_command(path: str, command: click.Command) -> Iterator[Name]:
 
 
 def present() -> list[Name]:
-    """All that the code has now, with the internal members of public classes."""
+    """Return all current public names, including the internal members of public classes."""
     found = list(_of_modules())
     for program in PROGRAMS:
         found += _of_command(f"$ {program}", importlib.import_module(f"dynamo.cli.{program}").main)
     return found + [Name(f"[{section}] {key.name}") for section in KEYS for key in KEYS[section]]
 
 
-# The record --------------------------------------------------------------------------------------
+# Comparison with recorded.txt --------------------------------------------------------------------
 
 
 def recorded() -> Promises:
@@ -180,8 +183,10 @@ def recorded() -> Promises:
 
 
 def _calls(parameters: str) -> tuple[list[str], set[str], set[str]]:
-    """What a call can give by position, what it can give by name, and what it must give.
-    "*" and "**" stand for any further arguments."""
+    """Return the names of a signature's positional, keyword and required parameters.
+
+    "*" and "**" stand for variadic parameters.
+    """
     found = ast.parse(f"def function{parameters}: ...").body[0].args
     positional = [one.arg for one in found.posonlyargs + found.args]
     named = {one.arg for one in found.args + found.kwonlyargs}
@@ -197,7 +202,7 @@ def _calls(parameters: str) -> tuple[list[str], set[str], set[str]]:
 
 
 def is_compatible(old: str, new: str) -> bool:
-    """True if each call that fits the `old` parameters means the same with the `new` ones."""
+    """Return whether every call that fits the `old` signature means the same with `new`."""
     if not (old and new):
         return old == new
     (old_places, old_names, old_required), (places, names, required) = _calls(old), _calls(new)
@@ -207,7 +212,7 @@ def is_compatible(old: str, new: str) -> bool:
 
 
 def breaks(record: Promises, names: Iterable[Name]) -> list[str]:
-    """The lines of the record that no longer hold, each with the reason."""
+    """Return a message for each recorded name that was removed or changed incompatibly."""
     now = {one.name: one.parameters for one in names}
     return [
         f"{name}{old} " + (f"has become {name}{now[name]}" if name in now else "is gone")
@@ -217,7 +222,7 @@ def breaks(record: Promises, names: Iterable[Name]) -> list[str]:
 
 
 def additions(record: Promises, names: Iterable[Name]) -> Promises:
-    """The lines that are new, and those whose parameters have changed."""
+    """Return the names that are not recorded yet, or whose parameters have changed."""
     return {
         one.name: one.parameters
         for one in names

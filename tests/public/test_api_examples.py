@@ -1,4 +1,4 @@
-"""The docstring examples that need a cluster or task processes are true.
+"""Runs the docstring examples that need a cluster or task processes.
 
 They share one cluster and run in its folder, so "cluster.ini" names that cluster. A method's
 example can use the variables that the example of its class has defined. Clients that an example
@@ -20,7 +20,7 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("name", API_MODULES)
-def test_examples_are_true(name, common_cluster, monkeypatch):
+def test_api_docstring_examples_pass(name, common_cluster, monkeypatch):
     monkeypatch.chdir(common_cluster.path.parent)
     linecache.clearcache()  # before each docstring, doctest's debugger checks all cached files
     runner = doctest.DocTestRunner(verbose=False)

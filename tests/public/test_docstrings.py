@@ -1,4 +1,4 @@
-"""`help()` and the site explain each public name, and the arguments that no signature shows."""
+"""Every public name is documented, including the arguments that its signature does not show."""
 
 import doctest
 import inspect
@@ -17,7 +17,7 @@ MAIN_CLASSES = [Dataset, Job, Step, Cluster, JobHandle, Store, Client]
 
 
 def quoted(*documented):
-    """The first word of each piece of code in the docstrings."""
+    """Return the first word of each backquoted span in the objects' docstrings."""
     return {word for one in documented for word in re.findall(r"`(\w+)", inspect.getdoc(one))}
 
 
@@ -55,7 +55,7 @@ def has_example(value):
 
 
 def test_each_public_name_has_a_docstring():
-    """A class needs its own. A method may have that of the method that it overrides."""
+    """A class needs its own docstring, but a method may inherit its docstring."""
     found = {
         path: value.__doc__ if inspect.isclass(value) else inspect.getdoc(value)
         for path, value in public_code()
@@ -64,8 +64,8 @@ def test_each_public_name_has_a_docstring():
     assert [path for path, docstring in found.items() if not docstring] == []
 
 
-def test_a_docstring_explains_the_keyword_arguments_that_a_function_collects():
-    """The methods of the file system hand theirs to fsspec, which explains them."""
+def test_variadic_keyword_arguments_are_documented():
+    """File system methods are exempt, because fsspec receives and documents their options."""
     collecting = [
         (path, one.name in quoted(value) | documented_arguments(value))
         for path, value in public_code()
@@ -97,7 +97,8 @@ def test_each_method_documents_exactly_its_arguments(cls):
     assert problems == []
 
 
-def test_the_docstrings_of_actions_name_all_options():
+def test_collect_and_write_docstrings_mention_all_options():
     options = {*actions._OF_JOB, *actions._OF_RUN, *actions._OF_WRITE, "times"}
     options -= argument_entries(Dataset.collect) | argument_entries(Dataset.write)
-    assert options - quoted(Dataset.collect, Dataset.write) == {"inputs"}  # the sources name them
+    # The "inputs" option is exempt, because a dataset's sources determine its inputs.
+    assert options - quoted(Dataset.collect, Dataset.write) == {"inputs"}

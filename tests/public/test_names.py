@@ -1,4 +1,4 @@
-"""The public names are those of the record, and of docs/reference/stability.md."""
+"""The public names match recorded.txt and docs/reference/stability.md."""
 
 import inspect
 import re
@@ -19,14 +19,14 @@ def present():
     return names.present()
 
 
-def test_nothing_that_was_promised_is_gone_or_incompatible(present):
+def test_no_recorded_public_name_is_removed_or_changed_incompatibly(present):
     broken = names.breaks(names.recorded(), present)
     assert not broken, "\n".join(
         ["programs would break: keep the old form working beside the new one.", *broken]
     )
 
 
-def test_all_that_is_public_is_recorded(present):
+def test_every_public_name_is_recorded(present):
     added = names.additions(names.recorded(), present)
     assert not added, "\n".join(
         [
@@ -37,11 +37,11 @@ def test_all_that_is_public_is_recorded(present):
     )
 
 
-def test_the_page_names_the_public_modules():
+def test_stability_page_lists_the_public_modules():
     assert sorted(re.findall(r"(?m)^\| `([\w.]+)` \|", PAGE.read_text())) == sorted(names.MODULES)
 
 
-# The comparison ----------------------------------------------------------------------------------
+# Detection of API changes ------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -68,11 +68,11 @@ def test_the_page_names_the_public_modules():
         ("", "()", False),
     ],
 )
-def test_a_change_is_compatible_if_all_old_calls_mean_the_same(old, new, is_compatible):
+def test_signature_change_is_compatible_if_all_old_calls_mean_the_same(old, new, is_compatible):
     assert names.is_compatible(old, new) == is_compatible
 
 
-def test_removals_and_additions_are_noticed():
+def test_removed_and_added_public_names_are_detected():
     record = {"gone": "", "grown": "(a)", "shrunk": "(a, b)", "same": "()", "old": "()"}
     now = [Name("grown", "(a, b=...)"), Name("shrunk", "(a)"), Name("same", "()"), Name("new")]
     now += [Name("old", "()", is_internal=True), Name("plumbing", is_internal=True)]
@@ -80,7 +80,7 @@ def test_removals_and_additions_are_noticed():
     assert names.additions(record, now) == {"grown": "(a, b=...)", "shrunk": "(a)", "new": ""}
 
 
-def test_a_break_is_not_recorded(tmp_path, monkeypatch):
+def test_recording_refuses_breaking_api_changes_and_accepts_additions(tmp_path, monkeypatch):
     monkeypatch.setattr(names, "RECORD", tmp_path / "recorded.txt")
     names.RECORD.write_text("mapreduce.Gone\n")
     with pytest.raises(SystemExit, match="Gone is gone"):
@@ -96,7 +96,7 @@ def test_a_break_is_not_recorded(tmp_path, monkeypatch):
 
 # The signature of Job ----------------------------------------------------------------------------
 
-OF_A_STEP = {
+STEP_ARGUMENTS = {
     "mapper": Mapper,
     "reducer": "sum",
     "combiner": max,
@@ -120,19 +120,19 @@ OF_A_STEP = {
 
 def test_job_has_a_parameter_for_each_field_of_a_step():
     of_step = inspect.signature(Step).parameters.keys()
-    assert of_step == {*OF_A_STEP, "inputs"}
+    assert of_step == {*STEP_ARGUMENTS, "inputs"}
     assert of_step < inspect.signature(Job).parameters.keys()
 
 
-@pytest.mark.parametrize("name", OF_A_STEP)
-def test_job_gives_each_to_its_step_and_refuses_it_beside_steps(name):
-    given = {"reducer": Reducer, name: OF_A_STEP[name]}
+@pytest.mark.parametrize("name", STEP_ARGUMENTS)
+def test_job_forwards_step_argument_and_rejects_it_together_with_steps(name):
+    given = {"reducer": Reducer, name: STEP_ARGUMENTS[name]}
     assert Job("job", **given).steps == (Step(**given),)
     with pytest.raises(JobError, match=f"give {name} to one of the steps"):
-        Job("job", steps=[Step(mapper=Mapper)], **{name: OF_A_STEP[name]})
+        Job("job", steps=[Step(mapper=Mapper)], **{name: STEP_ARGUMENTS[name]})
 
 
-def test_job_refuses_even_the_default_of_a_step_beside_steps():
+def test_job_with_steps_rejects_a_step_argument_even_at_its_default():
     with pytest.raises(JobError, match="give reducers to one of the steps"):
         Job("job", steps=[Step(reducer=Reducer, reducers=4)], reducers=1)
 
@@ -143,6 +143,6 @@ def test_a_misspelled_argument_of_job_is_a_job_error():
 
 
 @pytest.mark.parametrize("name", ["reducers", "mapper", "unknown"])
-def test_an_action_refuses_the_arguments_of_a_step(name):
+def test_dataset_action_rejects_step_arguments(name):
     with pytest.raises(JobError, match=f"an action has no option {name}"):
         Dataset.range(1).collect(**{name: 1})

@@ -1,4 +1,4 @@
-"""The declared options of `Dataset`'s methods are those that work, and editors complete them."""
+"""`Dataset` methods declare exactly the options that they accept, and editors complete them."""
 
 import inspect
 import re
@@ -92,7 +92,8 @@ def test_jedi_completes_the_common_options(tmp_path, monkeypatch):
         script = jedi.Script(
             f"from mapreduce import Dataset\nDataset.range(3).{call}",
             project=jedi.Project(ROOT),
-            environment=jedi.InterpreterEnvironment(),  # the default leaves a process running
+            # Jedi's default environment would leave a process running.
+            environment=jedi.InterpreterEnvironment(),
         )
         return {completion.name for completion in script.complete()}
 

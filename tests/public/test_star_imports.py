@@ -1,4 +1,4 @@
-"""`import *` still gives names that release 0.1.0 gave, although they are not listed as public."""
+"""`import *` still provides the names that it provided in 0.1.0, even if they are not public."""
 
 import pytest
 
@@ -14,7 +14,7 @@ import pytest
         ("mapreduce.errors", "DynamoError"),
     ],
 )
-def test_listing_the_public_names_hides_no_others(module: str, name: str) -> None:
+def test_star_import_still_provides_non_public_names_of_release_0_1(module: str, name: str) -> None:
     imported: dict[str, object] = {}
     exec(f"from {module} import *", imported)
     assert name in imported

@@ -1,4 +1,4 @@
-"""On Windows the import says what to do, before a module of Unix is missed."""
+"""Importing on Windows fails with advice, instead of with a missing Unix module."""
 
 import subprocess
 import sys
@@ -7,7 +7,7 @@ import pytest
 
 
 @pytest.mark.parametrize("module", ["dynamo", "mapreduce", "dynamo.cli.mapreduce"])
-def test_the_import_asks_for_linux_or_wsl(module: str) -> None:
+def test_import_on_windows_asks_for_linux_or_wsl(module: str) -> None:
     program = (
         "import sys; sys.platform = 'win32'; "
         f"sys.modules.update(fcntl=None, pwd=None, resource=None); import {module}"

@@ -15,7 +15,7 @@ from tests.soak.soak import Soak
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Exit code 0 if nothing was wrong and nothing grows, else 1."""
+    """Return the exit code: 0 if no errors or leaks were found, otherwise 1."""
     parser = argparse.ArgumentParser(prog="python -m tests.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60.0)
     parser.add_argument("--seed", type=int, default=1, help="draws the same load and faults again")
@@ -28,7 +28,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def soaked(folder: Path, seconds: float, seed: int, large_files: bool = False) -> int:
-    """Run a soak in a folder, and tell of it."""
+    """Run a soak test in `folder`, print its report, and return the exit code."""
     began = time.monotonic()
     interrupted = False
     with SoakCluster(folder, all_up=large_files) as cluster:

@@ -1,4 +1,4 @@
-"""Calls that are made again until they succeed, and what comes of them."""
+"""Helpers that retry calls until they succeed, and check their results."""
 
 import time
 from collections import Counter
@@ -9,24 +9,24 @@ from typing import Any, TypeVar
 from dynamo.errors import DynamoError, RequestError
 
 ANSWER_S = 120.0
-"""No operation takes longer, with all its repetitions."""
+"""The time limit for an operation, including all retries."""
 SETTLE_S = 60.0
-"""A get may miss a write that substitutes took; after so long its owners have it."""
-AGAIN_S = 0.5
+"""The time within which a hinted write must reach its owners. Until then, a get may miss it."""
+RETRY_DELAY_S = 0.5
 
 Result = TypeVar("Result")
 
 
 class Wrong(Exception):
-    """The cluster gave what it must not give."""
+    """Raised when the cluster returns a wrong result, or fails for too long."""
 
 
 class GivenUp(Exception):
-    """The soak was interrupted."""
+    """Raised when the soak test has been interrupted."""
 
 
 class Calls:
-    """The calls of all threads, and how many there were."""
+    """Retries and counts the calls of all load threads."""
 
     def __init__(self) -> None:
         self.given_up = Event()
@@ -43,7 +43,7 @@ class Calls:
             self._counts[what] += times
 
     def insist(self, call: Callable[[], Result]) -> Result:
-        """The result of a call that may be repeated; `Wrong` if it fails for too long."""
+        """Retry `call` until it returns a result. Raise `Wrong` if it fails for too long."""
         give_up_at = time.monotonic() + ANSWER_S
         while True:
             if self.given_up.is_set():
@@ -56,7 +56,7 @@ class Calls:
                 self.count("repetitions")
                 if time.monotonic() > give_up_at:
                     raise Wrong(f"still fails after {ANSWER_S:.0f} s: {error}") from error
-            self.given_up.wait(AGAIN_S)
+            self.given_up.wait(RETRY_DELAY_S)
 
     def expect(
         self,
@@ -65,19 +65,21 @@ class Calls:
         sure: Collection[str] = (),
         longer_s: float = 0.0,
     ) -> None:
-        """Raise `Wrong` unless `look()` gives what is wanted, at once where a name is among `sure`
-        and else before long."""
+        """Poll `look()` until it returns `wanted`, and raise `Wrong` if that takes too long.
+
+        The names in `sure` must have the expected value immediately.
+        """
         give_up_at = time.monotonic() + SETTLE_S + longer_s
         while differing := _differing(wanted, self.insist(look)):
             for name, (should, found) in differing.items():
                 if name in sure or time.monotonic() > give_up_at:
                     raise Wrong(f"{name} is {_short(found)} and was to be {_short(should)}")
             self.count("late reads")
-            self.given_up.wait(AGAIN_S)
+            self.given_up.wait(RETRY_DELAY_S)
 
 
 def _differing(wanted: Mapping[str, Any], found: Mapping[str, Any]) -> dict[str, tuple[Any, Any]]:
-    """What was wanted and what was found, by the names for which these differ."""
+    """Return the (expected, actual) pair for each name whose values differ."""
     names = [*wanted, *(found.keys() - wanted.keys())]
     pairs = {name: (wanted.get(name), found.get(name)) for name in names}
     return {name: (one, other) for name, (one, other) in pairs.items() if one != other}

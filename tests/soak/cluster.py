@@ -1,8 +1,8 @@
-"""The cluster that is soaked, and what each of its servers takes of the machine.
+"""The soak test's cluster, and measurements of each server's resource usage.
 
-Four store nodes, of which one is dead until the end, three masters and three workers. Each server
-has a folder of its own for temporary files; processes with that folder in their environment are its
-own, also when it has long been killed.
+The cluster has three masters, three workers and four store nodes, one of which is down until the
+end. Each server has its own temporary folder. A process with that folder in its environment is
+attributed to the server, even long after the server was killed.
 """
 
 import contextlib
@@ -20,15 +20,15 @@ from mapreduce.cluster.launch.processes import Process, wait_for
 
 DEAD = "n4"
 KEPT = {"n1", "m1", "w1"}
-"""One server of each kind is never killed: what grows slowly shows in a long life."""
+"""One server of each kind is never killed, because slow leaks only show in long-lived processes."""
 SETTINGS = "reap_after_s = 30\nkeep_deleted_s = 10"
-"""No server is away for so long."""
+"""Short retention settings. No injected fault keeps a server down for as long as `reap_after_s`."""
 
 Quantities = dict[str, float]
 
 
 class SoakProcesses(ClusterProcesses):
-    """Servers that tell of their greenlets, each with its own place for temporary files."""
+    """Server processes that report their greenlet counts and have separate temporary folders."""
 
     def __init__(self, config: ClusterConfig, folder: Path) -> None:
         super().__init__(config)
@@ -50,10 +50,10 @@ class SoakProcesses(ClusterProcesses):
 
 
 class SoakCluster:
-    """The servers; only one thread starts and ends them."""
+    """The servers of a soak test. Only one thread may start and stop them."""
 
     def __init__(self, folder: Path, all_up: bool = False) -> None:
-        """With `all_up` no node is dead, so that the collector can scan."""
+        """Configure the cluster. With `all_up`, no node stays down, so the collector can scan."""
         self._folder = folder
         self._all_up = all_up
         self.config = write_config(
@@ -66,7 +66,7 @@ class SoakCluster:
         self._data = {one.name: one.data for one in (*nodes, *self.config.masters)}
         self._processes = SoakProcesses(living, folder)
         self.away: Server | None = None
-        """The one that is being killed or has been stopped."""
+        """The server that an injected fault has currently killed or stopped, if any."""
 
     def __enter__(self) -> "SoakCluster":
         everybody = SoakProcesses(self.config, self._folder)
@@ -85,18 +85,18 @@ class SoakCluster:
         self._processes.down(_quiet)
 
     def revive(self) -> None:
-        """Start the dead node, with all that it has missed."""
+        """Start the node that has been down, and has missed all writes, since the test began."""
         self._processes = SoakProcesses(self.config, self._folder)
         self._processes.up(_quiet)
 
     def stored_bytes(self) -> int:
-        """The size of all nodes' folders."""
+        """Return the total size of all nodes' data folders."""
         return sum(_size_bytes(node.data) for node in self.config.nodes)
 
-    # What may happen to a server -----------------------------------------------------------------
+    # Fault injection -----------------------------------------------------------------------------
 
     def kill(self, server: Server, rest: Callable[[], object]) -> None:
-        """kill -9; it starts again after `rest()`."""
+        """Kill a server with SIGKILL, and restart it after `rest()` returns."""
         with self._is_away(server) as process:
             process.signal(signal.SIGKILL)
             wait_for(lambda: not process.alive, 10.0)
@@ -104,14 +104,14 @@ class SoakCluster:
             self._processes.up(_quiet)
 
     def restart(self, server: Server, rest: Callable[[], object]) -> None:
-        """Stop it as `mapreduce down` does; it starts again after `rest()`."""
+        """Stop a server as `mapreduce down` does, and restart it after `rest()` returns."""
         with self._is_away(server):
             self._processes.down(_quiet, only=[server.label])
             rest()
             self._processes.up(_quiet)
 
     def stop(self, server: Server, rest: Callable[[], object]) -> None:
-        """SIGSTOP, and SIGCONT after `rest()`."""
+        """Pause a server with SIGSTOP, and resume it after `rest()` returns."""
         with self._is_away(server) as process:
             process.signal(signal.SIGSTOP)
             try:
@@ -129,22 +129,22 @@ class SoakCluster:
         finally:
             self.away = None
 
-    # What it takes -------------------------------------------------------------------------------
+    # Resource usage ------------------------------------------------------------------------------
 
     def missing(self) -> set[Server]:
-        """The servers that have ended by themselves."""
+        """Return the servers that have exited unexpectedly."""
         gone = {server for server in self.servers if self._processes.process(server) is None}
         return {s for s in gone if s != self.away and self._processes.process(s) is None}
 
     def sample(self) -> dict[Server, tuple[int, Quantities]]:
-        """The process id and the quantities of each server that runs, and nobody has stopped."""
-        families = _families(self._folder / "tmp")
+        """Return the process ID and resource usage of each running, unpaused server."""
+        families = _process_counts(self._folder / "tmp")
         found = {}
         for server in self.servers:
             process = self._processes.process(server)
             if process is None or server == self.away:
                 continue
-            with contextlib.suppress(OSError, ValueError):  # it has just ended
+            with contextlib.suppress(OSError, ValueError):  # the process may have just exited
                 quantities = of_process(process.pid)
                 quantities["processes"] = families[server.label]
                 pid, greenlets = self._processes.greenlets(server).read_text().split()
@@ -160,7 +160,10 @@ class SoakCluster:
 
 
 def of_process(pid: int) -> Quantities:
-    """Memory of its own, without mapped files; open files; threads (proc(5)). Raises OSError."""
+    """Return a process's memory (without mapped files), open file count and thread count.
+
+    The values come from proc(5). Raises OSError if the process has exited.
+    """
     told = Path(f"/proc/{pid}/status").read_text().splitlines()
     status = {
         name: rest.split()[0]
@@ -175,20 +178,20 @@ def of_process(pid: int) -> Quantities:
 
 
 def _size_bytes(folder: Path) -> int:
-    """The room on disk that all files in a folder take."""
+    """Return the disk space used by all files in a folder."""
     size_bytes = 0
     for path in folder.rglob("*"):
-        with contextlib.suppress(OSError):  # it has just been deleted
+        with contextlib.suppress(OSError):  # the file may have just been deleted
             size_bytes += path.stat().st_blocks * 512
     return size_bytes
 
 
-def _families(scratch: Path) -> Counter[str]:
-    """How many processes have their temporary files in each folder of `scratch`."""
+def _process_counts(scratch: Path) -> Counter[str]:
+    """Count the processes that use each subfolder of `scratch` as their TMPDIR."""
     wanted = f"\0TMPDIR={scratch}/".encode()
     found: Counter[str] = Counter()
     for entry in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):  # it has gone, or is another user's
+        with contextlib.suppress(OSError):  # the process has exited, or belongs to another user
             _, _, rest = (b"\0" + (entry / "environ").read_bytes()).partition(wanted)
             if rest:
                 found[rest.partition(b"\0")[0].decode().partition("/")[0]] += 1
@@ -196,4 +199,4 @@ def _families(scratch: Path) -> Counter[str]:
 
 
 def _quiet(line: str) -> None:
-    """What `ClusterProcesses` says is of no interest."""
+    """Discard a progress message from `ClusterProcesses`."""

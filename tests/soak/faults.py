@@ -1,4 +1,4 @@
-"""What happens to the servers and when; a seed draws the same every time."""
+"""The schedule of server faults. The same seed always produces the same schedule."""
 
 from collections.abc import Iterator, Sequence
 from random import Random
@@ -7,23 +7,23 @@ from typing import Literal, NamedTuple
 from mapreduce.cluster.launch.cluster_processes import Server
 
 Kind = Literal["kill", "restart", "stop"]
-"""kill -9 and a new start; an orderly end and a new start; SIGSTOP and SIGCONT."""
+"""The kinds of faults: SIGKILL and restart, clean shutdown and restart, or SIGSTOP and SIGCONT."""
 PAUSE_S = 20.0
-"""Between two faults, on the average."""
+"""The average time between two faults."""
 AWAY_S: dict[Kind, float] = {"kill": 4.0, "restart": 4.0, "stop": 12.0}
-"""How long a server is away at most."""
+"""A server's maximum downtime for each kind of fault."""
 
 
 class Fault(NamedTuple):
     pause_s: float
-    """How long nothing happens before it."""
+    """The delay before this fault is injected."""
     kind: Kind
     server: Server
     away_s: float
 
 
 def schedule(seed: int, servers: Sequence[Server], kept: set[str]) -> Iterator[Fault]:
-    """Faults without end, one server at a time; those `kept` are stopped and never killed."""
+    """Yield faults forever, for one server at a time. Servers in `kept` are only paused."""
     random = Random(seed)
     mortal = [server for server in servers if server.name not in kept]
     while True:

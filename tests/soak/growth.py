@@ -1,13 +1,13 @@
-"""Whether what a server takes of its machine grows without end.
+"""Detects whether a server's resource usage grows without bound.
 
-A cache that fills up, a pool that is made when it is first needed, a heap that gets its shape: all
-these grow too, and come to an end. So a growth counts only if it goes on: the time looked at is cut
-into thirds, and the medians must rise from the first to the second and again from there to the
-last. The slower of the two rises is compared with a limit.
+Caches, lazily created pools and the heap also grow, but they level off. Only sustained growth is
+therefore treated as a leak. The observed period is divided into thirds, and the median must rise
+from the first third to the second, and again to the last. The smaller rise is compared with a
+limit.
 
-A server that is killed begins a new life. Each life has a warm-up that doesn't count and thirds of
-its own; the slower rises of all lives are added up. What outlives a process, such as its log, has
-one life.
+A *life* is the lifetime of one server process. Each life has its own warm-up, which is ignored, and
+its own thirds. The smaller rises of all lives are added up. A resource that outlives the process,
+such as its log, has a single life.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,44 +15,46 @@ from statistics import median
 from typing import NamedTuple
 
 WARM_UP_S = 60.0
-"""So long after its start a process is not looked at."""
-LEAST_SAMPLES = 4
-"""A third with fewer samples has no median worth the name, and its life doesn't count."""
+"""Samples are ignored for this long after a process starts."""
+MIN_SAMPLES = 4
+"""The number of samples that a reliable median needs. Lifetimes with too few are ignored."""
 
 
 class Sample(NamedTuple):
-    """A quantity at a time, in seconds of any clock that never goes back."""
+    """A measured value and its time, in seconds on a monotonic clock."""
 
     at: float
     value: float
 
 
 class Growth(NamedTuple):
-    """What became of one quantity of one server."""
+    """The trend in one server's usage of one resource."""
 
     start: float
     end: float
     per_hour: float
-    """From the first thirds of all lives to their last ones."""
+    """The hourly growth between the first and the last third of each process lifetime."""
     lasting: float
-    """The lesser rise from one third to the next in each life, added up."""
+    """The sustained growth: the smaller rise between successive thirds, summed over lifetimes."""
     lasting_per_hour: float
 
 
 class Limit(NamedTuple):
-    """How fast a quantity may grow."""
+    """The maximum permitted growth rate of a resource."""
 
     per_hour: float
     noise: float
-    """A rise from one third to the next that is less than this says nothing, however fast."""
+    """A rise below this amount is ignored as noise, however fast it is."""
 
     def is_broken_by(self, growth: Growth) -> bool:
         return growth.lasting_per_hour > self.per_hour and growth.lasting > self.noise
 
 
 def growth(lives: Iterable[Sequence[Sample]], warm_up_s: float = WARM_UP_S) -> Growth | None:
-    """What the samples of a server's lives, each in order of time, come to; None if all are too
-    short."""
+    """Compute the growth over a server's process lifetimes, or return None if all are too short.
+
+    The samples of each lifetime must be in chronological order.
+    """
     found = [thirds for life in lives if (thirds := _thirds(life, warm_up_s))]
     if not found:
         return None
@@ -73,7 +75,7 @@ def growth(lives: Iterable[Sequence[Sample]], warm_up_s: float = WARM_UP_S) -> G
 def broken(
     growths: Mapping[tuple[str, str], Growth], limits: Mapping[str, Limit]
 ) -> list[tuple[str, str]]:
-    """The servers and quantities that grow without end; `growths` has both as its keys."""
+    """Return the (server, quantity) keys of `growths` that exceed their growth limit."""
     return [
         (server, quantity)
         for (server, quantity), growth in growths.items()
@@ -82,7 +84,7 @@ def broken(
 
 
 def _thirds(life: Sequence[Sample], warm_up_s: float) -> tuple[Sample, Sample, Sample] | None:
-    """The medians of three equally long times, each in the middle of its time."""
+    """Split a lifetime into thirds, and return each third's median, timed at its midpoint."""
     counted = [sample for sample in life if sample.at >= life[0].at + warm_up_s]
     if not counted:
         return None
@@ -90,7 +92,7 @@ def _thirds(life: Sequence[Sample], warm_up_s: float) -> tuple[Sample, Sample, S
     parts: tuple[list[float], ...] = ([], [], [])
     for at, value in counted:
         parts[min(2, int((at - began) / third_s)) if third_s else 0].append(value)
-    if min(map(len, parts)) < LEAST_SAMPLES:
+    if min(map(len, parts)) < MIN_SAMPLES:
         return None
     first, middle, last = (
         Sample(began + third_s * (number + 0.5), median(values))

@@ -1,4 +1,4 @@
-"""A program that runs one job after the other and compares what it gets."""
+"""A workload that runs jobs one after another and checks their output."""
 
 import io
 import time
@@ -18,12 +18,12 @@ from tests.soak.calls import Calls, Wrong
 from tests.support.paths import ROOT
 
 JOB_S = 300.0
-"""No job takes longer."""
+"""The time limit for one job."""
 WORDCOUNT = ROOT / "examples" / "wordcount.py"
 
 
 class Jobs:
-    """Word counts of a new text each: by Python, by programs, and some that are killed."""
+    """Runs word counts on random text, as Python code or external programs, and kills some."""
 
     PAUSE_S = 5.0
     WORDS, DIFFERENT = 40_000, 2_000
@@ -34,16 +34,16 @@ class Jobs:
         self._numbers = count(1)
 
     def step(self) -> None:
-        """In a thread of its own, as in programs that make one for each request."""
+        """Run one job in a new thread, like an application that uses one thread per request."""
         with ThreadPoolExecutor(1) as thread:
             thread.submit(self._one).result()
 
     def end(self) -> None:
-        """Remove the text and all jobs, also those of which nobody knows if they were begun."""
+        """Remove the input and all jobs, including jobs whose submission was never confirmed."""
         give_up_at = time.monotonic() + JOB_S
         while left := self._calls.insist(self._master.jobs):
             for record in left:
-                with suppress(JobError):  # it has just ended; or the last answer was lost
+                with suppress(JobError):  # the job has just ended, or a reply was lost
                     self._calls.insist(lambda record=record: self._end_one(record))
             if time.monotonic() > give_up_at:
                 raise Wrong(f"jobs can't be removed: {left}")
@@ -75,7 +75,10 @@ class Jobs:
             self.end()
 
     def _begin_source(self) -> str:
-        """The name of a new job that runs; that of one which may have been begun is not used."""
+        """Submit a Python word count, and return the job's name.
+
+        Each try uses a new name, because a failed try may still have started its job.
+        """
         name = f"count{next(self._numbers)}"
         given = {"output": f"{self.OUTPUT}/{name}", "reducers": 2, "split_bytes": 64 << 10}
         self._master.submit_job(job_spec(name, (self.INPUT,), **given), WORDCOUNT.read_bytes())
@@ -100,7 +103,7 @@ class Jobs:
                 raise Wrong(f"job {name} still runs after {JOB_S:.0f} s: {record}")
 
     def _output(self, name: str) -> dict[str, int]:
-        """The number of each word; `uniq` writes it first."""
+        """Return the word counts in a job's output. `uniq` writes the count before the word."""
         paths = [
             p for p in files.paths_under(self._store, f"{self.OUTPUT}/{name}") if "/part-" in p
         ]

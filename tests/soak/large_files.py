@@ -1,4 +1,4 @@
-"""Large files that are uploaded, copied, moved, deleted and restored; and killed uploads."""
+"""A workload that uploads, copies, moves, deletes and restores large files, and kills uploads."""
 
 import io
 import subprocess
@@ -18,7 +18,7 @@ FOLDER = "/large"
 
 
 class LargeFiles:
-    """It leaves its files in the store, so that the disks can be compared with them."""
+    """The large file workload. Its files are kept, so disk usage can be compared with them."""
 
     PAUSE_S = 3.0
     NAMES = 4
@@ -27,7 +27,7 @@ class LargeFiles:
     def __init__(self, config: ClusterConfig, store: Client, calls: Calls, random: Random) -> None:
         self._config, self._store, self._calls, self._random = config, store, calls, random
         self._known: dict[str, int] = {}
-        """The checksum of each file that is there."""
+        """The checksum of each existing file, by path."""
 
     def step(self) -> None:
         path, other = (f"{FOLDER}/{n}" for n in self._random.sample(range(self.NAMES), 2))
@@ -64,7 +64,7 @@ class LargeFiles:
         command = [sys.executable, "-m", "dynamo.cli.dynamo", *put]
         with subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0) as upload:
             assert upload.stdin
-            with suppress(BrokenPipeError):  # it has failed by itself
+            with suppress(BrokenPipeError):  # the upload process has already failed
                 upload.stdin.write(self._contents())
             upload.kill()
         self._calls.count("killed uploads")
@@ -75,7 +75,7 @@ class LargeFiles:
         self._calls.count("copies")
 
     def _move(self, path: str, other: str) -> None:
-        with suppress(FileMissing):  # a try that failed has moved it
+        with suppress(FileMissing):  # a try that reported failure has already moved the file
             self._calls.insist(lambda: moves.move(self._store, {other: path}))
         self._known[other] = self._known.pop(path)
         self._calls.count("moves")
@@ -87,7 +87,7 @@ class LargeFiles:
         del self._known[path]
 
     def _restore(self, path: str, other: str) -> None:
-        """Delete and undelete. With faults in between, the file's time may be over."""
+        """Delete and undelete a file. Faults may delay the undelete past the retention period."""
         checksum = self._known[path]
         manifest = self._calls.insist(lambda: files.stat(self._store, path))
         self._delete(path, may_purge=False)

@@ -1,7 +1,7 @@
-"""Programs that work on the store and know what they must get: keys and files.
+"""Key and file workloads that check every result from the store.
 
-Each writes under names of its own, from a small set that it uses again and again, and deletes what
-it wrote: so the data stay of one size, and nobody else can have changed them.
+Each workload reuses a small set of its own names, and deletes what it wrote. The amount of data
+therefore stays constant, and no other workload can change the data.
 """
 
 import io
@@ -16,7 +16,7 @@ from tests.soak.calls import Calls
 
 
 class Keys:
-    """Puts, gets and deletes, of single keys and of many."""
+    """A workload of single and batched puts, gets and deletes."""
 
     PAUSE_S = 0.05
     NAMES, MANY = 300, 20
@@ -26,9 +26,9 @@ class Keys:
         self._store, self._calls, self._random = store, calls, random
         self._names = [f"soak:{name}:{number}" for number in range(self.NAMES)]
         self._known: dict[str, tuple[bytes, ...]] = dict.fromkeys(self._names, ())
-        """What a get must return; a key that is being written is missing."""
+        """The expected values of each key. A key is omitted while it is being written."""
         self._sure = set(self._names)
-        """Those for which it must do so at once."""
+        """The keys for which a get must return the expected values immediately."""
 
     def step(self) -> None:
         size = self.MANY if self._random.random() < 0.1 else 1
@@ -43,7 +43,7 @@ class Keys:
             self._delete(keys)
 
     def end(self) -> None:
-        """Look at every key once more, and leave none."""
+        """Check every key one last time, then delete all keys."""
         try:
             self._check(self._names)
         finally:
@@ -86,7 +86,11 @@ class Keys:
         self._sure.difference_update(keys)
 
     def _note(self, values: dict[str, tuple[bytes, ...]], written: dict[str, Written]) -> None:
-        """A get asks two owners: so it must find what two owners have, for one is dead."""
+        """Record the written values, and which of them must be readable immediately.
+
+        A get asks two owners, because one may be down, so it must find any write that two owners
+        have stored.
+        """
         self._known |= values
         for key in values:
             if len(set(written[key].nodes) & set(self._store.locate(key))) >= 2:
@@ -94,7 +98,7 @@ class Keys:
 
 
 class Files:
-    """Files that are written, read, replaced and removed."""
+    """A workload that writes, reads, replaces and removes files."""
 
     PAUSE_S = 2.0
     NAMES = 6
@@ -103,7 +107,7 @@ class Files:
     def __init__(self, store: Client, calls: Calls, random: Random) -> None:
         self._store, self._calls, self._random = store, calls, random
         self._known: dict[str, int] = {}
-        """The checksum of each file that is there."""
+        """The checksum of each existing file, by path."""
 
     def step(self) -> None:
         path = f"/soak/{self._random.randrange(self.NAMES)}"

@@ -1,4 +1,4 @@
-"""What a soak prints: a line while it runs, and a table at its end."""
+"""Formats the soak test's progress lines and final table."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from tests.soak.growth import Growth, Limit
 
 Growths = Mapping[tuple[str, str], Growth]
-"""By server and quantity."""
+"""The measured growth for each (server, quantity) pair."""
 
 
 def largest(growths: Growths, limits: Mapping[str, Limit]) -> str:
-    """The growth that is nearest to breaking its limit, or furthest beyond.
+    """Describe the growth that is largest relative to its limit.
 
     >>> found = {("n1", "threads"): Growth(9, 12, 6.0, 1.5, 6.0)}
     >>> largest(found, {"threads": Limit(12.0, 1.0)})
@@ -30,7 +30,7 @@ def largest(growths: Growths, limits: Mapping[str, Limit]) -> str:
 
 
 def table(growths: Growths) -> str:
-    """Markdown: a row for each server; in each cell the start, the end, and the slope per hour.
+    """Format a Markdown table of each server's start values, end values and hourly growth.
 
     >>> print(table({("n1", "threads"): Growth(9, 12, 6.0, 1.5, 6.0)}))
     | | threads |
@@ -64,7 +64,8 @@ def _number(value: float) -> str:
 
 
 def counted(counts: Counter[str]) -> str:
-    """
+    """Format counts as a comma-separated list, largest first.
+
     >>> counted(Counter(gets=1200, puts=3))
     '1,200 gets, 3 puts'
     """

@@ -1,10 +1,10 @@
-"""A server of the cluster whose growth can be measured.
+"""Runs a cluster server and reports its greenlet count.
 
     python -m tests.soak.serve FILE MODULE ARGUMENT...
 
-runs MODULE as `python -m` does, and writes "PID GREENLETS" into FILE every few seconds. To count
-them means to look at every object of the process, which a server at work had better not do: so none
-of them offers the number itself.
+runs MODULE as `python -m` does, and writes "PID GREENLETS" into FILE every few seconds. Servers
+don't report this number themselves, because counting greenlets inspects every object in the
+process, which a production server should avoid.
 """
 
 import gc
@@ -23,11 +23,11 @@ COUNT_S = 5.0
 def main() -> None:
     file = Path(sys.argv[1])
     sys.argv = sys.argv[2:]
-    gevent.spawn(_tell, file)
+    gevent.spawn(_report_greenlets, file)
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 
 
-def _tell(file: Path) -> None:
+def _report_greenlets(file: Path) -> None:
     while True:
         partial = file.with_suffix(".new")
         partial.write_text(f"{os.getpid()} {greenlets()}")
@@ -36,10 +36,10 @@ def _tell(file: Path) -> None:
 
 
 def greenlets() -> int:
-    """How many greenlets of this process have yet to end.
+    """Return the number of unfinished greenlets in this process.
 
-    All objects are looked at in one call, within which no other thread runs: a tuple that one of
-    them is just making must be in nobody else's hands (`SystemError`).
+    All objects are inspected in a single call, during which no other thread runs. Holding a
+    reference to a tuple that another thread is still building would raise `SystemError` there.
     """
     objects = map(gc.get_objects, range(3))
     found = list(filter(greenlet.__instancecheck__, chain.from_iterable(objects)))

@@ -1,4 +1,4 @@
-"""A soak from beginning to end: threads for the load and the faults, samples, the verdict."""
+"""Runs a soak test: starts the load and fault threads, samples resources, and reports problems."""
 
 import contextlib
 import os
@@ -36,37 +36,43 @@ LIMITS = {
     "temporary files": Limit(30.0, 5.0),
     "data MiB": Limit(200.0, 40.0),
 }
-"""A dead member once cost 150 MiB and 7,200 greenlets an hour, and each thread that called a master
-two open files."""
-OUTLIVES = {"processes", "log KiB", "temporary files", "data MiB"}
-"""What a server leaves to its next life."""
-FILLING_S = 600.0
-"""The warm-up of a node's memory. Large values bypass its write buffer, so that and its caches take
-about so long to fill. A node that is killed sooner would seem to leak."""
+"""The growth limit of each resource.
+
+Past leaks give the scale: a dead member cost 150 MiB and 7,200 greenlets per hour, and each thread
+that called a master cost two open files.
+"""
+SURVIVES_RESTART = {"processes", "log KiB", "temporary files", "data MiB"}
+"""The resources that persist across a server restart."""
+MEMORY_WARM_UP_S = 600.0
+"""The warm-up period for a node's memory usage.
+
+Large values bypass the write buffer, so the buffer and the caches take about this long to fill.
+Without the warm-up, a node that is killed sooner would appear to leak.
+"""
 SAMPLE_S = 5.0
-TELL_S = 60.0
+PROGRESS_INTERVAL_S = 60.0
 END_S = 600.0
-"""So long a thread may take to finish what it does, and to check and delete all that is its own."""
+"""The time limit for a thread to finish its step, and then to check and delete its data."""
 COLLECTED_S = 90.0
-"""A lease ends, and two scans pass, within so long."""
+"""Enough time for a lease to expire and for the garbage collector to scan twice."""
 SLACK_BYTES = 64 << 20
-"""The databases of all nodes, with their logs and tombstones."""
-ENOUGH = 20
-"""After so many problems there is no more to be learnt."""
+"""The disk overhead allowed for all nodes' databases, including their logs and tombstones."""
+MAX_PROBLEMS = 20
+"""The soak test stops early after this many problems."""
 
 
 class Program(Protocol):
     PAUSE_S: float
-    """Between two steps, on the average."""
+    """The average pause between two steps."""
 
     def step(self) -> None: ...
 
     def end(self) -> None:
-        """Check once more, and delete everything."""
+        """Check the workload's data one last time, and delete it."""
 
 
 class Soak:
-    """Load and faults on a cluster that runs, for as long as `run` is told."""
+    """A soak test, which applies load and faults to a running cluster."""
 
     def __init__(
         self, cluster: SoakCluster, seed: int, say: Callable[[str], None], large_files: bool = False
@@ -78,12 +84,12 @@ class Soak:
         self.problems: list[str] = []
         self._stopping = Event()
         self._lives: dict[tuple[str, str], dict[int, list[Sample]]] = defaultdict(dict)
-        """Of each server and quantity the samples by process id."""
+        """The samples of each (server, quantity) pair, grouped by process ID."""
         self._missing: set[Server] = set()
         self._began = time.monotonic()
 
     def run(self, seconds: float) -> None:
-        """Return after so long, when all threads have ended and nothing is left in the store."""
+        """Run for `seconds`, then stop all threads and check that no garbage is left."""
         addresses = self._cluster.config.node_addresses.values()
         with contextlib.ExitStack() as held:
             store = held.enter_context(Client(list(addresses)))
@@ -96,7 +102,7 @@ class Soak:
             try:
                 self._watch(self._began + seconds)
                 self._stopping.set()
-                faults.join()  # at the end all servers are there
+                faults.join()  # wait until the server hit by the last fault is back
             except BaseException:
                 self.calls.given_up.set()
                 raise
@@ -110,7 +116,9 @@ class Soak:
             self._tried(partial(self._check_nothing_is_left, store))
 
     def growths(self, warm_up_s: float = WARM_UP_S) -> dict[tuple[str, str], Growth]:
-        longer = {(node, "memory MiB"): FILLING_S for node in self._cluster.config.node_addresses}
+        longer = {
+            (node, "memory MiB"): MEMORY_WARM_UP_S for node in self._cluster.config.node_addresses
+        }
         found = {
             name: growth(lives.values(), longer.get(name, warm_up_s))
             for name, lives in self._lives.items()
@@ -171,14 +179,16 @@ class Soak:
         self.problems.append(problem)
 
     def _log(self, line: str) -> None:
-        """What happened when, beside the logs of the servers."""
+        """Append a timestamped line to soak.log, next to the servers' logs."""
         with (self._cluster.logs / "soak.log").open("a") as log:
             log.write(f"{time.strftime('%F %T')} {line}\n")
 
     def _check_nothing_is_left(self, store: Client) -> None:
-        """All programs have removed what they know of: no chunk, piece or record may be without an
-        owner, and the disks must be as small. The masters' list of workers and the large files
-        stay."""
+        """Check that no orphaned chunk, piece or record remains, and that disk space was freed.
+
+        The workloads have deleted their data by now. Only the masters' worker list and the large
+        files may remain.
+        """
         live = self.calls.insist(lambda: files.stat_many(store, store.list(FOLDER))).values()
         chunks = {
             key: chunk.size_bytes
@@ -205,14 +215,14 @@ class Soak:
     # Samples -------------------------------------------------------------------------------------
 
     def _watch(self, until: float) -> None:
-        """Take samples, and tell of them now and then, until it is time or all is in vain."""
-        tell_at, before = time.monotonic() + TELL_S, self.calls.counts
-        while (now := time.monotonic()) < until and len(self.problems) < ENOUGH:
+        """Take samples and print progress until the time is up or there are too many problems."""
+        tell_at, before = time.monotonic() + PROGRESS_INTERVAL_S, self.calls.counts
+        while (now := time.monotonic()) < until and len(self.problems) < MAX_PROBLEMS:
             self._sample()
             if now >= tell_at:
                 counts = self.calls.counts
                 self._say(self._progress(until - now, counts - before))
-                tell_at, before = tell_at + TELL_S, counts
+                tell_at, before = tell_at + PROGRESS_INTERVAL_S, counts
             time.sleep(max(0.0, min(until, now + SAMPLE_S) - time.monotonic()))
 
     def _sample(self) -> None:
@@ -225,7 +235,7 @@ class Soak:
         now = time.monotonic()
         for server, (pid, quantities) in taken.items():
             for quantity, value in quantities.items():
-                life = 0 if quantity in OUTLIVES else pid
+                life = 0 if quantity in SURVIVES_RESTART else pid
                 self._lives[server, quantity].setdefault(life, []).append(Sample(now, value))
 
     def _progress(self, left_s: float, lately: Counter[str]) -> str:
@@ -234,9 +244,10 @@ class Soak:
         return f"{left_s / 60:.0f} min left; {report.counted(lately)}; {faults} faults; {grown}"
 
     def verdict(self) -> list[str]:
-        """All that is wrong, the growths too."""
+        """Return all problems found, including resource leaks."""
         growths = self.growths()
-        if self._large_files:  # the data swings by more than its limit; the end is checked instead
+        # Large files make disk usage swing beyond its limit, so it is checked only at the end.
+        if self._large_files:
             growths = {name: one for name, one in growths.items() if name[1] != "data MiB"}
         grown = [
             f"{server} {quantity} grows without end: "

@@ -1,4 +1,4 @@
-"""The load notices a store that breaks its promises, and leaves nothing in one that keeps them."""
+"""The soak workloads detect a faulty store, and leave no data behind in a correct store."""
 
 from random import Random
 
@@ -11,7 +11,7 @@ from tests.soak.load import Files, Keys
 
 
 class Forgetful(MemoryStore):
-    """A store that acknowledges some deletes and does not do them."""
+    """A store that acknowledges some deletes without performing them."""
 
     def delete(self, key: str, **options: object) -> Written:
         if key.endswith("7"):
@@ -24,22 +24,22 @@ def small_files(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Files, "LARGEST_BYTES", 1000)
 
 
-def soaked(store: MemoryStore, calls: Calls) -> None:
+def run_workloads(store: MemoryStore, calls: Calls) -> None:
     for program in (Keys(store, calls, Random(1), "a"), Files(store, calls, Random(1))):
         for _ in range(100):
             program.step()
         program.end()
 
 
-def test_in_a_store_that_keeps_its_promises_nothing_is_wrong_and_nothing_left() -> None:
+def test_workloads_pass_on_a_correct_store_and_leave_no_keys() -> None:
     store, calls = MemoryStore(), Calls()
-    soaked(store, calls)
+    run_workloads(store, calls)
     assert list(collected(store).list("")) == []
     assert calls.counts["late reads"] == 0
     assert min(calls.counts[what] for what in ("puts", "gets", "deletes", "files")) > 20
 
 
-def test_a_deleted_key_that_is_there_is_wrong(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_workload_detects_a_deleted_key_that_still_exists(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.soak.calls.SETTLE_S", 0.0)
     with pytest.raises(Wrong, match=r"soak:a:\d*7 is \(b.* and was to be \(\)"):
-        soaked(Forgetful(), Calls())
+        run_workloads(Forgetful(), Calls())

@@ -1,11 +1,11 @@
-"""The examples of what a soak prints."""
+"""Runs the docstring examples of the soak report."""
 
 import doctest
 
 from tests.soak import report
 
 
-def test_examples_in_docstrings_are_true() -> None:
+def test_soak_report_docstring_examples_pass() -> None:
     result = doctest.testmod(report)
     assert result.attempted > 0
     assert result.failed == 0

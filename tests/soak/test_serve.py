@@ -1,4 +1,4 @@
-"""Counting greenlets leaves the servers' other threads alone."""
+"""Counting greenlets does not disturb a server's other threads."""
 
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -18,8 +18,8 @@ def test_greenlets_are_counted() -> None:
     assert greenlets() - before < 50
 
 
-def test_other_threads_make_tuples_meanwhile() -> None:
-    """One that is seen by the count while it grows can't be finished."""
+def test_counting_greenlets_does_not_break_threads_that_build_tuples() -> None:
+    """CPython can't resize an unfinished tuple while the counting code holds a reference to it."""
     until = time.monotonic() + 0.5
 
     def make() -> None:

@@ -1,4 +1,4 @@
-"""A soak of some seconds: whether it works at all."""
+"""Smoke tests of the soak test itself."""
 
 from pathlib import Path
 
@@ -9,7 +9,7 @@ from tests.soak.cluster import KEPT, SoakCluster
 from tests.soak.faults import schedule
 
 
-def test_a_seed_draws_the_same_faults_and_spares_those_kept(tmp_path: Path) -> None:
+def test_fault_schedule_is_reproducible_and_only_pauses_protected_servers(tmp_path: Path) -> None:
     servers = SoakCluster(tmp_path).servers
     faults = [[fault for fault, _ in zip(schedule(7, servers, KEPT), range(200))] for _ in "ab"]
     assert faults[0] == faults[1]

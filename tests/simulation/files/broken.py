@@ -1,4 +1,4 @@
-"""Collectors and clients that each leave out one step of the protocol."""
+"""Deliberately broken garbage collectors and clients, which each omit one protocol step."""
 
 from contextlib import ExitStack, contextmanager
 from types import SimpleNamespace
@@ -15,8 +15,11 @@ from tests.simulation.files.stores import SimulatedStore
 
 
 class Hasty(Collector):
-    """Trusts a single scan. That is enough where every key has one copy, and without the second
-    scan the simulation finds a wrong order of steps much sooner."""
+    """A garbage collector that trusts a single scan.
+
+    One scan is enough if every key has one copy. Without the second scan, the simulation detects
+    misordered steps much sooner.
+    """
 
     def _garbage(self, unnamed):
         return set(unnamed)
@@ -53,7 +56,7 @@ def drop_and_free(store, records):
     sharing.free(store, (key for one in records.values() for key in one.manifest.chunk_keys))
 
 
-# CI runs every sixth row (tests/budget.toml), so those must be faults that many seeds show.
+# CI runs every sixth row (see the test's `max_cases` mark), so many seeds must expose those bugs.
 BROKEN = {
     "the scan reads no leases": [(Scan, "_read_leases", nothing)],
     "the scan reads no jobs": [(Scan, "_read_runs", nothing)],

@@ -1,14 +1,15 @@
-"""Clients of S3 gateways race for a few keys and buckets, while collectors run. Each request is a
-process, which can be stopped or killed in any call to the store.
+"""A simulation in which S3 clients race for a few keys and buckets while garbage collectors run.
+
+Each request is a process that can be stopped or killed in any store call.
 
 What must hold:
 
-- At every moment a key has the whole file of a write that no later one has replaced. It has none
-  only after a delete. A request that was refused changes nothing.
-- A download has the bytes of its file.
+- At every moment a key holds the complete file of a write that has not been superseded. A key is
+  missing only after a delete. A request that was refused changes nothing.
+- A download returns the bytes of its file.
 - A bucket outlasts its last key, unless a call to the store has failed.
 - An upload that was completed or aborted leaves no part, unless a request has failed.
-- In the end the store has nothing but the files, their chunks and their marks.
+- In the end the store contains only the files, their chunks and their markers.
 
 The exception is a limit in docs/internals/collector.md: a put or a copy that was stopped may leave
 its key without a whole file. The completion of an upload never does.
@@ -36,7 +37,7 @@ from tests.simulation.files.processes import current
 from tests.simulation.files.run import LEASE_S, Run
 
 LASTING, DELETED = "/lasting", "/deleted"
-"""Two buckets. The first begins as a folder without a marker, and nobody deletes it."""
+"""The two buckets. `LASTING` starts as a folder without a bucket marker, and is never deleted."""
 PATHS = (f"{LASTING}/a", f"{LASTING}/b", f"{DELETED}/a")
 NAME = "x-amz-meta-write"
 ABSENT, BROKEN = "no file", "a file without its chunks"
@@ -44,7 +45,7 @@ ABSENT, BROKEN = "no file", "a file without its chunks"
 
 @dataclass
 class Write:
-    """A request that may give its key one of `states`. The times count events."""
+    """A request that may leave its key in one of `states`. Times are event sequence numbers."""
 
     states: set[str]
     began_at: int
@@ -60,10 +61,10 @@ class GatewayRun(Run):
         self._events = count(1)
         self._writes = {path: [Write({ABSENT}, 0, 0, True)] for path in PATHS}
         self._seen = []
-        """Path, time and state."""
+        """The observed key states, as (path, time, state) tuples."""
         self._states = {}
         self._contents_of = {}
-        """By the name of a write."""
+        """Maps the name of each write to the bytes that it uploads."""
         self._must_last = False
         self._faults = 0
         self._patches = ExitStack()
@@ -79,7 +80,8 @@ class GatewayRun(Run):
             for replaced in [
                 *((module, "time", time) for module in (parts, objects)),
                 *((module, "secrets", secrets) for module in (parts, completion)),
-                *((module, "WINDOW_CHUNKS", 1000) for module in (ranges, writing)),  # no threads
+                # A window of this many chunks keeps transfers from starting threads.
+                *((module, "WINDOW_CHUNKS", 1000) for module in (ranges, writing)),
                 (completion, "MIN_PART_BYTES", 1),
             ]:
                 self._patches.enter_context(patch.object(*replaced))
@@ -88,7 +90,7 @@ class GatewayRun(Run):
         return self.violations
 
     def _master(self):
-        """No job runs. `dynamo put` makes the first bucket."""
+        """Create the first bucket as `dynamo put` would, instead of running jobs."""
         first = f"{LASTING}/a"
         write = Write({""}, 0)
         self._writes[first].append(write)
@@ -103,7 +105,10 @@ class GatewayRun(Run):
     # Requests ------------------------------------------------------------------------------------
 
     def _send(self, method, path, query=(), headers=(), body=b"", *, gives=None):
-        """The reply; None after any error. `gives` is the state that the key is to have."""
+        """Send an S3 request and return the reply, or None after any error.
+
+        `gives` is the state in which the request should leave the key.
+        """
         request = Request(method, b"", path, dict(query), {"content-length": "1", **dict(headers)})
         route, replies, refusals = routes.route_of(request), [], []
         write = Write({gives}, next(self._events))
@@ -122,7 +127,8 @@ class GatewayRun(Run):
 
         process = self._start(serve)
         if route.name == "CompleteMultipartUpload" and self.random.random() < 0.3:
-            self.clock.after(self.random.uniform(0, 0.8), process.stop, LEASE_S)  # for two scans
+            # Stop the process for long enough that the collector can scan twice.
+            self.clock.after(self.random.uniform(0, 0.8), process.stop, LEASE_S)
         self._await([process])
         self._faults += process.was_disturbed or process.is_killed
         if gives and not refusals:
@@ -150,7 +156,7 @@ class GatewayRun(Run):
         return name
 
     def _some_source(self):
-        """The headers that copy a file as it is now, and its contents."""
+        """Return the headers for copying a random file's current version, and its contents."""
         path = self.random.choice(PATHS)
         etag = min((one.etag for one in manifests_among(self.store.truth(path))), default="") or "-"
         headers = {objects.SOURCE: path, f"{objects.SOURCE}-if-match": etag}
@@ -209,7 +215,7 @@ class GatewayRun(Run):
             self._violated(f"{left[0]} has outlasted its upload")
 
     def _send_part(self, path, upload, number):
-        """Its ETag, and its contents. Some are copies of a range."""
+        """Upload a part, sometimes as a range copy, and return its ETag and contents."""
         query, (source, contents) = {**upload, "partNumber": str(number)}, self._some_source()
         if len(contents) > 1 and self.random.random() < 0.2:
             source[f"{objects.SOURCE}-range"] = f"bytes=1-{len(contents) - 1}"
@@ -226,7 +232,7 @@ class GatewayRun(Run):
         return ABSENT
 
     def _disturb(self):
-        """Before each call to the store, so that no state goes unseen."""
+        """Record the key states before every store call, then possibly inject a fault."""
         for path in PATHS:
             if (state := self._state_of(path)) != self._states.get(path):
                 self._states[path] = state

@@ -1,4 +1,4 @@
-"""The same users, job and collectors, with files that have an index, and with joins of them."""
+"""A variant of the file simulation with indexed files, which users also concatenate."""
 
 from unittest.mock import patch
 
@@ -11,13 +11,13 @@ from tests.simulation.files.run import Run
 
 class IndexedRun(Run):
     collected_s = 3 * Run.collected_s
-    """Scans take longer here, and a lease ages only so much in each round."""
+    """A longer deadline: scans are slower here, and a lease's ageing per round is limited."""
 
     def __init__(self, *arguments, **options):
         super().__init__(*arguments, **options)
         self._actions += [self._join] * 4
         self._sections = {}
-        """All that the checks have ever read, so that they know what a deleted one has named."""
+        """Every index section read so far, so the checks know the chunks of deleted sections."""
 
     def run(self):
         with (
@@ -42,7 +42,10 @@ class IndexedRun(Run):
             self._promise(target, file)
 
     def _needed(self, manifests):
-        """An upload stays whole, also with an index that the joined file has no use for."""
+        """Return the keys that may remain, including all chunks of any upload that is in use.
+
+        An upload is kept whole, even if the concatenated file does not need the upload's index.
+        """
         uploads = self._uploads(manifests.values())
         own = (key for key in self.store.list(keys.CHUNKS) if keys.upload_of(key) in uploads)
         return super()._needed(manifests).union(own)

@@ -1,5 +1,7 @@
-"""Runs the blocking code of files in virtual time. Each process is a greenlet that waits in every
-call to the store, where it can be stopped or killed."""
+"""Runs the blocking code of `dynamo.files` in virtual time.
+
+Each process is a greenlet that waits in every store call, where it can be stopped or killed.
+"""
 
 from contextlib import ExitStack, contextmanager, nullcontext
 from types import SimpleNamespace
@@ -23,16 +25,16 @@ class Process:
     def __init__(self, clock, name, work):
         self.clock, self.name = clock, name
         self.held = {}
-        """Its leases."""
+        """The leases that this process holds."""
         self.stopped_until = 0.0
         self.is_killed = self.has_ended = False
         self.was_disturbed = False
-        """True once it was given up, or a call failed."""
+        """True once the nodes have given up on this process, or one of its calls has failed."""
         self.stopped_at = 0.0
         self.witnesses = set()
-        """The processes of nodes to which it has connected last."""
+        """The node processes to which this process connected most recently."""
         self.is_given_up = False
-        """True if these have closed its connections, as its machine was silent for too long."""
+        """True if the nodes disconnected this process because its machine was silent too long."""
         self._is_beating = False
         self.spawn(work, is_main=True)
 
@@ -44,7 +46,7 @@ class Process:
         self.wait(lambda wake: self.clock.after(seconds, wake))
 
     def wait(self, arrange):
-        """Block until the function that `arrange` gets is called; return its argument."""
+        """Pass a callback to `arrange`, block until it is called, and return its argument."""
         if self.is_killed:
             raise Killed
         me = getcurrent()
@@ -92,13 +94,13 @@ def current():
 
 class _CurrentLeases:
     def __getattr__(self, name):
-        nobody = SimpleNamespace(held={})  # for finalizers, which run anywhere
+        nobody = SimpleNamespace(held={})  # finalizers may run outside any simulated process
         return getattr(getattr(getcurrent(), "process", nobody), name)
 
 
 @contextmanager
 def virtual(clock, random):
-    """Give the modules of files this clock and this generator, and no threads."""
+    """Patch the file modules to use a virtual clock, seeded randomness and no threads."""
     time = SimpleNamespace(time=lambda: EPOCH_S + clock.now, monotonic=lambda: clock.now)
     secrets = SimpleNamespace(
         token_bytes=random.randbytes, token_hex=lambda size: random.randbytes(size).hex()

@@ -1,5 +1,7 @@
-"""Users upload, copy, move, delete and restore files, and jobs replace their output, while
-collectors run and any process is stopped or killed.
+"""A simulation of file operations and garbage collection under process faults.
+
+Users upload, copy, move, delete and restore files, and jobs replace their output. Meanwhile
+collectors run, and any process may be stopped or killed.
 
 What must hold:
 
@@ -9,7 +11,7 @@ What must hold:
 - An upload succeeds however slow it is, and however long its process is stopped, also while its
   witnesses restart, unless the store fails or the nodes give its machine up.
 - An upload that a running process has given up loses its lease.
-- In the end the store has nothing but the files, their chunks and their marks.
+- In the end the store contains only the files, their chunks and their markers.
 """
 
 import json
@@ -37,8 +39,11 @@ COLLECTED_S = (leases.PATIENCE + 12) * LEASE_S
 
 
 class Unmarked(StoreOutput):
-    """An output without `_PUBLISHING`, which has no chunks and so means nothing to the collector.
-    Its writes would only change the runs of all seeds."""
+    """A job output that writes no `_PUBLISHING` marker.
+
+    The marker has no chunks, so it is irrelevant to the collector. Writing it would only change the
+    run that each seed produces.
+    """
 
     def mark(self):
         pass
@@ -60,14 +65,14 @@ class Run:
         self._processes = {}
         self._numbers = count()
         self._paths = []
-        """All that were ever written."""
+        """Every path that has ever been written."""
         self._promised = {}
-        """The file that each path was given by a call that has succeeded."""
+        """Maps each path to the manifest that a successful call stored there."""
         self._precious = {}
-        """By upload: files that nobody has tried to delete or replace."""
+        """The files, by upload ID, that must survive unless a user deletes or replaces them."""
         self._given_up, self._purged = set(), set()
         self._kept = []
-        """Deleted files, each with the time until which it must stay."""
+        """The deleted files, each with the time until which its chunks must be kept."""
         self._disturbing = random.choice([0.0, 0.01, 0.03])
         self._pause_s = random.choice([0.1, 0.5, 2.0])
         self._is_calm = False
@@ -100,7 +105,7 @@ class Run:
         return process
 
     def _command(self, work):
-        """Run `work` in a process that faults can hit; true if it has succeeded."""
+        """Run `work` in a process that is subject to faults, and return whether it succeeded."""
         done = []
 
         def tolerant():
@@ -185,7 +190,7 @@ class Run:
             raise
 
     def _drop_one_of_two(self):
-        """The other upload keeps the connections of the process open."""
+        """Check that an abandoned lease ends while another upload keeps the process connected."""
         dropped, other = keys.new_lease(), keys.new_lease()
         leases.take(self.store, dropped)
         leases.take(self.store, other)
@@ -239,7 +244,8 @@ class Run:
         key, record = self.random.choice(list(trash.records_under(self.store)) or [("", None)])
         if record and record.path in self._paths:
             self._give_up(record.path, self.store.get(record.path))
-            if not self.store.truth(record.path):  # an undelete that fails may fill it for a moment
+            # A failing undelete may briefly put a file at the path.
+            if not self.store.truth(record.path):
                 self._promised.pop(record.path, None)
             moves.undelete(self.store, [(key, record)])
             if record.is_settled and not self._uploads([record.manifest]) & self._purged:
@@ -248,14 +254,14 @@ class Run:
     def _give_up(self, path, before):
         self._given_up |= self._uploads(manifests_among([*before.values, *self.store.truth(path)]))
 
-    # A job ---------------------------------------------------------------------------------------
+    # Jobs ----------------------------------------------------------------------------------------
 
     def _master(self):
         while not self._is_calm:
             self._run_job(f"job-{next(self._numbers)}")
 
     def _insist(self, work):
-        """A master that dies has a successor, which repeats the step."""
+        """Retry `work` until it succeeds, as the successors of a dead master would."""
         while not self._command(work):
             current().sleep(0.5)
 
@@ -305,7 +311,10 @@ class Run:
         return all(map(self.store.truth, self._chunk_keys(manifest)))
 
     def _check_file(self, path, manifest):
-        """A commit gives its parts another time, so a file is recognized by its chunks."""
+        """Report a violation if the file is still at `path` but has lost a chunk.
+
+        Files are compared by their chunks, because a commit changes the timestamps of its parts.
+        """
         stored = [list(one.chunk_keys) for one in manifests_among(self.store.truth(path))]
         if list(manifest.chunk_keys) in stored and not self._is_whole(manifest):
             self._violated(f"{path} has lost a chunk")

@@ -1,5 +1,8 @@
-"""Two stores for simulated processes. In both, the keys of a call are written one by one, and a
-listing comes in small pages, so that others can act in between."""
+"""Two stores for simulated processes.
+
+Both write the keys of a call one by one, and return listings in small pages, so that other
+processes can act in between.
+"""
 
 from collections import Counter
 from itertools import count
@@ -25,14 +28,17 @@ PAGE_KEYS = 3
 
 
 class SimulatedStore(Store):
-    """`before_call` injects the faults of processes. `after_delete` gets each deleted key."""
+    """The base class of the simulated stores.
+
+    The `before_call` hook injects process faults. `after_delete` receives each deleted key.
+    """
 
     before_call = after_delete = None
 
     def __init__(self, random):
         self._random = random
         self._connected = {}
-        """The processes with witnesses, by name."""
+        """The processes that have connected to witness nodes, by name."""
         self._restarts = Counter()
 
     def stay_connected(self, is_needed, *, wait):
@@ -99,8 +105,11 @@ class SimulatedStore(Store):
 
 
 class OneCopy(SimulatedStore):
-    """A store whose calls take any time, and may fail before or after their effect. It is quick
-    enough for many orders of events."""
+    """An unreplicated store whose calls have random latency and may fail.
+
+    A call may fail before or after it takes effect. This store is fast enough to try many
+    interleavings.
+    """
 
     def __init__(self, random):
         super().__init__(random)
@@ -152,8 +161,11 @@ class OneCopy(SimulatedStore):
 
 
 class Nodes(SimulatedStore):
-    """Five real nodes. Some are down for long, and their hints may wait for ever, so a write that
-    was acknowledged can be on one owner alone."""
+    """A store of five simulated nodes that run the real protocol.
+
+    Some nodes are down for a long time, and their hints may never be delivered. An acknowledged
+    write may therefore exist on only one owner.
+    """
 
     def __init__(self, random, faults_s):
         super().__init__(random)

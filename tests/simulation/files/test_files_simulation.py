@@ -1,4 +1,4 @@
-"""The collector loses nothing and leaves nothing, and the simulation notices if it does."""
+"""The garbage collector deletes all garbage and no live data, and the simulation detects bugs."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from tests.simulation.files.indexed import IndexedRun
 from tests.simulation.files.run import Run
 from tests.support import lengths
 
-CAUGHT_BY = {
+FIRST_SEEDS = {
     "the scan reads one replica": 28,
     "the scan reads no backups": 18,
     "an upload has no heartbeat": 6,
@@ -21,28 +21,28 @@ CAUGHT_BY = {
     "no upload waits for its connections": 414,
     "a small upload is not repeated": 505,
 }
-"""Where the search for a seed begins, for the faults that few runs show."""
+"""The first seed to try for each bug that only a few seeds expose."""
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(3), quick=1, in_ci=3))
-def test_nothing_is_lost_and_nothing_is_left(seed):
+def test_collector_deletes_all_garbage_and_no_live_data(seed):
     assert Run(seed).run() == []
 
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("seed", lengths.first(range(3), in_ci=2))
-def test_nothing_is_lost_while_nodes_are_down(seed):
+def test_collector_deletes_no_live_data_while_nodes_are_down(seed):
     assert Run(seed, on_nodes=True).run() == []
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
-def test_nothing_is_lost_of_files_with_an_index(seed):
+def test_collector_deletes_no_live_data_of_indexed_files(seed):
     assert IndexedRun(seed, on_nodes=seed % 4 == 3).run() == []
 
 
 @pytest.mark.long
-def test_a_scan_must_follow_indexes(monkeypatch):
+def test_simulation_detects_a_collector_that_ignores_file_indexes(monkeypatch):
     monkeypatch.setattr(contents, "with_sections", lambda _, manifests: manifests)
     assert any(IndexedRun(seed, Hasty).run() for seed in range(20))
 
@@ -50,15 +50,15 @@ def test_a_scan_must_follow_indexes(monkeypatch):
 @pytest.mark.max_cases(slow=4)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", BROKEN)
-def test_each_rule_is_needed(name):
-    first = CAUGHT_BY.get(name, 0)
+def test_simulation_detects_each_omitted_garbage_collection_safeguard(name):
+    first = FIRST_SEEDS.get(name, 0)
     seed = next(seed for seed in range(first, first + 500) if broken_run(name, seed))
     assert Run(seed, Hasty, on_nodes="replica" in name).run() == []
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
-def test_clients_of_gateways_lose_nothing_when_they_race(seed):
+def test_racing_s3_clients_lose_no_data(seed):
     assert GatewayRun(seed).run() == []
 
 
@@ -71,7 +71,7 @@ def test_clients_of_gateways_lose_nothing_when_they_race(seed):
         pytest.param("a delete gives its bucket no marker", "a bucket", 2, marks=pytest.mark.long),
     ],
 )
-def test_each_rule_of_the_gateway_is_needed(name, violation, first):
+def test_simulation_detects_each_omitted_s3_gateway_safeguard(name, violation, first):
     runs = ((seed, broken_gateway_run(name, seed)) for seed in range(first, first + 100))
     seed = next(seed for seed, found in runs if any(violation in one for one in found))
     assert GatewayRun(seed, collector_type=Hasty).run() == []

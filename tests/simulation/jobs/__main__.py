@@ -1,4 +1,4 @@
-"""`python -m tests.simulation.jobs --seed N` prints the events of one seed, or judges many."""
+"""`python -m tests.simulation.jobs` prints the events of one seed, or checks many seeds."""
 
 import argparse
 import os
@@ -13,7 +13,7 @@ from tests.simulation.jobs.reuse.world import ReuseWorld
 from tests.simulation.jobs.reuse.world import simulate_seed as simulate_reuse
 from tests.simulation.jobs.world import Run, World, command, simulate_seed
 
-MOST = 10
+MAX_FAILED_SEEDS = 10
 """The command stops after this many failed seeds."""
 
 
@@ -31,14 +31,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
             bad.append(seed)
             again = f"--reuse --seed {seed}" if options.reuse else command(seed)
             print(f"seed {seed} failed; for its events: {again}", flush=True)
-        if len(bad) == MOST:
+        if len(bad) == MAX_FAILED_SEEDS:
             break
     print(f"{len(seeds):,} seeds, {len(bad)} failed, {time.monotonic() - began:.1f} s")
     return 1 if bad else 0
 
 
 def _print_seed(world: World) -> int:
-    """Run one seed, and print its events and what is wrong."""
+    """Run one seed, and print its events and rule violations."""
     print(world.plan)
     run = Run.of(world)
     for violation in run.violations:

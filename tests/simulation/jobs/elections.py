@@ -14,14 +14,14 @@ from zmq import POLLOUT, Again
 from mapreduce.cluster.consensus.election import Election
 
 STEP_S = 0.01
-LONGEST_S = 60.0
+MAX_WAIT_S = 60.0
 
 Network = dict[str, deque[bytes]]
-"""The address of each master that listens -> the messages that it has not read."""
+"""Maps the address of each listening master to its unread messages."""
 
 
 class Socket:
-    """What the transport uses of a ZeroMQ socket."""
+    """An in-memory stand-in for the parts of a ZeroMQ socket that the Raft transport uses."""
 
     fd = -1
 
@@ -65,7 +65,7 @@ class Notifier:
 
 
 class SimulatedMasters:
-    """Masters that take a step only when told to. The seed chooses their timeouts and turns."""
+    """Masters that advance only when told to. The seed determines their timeouts and order."""
 
     def __init__(self, folder: Path, count: int, seed: int, patch: pytest.MonkeyPatch) -> None:
         self.now = 1000.0
@@ -102,11 +102,11 @@ class SimulatedMasters:
             election._raft.destroy()
 
     def leader(self) -> str:
-        """The running master that leads; "" if none does."""
+        """Return the name of the running leader, or "" if there is no leader."""
         return next((name for name, one in self._running.items() if one.leader_info.term), "")
 
     def pause(self, name: str) -> None:
-        """Its connections stay open, as when its machine loses power."""
+        """Stop running a master but leave its connections open, as after a power failure."""
         del self._running[name]
 
     def kill(self, name: str) -> None:
@@ -114,16 +114,16 @@ class SimulatedMasters:
         del self._network[f"tcp://{self._addresses[name]}"]
 
     def propose(self, key: str) -> None:
-        """Give the leader something to decide in its next steps."""
+        """Propose a commit decision for `key`, which the leader handles in its next steps."""
         leader = self._all[self.leader()]
         leader._decisions.decide(key, "commit", leader.leader_info.term)
 
     def knowing(self, key: str) -> list[str]:
-        """The masters that know the decision about `key`."""
+        """Return the masters that have learned the decision about `key`."""
         return [name for name, one in self._all.items() if one.value_of(key)]
 
     def settle(self) -> None:
-        """Step all masters, then those with a message or a reason to stay awake. No time passes."""
+        """Step the masters until all of them are idle, without advancing the clock."""
         awake = list(self._running)
         while awake:
             for raft in (self._all[name]._raft for name in awake):
@@ -136,10 +136,10 @@ class SimulatedMasters:
         return bool(unread or self._all[name]._raft._SyncObj__pipeNotifier.is_set)
 
     def run_until(self, condition: Callable[[], object]) -> float:
-        """Return how many simulated seconds it took."""
+        """Run until `condition` holds, and return the elapsed simulated seconds."""
         began_at = self.now
         while not condition():
-            assert self.now - began_at < LONGEST_S
+            assert self.now - began_at < MAX_WAIT_S
             self.now += STEP_S
             for election in self._dice.sample(list(self._running.values()), len(self._running)):
                 election._raft.doTick()

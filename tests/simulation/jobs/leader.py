@@ -40,12 +40,12 @@ if TYPE_CHECKING:
 
 TICK_S = 0.25
 RETRY_S = 10.0
-"""The pause after a put of the journal that has failed."""
+"""The delay before a failed journal write is retried."""
 
 
 @dataclass
 class Mailbox:
-    """What a worker's next report will be answered with. A kill removes an unsent assignment."""
+    """The pending reply to a worker's next report. A kill cancels an unsent assignment."""
 
     session: int = 0
     number: int = 0
@@ -65,13 +65,13 @@ class Leader:
         self.write_s = 0.1
         """Maximum duration of a call to the store or to the other masters."""
         self.actions = 0
-        """How many it has carried out. A request counts when it is made and when it is done."""
+        """The number of actions performed. A request is counted when made and again when done."""
         self._mail: defaultdict[str, Mailbox] = defaultdict(Mailbox)
         self._finished: defaultdict[str, list[AttemptId]] = defaultdict(list)
         """The finished maps of each subjob, in the order in which early reduces learn of them."""
         self._unwritten: list[Entry] = []
         self._refused: dict[str, str] = {}
-        """For each subjob whose journal lacks an entry, the reason."""
+        """Maps each subjob with a refused journal entry to the reason for the refusal."""
         self._sequences: Counter[str] = Counter()
         self._waiting: list[tuple[Callable[..., Any], tuple[Any, ...]]] = []
         """Calls that wait until all earlier entries are in the journal."""
@@ -100,7 +100,7 @@ class Leader:
         self.handle(RunEvent(run, lifecycle.Begin()))
 
     def tell(self, record: Record, event: lifecycle.Event) -> None:
-        """Pass on the request of a user."""
+        """Forward a user's request to the job's run."""
         if run := self.tracker.run(record.plan.name):
             self.handle(RunEvent(run, event))
 
@@ -155,7 +155,8 @@ class Leader:
 
     def _observe(self, event: events.Event, actions: list[events.Action]) -> None:
         self.watch.check(event, actions)
-        if isinstance(event, events.JobStarted):  # early reduces of an earlier leader need these
+        # Early reduces that a previous leader started need to learn of the finished maps.
+        if isinstance(event, events.JobStarted):
             maps = (won.attempt for won in event.done if won.attempt.task.kind == "map")
             self._finished[event.job] += maps
 
@@ -236,7 +237,7 @@ class Leader:
         self._after_journal(lambda: None)
 
     def _has_wide(self, subjob: str) -> bool:
-        """True if an entry that is not written yet is too large for a decision."""
+        """Return whether an unwritten journal entry is too large to include in a decision."""
         won = (one for one in self._unwritten if isinstance(one, events.AttemptWon))
         return any(_job(one) == subjob and one.result.worker is WIDE for one in won)
 
@@ -255,7 +256,7 @@ class Leader:
         """Write all entries that were appended since the last write began."""
         self._writing = True
         calls, self._waiting = self._waiting, []
-        # It is slower than other calls, so that they overtake it unless they wait for it.
+        # Journal writes are slow, so that any call that does not wait for them overtakes them.
         self.world.after(3 * self._latency_s(), self._written, len(self._unwritten), calls)
 
     def _written(self, count: int, calls: list[tuple[Callable[..., Any], tuple[Any, ...]]]) -> None:

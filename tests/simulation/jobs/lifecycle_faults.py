@@ -4,7 +4,7 @@ DEPOSES = {"dead": False, "deposed": True}
 
 
 def without(request, answer=lambda request: None):
-    """The lifecycle leaves out every such request, and assumes an answer."""
+    """Return a patch that makes the job lifecycle skip a request type and assume `answer`."""
 
     def skipped(self):
         return answer(self)

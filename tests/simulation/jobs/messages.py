@@ -1,5 +1,4 @@
-"""The messages between the virtual workers and masters. They correspond to those in
-`mapreduce.cluster.messages`, with simpler contents."""
+"""Messages between virtual workers and masters, simplified from `mapreduce.cluster.messages`."""
 
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -17,7 +16,7 @@ AttemptOutcome = AttemptSucceeded | AttemptFailed | AttemptReturned
 
 
 class KnownMaps(NamedTuple):
-    """How many entries of its leader's list of finished maps an early reduce knows."""
+    """The number of finished maps that the leader has announced to an early reduce."""
 
     attempt: AttemptId
     count: int
@@ -25,7 +24,7 @@ class KnownMaps(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """`session` is the number of starts of the worker, `number` that of its reports."""
+    """A worker's report. `session` counts the worker's starts, and `number` counts its reports."""
 
     worker: str
     session: int
@@ -40,20 +39,23 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class Assignment:
-    """An attempt to run. `maps` are the attempts whose pieces a reduce reads, so far; `count` is
-    the length of the leader's list of finished maps."""
+    """An attempt that a worker is told to run.
+
+    `maps` lists the map attempts known so far whose pieces a reduce must read. `count` is the
+    length of the leader's list of finished maps.
+    """
 
     attempt: AttemptId
     skipping: bool
     maps: tuple[AttemptId, ...] = ()
     count: int = 0
     specs: Assign | None = None
-    """What a real worker would get."""
+    """The assignment that a real worker would receive."""
 
 
 @dataclass(frozen=True, slots=True)
 class MapUpdate:
-    """Maps that finished after the first `count`, for an early reduce."""
+    """A message that tells an early reduce about newly finished maps."""
 
     attempt: AttemptId
     maps: tuple[AttemptId, ...]

@@ -1,4 +1,4 @@
-"""The plan of a seed: workers, jobs, and the amount of each kind of trouble."""
+"""Simulation plans: the workers, jobs and faults ("trouble") that are generated from a seed."""
 
 from dataclasses import dataclass, replace
 from random import Random
@@ -7,13 +7,13 @@ from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.specs import JobSpec, Read, StepSpec
 
 TROUBLE_S = 25.0
-"""How long the trouble lasts. After it everything works, and all remaining jobs must end."""
+"""How long faults are injected. Afterwards everything works, and all remaining jobs must end."""
 BIG_EVERY = 250
 """One in this many seeds has 10,000 tasks."""
 
 DIAMOND = ((), (0,), (0,), (1, 2))
 GRAPHS = (((),), ((),), ((),), ((), (0,)), ((), (), (0, 1)), DIAMOND)
-"""For each step of a job, the steps that it reads."""
+"""The possible job graphs. Each graph lists, for every step, the steps whose output it reads."""
 
 TROUBLE = {
     "losses": "reports and replies are lost, late or duplicated",
@@ -42,7 +42,7 @@ class WorkerPlan:
     prefetch: int
     """Maximum number of attempts that wait for a slot."""
     is_broken: bool = False
-    """True if all attempts fail there."""
+    """True if every attempt fails on this worker."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,9 +57,9 @@ class StepPlan:
     wide_maps: frozenset[int] = frozenset()
     """Map tasks whose result is too large for the store."""
     needs: tuple[int, ...] = ()
-    """The earlier steps that it reads."""
+    """The earlier steps whose output this step reads."""
     is_scan: bool = False
-    """True if each attempt of a map reads other records."""
+    """True if each attempt of a map task reads different records."""
 
     @property
     def maps(self) -> int:
@@ -112,8 +112,11 @@ class JobPlan:
 
 @dataclass(frozen=True, kw_only=True)
 class Plan:
-    """The parameters of one run. Integers are numbers of events at random times, fractions are
-    probabilities."""
+    """The parameters of one simulation run.
+
+    In the fault fields, an integer is a number of events at random times, and a float is a
+    probability.
+    """
 
     seed: int
     workers: tuple[WorkerPlan, ...]
@@ -122,7 +125,7 @@ class Plan:
     """Mean duration of a task."""
     trouble_s: float = TROUBLE_S
     bound_s: float = 150.0
-    """Every job must end within this time after the trouble."""
+    """Every job must end within this time after fault injection stops."""
     max_losses: int = 1000
     preempt_after_s: float = 0.0
     has_requests: bool = False
@@ -136,7 +139,7 @@ class Plan:
     deadly: float = 0.0
     gone: int = 0
     walls: frozenset[frozenset[str]] = frozenset()
-    """Pairs of workers that can't read each other's pieces during the trouble."""
+    """Pairs of workers that can't read each other's pieces while faults are injected."""
     wishes: int = 0
     masters: int = 0
     commits: float = 0.0
@@ -144,10 +147,10 @@ class Plan:
     cuts: tuple[int, ...] = ()
     """The leader of each term dies after this number of actions."""
     deposes: bool = False
-    """True: a leader that is cut does not die, but continues beside its successor."""
+    """If true, a leader interrupted by `cuts` keeps running alongside its successor."""
 
     def without(self, *kinds: str) -> "Plan":
-        """The same plan without some kinds of trouble."""
+        """Return a copy of the plan without the given kinds of faults."""
         nothing: dict[str, object] = {**dict.fromkeys(kinds, 0)}
         if "walls" in kinds:
             nothing["walls"] = frozenset()
@@ -155,7 +158,7 @@ class Plan:
 
     @classmethod
     def drawn(cls, seed: int) -> "Plan":
-        """The plan of a seed, with about half of the kinds of trouble."""
+        """Generate the plan for a seed, with about half of the kinds of faults enabled."""
         dice = Random(seed)
         if seed % BIG_EVERY == 0:
             return _shared(big(seed, dice))
@@ -187,14 +190,14 @@ class Plan:
 
 
 def _shared(plan: Plan) -> Plan:
-    """`plan` with its jobs divided among people, and in half of the seeds with preemption."""
+    """Divide the plan's jobs among users, and enable preemption for half of the seeds."""
     dice = Random(f"people of {plan.seed}")
     jobs = tuple(replace(job, person=dice.choice(("ann", "bo", "cy"))) for job in plan.jobs)
     return replace(plan, jobs=jobs, preempt_after_s=dice.choice((0.0, 0.0, 0.5, 3.0)))
 
 
 def contested(seed: int) -> Plan:
-    """The trouble of a seed, while people have more long tasks than there are slots."""
+    """Return the seed's plan, changed so that users have more long tasks than there are slots."""
     dice, plan = Random(seed), Plan.drawn(seed)
     long = (_job(dice, f"long{i}", maps=20, reduces=2, bad=0.0) for i in range(4))
     jobs = (*long, _job(dice, "other"))
@@ -202,7 +205,7 @@ def contested(seed: int) -> Plan:
 
 
 def big(seed: int, dice: Random, tasks: int = 10_000) -> Plan:
-    """Many workers, one job with many tasks and a few small ones, and a little of all trouble."""
+    """Return a plan with many workers, one huge job, a few small jobs and occasional faults."""
     reduces = 20
     long = _job(dice, "long", starts_at=0.0, maps=tasks - reduces, reduces=reduces, bad=0.0)
     return Plan(
@@ -222,7 +225,7 @@ def big(seed: int, dice: Random, tasks: int = 10_000) -> Plan:
 
 
 def cramped(seed: int) -> Plan:
-    """Few slots, which early reduces may all take while workers die with the last maps."""
+    """Return a plan where early reduces may hold all slots when a worker running maps dies."""
     dice = Random(seed)
     workers = (replace(worker, slots=1, prefetch=0) for worker in _workers(dice, 2))
     job = _job(dice, "job", starts_at=0.0, maps=4, reduces=2, bad=0.0)
@@ -231,7 +234,7 @@ def cramped(seed: int) -> Plan:
 
 
 def walled(seed: int) -> Plan:
-    """Two workers can't reach each other, but the third one can reach both; no other trouble."""
+    """Return a plan whose only fault is that two of three workers can't reach each other."""
     dice = Random(seed)
     workers = _workers(dice, 3)
     job = _job(dice, "job", starts_at=0.0, maps=6, reduces=3, bad=0.0)
@@ -243,8 +246,10 @@ def walled(seed: int) -> Plan:
 
 
 def sick(seed: int) -> Plan:
-    """The trouble of a seed, with a worker on which all attempts fail while the others are busy,
-    and a job with a result that can't be stored."""
+    """Return the seed's plan with a broken worker, and a job whose result is too large to store.
+
+    Every attempt fails on the broken worker, while the other workers are busy.
+    """
     dice = Random(seed)
     broken, *sound = (replace(one, slots=1) for one in _workers(dice, dice.randint(2, 3)))
     jobs = [_job(dice, f"job{i}", maps=dice.randint(1, 4), bad=0.0) for i in range(3)]
@@ -261,7 +266,7 @@ def sick(seed: int) -> Plan:
 
 
 def crowded(seed: int) -> Plan:
-    """A job with work for all slots, and small jobs that are submitted later; no trouble."""
+    """Return a fault-free plan in which one job fills all slots and small jobs arrive later."""
     dice = Random(seed)
     small = (
         _job(dice, f"small{i}", starts_at=dice.uniform(3.0, 15.0), maps=3, reduces=2, bad=0.0)
@@ -273,7 +278,7 @@ def crowded(seed: int) -> Plan:
 
 
 def diamond(seed: int = 1) -> Plan:
-    """One small job whose steps fork and join; no trouble."""
+    """Return a fault-free plan with one small job whose steps fork and join."""
     two = (("n0",), ("n1",))
     steps = (StepPlan(map_nodes=two, reduce_nodes=two[:1], needs=needs) for needs in DIAMOND)
     job = JobPlan(name="job", starts_at=0.0, steps=tuple(steps))
@@ -308,7 +313,7 @@ def _job(
     reduces: int | None = None,
     bad: float = 0.15,
 ) -> JobPlan:
-    """A job with a given number of `maps` has one step."""
+    """Generate a random job. If `maps` is given, the job has a single step."""
     graph = dice.choice(GRAPHS) if maps is None else GRAPHS[0]
     steps = (_step(dice, needs, maps, reduces, bad / len(graph)) for needs in graph)
     return JobPlan(
@@ -338,6 +343,6 @@ def _step(
 
 
 def _places(dice: Random, count: int) -> tuple[tuple[str, ...], ...]:
-    """For each task the nodes that store its data, 0 to 3; some of them have no worker."""
+    """Choose for each task up to three nodes that store its data. Some nodes have no worker."""
     nodes = [f"n{i}" for i in range(8)]
     return tuple(tuple(dice.sample(nodes, dice.randint(0, 3))) for _ in range(count))

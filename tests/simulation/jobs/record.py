@@ -1,7 +1,7 @@
-"""What all masters share of one job: its record, their decisions, and its outputs.
+"""The state of one job that all masters share: its record, their decisions, and its outputs.
 
-It carries out the requests of the job's run, and checks each against what users are promised.
-Layouts, results and journals are stored and loaded by the real code.
+`Record` performs the requests of the job's run, and checks each request against the guarantees to
+users. The real code stores and loads layouts, results and journals.
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ class Record:
         self.paused = False
         self.kill_requested = False
         self.announced: JobState | None = None
-        """The end that users were told."""
+        """The final state that was announced to users."""
         self.ended_at = 0.0
         self.published: dict[str, list[AttemptId]] = {}
-        """Subjob -> the attempts whose parts are visible."""
+        """Maps each subjob to the attempts whose output parts are visible."""
         self._counters: dict[int, Counter[str]] = {}
-        """Those of a sequential run, for each step that is published."""
+        """The expected counters of each published step, computed by a sequential run."""
         self._world = world
         self._decisions: dict[str, requests.Decision] = {}
         self._is_retracted = False
@@ -97,7 +97,7 @@ class Record:
             case requests.Retract():
                 self.published.pop(run.last.name, None)
             case requests.Load() if self.state.ended and term != self._world.term:
-                raise TermOver(term)  # its journals may be gone
+                raise TermOver(term)  # the ended job's journals may already be deleted
             case requests.Load():
                 return takeover.load(
                     keys, run, dict(self._decisions), self._is_retracted, self._conclusion
@@ -124,7 +124,7 @@ class Record:
         return None
 
     def announce(self, run: Run) -> None:
-        """A master tells the users that the run has ended."""
+        """Record and check a master's announcement to users that the run has ended."""
         name, state = self.plan.name, run.end.state
         check(self.announced in (None, state), f"{name} was {self.announced}, and is now {state}")
         is_visible = run.last.name in self.published
@@ -149,7 +149,10 @@ class Record:
         return Layout(splits, step.reduce_nodes)
 
     def _check_unneeded(self, data: str, readers: list[Subjob]) -> None:
-        """No leader runs a task of a subjob whose commit is decided."""
+        """Check that none of `readers` can still need the data that is being deleted.
+
+        No leader runs a task of a subjob whose commit is decided.
+        """
         for reader in readers:
             is_done = isinstance(self._decisions.get(reader.name), requests.Commit)
             check(is_done or self.state.ended, f"{data} are deleted while {reader} may read them")
@@ -160,11 +163,11 @@ class Record:
         self._world.store.discard(attempt)
 
     def _publish(self, request: requests.Publish, run: Run) -> None:
-        """Make an output visible. It must exist, and equal that of a sequential run."""
+        """Publish an output, after checking that it exists and matches a sequential run."""
         world, name = self._world, request.subjob.name
         winners = list(map(writer_of, request.parts))
         if self._has_failed and request.subjob is not run.last:
-            self.published[name] = winners  # no step will read it
+            self.published[name] = winners  # the run has failed, so no step reads this output
             return
         is_new = name not in self.published
         if is_new and not world.has_two_leaders and world.chance(world.plan.commits):

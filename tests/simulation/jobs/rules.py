@@ -54,7 +54,7 @@ def check(holds: bool, otherwise: str) -> None:
 
 
 class Watch:
-    """The record of one leader."""
+    """An independent record of one leader's state, against which its actions are checked."""
 
     def __init__(self, world: World, scheduler: Scheduler, leader: str) -> None:
         self._world = world
@@ -63,27 +63,27 @@ class Watch:
         self._jobs: dict[str, JobStarted] = {}
         self._ended: set[str] = set()
         self._aborted: set[str] = set()
-        """Subjobs that were killed because another one has ended their run."""
+        """Subjobs that were killed because another subjob ended their run."""
         self._hosts: dict[str, str] = {}
         self._paused: set[str] = set()
         self._committing: set[str] = set()
         self._workers: dict[str, WorkerReported] = {}
         self._seen_at: dict[str, float] = {}
         self._open: dict[AttemptId, str] = {}
-        """Attempt that holds a slot -> its worker."""
+        """Maps each attempt that holds a slot to its worker."""
         self._held: Counter[str | TaskId] = Counter()
-        """Worker, run or task -> how many of its attempts hold a slot."""
+        """The number of attempts that hold a slot, per worker, per run and per task."""
         self._backups: set[AttemptId] = set()
         self._strays: Counter[str] = Counter()
-        """Worker -> number of slots held by attempts that it should stop."""
+        """For each worker, the number of slots held by attempts that the worker should stop."""
         self._closed: set[AttemptId] = set()
         self._succeeded: set[AttemptId] = set()
         self._won: dict[TaskId, AttemptId] = {}
         self._failures: Counter[TaskId] = Counter()
         self._failed_on: defaultdict[str, set[str]] = defaultdict(set)
-        """Subjob -> the workers on which one of its attempts has failed."""
+        """Maps each subjob to the workers on which one of its attempts has failed."""
         self._tried: set[tuple[TaskId, str]] = set()
-        """Each task that has failed, with the worker."""
+        """The (task, worker) pair of each failed attempt."""
         self._unrecorded: set[str] = set()
         """Subjobs with a result that can't be stored."""
         self._outage_began_at: dict[str, float] = {}
@@ -136,7 +136,7 @@ class Watch:
             self._shares.check_tick(self._is_full)
 
     def _is_full(self, name: str) -> bool:
-        """True if a worker takes tasks, and has exactly one attempt for each slot."""
+        """Return whether a worker accepts tasks and has exactly one attempt per slot."""
         worker, policy = self._workers[name], self._world.policy
         silent_s = self._world.now - self._seen_at[name]
         takes_tasks = silent_s < policy.worker_timeout_s / policy.strikes and not worker.draining
@@ -150,8 +150,9 @@ class Watch:
             self._paused.add(event.job)
         for done in event.done:
             self._note_won(done.attempt)
-        for attempt in {failure.attempt for failure in event.failed}:  # two leaders may report one
-            # One attempt remains, whose error this leader will know.
+        # Use a set, because two leaders may have reported the same failure.
+        for attempt in {failure.attempt for failure in event.failed}:
+            # At least one attempt remains, so that the new leader sees the task's error itself.
             self._failures[attempt.task] = min(
                 self._failures[attempt.task] + 1, event.max_attempts - 1
             )
@@ -159,13 +160,13 @@ class Watch:
         self._failed_on[event.job].update(failure.worker for failure in event.failed)
 
     def _must_end(self, job: str, actions: list[Action], otherwise: str) -> None:
-        """The job ends immediately, unless its output is being committed."""
+        """Check that the job ends immediately, unless its output is being committed."""
         if job in self._jobs and job not in self._ended | self._committing:
             ended = any(isinstance(a, JobEnded) and a.job == job for a in actions)
             self._require(ended, job, otherwise)
 
     def _worker_reported(self, event: WorkerReported, actions: list[Action]) -> None:
-        """Each attempt that the worker runs is known, adopted now, or killed."""
+        """Check that each attempt on the worker is already known, is adopted now, or is killed."""
         self._workers[event.worker] = event
         self._hosts[event.node] = event.host
         self._seen_at[event.worker] = self._world.now
@@ -204,7 +205,7 @@ class Watch:
         self._close(event.attempt)
 
     def _is_excused(self, event: AttemptFailed) -> bool:
-        """Return whether the attempt met an outage for which its job must still wait."""
+        """Return whether the failure is due to a store outage that the job must still wait out."""
         if event.outage is None:
             return False
         world = self._world
@@ -287,7 +288,7 @@ class Watch:
             self._check_early(attempt, job)
 
     def _check_last_attempt(self, run: RunAttempt) -> None:
-        """It runs where its task has failed only if no worker is left that may be sound."""
+        """Check that a task's last attempt reuses a failing worker only if none is healthy."""
         heard_after = self._world.now - self._world.policy.worker_timeout_s
         sound = [
             name
@@ -309,7 +310,7 @@ class Watch:
         return Locality.HOST if same_host else Locality.REMOTE
 
     def _check_backup(self, run: RunAttempt, job: JobStarted) -> None:
-        """A task has two attempts only if the second one is a backup, and there are few backups."""
+        """Check that a task's second concurrent attempt is a backup, within the backup limit."""
         attempt, held = run.attempt, self._held[run.attempt.task]
         text = f"runs in addition to {held} others, backup: {run.backup}"
         self._require(held == run.backup, attempt, text)
@@ -328,7 +329,7 @@ class Watch:
         self._require(sum(of_stage) <= most, attempt, text)
 
     def _is_early(self, attempt: AttemptId) -> bool:
-        """True for a reduce if not all maps of its job are done."""
+        """Return whether the attempt is a reduce whose job still has unfinished maps."""
         job = self._jobs[attempt.task.job]
         maps_are_done = self._maps_done[job.job] == len(job.map_nodes)
         return attempt.task.kind == "reduce" and not maps_are_done
@@ -342,7 +343,7 @@ class Watch:
         self._require(idle == 0, attempt, f"runs while {idle} maps wait")
 
     def _check_counts(self, job: str) -> None:
-        """The status of a job is correct when all tasks are done."""
+        """Check the task counts in the status of a job whose tasks are all done."""
         status = self._scheduler.status(job)
         for stage in (status.map, status.reduce):
             counts = (stage.done, stage.waiting, stage.running, sum(stage.localities.values()))
@@ -372,7 +373,7 @@ class Watch:
             self._require(failed, job, f"failed after {worst} failures: {ended.error}")
 
     def _check_history(self, job: str, state: JobState) -> None:
-        """The job's history is correct: each task of a successful job was won once."""
+        """Check the job's history: each task of a successful job has exactly one winner."""
         for task in self._scheduler.tasks(job):
             states = [attempt.state for attempt in task.attempts]
             self._require("running" not in states, job, f"has ended, but its history shows {task}")
@@ -382,7 +383,7 @@ class Watch:
                 text = f"was won by {won}, but its history shows {task}"
                 self._require(winners == won, job, text)
 
-    # The record ----------------------------------------------------------------------------------
+    # Bookkeeping ---------------------------------------------------------------------------------
 
     def _hold(self, attempt: AttemptId, worker: str) -> None:
         self._open[attempt] = worker

@@ -1,7 +1,8 @@
-"""The rules of fair sharing, checked against a leader's events and actions alone.
+"""The rules of fair sharing, checked using only a leader's events and actions.
 
-A job is *ready* if one of its tasks would certainly accept any worker. While it is, no slot goes to
-someone who has more, and with preemption nobody keeps two slots more than its person.
+A job is *ready* if one of its tasks would certainly accept any worker. While a user has a ready
+job, no slot goes to a user with more slots. With preemption, nobody keeps two slots more than the
+waiting user.
 """
 
 from __future__ import annotations
@@ -19,31 +20,31 @@ if TYPE_CHECKING:
 
 
 class Shares:
-    """Who has how many slots under one leader. `require` raises if a rule does not hold."""
+    """The slots that each user holds under one leader. `require` raises if a rule is broken."""
 
     def __init__(self, world: World, require: Callable[[bool, object, str], None]) -> None:
         self._world = world
         self._require = require
         self._jobs: dict[str, JobStarted] = {}
-        """Those that run, and in which nothing has failed: their tasks avoid no worker."""
+        """The running jobs without failures, whose tasks therefore accept any worker."""
         self._paused: set[str] = set()
         self._open: dict[AttemptId, str] = {}
-        """Attempt -> its worker, the oldest first."""
+        """Maps each running attempt to its worker, oldest attempt first."""
         self._assigned: set[AttemptId] = set()
-        """Those of them whose age this leader knows."""
+        """The running attempts that this leader assigned, and whose age it therefore knows."""
         self._of_person: Counter[str] = Counter()
         self._of_run: Counter[str] = Counter()
         self._untried: dict[tuple[str, str], set[TaskId]] = {}
         self._maps_left: Counter[str] = Counter()
         self._stage_began_at: dict[str, float] = {}
         self._won_at: dict[str, float] = {}
-        """Run -> the time of its last result. It may keep a slot free after that."""
+        """The time of each run's latest result, after which a slot may be reserved for the run."""
         self._preempted_for: str | None = None
 
     def _person(self, job: str) -> str:
         return self._world.records[run_of(job)].plan.person
 
-    # The record ----------------------------------------------------------------------------------
+    # Bookkeeping ---------------------------------------------------------------------------------
 
     def note(self, message: events.Event | events.Action) -> None:
         match message:
@@ -69,7 +70,7 @@ class Shares:
         for kind, nodes in (("map", job.map_nodes), ("reduce", job.reduce_nodes)):
             self._untried[job.job, kind] = {TaskId(job.job, kind, n) for n in range(len(nodes))}
         self._maps_left[job.job] = len(job.map_nodes)
-        # A timer ends the wait for workers, at the first event after its time.
+        # A new leader waits for workers until the first event after its timer expires.
         recovery_s = self._world.policy.takeover_wait_s + 1.0 if job.resumed else 0.0
         self._stage_began_at[job.job] = self._world.now + recovery_s
         for won in job.done:
@@ -98,8 +99,11 @@ class Shares:
         self._of_run[run_of(job)] += slots
 
     def _ready(self, waited_s: float = 0.0) -> Iterator[JobStarted]:
-        """The ready jobs whose task has waited for `waited_s`. This record counts one slot for each
-        attempt, so it knows none where tasks ask for more."""
+        """Yield the ready jobs that have had a task waiting for `waited_s`.
+
+        Nothing is yielded if tasks may request several slots, because this class counts one slot
+        per attempt.
+        """
         policy = self._world.policy
         waited_s = max(waited_s, policy.locality_wait_s + policy.host_wait_s)
         for name, job in () if self._world.plan.has_requests else self._jobs.items():
@@ -110,7 +114,7 @@ class Shares:
                 yield job
 
     def _kept_for(self, person: str) -> int:
-        """How many free slots may be kept for the next stages of a person's jobs."""
+        """Return how many free slots may be reserved for the next stages of a user's jobs."""
         since = self._world.now - self._world.policy.keep_place_s
         return sum(
             at >= since and not self._of_run[run] and self._world.records[run].plan.person == person
@@ -120,9 +124,12 @@ class Shares:
     # The rules -----------------------------------------------------------------------------------
 
     def check_run(self, attempt: AttemptId, priority: float, *, is_prefetched: bool) -> None:
-        """A free slot goes to the person with the fewest, and to that person's job with the fewest
-        for its priority. A slot that was taken back goes to the one for whom it was taken. A
-        place in a worker's queue is no slot: only a person without any has a right to it."""
+        """Check that assigning a slot to `attempt` is fair.
+
+        A free slot goes to the user with the fewest slots, and to that user's job with the fewest
+        slots relative to its priority. A preempted slot goes to the user for whom it was preempted.
+        A place in a worker's queue is not a slot, so only a user without slots is entitled to it.
+        """
         self._assigned.add(attempt)
         person, run = self._person(attempt.task.job), run_of(attempt.task.job)
         wanting, self._preempted_for = self._preempted_for, None
@@ -144,7 +151,10 @@ class Shares:
                 self._require(not has_less, attempt, f"overtakes {other}, who has fewer slots")
 
     def check_preemption(self, attempt: AttemptId, wanting: str) -> None:
-        """It is the youngest of its person on its worker, and that person keeps enough."""
+        """Check that preempting `attempt` is fair.
+
+        The attempt must be its user's youngest on the worker, and that user must keep a fair share.
+        """
         self._world.counted["taken back"] += 1
         self._preempted_for = wanting
         self._require(self._world.policy.preempt_after_s > 0, attempt, "was preempted unasked")
@@ -161,7 +171,7 @@ class Shares:
         self._require(younger[-1:] in ([], [attempt]), attempt, "is not the youngest attempt")
 
     def check_tick(self, is_full: Callable[[str], bool]) -> None:
-        """With preemption, nobody waits too long for a slot that could be taken back."""
+        """Check that no user waits too long for a slot that preemption could free."""
         limit_s = self._world.policy.preempt_after_s
         for job in self._ready(limit_s) if limit_s else ():
             least = self._of_person[self._person(job.job)] + 2

@@ -1,5 +1,4 @@
-"""Schedulers that are broken on purpose. The rules of the simulation detect each of them within
-`SEEDS` seeds."""
+"""Deliberately broken schedulers, which the simulation must detect within `SEEDS` seeds."""
 
 import math
 from collections import Counter, defaultdict
@@ -36,7 +35,7 @@ class Broken(Scheduler):
 
 
 class LeaksSlots(Broken):
-    """Everything that a worker has ever run holds its slot forever."""
+    """Never frees the slot of an attempt that a worker has run."""
 
     def __init__(self, policy: Policy | None = None) -> None:
         super().__init__(policy)
@@ -97,7 +96,7 @@ class IgnoresDrains(Broken):
 
 
 class ReusesNumbers(Broken):
-    """A new leader counts attempts from 1."""
+    """Restarts attempt numbers at 1 after a leader change."""
 
     def change_event(self, event: Event) -> Event:
         return changed(event, first_attempt=1) if isinstance(event, events.JobStarted) else event
@@ -111,14 +110,14 @@ class NeverAdopts(Broken):
 
 
 class RepeatsFinishedTasks(Broken):
-    """A new leader does not know the finished tasks."""
+    """Forgets the finished tasks after a leader change."""
 
     def change_event(self, event: Event) -> Event:
         return changed(event, done=()) if isinstance(event, events.JobStarted) else event
 
 
 class AcceptsTwoWinners(Broken):
-    """The second successful attempt of a task wins too."""
+    """Accepts the result of a task's second successful attempt as well as the first."""
 
     def handle(self, event: Event, now: float) -> list[Action]:
         actions = super().handle(event, now)
@@ -159,7 +158,7 @@ class NeverGivesUp(Broken):
 
 
 class KeepsReturnedAttempts(Broken):
-    """An attempt that a worker has returned counts as running there forever."""
+    """Treats an attempt that a worker has handed back as running there forever."""
 
     def __init__(self, policy: Policy | None = None) -> None:
         super().__init__(policy)
@@ -189,7 +188,7 @@ class StartsReducesTooEarly(Broken):
 
 
 class NeverPreempts(Broken):
-    """Reduces that wait for maps keep the slots that the maps need."""
+    """Lets reduces that wait for maps keep the slots that those maps need."""
 
     def _assign(self) -> None:
         self._fill_slots()
@@ -282,7 +281,7 @@ class LeavesUnusedOutput(Broken):
 
 
 class DiscardsUsedOutput(Broken):
-    """Takes a success that is reported twice for another attempt."""
+    """Mistakes a duplicate success report for another attempt, and discards the output."""
 
     def __init__(self, policy: Policy | None = None) -> None:
         super().__init__(policy)
@@ -397,12 +396,17 @@ DETECTED = {
     IgnoresKills: "was killed but continues",
     KillsWholeJobs: "was killed without a request",
 }
-"""Broken scheduler -> a part of the message of the rule that detects it."""
+"""Maps each broken scheduler to a part of the expected violation message."""
 
 
-OF_SHARES = IgnoresPeople, ForgetsPeopleInATakeover, NeverTakesSlotsBack, TakesSlotsBackUnasked
-PLANS = {NeverPreempts: cramped, **dict.fromkeys(OF_SHARES, contested)}
-"""Plans in which a fault shows soon; for all others any plan will do."""
+UNFAIR_SCHEDULERS = (
+    IgnoresPeople,
+    ForgetsPeopleInATakeover,
+    NeverTakesSlotsBack,
+    TakesSlotsBackUnasked,
+)
+PLANS = {NeverPreempts: cramped, **dict.fromkeys(UNFAIR_SCHEDULERS, contested)}
+"""The plans that expose particular bugs quickly. Other bugs use the default random plan."""
 FIRST_SEEDS = {
     NeverReducesPrefetch: 14,
     IgnoresDrains: 36,
@@ -410,7 +414,7 @@ FIRST_SEEDS = {
     CountsLateAttempts: 12,
     IgnoresKills: 14,
 }
-"""Seeds that detect the rarest faults; the search continues from there."""
+"""The first seed to try for each bug that only a few seeds expose."""
 
 
 @pytest.mark.max_cases(slow=7)

@@ -1,4 +1,4 @@
-"""How soon another master leads and a decision is made, on the simulated clock."""
+"""Tests of how quickly the masters elect a leader and reach a decision, on a simulated clock."""
 
 from contextlib import closing
 
@@ -33,13 +33,13 @@ def test_a_killed_leader_is_replaced_before_any_election_timeout(masters):
     assert 0.0 < masters.run_until(masters.leader) < TIMEOUT_S[0] - HEARTBEAT_S
 
 
-def test_the_leader_does_not_sleep_on_acknowledgements_that_it_has_read(masters):
+def test_leader_commits_an_acknowledged_proposal_without_sleeping(masters):
     masters.propose("a")
     masters.settle()
     assert masters.leader() in masters.knowing("a")
 
 
-def test_a_decision_takes_one_round_and_the_others_learn_it_with_a_heartbeat(masters, count):
+def test_decision_takes_one_round_and_reaches_followers_with_a_heartbeat(masters, count):
     masters.propose("a")
     masters.settle()
     assert masters.knowing("a") == [masters.leader()]

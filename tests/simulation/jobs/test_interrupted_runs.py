@@ -1,5 +1,7 @@
-"""The real life of a run, with its leader cut off after every action; and with faults put into it,
-which the simulation must find."""
+"""Tests of the real job lifecycle, with the leader interrupted after each action in turn.
+
+Bugs are also injected into the lifecycle, and the simulation must detect them.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -23,7 +25,7 @@ def succeeding(plan: Plan) -> Run:
 
 
 def failing(plan: Plan) -> Run:
-    """One of the two parallel steps has a bad record."""
+    """Simulate a job in which one of two parallel steps has a bad record."""
     [job] = plan.jobs
     first, left, *others = job.steps
     steps = first, replace(left, bad_maps=frozenset({0})), *others
@@ -37,12 +39,12 @@ def killed(plan: Plan) -> Run:
 
 
 def not_committing(plan: Plan) -> Run:
-    """A job of one step whose commits fail."""
+    """Simulate a single-step job whose commits often fail."""
     [job] = plan.jobs
     return simulate(replace(plan, jobs=(replace(job, steps=job.steps[:1]),), commits=0.7))
 
 
-ENDS = {
+EXPECTED_STATES = {
     succeeding: {"succeeded"},
     failing: {"failed"},
     killed: {"killed"},
@@ -50,9 +52,13 @@ ENDS = {
 }
 
 
-def cut(scenario, *, before: tuple[int, ...] = (), deposes: bool = False) -> Iterator[Run]:
-    """Runs in which a leader is cut off after its first action, after its second, and so on. The
-    leaders before it are cut as `before` says."""
+def interrupted_runs(
+    scenario, *, before: tuple[int, ...] = (), deposes: bool = False
+) -> Iterator[Run]:
+    """Yield runs in which a leader is interrupted after its first action, its second, and so on.
+
+    `before` gives the number of actions after which each earlier leader is interrupted.
+    """
     for actions in count(1):
         run = scenario(replace(diamond(), cuts=(*before, actions), deposes=deposes))
         yield run
@@ -61,19 +67,19 @@ def cut(scenario, *, before: tuple[int, ...] = (), deposes: bool = False) -> Ite
 
 
 @pytest.mark.slow
-@lengths.each(scenario=list(ENDS), deposes=DEPOSES)
-def test_a_run_ends_rightly_wherever_its_leader_is_cut_off(scenario, deposes):
-    runs = list(cut(scenario, deposes=deposes))
+@lengths.each(scenario=list(EXPECTED_STATES), deposes=DEPOSES)
+def test_job_ends_correctly_wherever_its_leader_is_interrupted(scenario, deposes):
+    runs = list(interrupted_runs(scenario, deposes=deposes))
     for run in runs:
         assert not run.violations, (run.world.plan.cuts, run.violations)
     assert len(runs) > 20
-    assert {run.world.records["job"].state.value for run in runs} <= ENDS[scenario]
+    assert {run.world.records["job"].state.value for run in runs} <= EXPECTED_STATES[scenario]
 
 
 @pytest.mark.long
 @lengths.each(first=[3, 25, 45, 70], deposes=DEPOSES)
-def test_a_takeover_can_be_cut_off_too(first, deposes):
-    for run in cut(succeeding, before=(first,), deposes=deposes):
+def test_job_succeeds_when_the_second_leader_is_also_interrupted(first, deposes):
+    for run in interrupted_runs(succeeding, before=(first,), deposes=deposes):
         assert not run.violations, (run.world.plan.cuts, run.violations)
         assert run.world.records["job"].state.value == "succeeded"
 
@@ -91,7 +97,7 @@ def test_independent_steps_run_at_the_same_time():
     assert {steps for steps in together if len(steps) > 1} == {frozenset({"job.2", "job.3"})}
 
 
-# Faults in the real logic ------------------------------------------------------------------------
+# Bugs injected into the real lifecycle -----------------------------------------------------------
 
 
 def deletes_at_once(self):
@@ -127,19 +133,23 @@ FAULTS = {
     "an ignored journal": (journal_entries, "replay", lambda *_, **__: ((), ())),
 }
 FIRST_RUNS = {
-    "no decision to retract": lambda: cut(not_committing),
-    "no retraction": lambda: cut(not_committing),
+    "no decision to retract": lambda: interrupted_runs(not_committing),
+    "no retraction": lambda: interrupted_runs(not_committing),
     "no stored takeover": lambda: [simulate(Plan.drawn(10))],
 }
-"""Runs that show the rarest faults; the search begins with them."""
+"""The runs to try first for each bug that only a few runs expose."""
 
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_fault_in_the_life_of_a_run_is_found(fault, monkeypatch):
+def test_simulation_detects_bugs_injected_into_the_job_lifecycle(fault, monkeypatch):
     monkeypatch.setattr(*FAULTS[fault])
     scenarios = succeeding, not_committing, failing, killed
-    cuts = (cut(scenario, deposes=deposes) for scenario in scenarios for deposes in (True, False))
+    cuts = (
+        interrupted_runs(scenario, deposes=deposes)
+        for scenario in scenarios
+        for deposes in (True, False)
+    )
     seeds = (simulate(Plan.drawn(seed)) for seed in range(1, SEEDS))
     assert any(run.violations for run in chain(FIRST_RUNS.get(fault, list)(), *cuts, seeds))

@@ -1,5 +1,8 @@
-"""A real leader is paused before each single write of its commit, and continues after later runs.
-Nothing that users see may change then. Without any one of the remedies, something does."""
+"""A leader that pauses during a commit and resumes after later runs changes no visible data.
+
+A real leader is paused before each write of its commit in turn. Removing any single safeguard must
+make the visible data change.
+"""
 
 import threading
 from itertools import count
@@ -26,14 +29,19 @@ from tests.mapreduce.cluster.master.succession import (
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, yield_until
 
-TIMED = (":journal:", ".servers:")
-"""Parts of keys that timers write. Their number differs from run to run, so a count that includes
-them may skip a write of the commit."""
+TIMER_KEYS = (":journal:", ".servers:")
+"""Substrings of the keys that timers write.
+
+The number of these writes varies between runs, so counting them could skip a write of the commit.
+"""
 
 
-class View(Store):
-    """One master's way to the common store. After `writes_left` writes it is paused, apart from
-    the `uncounted` ones. The first write of a key that ends with `refused` fails."""
+class PausingStore(Store):
+    """One master's view of the shared store, which blocks after `writes_left` writes.
+
+    Keys that match `uncounted` are not counted. The first write of a key that ends with `refused`
+    fails.
+    """
 
     def __init__(self, common, refused=None, uncounted=()):
         self._read, self._list, self.locate = common._read, common._list, common.locate
@@ -69,7 +77,7 @@ def masters(tmp_path, monkeypatch):
 
 
 def work(term, store, text, is_paused=lambda: False):
-    """Run the tasks of the job until its end is stored."""
+    """Run the job's tasks until its final state is stored or the leader is paused."""
     worker, record = TaskServer(), term.requests.record("wc")
 
     def outcome(attempt):
@@ -97,16 +105,20 @@ def stop(term):
     term.dispatcher.threads._pool.join()
 
 
-def seen(store):
+def visible_data(store):
     return output(store), written(store), records.load(store)
 
 
-def harmed(masters, spec=SPEC, later=None, is_replacing=False, refused=None, uncounted=TIMED):
-    """For each write before which the leader can be paused: whether it changes what users see.
-    The successor fails to write the key `refused`, and then runs the job `later`."""
+def changes_after_resume(
+    masters, spec=SPEC, later=None, is_replacing=False, refused=None, uncounted=TIMER_KEYS
+):
+    """Pause the leader before each write in turn, and yield whether resuming changes visible data.
+
+    During the pause, the successor fails to write the key `refused`, and then runs the job `later`.
+    """
     for writes in count():
         store = with_texts(MemoryStore())
-        view = View(store, uncounted=uncounted)
+        view = PausingStore(store, uncounted=uncounted)
         first = masters.lead(view)
         if is_replacing:
             start(first, spec)
@@ -119,17 +131,17 @@ def harmed(masters, spec=SPEC, later=None, is_replacing=False, refused=None, unc
             stop(first)
             assert writes > 3
             return
-        second = masters.lead(View(store, refused))
+        second = masters.lead(PausingStore(store, refused))
         work(second, store, b"tuesday\n")
         if later:
             start(second, later)
             work(second, store, b"wednesday\n")
         stop(second)
-        before = seen(store)
+        before = visible_data(store)
         view.continued.set()
         first.dispatcher.threads._pool.join()
         stop(first)
-        yield seen(store) != before
+        yield visible_data(store) != before
 
 
 ONE_PART = job_spec(reducers=0, inputs=["/books/a"])
@@ -149,12 +161,12 @@ SCENARIOS = {
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_a_former_leader_changes_nothing(masters, scenario):
-    assert not any(harmed(masters, **SCENARIOS[scenario]))
+def test_resumed_former_leader_changes_no_visible_data(masters, scenario):
+    assert not any(changes_after_resume(masters, **SCENARIOS[scenario]))
 
 
 def only_checks(self, items, options):
-    """The term is confirmed before each write, but the write gets its time when it is sent."""
+    """Write with broken fencing: confirm the term, but timestamp the write when it is sent."""
     self.confirmed_time()
     return self._store._write_many(items, options)
 
@@ -169,7 +181,7 @@ FAULTS = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_missing_remedy_is_found(masters, monkeypatch, fault):
+def test_former_leader_changes_visible_data_if_a_safeguard_is_removed(masters, monkeypatch, fault):
     scenario, *patch = FAULTS[fault]
     monkeypatch.setattr(*patch)
-    assert any(harmed(masters, **SCENARIOS[scenario]))
+    assert any(changes_after_resume(masters, **SCENARIOS[scenario]))

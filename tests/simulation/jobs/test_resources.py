@@ -1,7 +1,7 @@
-"""The simulation of jobs with workers of different sizes, and steps that ask for parts of them.
+"""The job simulation with workers of different capacities, and steps that request resources.
 
-All its rules hold, and two more: no worker gets more than it has, and a large task starts while
-small ones still wait. That every job ends shows that there is no deadlock.
+Two more rules apply: no worker is overcommitted, and a large task starts while small tasks still
+wait. Every job must end, which shows that there is no deadlock.
 """
 
 import math
@@ -21,7 +21,7 @@ from tests.support import lengths
 
 
 def scheduler_with(capacities: dict[str, Capacity], requests: dict[str, Resources]):
-    """A scheduler whose workers and subjobs have these sizes, and that checks each assignment."""
+    """Return a scheduler class that applies these capacities and requests, and checks them."""
 
     class Checked(Scheduler):
         def handle(self, event: events.Event, now: float) -> list[events.Action]:
@@ -48,7 +48,10 @@ def scheduler_with(capacities: dict[str, Capacity], requests: dict[str, Resource
 
 
 def drawn(seed: int):
-    """The plan of a seed with sizes. Each request fits a worker, so none may die for good."""
+    """Return a seed's plan and a scheduler class with random capacities and requests.
+
+    No worker dies permanently, because a request may fit only that worker.
+    """
     plan, dice = Plan.drawn(seed).without("deaths"), Random(-seed)
     capacities = {
         worker.name: Capacity(worker.slots * dice.randint(1, 3), 100, dice.randint(0, 3))
@@ -64,13 +67,13 @@ def drawn(seed: int):
 
 
 @lengths.seeds(quick=5, in_ci=40, long=200)
-def test_no_seed_breaks_a_rule(seeds: range) -> None:
+def test_jobs_with_resource_requests_violate_no_invariant(seeds: range) -> None:
     for seed in seeds:
         run = simulate(*drawn(seed))
         assert not run.violations, run.report
 
 
-def test_the_rule_notices_a_scheduler_that_ignores_requests(monkeypatch) -> None:
+def test_simulation_detects_a_scheduler_that_ignores_resource_requests(monkeypatch) -> None:
     monkeypatch.setattr("mapreduce.engine.scheduling.resources.Claim.lacks", lambda *_: (0, 0, 0))
     reports = (simulate(*drawn(seed)).report for seed in range(1, 25))
     assert any("has too few" in report for report in reports)
@@ -96,7 +99,7 @@ def _maps(count: int) -> StepPlan:
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(1, 5), in_ci=2))
-def test_a_large_task_starts_long_before_the_small_ones_are_done(seed, monkeypatch) -> None:
+def test_reservation_keeps_small_tasks_from_starving_a_large_task(seed, monkeypatch) -> None:
     assert small_tasks_done_before_the_large_one(seed) < 150
     monkeypatch.setattr(reservations, "wanted", lambda *_: None)
     assert small_tasks_done_before_the_large_one(seed) > 550

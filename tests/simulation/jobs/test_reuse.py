@@ -1,5 +1,7 @@
-"""Reuse in the virtual cluster (`tests/simulation/jobs/reuse`): with dying masters, evictions and
-damage, every output equals that of a fresh run. Faults that are put into the real code are found.
+"""Tests of result reuse in the virtual cluster (`tests/simulation/jobs/reuse`).
+
+Every output must equal that of a fresh run, despite dying masters, evictions and cache damage. The
+simulation must also detect bugs that are injected into the real code.
 """
 
 from collections import Counter
@@ -28,7 +30,7 @@ from tests.support import lengths
 
 
 @lengths.seeds(in_ci=12, long=39)
-def test_no_seed_breaks_a_rule(seeds: range) -> None:
+def test_result_reuse_violates_no_invariant_under_random_faults(seeds: range) -> None:
     counted: Counter[str] = Counter()
     for seed in seeds:
         run = simulate(drawn(seed))
@@ -39,12 +41,12 @@ def test_no_seed_breaks_a_rule(seeds: range) -> None:
 
 
 class Case(NamedTuple):
-    """Two versions of a job whose steps fork and join, the second after the first has ended."""
+    """Two versions of a fork-and-join job. The second starts after the first has ended."""
 
     first: dict[str, object]
     second: dict[str, object]
     most_tasks: int
-    """How many of the second run's tasks may run."""
+    """The maximum number of tasks that the second run may execute."""
     trouble: dict[str, object] = {}  # noqa: RUF012
 
     def run(self, **cuts: object) -> Run:
@@ -55,7 +57,10 @@ class Case(NamedTuple):
         return simulate(ReusePlan(**vars(diamond()) | fields))
 
     def cut(self, deposes: bool, every: int) -> Iterator[Run]:
-        """Runs whose first leader is cut off after each so many actions, the latest cut first."""
+        """Yield runs whose first leader is interrupted at points that are `every` actions apart.
+
+        The latest interruption comes first.
+        """
         for actions in range(self.run().world.leader.actions, 0, -every):
             yield self.run(cuts=(actions,), deposes=deposes)
 
@@ -83,19 +88,19 @@ CASES = {
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_only_what_depends_on_a_change_runs(case: Case) -> None:
+def test_only_tasks_affected_by_a_change_run_again(case: Case) -> None:
     run = case.run()
     assert case.is_right(run), (run.violations, run.world.tasks_that_ran())
 
 
 @pytest.mark.long
 @lengths.each(name=["lost entries", "evictions", "a failure without the option"], deposes=DEPOSES)
-def test_the_leader_can_be_cut_off(name: str, deposes: bool) -> None:
+def test_job_with_reuse_succeeds_when_its_leader_is_interrupted(name: str, deposes: bool) -> None:
     for run in CASES[name].cut(deposes, every=17):
         assert CASES[name].is_right(run), (run.world.plan.cuts, run.violations)
 
 
-# Faults in the real logic ------------------------------------------------------------------------
+# Bugs injected into the real reuse code ----------------------------------------------------------
 
 FAULTS = {
     "code does not count": (CodePrint, "digest", "the same"),
@@ -114,7 +119,9 @@ FAULTS = {
 @pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", FAULTS.values(), ids=FAULTS)
-def test_a_fault_is_found(fault, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_simulation_detects_bugs_injected_into_result_reuse(
+    fault, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(*fault)
     whole = CASES["lost entries"]
     runs = chain(

@@ -1,4 +1,7 @@
-"""Jobs over scans, where each attempt of a map reads other records: all reducers use the same."""
+"""Tests of jobs over key scans, where each attempt of a map task reads different records.
+
+All reducers must use the output of the same map attempt.
+"""
 
 from dataclasses import replace
 from itertools import count
@@ -22,7 +25,10 @@ def scanning(plan: Plan) -> Plan:
 
 
 def one_scan(seed: int, **trouble) -> Plan:
-    """A job with more reducers than slots, so that some are done while others have not begun."""
+    """Return a plan whose scan job has more reducers than slots.
+
+    Some reducers therefore finish before others have started.
+    """
     step = StepPlan(map_nodes=((),) * 4, reduce_nodes=((),) * 9, is_scan=True)
     job = JobPlan(name="job", starts_at=0.0, steps=(step,), slow_start=0.05, backups=True)
     return replace(diamond(seed), jobs=(job,), **trouble)
@@ -40,7 +46,7 @@ def check_succeeds(plan: Plan):
 
 
 @lengths.seeds(quick=2, in_ci=20, long=400)
-def test_scans_keep_all_rules_in_any_trouble(seeds):
+def test_scan_jobs_violate_no_invariant_under_random_faults(seeds):
     for seed in (seed for seed in seeds if seed % BIG_EVERY):
         assert not simulate(scanning(Plan.drawn(seed))).violations, seed
 
@@ -53,21 +59,21 @@ def test_a_scan_survives_dead_workers_dead_leaders_and_lost_pieces(seeds):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("deposes", [False, True])
-def test_a_scan_succeeds_wherever_its_leader_is_cut_off(deposes):
+def test_scan_job_succeeds_wherever_its_leader_is_interrupted(deposes):
     for actions in count(1):
         if not check_succeeds(one_scan(1, cuts=(actions,), deposes=deposes)).counted["cuts"]:
             break
     assert actions > 20
 
 
-def test_without_trouble_each_partition_is_read_once():
+def test_scan_job_without_faults_reads_each_partition_once():
     world = check_succeeds(scanning(diamond()))
     tasks = [one.task for one in world.attempts if one.task.job == "job.1"]
     assert sorted(map(str, tasks)) == ["map-00000", "map-00001", "reduce-00000"]
 
 
 @pytest.mark.slow
-def test_the_simulation_notices_reducers_that_have_read_different_attempts(monkeypatch):
+def test_simulation_detects_reducers_that_read_different_map_attempts(monkeypatch):
     monkeypatch.setattr(Subjob, "maps_vary", False)
     violations = (one for seed in range(1, 50) for one in simulate(troubled(seed)).violations)
     assert "differs from a sequential run" in str(next(violations))

@@ -1,4 +1,4 @@
-"""The scheduler in a virtual cluster: no seed breaks a rule, and all equal a sequential run.
+"""The scheduler in a virtual cluster violates no invariant, and results match a sequential run.
 
 The modules in `tests/simulation/jobs/`: `plan` has the parameters of a seed; `world` has clock,
 store and elections; `worker` and `leader` drive the tracker; `users` and `trouble` disturb it;
@@ -37,14 +37,14 @@ from tests.support.waiting import DEADLINE_S
 
 
 @lengths.seeds(quick=10, in_ci=100, long=500)
-def test_no_seed_breaks_a_rule(seeds: range) -> None:
+def test_scheduler_violates_no_invariant_under_random_faults(seeds: range) -> None:
     for seed in seeds:
         run = simulate_seed(seed)
         assert not run.violations, run.report
 
 
 @pytest.mark.long
-def test_a_seed_with_ten_thousand_tasks_breaks_no_rule() -> None:
+def test_scheduler_violates_no_invariant_with_ten_thousand_tasks() -> None:
     plan = Plan.drawn(BIG_EVERY)
     assert sum(step.maps + step.reduces for step in plan.jobs[0].steps) >= 10_000
     run = simulate(plan)
@@ -52,7 +52,7 @@ def test_a_seed_with_ten_thousand_tasks_breaks_no_rule() -> None:
 
 
 @lengths.seeds(in_ci=10, long=30)
-def test_without_trouble_each_job_succeeds_unless_its_input_is_bad(seeds: range) -> None:
+def test_without_faults_each_job_succeeds_unless_its_input_is_bad(seeds: range) -> None:
     for seed in seeds:
         run = simulate(Plan.drawn(seed).without(*TROUBLE))
         assert not run.violations, run.report
@@ -81,7 +81,7 @@ def test_the_attempts_of_a_killed_job_are_gone_within_two_seconds(seed: int) -> 
 
 
 @lengths.seeds(quick=3, in_ci=10, long=30)
-def test_pieces_that_one_worker_can_not_reach_are_read_by_another_and_not_recomputed(
+def test_map_output_unreachable_from_one_worker_is_not_recomputed(
     seeds: range,
 ) -> None:
     for seed in seeds:
@@ -95,7 +95,7 @@ def test_pieces_that_one_worker_can_not_reach_are_read_by_another_and_not_recomp
 
 
 def longest_of_small_jobs(seed: int) -> float:
-    """Duration in seconds, while a job that takes at least 20 s has work for all slots."""
+    """Return the seconds that the slowest small job takes while a long job fills all slots."""
     run = simulate(crowded(seed))
     assert not run.violations, run.report
     took = {n: r.ended_at - r.plan.starts_at for n, r in run.world.records.items()}
@@ -108,7 +108,7 @@ def test_a_short_job_does_not_wait_for_a_long_one(seeds: range) -> None:
     assert all(longest_of_small_jobs(seed) < 15.0 for seed in seeds)
 
 
-def test_the_rules_notice_if_jobs_are_served_in_order(
+def test_simulation_detects_unfair_first_in_first_out_scheduling(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def first_in_first_out(jobs: Iterable[ScheduledSubjob]) -> list[ScheduledSubjob]:
@@ -119,7 +119,7 @@ def test_the_rules_notice_if_jobs_are_served_in_order(
 
 
 @lengths.seeds(in_ci=4, long=12)
-def test_shares_hold_while_people_compete_for_slots(seeds: range) -> None:
+def test_slots_are_shared_fairly_among_competing_users(seeds: range) -> None:
     counted: Counter[str] = Counter()
     for seed in seeds:
         run = simulate(contested(seed))
@@ -129,8 +129,8 @@ def test_shares_hold_while_people_compete_for_slots(seeds: range) -> None:
 
 
 @pytest.mark.long
-def test_trouble_occurs() -> None:
-    """Seeds without trouble would prove little."""
+def test_every_kind_of_fault_occurs_in_some_job_simulation() -> None:
+    """The simulation would prove little if its faults never occurred."""
     missing = {
         *("messages lost", "messages duplicated", "crashes", "deaths", "deadly", "stragglers"),
         *("drains", "pieces lost", "pieces missing", "skipped", "interrupted", "outages too long"),
@@ -151,7 +151,7 @@ def test_trouble_occurs() -> None:
 
 @pytest.mark.guarantee("a worker is broken")
 @lengths.seeds(in_ci=8, long=100)
-def test_neither_a_broken_worker_nor_a_job_that_is_too_wide_stops_other_jobs(seeds: range) -> None:
+def test_broken_worker_and_oversized_result_do_not_stop_other_jobs(seeds: range) -> None:
     for seed in seeds:
         run = simulate(sick(seed).without(*TROUBLE))
         assert not run.violations, run.report
@@ -161,7 +161,7 @@ def test_neither_a_broken_worker_nor_a_job_that_is_too_wide_stops_other_jobs(see
 
 
 @lengths.seeds(in_ci=8, long=100)
-def test_they_break_no_rule_among_other_trouble(seeds: range) -> None:
+def test_broken_worker_and_oversized_result_violate_no_invariant_under_faults(seeds: range) -> None:
     for seed in seeds:
         run = simulate(sick(seed))
         assert not run.violations, run.report
@@ -176,7 +176,9 @@ WITHOUT_REMEDY = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", WITHOUT_REMEDY)
-def test_a_missing_remedy_is_found(monkeypatch: pytest.MonkeyPatch, fault: str) -> None:
+def test_simulation_detects_a_removed_retry_or_journal_safeguard(
+    monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
     *patch, violation = WITHOUT_REMEDY[fault]
     monkeypatch.setattr(*patch)
     runs = (simulate(sick(seed).without(*TROUBLE)) for seed in range(1, 50))
@@ -193,7 +195,7 @@ def events(seed: int) -> list[str]:
 
 
 @pytest.mark.slow
-def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
+def test_job_simulation_does_not_depend_on_pythonhashseed() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.simulation.jobs", "--seed", "7"],
         env={**os.environ, "PYTHONHASHSEED": "1"},
@@ -209,12 +211,14 @@ def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
 # Output of the command ---------------------------------------------------------------------------
 
 
-def test_many_seeds_are_summarized_in_a_line(capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_prints_a_summary_line_for_several_seeds(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["--seed", "3", "--seeds", "4", "--processes", "1"]) == 0
     assert "4 seeds, 0 failed" in capsys.readouterr().out
 
 
-def test_help_lists_the_kinds_of_trouble(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_the_kinds_of_faults(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         main(["--help"])
     shown = capsys.readouterr().out

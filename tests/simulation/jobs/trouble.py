@@ -1,4 +1,4 @@
-"""Causes the trouble of a plan, at random times."""
+"""Injects the faults of a simulation plan at random times."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class Trouble:
         world.at(plan.trouble_s, self._if_trouble, self.end)
 
     def end(self) -> None:
-        """End all trouble."""
+        """Stop injecting faults, and let the cluster recover."""
         world = self._world
         world.log("world", "the trouble ends")
         world.has_trouble = False
@@ -66,7 +66,7 @@ class Trouble:
             self._world.after(self._dice.choice((0.5, 3.0, 8.0, 100.0)), worker.restart)
 
     def _kill_for_good(self) -> None:
-        """Kill a worker permanently, if another one is left."""
+        """Kill a worker permanently, unless it is the last worker."""
         worker = self.any_worker()
         if sum(not other.is_gone for other in self._world.workers.values()) > 1:
             self._world.counted["deaths"] += 1
@@ -97,7 +97,7 @@ class Trouble:
     # Masters -------------------------------------------------------------------------------------
 
     def _change_masters(self) -> None:
-        """Let the leader die, and elect another one later; or let two masters believe they lead."""
+        """Kill the leader and elect a successor later, or let two masters believe they lead."""
         world, old = self._world, self._world.leader
         if old is None:
             return
@@ -108,7 +108,7 @@ class Trouble:
             self._depose(old)
 
     def after_action(self, leader: Leader, action: tracker.Action) -> None:
-        """Cut the leader off if the plan says so, and sometimes at a request of a run."""
+        """Interrupt the leader where the plan says so, and occasionally after a run's request."""
         world, plan = self._world, self._world.plan
         if leader is not world.leader:
             return

@@ -1,4 +1,4 @@
-"""The users of the virtual cluster: they submit jobs, and change their minds."""
+"""Simulated users, who submit, pause and kill jobs, kill tasks, and drain workers."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 
 
 class Users:
-    """They write each request to the job's record first, so that the next leader knows it too."""
+    """The simulated users. Requests are saved in the job's record first, for later leaders."""
 
     def __init__(self, world: World) -> None:
         self._world = world
         self._dice = world.dice
 
     def submit(self, job: JobPlan) -> None:
-        """Like `run_job`; without a master the user tries again."""
+        """Submit a job as `run_job` does, retrying while there is no leader."""
         world = self._world
         if world.leader is None:
             world.after(0.5, self.submit, job)
@@ -32,7 +32,7 @@ class Users:
         world.leader.start(world.records[job.name])
 
     def act(self) -> None:
-        """Do something random to a running job, or to a worker."""
+        """Randomly kill or pause a running job, kill a task, or drain a worker."""
         running = [r for r in self._world.records.values() if not r.state.ended]
         if running and self._world.leader:
             record = self._dice.choice(running)

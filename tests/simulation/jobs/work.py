@@ -22,7 +22,7 @@ from tests.simulation.jobs.plan import StepPlan
 BAD = -1
 """The record that makes the mapper raise."""
 WIDE = "w" * VALUE_LIMIT_BYTES
-"""It makes a result too large for the store."""
+"""A string that makes a task result too large for the store."""
 COUNTERS = ("maps", "words", "skipped", "reduces", "groups")
 
 Piece = list[int]
@@ -32,7 +32,7 @@ Part = tuple[tuple[int, int], ...]
 
 
 class BadRecord(Exception):
-    """The mapper raises an exception."""
+    """Raised when the mapper fails on a record."""
 
 
 class PiecesMissing(Exception):
@@ -50,14 +50,14 @@ class Store:
     pieces: dict[AttemptId, list[Piece]] = field(default_factory=dict)
     parts: dict[AttemptId, Part] = field(default_factory=dict)
     makers: dict[AttemptId, str] = field(default_factory=dict)
-    """Attempt -> the worker that has its pieces."""
+    """Maps each attempt to the worker that stores its pieces."""
     walls: frozenset[frozenset[str]] = frozenset()
     """Pairs of workers that can't read each other's pieces."""
     outage: OutageKind | None = None
-    """Set while no attempt can store its output."""
+    """The current store outage, if any. No attempt can store its output during an outage."""
 
     def read(self, attempt: AttemptId, reader: str) -> list[Piece] | None:
-        """The pieces of an attempt, or None if the worker `reader` can't read them."""
+        """Return an attempt's pieces, or None if the worker `reader` can't read them."""
         is_cut_off = frozenset((reader, self.makers.get(attempt, reader))) in self.walls
         return None if is_cut_off else self.pieces.get(attempt)
 
@@ -72,7 +72,7 @@ class Store:
 
 
 def records(step: StepPlan, index: int, attempt: int = 0) -> list[int]:
-    """The input of an attempt at a map task."""
+    """Return the input records of a map attempt."""
     count = 1 + (step.salt + index) % 4
     words = [(step.salt + 7 * index + 13 * k + attempt * step.is_scan) % 31 for k in range(count)]
     return [*words, BAD] if index in step.bad_maps else words
@@ -110,7 +110,7 @@ def writer_of(part: outputs.Part) -> AttemptId:
 
 
 class ReduceInput:
-    """The pieces that a reduce attempt has read: for each map task that of one attempt."""
+    """The pieces that a reduce attempt has read, from one attempt of each map task."""
 
     def __init__(self, step: StepPlan, attempt: AttemptId, reader: str) -> None:
         self._step = step
@@ -141,8 +141,10 @@ class ReduceInput:
 
 
 def evaluate(step: StepPlan, attempts: Sequence[int] = ()) -> tuple[list[Part], Counter[str]]:
-    """The output and the counters of a sequential run of a step. A scan has the records that these
-    `attempts` of its maps have read."""
+    """Return the output and counters of a sequential run of a step.
+
+    A scan's records vary, so `attempts` gives the attempt number to use for each map task.
+    """
     counters: Counter[str] = Counter()
     parts: list[list[int]] = [[] for _ in range(step.reduces or step.maps)]
     for index in range(step.maps):

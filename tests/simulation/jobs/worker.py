@@ -1,9 +1,9 @@
-"""A virtual worker: it runs attempts and reports their outcomes until these are durable.
+"""A virtual worker, which runs attempts and reports their outcomes until they are durable.
 
-It follows the rules of `mapreduce.cluster.worker.server`. A reply counts only if it arrives in
-time, comes from the leader that got the report, and is not from an older term than one before. An
-outcome is reported until the leader has replied. Another leader gets it again, unless it is in the
-journal.
+The worker follows the rules of `mapreduce.cluster.worker.server`. It accepts a reply only if the
+reply arrives in time, comes from the leader that received the report, and is not from an outdated
+term. An outcome is reported until the leader replies. It is reported again to a new leader, unless
+it is already in the journal.
 """
 
 from __future__ import annotations
@@ -37,26 +37,29 @@ if TYPE_CHECKING:
 REPORT_S = 0.5
 REPLY_TIMEOUT_S = 1.5
 STUCK_S = 0.5
-"""An attempt that has run this long counts as a long one."""
+"""An attempt is considered long-running after this many seconds."""
 SEARCH_SHARE = 0.5
-"""Probability that a worker looks for its leader again at a report, during the trouble."""
+"""The probability that a worker looks up the leader before a report, while faults are injected."""
 
 
 @dataclass(slots=True)
 class Running:
-    """An attempt that runs or waits for a slot. A reduce has read `input`, and knows the first
-    `count` entries of its leader's list of finished maps."""
+    """An attempt that is running or waiting for a slot.
+
+    A reduce has read `input`, and knows the first `count` entries of the leader's list of finished
+    maps.
+    """
 
     assignment: Assignment
     term: int
-    """The term of the leader that has assigned it."""
+    """The term of the leader that assigned this attempt."""
     unread: list[AttemptId]
     count: int
     began: float | None = None
     seconds: float = 0.0
     input: ReduceInput | None = None
     waits: bool = False
-    """True if only pieces of unfinished maps are missing."""
+    """True if this reduce is waiting only for the output of unfinished maps."""
 
     def progress(self, now: float) -> float:
         return 0.0 if self.began is None else min(1.0, (now - self.began) / self.seconds)
@@ -73,7 +76,7 @@ class Running:
 class Outcome:
     event: AttemptOutcome
     first_report: int = 0
-    """The first report to the present leader that contains it, or 0."""
+    """The number of the first report that sent this outcome to the current leader, or 0."""
     has_reply: bool = False
 
 
@@ -84,7 +87,7 @@ class Worker:
     leader: Leader | None = None
     alive: bool = True
     is_gone: bool = False
-    """True if it never restarts."""
+    """True if the worker has died permanently."""
     stalled_until: float = 0.0
     draining: bool = False
     session: int = 1
@@ -133,7 +136,7 @@ class Worker:
         self.stalled_until = self.world.now + seconds
 
     def find_leader(self) -> None:
-        """Find the leader. A new one gets all outcomes again that are not in the journal."""
+        """Look up the leader. Outcomes that are not journaled are resent to a new leader."""
         leader = self.world.some_leader()
         if leader is not self.leader:
             self.leader = leader
@@ -175,7 +178,7 @@ class Worker:
         )
 
     def receive(self, leader: Leader, reply: ReportReply) -> None:
-        """Carry out a reply if it still counts."""
+        """Apply the leader's reply, unless the reply is late or outdated."""
         if not self.alive or reply.session != self.session or leader is not self.leader:
             return
         if self.stalled_until > self.world.now:
@@ -213,12 +216,12 @@ class Worker:
 
     @property
     def prefetch(self) -> int:
-        """How many attempts may wait here for a slot."""
+        """The number of attempts that may queue for a slot on this worker."""
         return self.plan.prefetch if self.world.has_trouble and not self._is_stuck else 0
 
     @property
     def _is_stuck(self) -> bool:
-        """True if every slot has a long attempt."""
+        """True if a long-running attempt occupies every slot."""
         long_ago = self.world.now - STUCK_S
         stuck = [r for r in self.running.values() if r.began is not None and r.began < long_ago]
         return len(stuck) == self.plan.slots
@@ -227,7 +230,7 @@ class Worker:
         if assignment.attempt not in self.running:
             same_term = all(running.term == self.term for running in self.running.values())
             has_room = len(self.running) < self.plan.slots + self.plan.prefetch
-            # The leader may not know yet what another one has just assigned.
+            # The leader may not yet know what a previous leader has just assigned.
             check(has_room or not same_term, f"{self.name} has more attempts than slots")
             running = Running(assignment, self.term, list(assignment.maps), assignment.count)
             self.running[assignment.attempt] = running
@@ -239,7 +242,7 @@ class Worker:
             self._begin(waiting[0])
 
     def _return_waiting(self) -> None:
-        """Return the attempts that wait for long ones: they could run elsewhere by now."""
+        """Hand back attempts queued behind long-running attempts, so they can run elsewhere."""
         if self._is_stuck:
             for attempt in [a for a, r in self.running.items() if r.began is None]:
                 self.world.counted["returned"] += 1
@@ -276,7 +279,7 @@ class Worker:
         return True
 
     def _on_time_over(self, running: Running, session: int) -> None:
-        """The duration of the attempt is over."""
+        """Decide an attempt's outcome once its simulated duration has elapsed."""
         attempt = running.assignment.attempt
         if session != self.session or self.running.get(attempt) is not running:
             return

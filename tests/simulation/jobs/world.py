@@ -1,6 +1,6 @@
-"""A virtual cluster that is derived from a seed: clock, network, store, servers and users.
+"""A virtual cluster that is generated from a seed: clock, network, store, servers and users.
 
-Time is virtual. First all trouble of the plan happens. After that everything works, and every job
+Time is virtual. The plan's faults are injected first. Afterwards everything works, and every job
 must end. Finally the cluster must be completely idle.
 """
 
@@ -29,14 +29,14 @@ from tests.simulation.jobs.work import ReduceInput, Store, run_map
 from tests.simulation.jobs.worker import Worker
 
 SETTLING_S = 12.0
-"""Within this time after the end of all jobs, the workers know that they have ended."""
-LONGEST_S = 40.0
-"""Longest duration of an attempt, so that jobs without backups end in time too."""
+"""The time that workers are given to learn that all jobs have ended."""
+MAX_STRAGGLER_S = 40.0
+"""The maximum duration of a straggler, so that jobs without backup tasks also end in time."""
 PROBE = "probe"
 
 
 class Run(NamedTuple):
-    """A world that has run, and the rules that it broke."""
+    """A finished simulation and its rule violations."""
 
     world: World
     violations: tuple[Violation, ...]
@@ -71,12 +71,12 @@ def simulate_seed(seed: int) -> Run:
 
 
 def command(seed: int) -> str:
-    """The shell command that prints the events of a seed."""
+    """Return the shell command that prints the events of a seed."""
     return f"make simulate-jobs SEED={seed}"
 
 
 class World:
-    """The world of `plan`. `run` raises `Violation`."""
+    """The simulated cluster for a plan. `run` raises `Violation` if a rule is broken."""
 
     def __init__(
         self,
@@ -90,7 +90,7 @@ class World:
         self.has_trouble = True
         self.store = Store(walls=plan.walls)
         self.keys = MemoryStore()
-        """What masters store: layouts, journals and results."""
+        """The store in which masters keep layouts, journals and results."""
         self.records: dict[str, Record] = {}
         self.users = Users(self)
         self.trouble = Trouble(self)
@@ -99,13 +99,13 @@ class World:
         self.former: list[Leader] = []
         """Earlier leaders that may still believe that they lead."""
         self.term = 0
-        """The term of the newest leader. Writes of older ones are refused."""
+        """The newest leader's term. Writes from older terms are refused."""
         self.attempts: set[AttemptId] = set()
         """All attempts that any leader has assigned."""
         self.failed_commits: set[str] = set()
         self.counted: Counter[str] = Counter()
-        """Event -> how often it happened, for tests of the simulation itself."""
-        # Tasks are short here, and many of them should have backups.
+        """How often each kind of event has happened, for tests of the simulation itself."""
+        # Use short delays, because simulated tasks are short and many should get backup attempts.
         self.policy = Policy(
             max_losses=plan.max_losses,
             full_store_wait_s=6.0,
@@ -169,11 +169,11 @@ class World:
         return self.has_trouble and probability > 0 and self.dice.random() < probability
 
     def duration(self, speed: float) -> float:
-        """The duration of an attempt."""
+        """Return a random duration for an attempt."""
         seconds = self.dice.expovariate(1.0) * self.plan.task_s / speed + 0.01
         if self.chance(self.plan.stragglers):
             self.counted["stragglers"] += 1
-            seconds = min(20 * seconds, LONGEST_S)
+            seconds = min(20 * seconds, MAX_STRAGGLER_S)
         return seconds
 
     def log(self, who: str, what: str) -> None:
@@ -192,13 +192,13 @@ class World:
     # Masters -------------------------------------------------------------------------------------
 
     def elect(self) -> None:
-        """Start a new leader, even if the one before still believes that it leads."""
+        """Start a new leader, even if the previous leader still believes that it leads."""
         self.term += 1
         self.leader = Leader(self, self.term, self._make_scheduler(self.policy))
         self.leader.lead()
 
     def some_leader(self) -> Leader | None:
-        """The master that a worker finds: the leader, or one that believes that it leads."""
+        """Return the master that a worker finds, which may be a deposed leader."""
         if self.former and self.former[-1].alive and self.chance(0.5):
             return self.former[-1]
         return self.leader
@@ -207,7 +207,7 @@ class World:
     def has_two_leaders(self) -> bool:
         return any(leader.alive for leader in self.former)
 
-    # What jobs compute ---------------------------------------------------------------------------
+    # Task execution ------------------------------------------------------------------------------
 
     def new_record(self, job: JobPlan) -> Record:
         return Record(self, job)
@@ -224,7 +224,7 @@ class World:
         job = self.records[store_keys.run_of(subjob)].plan
         return job.steps[int(subjob.rpartition(".")[2]) - 1]
 
-    # The end -------------------------------------------------------------------------------------
+    # Final checks --------------------------------------------------------------------------------
 
     def _settle(self) -> None:
         """Check that nothing is left of the jobs: no attempts, and no unused output."""

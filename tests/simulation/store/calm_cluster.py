@@ -11,7 +11,7 @@ from dynamo.values.cluster import Change, ChangeKind
 
 
 class CalmCluster(World):
-    """The members n1, n2, ..., and spare nodes with the following numbers."""
+    """A simulated cluster with the members n1, n2, ..., followed by spare nodes."""
 
     def __init__(self, nodes, **settings):
         # The plan's faults are never injected. They only provide spares and corruptible disks.

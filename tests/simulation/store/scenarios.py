@@ -1,4 +1,4 @@
-"""Scenarios of the Dynamo paper, run in the simulation. docs/internals/scenarios/ has ladders.
+"""Simulated scenarios from the Dynamo paper, for the diagrams in docs/internals/scenarios/.
 
 A scenario is a script of a few operations and faults. Nothing in it is random (`Plan.steady`), so
 the ladder diagram in the file is exactly what the nodes do. `test_scenarios.py` checks that. After
@@ -34,7 +34,7 @@ from tests.support.paths import ROOT
 OPERATOR = "operator"
 FOLDER = ROOT / "docs/internals/scenarios"
 BEGIN, END = "```text\n", "```\n"
-"""The lines around the ladder in a file."""
+"""The lines that enclose the ladder diagram in a Markdown file."""
 
 SETTINGS = Settings(
     n=3,
@@ -49,11 +49,11 @@ SETTINGS = Settings(
     anti_entropy_s=0.0,
     scrub_interval_s=0.0,
 )
-"""Without gossip and other background work. A scenario about such work enables it."""
+"""Node settings without gossip or other background work, which a scenario enables if needed."""
 
 
 class Stage:
-    """A small world with its clients, and the key of the scenario, which n1, n2 and n3 own."""
+    """A small simulated cluster with clients, and a key that n1, n2 and n3 own."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Stage:
         self._clients = {
             name: VirtualClient(name, self.world, ids, pause_s=0.0) for name in plan.client_names
         }
-        self.run(1.0)  # until the nodes have connected
+        self.run(1.0)  # wait until the nodes have connected
         self._began = len(self.world.trace), self.world.clock.now
         keys = (f"cart{number}" for number in range(1, 1000))
         self.key = next(key for key in keys if self._is_ours(self.world.owners(key)))
@@ -82,7 +82,7 @@ class Stage:
         return owners[0] == "n1" and set(owners) == {"n1", "n2", "n3"}
 
     def run(self, for_s: float) -> None:
-        """Run the world for some time."""
+        """Advance the simulation by `for_s` seconds."""
         self.world.clock.run(for_s=for_s)
 
     def do(self, *operations: Operation) -> None:
@@ -106,11 +106,11 @@ class Stage:
         self.world.machines[node].start()
 
     def copies(self) -> dict[str, tuple[bytes, ...]]:
-        """The values on the disks of the key's owners."""
+        """Return the values that each owner of the key has on its disk."""
         return {name: copy.values for name, copy in self.world.stored_copies(self.key).items()}
 
     def hints(self) -> list[tuple[str, str]]:
-        """(node, owner) for each hint that a node stores."""
+        """Return a (node, owner) pair for each stored hint."""
         return [
             (name, owner_and_key_of_hint(disk_key)[0])
             for name, machine in self.world.machines.items()
@@ -125,7 +125,7 @@ class Stage:
         return view.table
 
     def send(self, node: str, request: Request) -> None:
-        """Send a request of the operator."""
+        """Send a request from the operator to a node."""
         self.world.network.send(Envelope(OPERATOR, node, request))
 
     def until_phase(self, phase: Phase) -> None:
@@ -134,7 +134,7 @@ class Stage:
         self.world.machines["n1"].note(f"is in the phase {phase}")
 
     def ladder(self, contexts: bool) -> str:
-        """The ladder of all events on this stage. Time begins at its start."""
+        """Draw the scenario's events as a ladder diagram, with times relative to its start."""
         index, origin_s = self._began
         trace = [_since(origin_s, event) for event in self.world.trace[index:]]
         lines = ladder.draw(trace, self._participants, contexts=contexts)
@@ -271,14 +271,14 @@ class Scenario:
 
     play: Callable[[], Stage]
     contexts: bool = False
-    """True if the ladder shows contexts."""
+    """True if the ladder diagram shows version contexts."""
 
     @property
     def file(self) -> Path:
         return FOLDER / f"{self.play.__name__.replace('_', '-')}.md"
 
     def text(self) -> str:
-        """The text of the file, with the ladder of a new run."""
+        """Return the file's text with a freshly generated ladder diagram."""
         before, _, rest = self.file.read_text().partition(BEGIN)
         after = rest.partition(END)[2]
         return f"{before}{BEGIN}{self.play().ladder(self.contexts)}{END}{after}"

@@ -1,6 +1,8 @@
-"""Runs that leave nothing to chance: one client and the faults follow a script, and all messages
-take the same time. Unlike a lucky seed, a script still provokes its fault after a change to the
-protocol."""
+"""Scripted simulation runs without any randomness.
+
+One client and the faults follow a script, and all messages take the same time. Unlike a lucky seed,
+a script still exposes its bug after the protocol changes.
+"""
 
 from collections.abc import Callable
 from dataclasses import replace
@@ -24,7 +26,7 @@ KEY = "key1"
 
 
 class Director:
-    """What a script can do. Each call returns when its operation has ended."""
+    """The operations available to a script. Each call blocks until its operation has ended."""
 
     def __init__(self, world: World) -> None:
         self.world, self.machines = world, world.machines
@@ -42,7 +44,7 @@ class Director:
         self.do(Operation("get", key, at_node=at))
 
     def put(self, at: str, key: str = KEY) -> None:
-        """Add a sibling."""
+        """Write a new value with an empty context, so that it becomes a sibling."""
         self.do(Operation("put", key, self._new_value(), NOTHING_SEEN, at_node=at))
 
     def put_all(self, at: str) -> None:
@@ -68,7 +70,7 @@ class Director:
                 disk.flip_bit(disk_key, 8 * stored.index(b"value"))
 
     def join_spares(self) -> None:
-        """Begin the change, and return when the new members bootstrap."""
+        """Start joining the spare nodes, and return once they are bootstrapping."""
         world = self.world
         world.network.receivers["operator"] = lambda envelope: True
         for name in world.plan.spare_names:
@@ -101,7 +103,7 @@ class Schedule(NamedTuple):
 
 
 def schedule(**fields: object) -> Callable[[Callable[[Director], None]], Schedule]:
-    """Make a schedule of a script. `fields` are those of its `Plan`."""
+    """Return a decorator that turns a script into a `Schedule` with these `Plan` fields."""
     return partial(Schedule, Plan(1, steady=True, **fields))
 
 
@@ -110,7 +112,7 @@ NO_ANTI_ENTROPY = replace(Plan.settings, anti_entropy_s=0.0)
 
 @schedule(keys=4)
 def calm(run: Director) -> None:
-    """Keys are written, replaced and deleted without a fault."""
+    """Write, replace and delete keys without any fault."""
     for key in run.world.plan.key_names:
         run.put("n1", key)
         run.replace("n2", key, deletes=key == KEY)
@@ -125,7 +127,7 @@ def power_fails_everywhere(run: Director) -> None:
 
 
 def _miss_a_write(run: Director) -> None:
-    """n3 returns with an older value than the others have."""
+    """Make n3 miss a write, so that it restarts with a stale value."""
     run.put("n1")
     run.wait()
     run.machines["n3"].crash()
@@ -179,7 +181,7 @@ def a_corrupt_copy_is_read(run: Director) -> None:
 
 @schedule()
 def a_corrupt_copy_is_written_to(run: Director) -> None:
-    """The only intact copy of the first value is on n2, which is down when n1 gets a sibling."""
+    """Write a sibling to n1's corrupt copy while n2, which has the only intact copy, is down."""
     run.machines["n3"].crash()
     run.put("n1")
     run.wait(5.0)
@@ -192,7 +194,7 @@ def a_corrupt_copy_is_written_to(run: Director) -> None:
 
 @schedule(keys=10, changes=1, settings=NO_ANTI_ENTROPY)
 def new_members_are_a_quorum(run: Director) -> None:
-    """Three nodes join. As soon as n4 and n5 read with the new ring, they alone answer."""
+    """Join three nodes, and read from n4 and n5 alone as soon as they use the new ring."""
     world, new = run.world, {"n4", "n5"}
     run.put_all("n1")
     run.join_spares()
@@ -208,7 +210,7 @@ def new_members_are_a_quorum(run: Director) -> None:
 
 @schedule(nodes=5, keys=10, settings=replace(NO_ANTI_ENTROPY, r=1, w=3))
 def an_owner_returns_behind_a_cut(run: Director) -> None:
-    """Every replica counts, and n3's are hints. The first attempt to deliver them fails."""
+    """Write with w=3 while n3 is down, then make the first delivery of n3's hints fail."""
     world = run.world
     run.machines["n3"].crash()
     run.wait(5.0)

@@ -1,4 +1,4 @@
-"""Several nodes start with empty folders, and their disks return: no read misses a write."""
+"""No read misses a write when nodes start with empty folders and later regain their disks."""
 
 from dataclasses import replace
 
@@ -15,18 +15,21 @@ pytestmark = pytest.mark.slow
 SEEDS = range(1, 5)
 
 
-def absent(seed):
+def plan_with_absent_disks(seed):
     return replace(Plan(seed, nodes=4).with_absent_disks(), clients=4)
 
 
 def rules_broken_by(node_type):
     for seed in SEEDS:
-        yield from (violation.rule for violation in simulate(absent(seed), node_type).violations)
+        yield from (
+            violation.rule
+            for violation in simulate(plan_with_absent_disks(seed), node_type).violations
+        )
 
 
 @lengths.seeds(in_ci=2, long=4)
-def test_no_rule_is_broken(seeds):
-    for run in map(simulate, map(absent, seeds)):
+def test_temporarily_missing_disks_violate_no_invariant(seeds):
+    for run in map(simulate, map(plan_with_absent_disks, seeds)):
         assert not run.violations, report(run)
         notes = [event.text for event in run.trace if isinstance(event, Note)]
         assert notes.count("starts without its disk") == notes.count("gets its disk back") >= 2
@@ -39,7 +42,7 @@ class TakesEmptyForComplete(Node):
 
 
 @pytest.mark.long
-def test_writes_are_missed_if_empty_owners_call_their_partitions_complete():
+def test_writes_are_missed_if_empty_nodes_treat_their_partitions_as_complete():
     assert any(r in ("lost write", "wrong list") for r in rules_broken_by(TakesEmptyForComplete))
 
 
@@ -50,5 +53,5 @@ class DistrustsItsOwnDisk(Node):
 
 
 @pytest.mark.long
-def test_partitions_stay_unknown_if_a_disk_that_returns_counts_as_an_old_copy():
+def test_requests_go_unanswered_if_a_remounted_disk_is_treated_as_stale():
     assert "no answer" in rules_broken_by(DistrustsItsOwnDisk)

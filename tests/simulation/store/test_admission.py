@@ -1,4 +1,4 @@
-"""Section 6.5 of the Dynamo paper on a simulated clock: an application beside bulk work."""
+"""Admission control (Dynamo paper, section 6.5): an application competes with bulk work."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -21,13 +21,13 @@ from tests.support import lengths
 
 CHUNK = bytes(1 << 20)
 WINDOW = 32
-"""Chunks that a loader has in flight."""
+"""The number of chunks that each bulk loader keeps in flight."""
 BYTES_PER_S = 100 << 20
 TARGET_S = 0.1
 
 
-class Working(Machine):
-    """Takes its time for each byte that it writes."""
+class ThroughputLimitedMachine(Machine):
+    """A machine whose steps take time in proportion to the bytes written."""
 
     def work_s(self, envelopes: Sequence[Envelope], step: Step) -> float:
         return sum(len(write.value or b"") for write in step.writes) / BYTES_PER_S
@@ -35,7 +35,7 @@ class Working(Machine):
 
 class Result(NamedTuple):
     tail_s: float
-    """The 99th percentile of the application."""
+    """The application's 99th percentile latency."""
     loaded_s: float
 
 
@@ -43,10 +43,10 @@ class Result(NamedTuple):
 def measure(
     rate: int = 100, target_s: float = TARGET_S, loaders: int = 1, fsync_s: float = 0.0
 ) -> Result:
-    """An application at n1, while loaders write 128 chunks through the other nodes."""
+    """Measure an application at n1 while loaders write 128 chunks through the other nodes."""
     world = World(
         Plan(1, steady=True, commit_s=0.004, settings=Settings(latency_target_s=target_s)),
-        machine_type=Working,
+        machine_type=ThroughputLimitedMachine,
     )
     clock, network, ids = world.clock, world.network, count(1)
     sent_at: dict[int, float] = {}
@@ -95,32 +95,36 @@ def measure(
 @pytest.mark.slow
 class TestBesideLoaders:
     @pytest.mark.parametrize("loaders", [1, 4])
-    def test_the_target_is_met_although_other_nodes_coordinate_the_load(self, loaders: int) -> None:
+    def test_latency_target_is_met_when_other_nodes_coordinate_the_bulk_load(
+        self, loaders: int
+    ) -> None:
         assert measure(target_s=0.0).tail_s > 3 * TARGET_S
         assert measure(loaders=loaders).tail_s < TARGET_S
         assert measure(loaders=loaders).loaded_s < 4 * measure(rate=0).loaded_s
 
-    def test_an_application_that_is_on_time_costs_little(self) -> None:
+    def test_bulk_load_is_barely_slowed_while_the_latency_target_is_met(self) -> None:
         assert measure(target_s=10.0).loaded_s < 1.1 * measure(target_s=0.0).loaded_s
 
-    def test_a_few_requests_slow_nothing(self) -> None:
+    def test_low_application_request_rate_does_not_throttle_bulk_load(self) -> None:
         assert measure(rate=5) == measure(rate=5, target_s=0.0)
 
     @pytest.mark.parametrize("fsync_s", [0.0, pytest.param(0.03, marks=pytest.mark.long), 0.2])
-    def test_a_quarter_of_the_rate_remains_if_the_target_is_out_of_reach(self, fsync_s) -> None:
+    def test_bulk_load_keeps_a_quarter_of_its_rate_if_latency_target_is_unreachable(
+        self, fsync_s
+    ) -> None:
         alone_s = measure(rate=0, fsync_s=fsync_s).loaded_s
         assert alone_s < measure(target_s=0.001, fsync_s=fsync_s).loaded_s < 4.4 * alone_s
 
 
 def repairing(seed: int) -> Plan:
-    """Nodes miss writes, and members change, while the application goes on."""
+    """Return a plan with node outages and membership changes under constant application load."""
     plan = Plan(seed, nodes=4, keys=30, operations=50, outages=4, changes=2, faults_last_s=4.0)
     return plan.with_application()
 
 
 @pytest.mark.slow
 @lengths.seeds(in_ci=1, long=30)
-def test_repair_and_transfers_end_under_an_application_that_never_pauses(seeds: range) -> None:
+def test_repair_and_transfers_finish_under_constant_application_load(seeds: range) -> None:
     waits = 0
     for seed in seeds:
         run = simulate(repairing(seed))
@@ -133,7 +137,7 @@ def test_repair_and_transfers_end_under_an_application_that_never_pauses(seeds: 
 
 
 @pytest.mark.long
-def test_a_late_application_does_not_delay_the_discovery_of_a_difference() -> None:
+def test_missed_latency_target_does_not_delay_detection_of_replica_differences() -> None:
     """In this seed one owner reaps a value just after its partition was hashed."""
     run = simulate(replace(Plan.of_seed(1175), restarts=0))
     assert run.plan.application

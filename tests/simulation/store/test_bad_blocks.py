@@ -1,4 +1,4 @@
-"""A scan that meets a corrupt block is never taken as complete."""
+"""A disk scan that hits a corrupt block is never treated as complete."""
 
 import pytest
 
@@ -38,7 +38,7 @@ def test_partition_is_unknown_if_its_only_source_can_not_list_it():
     assert len(cluster.keys_on("n1")) == len(KEYS) - 3
 
 
-def test_ephemeral_copies_behind_a_block_are_handed_off():
+def test_ephemeral_copies_after_a_corrupt_block_are_handed_off():
     cluster = CalmCluster(1, n=1)
     cluster.put(KEYS, ephemeral=True, ttl_s=3600.0)
     lost = map(key_of_copy, cluster.corrupt("n1", COPIES, slice(3)))
@@ -48,7 +48,7 @@ def test_ephemeral_copies_behind_a_block_are_handed_off():
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-def test_hints_behind_a_block_are_delivered(restarts):
+def test_hints_after_a_corrupt_block_are_delivered(restarts):
     cluster = CalmCluster(4, anti_entropy_s=0.0)
     owner = cluster.owners(KEYS[0])[-1]
     [fallback] = set(cluster.plan.node_names).difference(cluster.owners(KEYS[0]))
@@ -68,14 +68,14 @@ def test_hints_behind_a_block_are_delivered(restarts):
     [(EXPIRIES, 0.0, 3), (EXPIRIES, 20.0, 0), (TOMBSTONES, 0.0, 3)],
     ids=["expiry", "scrub", "reaper"],
 )
-def test_expired_values_behind_a_block_are_removed(index, scrub_interval_s, remaining):
+def test_expired_values_after_a_corrupt_block_are_removed(index, scrub_interval_s, remaining):
     cluster = CalmCluster(1, n=1, reap_after_s=2.0, scrub_interval_s=scrub_interval_s)
     cluster.put(KEYS, ephemeral=index == EXPIRIES, ttl_s=5.0)
     cluster.corrupt("n1", index, BLOCK)
     assert cluster.reaches(lambda: len(cluster.keys_on("n1")) == remaining)
 
 
-def test_drop_continues_behind_a_block():
+def test_dropping_ephemeral_keys_continues_after_a_corrupt_block():
     cluster = CalmCluster(1, n=1)
     cluster.put(KEYS, ephemeral=True, ttl_s=3600.0)
     cluster.corrupt("n1", COPIES, BLOCK)

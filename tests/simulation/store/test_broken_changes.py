@@ -1,4 +1,4 @@
-"""Nodes that handle a membership change or a lost disk wrongly: the checkers detect them all."""
+"""The checkers detect nodes that mishandle a membership change or a lost disk."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -20,23 +20,23 @@ from tests.support import lengths
 
 
 def changing(seed: int) -> Plan:
-    """Successive membership changes, and clients that write meanwhile."""
+    """Return a plan in which clients write during successive membership changes."""
     return replace(Plan.drawn(seed), changes=4, keys=30, operations=60, pause_s=0.1)
 
 
 def hurried(seed: int) -> Plan:
-    """The same with many writers that hardly pause, so errors of a change soon affect a write."""
+    """Return a plan with membership changes and many fast writers, which expose bugs sooner."""
     return replace(changing(seed), clients=6, operations=100, pause_s=0.02)
 
 
 def restoring(seed: int) -> Plan:
-    """Disks are restored from old copies, while other nodes miss much."""
+    """Return a plan in which disks are restored from old copies while other nodes miss writes."""
     plan = replace(changing(seed), nodes=3, changes=0, old_disks=9, cuts=9)
     return replace(plan, settings=replace(plan.settings, anti_entropy_s=0.0))
 
 
 class OneRingView(View):
-    """Uses the ring for reads, and ignores the other one."""
+    """A view that uses only the read ring during a membership change."""
 
     def _apply(self, ring_state: RingState) -> None:
         super()._apply(ring_state)
@@ -44,7 +44,7 @@ class OneRingView(View):
 
 
 class WritesInOneRing(Node):
-    """Needs a quorum of the old owners until all are complete, and then one of the new owners."""
+    """Writes to a quorum of the old owners until bootstrap ends, then only of the new owners."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -97,7 +97,7 @@ class KeepsUnownedCopies(Node):
 
 
 class TrustsItsOldDisk(Node):
-    """Ignores that other members know a later incarnation of it."""
+    """Trusts its restored disk, although other members know a later incarnation of the node."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -120,7 +120,7 @@ FIRST_SEEDS: dict[type[Node], int] = {
     ReadsDuringBootstrap: 106,
     TrustsItsOldDisk: 6,
 }
-"""Seeds that detect the rarest faults; the search continues from there."""
+"""The first seed to try for each bug that only a few seeds expose."""
 BROKEN = [
     ("lost write", WritesInOneRing, hurried),
     ("lost write", ReadsDuringBootstrap, changing),
@@ -134,16 +134,16 @@ SCRIPTED = {
     ReadsDuringBootstrap: ("lost write", schedules.new_members_are_a_quorum),
     KeepsUnownedCopies: ("misplaced copy", schedules.new_members_are_a_quorum),
 }
-"""Faults that a script provokes. CI searches random plans only for the others."""
+"""The bugs that a scripted run exposes. CI searches random plans only for the other bugs."""
 
 
 @pytest.mark.parametrize("node_type", SCRIPTED, ids=lambda node_type: node_type.__name__)
-def test_a_schedule_shows_the_fault(node_type: type[Node]) -> None:
+def test_scripted_run_exposes_a_membership_change_bug(node_type: type[Node]) -> None:
     rule, schedule = SCRIPTED[node_type]
     assert rule in schedule.broken_rules(node_type)
 
 
-def test_a_correct_node_passes_the_schedule() -> None:
+def test_correct_node_passes_the_scripted_membership_changes() -> None:
     assert not schedules.new_members_are_a_quorum.broken_rules()
     assert not schedules.a_write_follows_the_bootstrap.broken_rules()
 
@@ -159,7 +159,9 @@ def test_a_correct_node_passes_the_schedule() -> None:
         for rule, node, world in BROKEN
     ],
 )
-def test_a_broken_node_is_detected(rule: str, node_type: type[Node], world: Any) -> None:
+def test_random_runs_detect_a_node_that_mishandles_membership_or_recovery(
+    rule: str, node_type: type[Node], world: Any
+) -> None:
     first = FIRST_SEEDS.get(node_type, 1)
     for seed in range(first, first + 200):
         if any(v.rule == rule for v in simulate(world(seed), node_type).violations):
@@ -170,7 +172,9 @@ def test_a_broken_node_is_detected(rule: str, node_type: type[Node], world: Any)
 @pytest.mark.max_cases(slow=1)
 @lengths.seeds(in_ci=3, long=10)
 @pytest.mark.parametrize("world", [changing, restoring])
-def test_a_correct_node_breaks_no_rule_there(world: Any, seeds: range) -> None:
+def test_membership_changes_and_restored_disks_violate_no_invariant(
+    world: Any, seeds: range
+) -> None:
     for seed in seeds:
         run = simulate(world(seed))
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))

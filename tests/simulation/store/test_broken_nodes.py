@@ -1,4 +1,4 @@
-"""Nodes and machines that are broken on purpose. Each shows that the checkers detect its fault."""
+"""Deliberately broken nodes and machines, whose bugs the checkers must detect."""
 
 import math
 import zlib
@@ -83,7 +83,7 @@ class RestartsWithAnOldDisk(Machine):
 
 
 class ReadsOneCopy(BrokenReplicaNode):
-    """Answers a get with the first copy."""
+    """Answers a get from a single replica instead of a quorum."""
 
     def __init__(
         self, name: str, initial: ClusterState, settings: Settings, *arguments: Any, **extra: Any
@@ -102,8 +102,11 @@ class ReusesRequestIds(BrokenReplicaNode):
 
 
 class KeepsItsActors(BrokenReplicaNode):
-    """Has the same actors after each start. It counts on from its disk, which may lack a write
-    whose copy it has sent."""
+    """Reuses its version vector actors after a restart.
+
+    The counters continue from the disk, which may lack a write that was already sent to other
+    nodes.
+    """
 
     def __init__(self, *arguments: Any, **extra: Any) -> None:
         super().__init__(*arguments, **extra)
@@ -111,7 +114,7 @@ class KeepsItsActors(BrokenReplicaNode):
 
 
 class OverwritingReplica(Replica):
-    """Replaces its copy by the received one instead of merging them."""
+    """Overwrites its copy with a received copy instead of merging them."""
 
     def merge(self, key: str, siblings: Siblings, durable: bool, *arguments: Any) -> None:
         self._stage(key, Copy(self._load(key).actor, siblings), durable)
@@ -122,8 +125,10 @@ class Overwrites(BrokenReplicaNode):
 
 
 class RepeatingReplica(Replica):
-    """Takes each delivery of a put for another write: it keeps no marks, and handles blind puts
-    like others."""
+    """Treats each delivery of the same put as a new write.
+
+    This replica keeps no markers in its contexts, and handles blind puts like other puts.
+    """
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
         context = copy.siblings.context if item.context is None else item.context
@@ -311,7 +316,7 @@ class ReplacesCorruptCopies(BrokenReplicaNode):
 
 
 class StoresHintsAsCopies(BrokenReplicaNode):
-    """Stores hints for others like copies of its own."""
+    """Stores hints for other nodes as if they were its own copies."""
 
     def __init__(self, *arguments: Any, **extra: Any) -> None:
         super().__init__(*arguments, **extra)
@@ -355,7 +360,7 @@ WORLDS: dict[object, Callable[[int], Plan]] = {
     NeverDelivers: often_down,
     NeverRepairs: drawn_without_anti_entropy,
 }
-"""Plans in which a fault shows soon; for all others any plan will do."""
+"""The plans that expose particular bugs quickly. Other bugs use the default random plan."""
 FIRST_SEEDS: dict[object, int] = {
     RepeatsDelayedPuts: 4,
     ReturnsCorruptCopies: 13,
@@ -366,7 +371,7 @@ FIRST_SEEDS: dict[object, int] = {
     RestartsWithAnOldDisk: 56,
     KeepsItsActors: 9,
 }
-"""Seeds that detect the rarer faults; the search continues from there."""
+"""The first seed to try for each bug that only a few seeds expose."""
 SCHEDULES = {
     Resurrects: schedules.a_delete_is_missed,
     ReturnsCorruptCopies: schedules.a_corrupt_copy_is_read,
@@ -382,14 +387,14 @@ SCHEDULES = {
         schedules.an_owner_returns_behind_a_cut,
     ),
 }
-"""Scripts that provoke a fault. CI searches random plans only for the other faults."""
+"""The scripted run that exposes each bug. CI searches random plans only for the other bugs."""
 ROWS = {
     (machine if node is Node else node): (rule, node, machine) for rule, node, machine in BROKEN
 }
 
 
 @pytest.mark.parametrize("broken", SCHEDULES, ids=lambda broken: broken.__name__)
-def test_a_schedule_shows_the_fault(broken: type) -> None:
+def test_scripted_run_fails_with_a_broken_node_and_passes_with_a_correct_node(broken: type) -> None:
     rule, node_type, machine_type = ROWS[broken]
     assert rule in SCHEDULES[broken].broken_rules(node_type, machine_type)
     assert not SCHEDULES[broken].broken_rules()
@@ -404,7 +409,7 @@ def test_a_schedule_shows_the_fault(broken: type) -> None:
         for broken, row in ROWS.items()
     ],
 )
-def test_a_broken_node_is_detected(
+def test_random_runs_detect_a_deliberately_broken_node(
     rule: str, node_type: type[Node], machine_type: type[Machine]
 ) -> None:
     world = WORLDS.get(machine_type) or WORLDS.get(node_type) or Plan.drawn

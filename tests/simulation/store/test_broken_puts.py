@@ -1,5 +1,4 @@
-"""Nodes that handle expiry, ephemeral values or conditions wrongly: the checkers detect them
-all."""
+"""The checkers detect nodes that mishandle expiry, ephemeral values or conditional puts."""
 
 import math
 from collections.abc import Callable, Iterable
@@ -77,7 +76,7 @@ class DropsTooEarly(BrokenExpiry):
 
 
 class UnguardedReplica(Replica):
-    """Writes no tombstone with a value that expires earlier than what it replaces."""
+    """Omits the tombstone that is needed when a new value expires before the value it replaces."""
 
     def _updated(self, copy: Copy, item: Item, put: Put) -> Copy:
         written = super()._updated(copy, item, put)
@@ -129,7 +128,7 @@ class ReadsOnlyLocally(conditional_put.PendingConditionalPut):
 
 
 class ReadsOnce(conditional_put.PendingConditionalPut):
-    """Does not read the local copy again when the others have answered."""
+    """Does not reread the local copy after the other replicas have answered."""
 
     _has_read = False
 
@@ -139,7 +138,7 @@ class ReadsOnce(conditional_put.PendingConditionalPut):
 
 
 class ConflictsWithItself(conditional_put.PendingConditionalPut):
-    """Takes versions of its own earlier tries for those of another writer."""
+    """Mistakes the versions from its own earlier tries for another writer's versions."""
 
     def _is_own(self, version: versions.Version) -> bool:
         return False
@@ -149,19 +148,19 @@ class ConflictsWithItself(conditional_put.PendingConditionalPut):
 
 
 def ephemeral(seed: int) -> Plan:
-    """Most values expire, and all clocks are correct."""
+    """Return a plan in which most values expire and all clocks are correct."""
     return replace(
         Plan.drawn(seed), ephemeral_keys=2, expiring=0.5, clock_jumps=0, conditional=0.0, changes=0
     )
 
 
 def ephemeral_without_crashes(seed: int) -> Plan:
-    """Only its expiry excuses the loss of a value."""
+    """Return a plan without crashes, so that a value may disappear only by expiring."""
     return replace(ephemeral(seed), crashes=0, blackouts=0, outages=0)
 
 
 def partitioned(seed: int) -> Plan:
-    """Nodes miss many writes of one or two keys, and learn of them by reads only."""
+    """Return a plan in which nodes miss many writes to few keys, and only reads repair them."""
     return replace(
         ephemeral_without_crashes(seed),
         nodes=3,
@@ -180,17 +179,17 @@ def partitioned(seed: int) -> Plan:
 
 
 def conditional(seed: int) -> Plan:
-    """Most puts have a condition."""
+    """Return a plan in which most puts are conditional."""
     return replace(Plan.drawn(seed), conditional=0.9, expiring=0.3, bit_flips=0, clock_jumps=0)
 
 
 def colliding(seed: int) -> Plan:
-    """Many concurrent conditional puts of one key."""
+    """Return a plan with many concurrent conditional puts to one key."""
     return replace(conditional(seed), keys=1, ephemeral_keys=0, nodes=3, clients=6, pause_s=0.005)
 
 
 def missing(seed: int) -> Plan:
-    """Nodes miss many writes, and learn of them by reads only."""
+    """Return a plan in which nodes miss many writes, and only reads repair them."""
     return replace(
         colliding(seed),
         keys=10,
@@ -203,12 +202,12 @@ def missing(seed: int) -> Plan:
 
 
 def without_conflicts(seed: int) -> Plan:
-    """So many keys that puts seldom conflict; some requests arrive twice."""
+    """Return a plan with duplicated requests, and enough keys that puts seldom conflict."""
     return replace(conditional(seed), keys=200, duplication=0.3, ephemeral_keys=0)
 
 
 SCRIPTED = pytest.mark.long
-"""For the search for a fault that a schedule shows in CI."""
+"""Keeps a random search out of CI, where a scripted run already exposes the same bug."""
 
 BROKEN = [
     ("expired value", ShowsExpiredValues, ephemeral),
@@ -228,7 +227,7 @@ BROKEN_PUTS = [
     ("refused for nothing", ConflictsWithItself, without_conflicts),
 ]
 FIRST_SEEDS = {WritesNoTombstones: 33, ReadsOnlyLocally: 9, ReadsOnce: 26}
-"""Seeds that detect the rarest faults; the search continues from there."""
+"""The first seed to try for each bug that only a few seeds expose."""
 
 
 def name_of(part: Any) -> str:
@@ -238,10 +237,12 @@ def name_of(part: Any) -> str:
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize(("rule", "node_type", "world"), BROKEN, ids=name_of)
-def test_a_broken_node_is_detected(
+def test_node_that_mishandles_expiry_or_conditions_is_detected(
     rule: str, node_type: type[Node], world: Callable[[int], Plan]
 ) -> None:
-    expect(rule, lambda seed: simulate(world(seed), node_type), FIRST_SEEDS.get(node_type, 1))
+    expect_violation(
+        rule, lambda seed: simulate(world(seed), node_type), FIRST_SEEDS.get(node_type, 1)
+    )
 
 
 @pytest.mark.max_cases(slow=1)
@@ -254,16 +255,18 @@ def test_a_broken_conditional_put_is_detected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("dynamo.protocol.requests.coordinator.PendingConditionalPut", put_type)
-    expect(rule, lambda seed: simulate(world(seed)), FIRST_SEEDS.get(put_type, 1))
+    expect_violation(rule, lambda seed: simulate(world(seed)), FIRST_SEEDS.get(put_type, 1))
 
 
-def test_a_replaced_value_returns_unless_a_tombstone_outlives_it() -> None:
+def test_replaced_value_reappears_unless_a_tombstone_outlives_it() -> None:
     schedule = schedules.a_stale_copy_outlives_the_value_that_replaced_it
     assert not schedule.broken_rules()
     assert "resurrected" in schedule.broken_rules(WritesNoTombstones)
 
 
-def test_a_condition_is_overlooked_unless_a_quorum_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_conditional_put_misses_a_conflict_unless_it_reads_a_quorum(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     schedule = schedules.a_node_that_missed_a_key_is_asked_to_create_it
     assert not schedule.broken_rules()
     monkeypatch.setattr(
@@ -272,7 +275,7 @@ def test_a_condition_is_overlooked_unless_a_quorum_is_read(monkeypatch: pytest.M
     assert "condition overlooked" in schedule.broken_rules()
 
 
-def expect(rule: str, run: Callable[[int], Run], first: int) -> None:
+def expect_violation(rule: str, run: Callable[[int], Run], first: int) -> None:
     for seed in range(first, first + 200):
         if any(violation.rule == rule for violation in run(seed).violations):
             return
@@ -284,7 +287,9 @@ def expect(rule: str, run: Callable[[int], Run], first: int) -> None:
 @pytest.mark.parametrize(
     "world", [ephemeral_without_crashes, partitioned, colliding, missing, without_conflicts]
 )
-def test_a_correct_node_breaks_no_rule_there(world: Callable[[int], Plan], seeds: range) -> None:
+def test_correct_node_violates_no_expiry_or_conditional_put_invariant(
+    world: Callable[[int], Plan], seeds: range
+) -> None:
     for seed in seeds:
         run = simulate(world(seed))
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))
@@ -292,7 +297,7 @@ def test_a_correct_node_breaks_no_rule_there(world: Callable[[int], Plan], seeds
 
 @pytest.mark.long
 @lengths.seeds(in_ci=4, long=10)
-def test_expiry_and_conditions_occur_and_break_no_rule(seeds: range) -> None:
+def test_simulation_exercises_expiry_and_conditional_puts_without_violations(seeds: range) -> None:
     runs = [simulate(world(seed)) for world in (ephemeral, conditional) for seed in seeds]
     for run in runs:
         assert not run.violations, (run.summary, *map(str, run.violations[:5]))

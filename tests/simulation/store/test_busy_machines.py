@@ -1,4 +1,4 @@
-"""Machines that share their processor with other programs are slow, but don't count as down."""
+"""A machine that shares its CPU with other programs is slow, but is not considered down."""
 
 from collections.abc import Iterable
 
@@ -16,12 +16,12 @@ def reports_of_members_down(run: Run) -> list[Note]:
 
 
 def slowest_s(run: Run) -> float:
-    """Duration of the slowest operation."""
+    """Return the duration of the slowest operation."""
     return max(op.ended_at - op.began_at for op in run.history.operations if op.ended_at)
 
 
 @lengths.seeds(in_ci=3, long=10)
-def test_a_busy_machine_counts_as_up_and_no_operation_fails(seeds: range) -> None:
+def test_busy_machine_is_considered_up_and_no_operation_fails(seeds: range) -> None:
     slowest = 0.0
     for seed in seeds:
         run = simulate(busy(seed))

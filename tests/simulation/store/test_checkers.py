@@ -1,4 +1,4 @@
-"""Each rule of the checkers, with a small history."""
+"""Tests of each consistency checker on small handwritten histories."""
 
 from collections import Counter
 from dataclasses import replace
@@ -26,15 +26,14 @@ from dynamo.values.versions import EMPTY, Dot, Siblings, Version
 OWNERS = ("n1", "n2", "n3")
 
 
-class Story:
-    """Operations on one key, one after the other, each a second long."""
+class HistoryBuilder:
+    """Builds a history of sequential operations on one key, one per second."""
 
     def __init__(self) -> None:
         self.history = History()
 
     def put(self, value: bytes | None, *saw: Operation, **changes: object) -> Operation:
-        """A write whose client has read the results of `saw`; its context is empty if there are
-        none."""
+        """Add a write whose context covers the writes in `saw`, and is otherwise empty."""
         context = {f"actor of {op.number}": 1 for op in saw}
         kind = "put" if value is not None else "delete"
         operation = Operation(kind, "key", value, context, tuple(op.written_at for op in saw))
@@ -88,114 +87,115 @@ class Story:
 # Lost writes -------------------------------------------------------------------------------------
 
 
-def test_an_acknowledged_write_must_be_read() -> None:
-    story = Story()
-    story.put(b"1")
-    story.get()
-    [violation] = story.lost()
+def test_get_that_misses_an_acknowledged_write_is_a_violation() -> None:
+    builder = HistoryBuilder()
+    builder.put(b"1")
+    builder.get()
+    [violation] = builder.lost()
     assert violation.rule == "lost write"
     assert "put 1 key 1 (0.0000 to 0.9000) was acknowledged" in violation.text
 
 
 def test_a_get_need_not_return_unacknowledged_or_later_writes() -> None:
-    story = Story()
-    story.put(b"1", succeeded=False)
-    story.put(b"2", ended_at=2.5)
-    story.get()
-    assert story.lost() == []
+    builder = HistoryBuilder()
+    builder.put(b"1", succeeded=False)
+    builder.put(b"2", ended_at=2.5)
+    builder.get()
+    assert builder.lost() == []
 
 
 def test_a_get_need_not_return_hinted_writes_before_they_are_delivered() -> None:
-    story = Story()
-    story.put(b"1", nodes=("n1", "n4"))
-    story.get()
-    assert story.lost() == []
-    story.get(client="reader")
-    assert len(story.lost()) == 1
+    builder = HistoryBuilder()
+    builder.put(b"1", nodes=("n1", "n4"))
+    builder.get()
+    assert builder.lost() == []
+    builder.get(client="reader")
+    assert len(builder.lost()) == 1
 
 
-def test_a_get_accounts_for_replaced_writes_over_several_steps() -> None:
-    story = Story()
-    one = story.put(b"1")
-    two = story.put(b"2", one, succeeded=False)
-    three = story.put(b"3", two)
-    story.get(three)
-    deleted = story.put(None, three)
-    story.get(deleted)
-    assert story.lost() == []
+def test_write_replaced_through_a_chain_of_writes_is_not_reported_lost() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    two = builder.put(b"2", one, succeeded=False)
+    three = builder.put(b"3", two)
+    builder.get(three)
+    deleted = builder.put(None, three)
+    builder.get(deleted)
+    assert builder.lost() == []
 
 
-def test_returning_an_old_version_is_a_loss() -> None:
-    story = Story()
-    one = story.put(b"1")
-    story.put(b"2", one)
-    story.get(one)
-    assert [violation.rule for violation in story.lost()] == ["lost write"]
+def test_get_of_a_stale_version_is_reported_as_a_lost_write() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    builder.put(b"2", one)
+    builder.get(one)
+    assert [violation.rule for violation in builder.lost()] == ["lost write"]
 
 
-def test_a_sibling_does_not_account_for_a_write() -> None:
-    story = Story()
-    story.put(b"1")
-    sibling = story.put(b"2")
-    story.get(sibling)
-    assert len(story.lost()) == 1
+def test_write_is_reported_lost_if_a_get_returns_only_its_sibling() -> None:
+    builder = HistoryBuilder()
+    builder.put(b"1")
+    sibling = builder.put(b"2")
+    builder.get(sibling)
+    assert len(builder.lost()) == 1
 
 
-def test_a_later_blind_write_accounts_for_an_earlier_one_but_not_the_reverse() -> None:
-    story = Story()
-    early = story.blind(b"1")
-    late = story.blind(b"2")
-    story.get(late)
-    assert story.lost() == []
-    story.get(early)
-    assert len(story.lost()) == 1
+def test_later_blind_write_supersedes_an_earlier_write_but_not_the_reverse() -> None:
+    builder = HistoryBuilder()
+    early = builder.blind(b"1")
+    late = builder.blind(b"2")
+    builder.get(late)
+    assert builder.lost() == []
+    builder.get(early)
+    assert len(builder.lost()) == 1
 
 
-def test_a_write_that_began_after_the_get_accounts_for_nothing() -> None:
-    story = Story()
-    story.put(b"1")
-    get = story.get()
-    late = story.blind(b"2")
+def test_write_that_began_after_a_get_does_not_excuse_an_empty_result() -> None:
+    builder = HistoryBuilder()
+    builder.put(b"1")
+    get = builder.get()
+    late = builder.blind(b"2")
     assert get.siblings is not None
     get.siblings = Siblings({}, (Version(Dot("a", 1), b"2", late.written_at),))
-    assert story.lost() == []  # the get returns it; `invented_values` detects such gets
+    # The get returns a write from the future, which is left to `invented_values` to detect.
+    assert builder.lost() == []
     get.siblings = EMPTY
-    assert len(story.lost()) == 1
+    assert len(builder.lost()) == 1
 
 
 def test_a_write_without_fsync_may_be_lost_only_by_a_crash() -> None:
-    story = Story()
-    story.put(b"1", durable=False)
-    one = story.put(b"2")
-    unsynced = story.put(b"3", one, durable=False)
-    story.get()
-    assert len(story.lost()) == 3  # nothing has crashed
-    story.history.crashed_at.append(unsynced.began_at + 0.5)
-    assert story.lost() == []
+    builder = HistoryBuilder()
+    builder.put(b"1", durable=False)
+    one = builder.put(b"2")
+    unsynced = builder.put(b"3", one, durable=False)
+    builder.get()
+    assert len(builder.lost()) == 3  # nothing has crashed
+    builder.history.crashed_at.append(unsynced.began_at + 0.5)
+    assert builder.lost() == []
 
 
 def test_an_ephemeral_write_may_be_lost_after_its_expiry_or_a_membership_change() -> None:
     for expires_after_s, changed_at, lost in ((9.0, [], 1), (2.5, [], 0), (9.0, [0.5], 0)):
-        story = Story()
-        story.put(b"1", ephemeral=True, durable=False, ttl_s=expires_after_s)
-        story.history.changed_at += changed_at
-        story.put(b"2", succeeded=False)
-        story.get()
-        assert len(story.lost()) == lost
+        builder = HistoryBuilder()
+        builder.put(b"1", ephemeral=True, durable=False, ttl_s=expires_after_s)
+        builder.history.changed_at += changed_at
+        builder.put(b"2", succeeded=False)
+        builder.get()
+        assert len(builder.lost()) == lost
 
 
 def test_the_delete_of_an_ephemeral_value_may_be_lost_after_its_expiry() -> None:
     for expires_after_s, lost in ((9.0, 1), (2.5, 0)):
-        story = Story()
-        one = story.put(b"1", ephemeral=True, ttl_s=expires_after_s, succeeded=False)
-        story.put(None, one)
-        story.get()
-        assert len(story.lost()) == lost
+        builder = HistoryBuilder()
+        one = builder.put(b"1", ephemeral=True, ttl_s=expires_after_s, succeeded=False)
+        builder.put(None, one)
+        builder.get()
+        assert len(builder.lost()) == lost
 
 
 @pytest.mark.slow
 def test_in_the_simulation_some_writes_without_fsync_are_lost() -> None:
-    """So the exception in the rule is needed, and the disks lose what was not synced."""
+    """Simulated disks really lose unsynced writes, so the checker has to exempt those writes."""
     for seed in range(1, 100):
         run = simulate(replace(Plan.drawn(seed), careless=0.5, blackouts=4))
         assert not run.violations
@@ -212,137 +212,137 @@ def test_in_the_simulation_some_writes_without_fsync_are_lost() -> None:
 # Deletes -----------------------------------------------------------------------------------------
 
 
-def test_deleted_values_never_come_back() -> None:
-    story = Story()
-    one = story.put(b"1")
-    two = story.put(b"2", one)
-    deleted = story.put(None, two)
-    story.get(deleted)
-    assert story.resurrected() == []
-    story.get(two)
-    story.get(one)  # the delete covers it too, through 2
-    assert [violation.rule for violation in story.resurrected()] == ["resurrected"] * 2
-    assert "which 's delete 3 key (2.0000 to 2.9000) had deleted" in story.resurrected()[0].text
+def test_get_of_a_deleted_value_is_reported_as_a_resurrection() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    two = builder.put(b"2", one)
+    deleted = builder.put(None, two)
+    builder.get(deleted)
+    assert builder.resurrected() == []
+    builder.get(two)
+    builder.get(one)  # the delete also covers value 1, because value 2 replaced it
+    assert [violation.rule for violation in builder.resurrected()] == ["resurrected"] * 2
+    assert "which 's delete 3 key (2.0000 to 2.9000) had deleted" in builder.resurrected()[0].text
 
 
 def test_a_delete_does_not_affect_siblings_that_it_had_not_seen() -> None:
-    story = Story()
-    one, sibling = story.put(b"1"), story.put(b"2")
-    story.put(None, one)
-    story.get(sibling)
-    assert story.resurrected() == []
+    builder = HistoryBuilder()
+    one, sibling = builder.put(b"1"), builder.put(b"2")
+    builder.put(None, one)
+    builder.get(sibling)
+    assert builder.resurrected() == []
 
 
-def test_a_second_delivery_of_a_deleted_write_is_a_violation_too() -> None:
-    story = Story()
-    one = story.put(b"1")
-    story.put(None, one)
-    get = story.get(one)
-    story.history.deliveries["key", one.written_at] = 2
+def test_deleted_write_restored_by_a_duplicate_delivery_is_a_violation() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    builder.put(None, one)
+    get = builder.get(one)
+    builder.history.deliveries["key", one.written_at] = 2
     assert get.siblings is not None
     [version] = get.siblings.versions
     again = version._replace(dot=Dot("another actor", 1))
     get.siblings = get.siblings._replace(versions=(again,))
-    assert len(story.resurrected()) == 1
+    assert len(builder.resurrected()) == 1
 
 
-def test_a_failed_later_or_hinted_delete_guarantees_nothing() -> None:
+def test_value_may_be_read_after_a_failed_unfinished_or_hinted_delete() -> None:
     for changes in ({"succeeded": False}, {"ended_at": 9.0}, {"nodes": ("n1", "n4")}):
-        story = Story()
-        one = story.put(b"1")
-        story.put(None, one, **changes)
-        story.get(one)
-        assert story.resurrected() == []
+        builder = HistoryBuilder()
+        one = builder.put(b"1")
+        builder.put(None, one, **changes)
+        builder.get(one)
+        assert builder.resurrected() == []
 
 
 def test_a_blind_delete_deletes_everything_that_was_written_before() -> None:
-    story = Story()
-    everywhere, elsewhere = story.put(b"1", nodes=OWNERS), story.put(b"2")
-    story.blind(None)
-    later = story.put(b"3", nodes=OWNERS)
-    story.get(later)
-    assert story.resurrected() == []
-    story.get(everywhere, elsewhere)
-    assert len(story.resurrected()) == 2
+    builder = HistoryBuilder()
+    everywhere, elsewhere = builder.put(b"1", nodes=OWNERS), builder.put(b"2")
+    builder.blind(None)
+    later = builder.put(b"3", nodes=OWNERS)
+    builder.get(later)
+    assert builder.resurrected() == []
+    builder.get(everywhere, elsewhere)
+    assert len(builder.resurrected()) == 2
 
 
-def test_nothing_accounts_for_deleted_values_when_the_tombstone_may_be_reaped() -> None:
-    story = Story()
-    one = story.put(b"1")
-    story.put(None, one)
-    story.get()
-    assert len(story.lost()) == 2
-    assert len(story.lost_though_reaped(9.0)) == 2
-    assert story.lost_though_reaped(0.5) == []
+def test_get_may_omit_a_tombstone_only_after_the_reaping_delay() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    builder.put(None, one)
+    builder.get()
+    assert len(builder.lost()) == 2
+    assert len(builder.lost_though_reaped(9.0)) == 2
+    assert builder.lost_though_reaped(0.5) == []
 
 
-def test_a_reaped_tombstone_does_not_account_for_siblings() -> None:
-    story = Story()
-    one = story.put(b"1")
-    story.put(b"2")
-    story.put(None, one)
-    story.get()
-    assert len(story.lost_though_reaped(0.5)) == 1
+def test_reaped_tombstone_does_not_excuse_a_lost_sibling() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    builder.put(b"2")
+    builder.put(None, one)
+    builder.get()
+    assert len(builder.lost_though_reaped(0.5)) == 1
 
 
-def test_a_delete_that_reached_no_node_has_no_tombstone_to_reap() -> None:
-    story = Story()
-    one = story.put(b"1")
-    deleted = story.put(None, one, succeeded=False)
-    story.history.deliveries["key", deleted.written_at] = 0
-    story.get()
-    assert len(story.lost_though_reaped(0.5)) == 1
+def test_delete_that_reached_no_node_does_not_excuse_a_lost_write() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    deleted = builder.put(None, one, succeeded=False)
+    builder.history.deliveries["key", deleted.written_at] = 0
+    builder.get()
+    assert len(builder.lost_though_reaped(0.5)) == 1
 
 
 # False siblings ----------------------------------------------------------------------------------
 
 
 def test_concurrent_writes_may_be_siblings() -> None:
-    story = Story()
-    one, two = story.put(b"1"), story.put(b"2")
-    story.get(one, two)
-    assert story.false_siblings() == []
+    builder = HistoryBuilder()
+    one, two = builder.put(b"1"), builder.put(b"2")
+    builder.get(one, two)
+    assert builder.false_siblings() == []
 
 
-def test_an_ancestor_may_not_be_a_sibling() -> None:
-    story = Story()
-    one = story.put(b"1")
-    two = story.put(b"2", one)
-    three = story.put(b"3", two)
-    story.get(one, three)
-    [violation] = story.false_siblings()
+def test_version_returned_with_its_ancestor_is_a_false_sibling() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    two = builder.put(b"2", one)
+    three = builder.put(b"3", two)
+    builder.get(one, three)
+    [violation] = builder.false_siblings()
     assert "whose writer had seen it" in violation.text
 
 
-def test_a_write_may_appear_only_once() -> None:
-    story = Story()
-    one = story.put(b"1")
-    get = story.get(one)
+def test_get_that_returns_the_same_write_twice_is_a_violation() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    get = builder.get(one)
     assert get.siblings is not None
     [version] = get.siblings.versions
     twice = (version, version._replace(dot=Dot("another actor", 1)))
     get.siblings = get.siblings._replace(versions=twice)
-    assert "twice" in story.false_siblings()[0].text
+    assert "twice" in builder.false_siblings()[0].text
 
 
-def test_a_repeated_delete_may_leave_a_lasting_tombstone_and_an_ephemeral_one() -> None:
-    story = Story()
-    get = story.get(story.put(None))
+def test_repeated_delete_may_leave_an_ephemeral_and_a_regular_tombstone() -> None:
+    builder = HistoryBuilder()
+    get = builder.get(builder.put(None))
     assert get.siblings is not None
     [lasting] = get.siblings.versions
     for actor, violations in (("another actor~", 0), ("another actor", 2)):
         twice = (lasting, lasting._replace(dot=Dot(actor, 1)))
         get.siblings = get.siblings._replace(versions=twice)
-        assert len(story.false_siblings()) == violations
+        assert len(builder.false_siblings()) == violations
 
 
 # Other rules -------------------------------------------------------------------------------------
 
 
-def test_a_version_without_a_write_and_a_dot_of_two_writes_are_violations() -> None:
-    story = Story()
-    one, two = story.put(b"1"), story.put(b"2")
-    writes = Writes("key", story.history)
+def test_version_never_written_and_dot_shared_by_two_writes_are_violations() -> None:
+    builder = HistoryBuilder()
+    one, two = builder.put(b"1"), builder.put(b"2")
+    writes = Writes("key", builder.history)
     dot = Dot("a", 1)
     copies = {
         "n1": Siblings({"a": 1}, (Version(dot, b"1", one.written_at),)),
@@ -353,21 +353,21 @@ def test_a_version_without_a_write_and_a_dot_of_two_writes_are_violations() -> N
     assert rules == {"dot used twice": 1, "invented value": 1}
 
 
-def test_w_owners_have_each_acknowledged_write_at_rest() -> None:
-    story = Story()
-    put = story.put(b"1")
-    copy = story.get(put).siblings
+def test_acknowledged_write_that_ends_on_fewer_than_w_owners_is_a_violation() -> None:
+    builder = HistoryBuilder()
+    put = builder.put(b"1")
+    copy = builder.get(put).siblings
     assert copy is not None
     at_rest = {"key": {"n1": copy, "n2": copy, "n3": EMPTY}}
-    assert list(thin_writes(story.history, at_rest, 2)) == []
+    assert list(thin_writes(builder.history, at_rest, 2)) == []
     at_rest["key"]["n2"] = EMPTY
-    [violation] = thin_writes(story.history, at_rest, 2)
+    [violation] = thin_writes(builder.history, at_rest, 2)
     assert violation.rule == "thin write"
     put.succeeded = False
-    assert list(thin_writes(story.history, at_rest, 2)) == []
+    assert list(thin_writes(builder.history, at_rest, 2)) == []
 
 
-def test_a_hint_that_remains_is_a_violation() -> None:
+def test_undelivered_hint_is_a_violation() -> None:
     assert forgotten_hints({"n1": []}) == []
     assert [v.rule for v in forgotten_hints({"n1": [b"hn2\x00key"]})] == ["forgotten hint"]
 
@@ -395,14 +395,14 @@ def test_replicas_that_differ_at_the_end_are_a_violation() -> None:
     assert len(list(differing_copies("key", {"n1": same, "n2": smaller}))) == 1
 
 
-def test_lists_are_checked_for_order_and_completeness() -> None:
-    story = Story()
-    one = story.put(b"1")
-    story.get(one, client="reader")
-    story.lists("key", client="reader")
-    assert list(wrong_lists(story.history, {"key": OWNERS}, 2)) == []
-    story.lists()
-    story.lists("key", "key")
-    story.lists("key", "invented")
-    assert len(list(wrong_lists(story.history, {"key": OWNERS}, 2))) == 4
-    assert list(wrong_lists(Story().history, {"key": OWNERS}, 2)) == []
+def test_key_listings_are_checked_for_order_and_completeness() -> None:
+    builder = HistoryBuilder()
+    one = builder.put(b"1")
+    builder.get(one, client="reader")
+    builder.lists("key", client="reader")
+    assert list(wrong_lists(builder.history, {"key": OWNERS}, 2)) == []
+    builder.lists()
+    builder.lists("key", "key")
+    builder.lists("key", "invented")
+    assert len(list(wrong_lists(builder.history, {"key": OWNERS}, 2))) == 4
+    assert list(wrong_lists(HistoryBuilder().history, {"key": OWNERS}, 2)) == []

@@ -1,5 +1,4 @@
-"""The simulation finds puts that return, and writes that wrong clocks lose, when the remedies are
-taken out."""
+"""Without the safeguards, the simulation detects reappearing puts and writes lost to clock skew."""
 
 from dataclasses import replace
 
@@ -18,13 +17,15 @@ pytestmark = pytest.mark.slow
 
 
 def racing(seed, skew_s=0.0):
-    """Clients write few keys, and often have to send a put again."""
+    """Return a plan in which clients contend for few keys and often have to resend a put."""
     return Plan(seed, clients=6, keys=2, operations=60, loss=0.1, pauses=2, clock_skew_s=skew_s)
 
 
-def expect(rule, plans, monkeypatch):
-    """Some plan breaks `rule`, and breaks no rule once the patches are undone. Callers begin
-    with a plan that is known to do so."""
+def expect_violation(rule, plans, monkeypatch):
+    """Check that some plan violates `rule`, and violates no rule once the patches are undone.
+
+    Callers start `plans` with a plan that is known to do so.
+    """
     for plan in plans:
         if any(violation.rule == rule for violation in simulate(plan).violations):
             monkeypatch.undo()
@@ -45,42 +46,46 @@ def replace_verdict(monkeypatch, right, wrong):
 
 
 @pytest.mark.parametrize("rule", ["read again", "written twice"])
-def test_a_later_time_for_a_put_that_was_replaced_is_detected(rule, monkeypatch):
+def test_rewriting_a_replaced_put_with_a_later_timestamp_is_detected(rule, monkeypatch):
     replace_verdict(monkeypatch, Verdict.DONE, Verdict.REWRITE)
-    expect(rule, range(7, 207), monkeypatch)
+    expect_violation(rule, range(7, 207), monkeypatch)
 
 
-def test_a_repeated_put_that_passes_for_a_first_try_is_detected(monkeypatch):
+def test_retried_put_disguised_as_a_first_try_is_detected(monkeypatch):
     monkeypatch.setattr("dynamo.simulation.workload.repeated", lambda put: put)
-    expect("read again", map(racing, range(1, 201)), monkeypatch)
+    expect_violation("read again", map(racing, range(1, 201)), monkeypatch)
 
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("verdict", [Verdict.REWRITE, Verdict.UNKNOWN])
 def test_a_write_that_a_slow_clock_loses_silently_is_detected(verdict, monkeypatch):
     replace_verdict(monkeypatch, verdict, Verdict.DONE)
-    expect("resurrected", (racing(seed, skew_s=60.0) for seed in range(1, 201)), monkeypatch)
+    expect_violation(
+        "resurrected", (racing(seed, skew_s=60.0) for seed in range(1, 201)), monkeypatch
+    )
 
 
 @pytest.mark.long
-def test_a_margin_for_writes_that_came_just_before_a_put_is_detected(monkeypatch):
+def test_underestimating_the_age_of_acknowledged_writes_is_detected(monkeypatch):
     age_s = Acknowledgements.age_s
     monkeypatch.setattr(Acknowledgements, "age_s", lambda *asked: max(0.0, age_s(*asked) - 0.05))
-    expect("resurrected", (racing(seed, skew_s=0.05) for seed in range(50, 250)), monkeypatch)
+    expect_violation(
+        "resurrected", (racing(seed, skew_s=0.05) for seed in range(50, 250)), monkeypatch
+    )
 
 
-def test_members_that_trust_the_clock_of_the_reaper_are_detected(monkeypatch):
+def test_writes_are_lost_if_replicas_trust_the_reaping_nodes_clock(monkeypatch):
     reapable = Reaper._reapable
 
     def trusting(reaper, request):
         return reapable(reaper, msgspec.structs.replace(request, expire_at={}))
 
     monkeypatch.setattr(Reaper, "_reapable", trusting)
-    expect("lost write", range(4 * REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
+    expect_violation("lost write", range(4 * REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
 
 
 @lengths.seeds(in_ci=2, long=5)
-def test_with_correct_clocks_and_no_restart_every_outcome_is_known(seeds):
+def test_overtaken_puts_succeed_with_correct_clocks_and_no_restarts(seeds):
     for seed in seeds:
         run = simulate(replace(racing(seed), settings=replace(Plan.settings, timeout_s=60.0)))
         overtaken = [op for op in run.history.operations if op.overtaken]

@@ -1,5 +1,7 @@
-"""Compare-and-set on the real nodes: linearizable under random faults, and on schedules that catch
-plausible mistakes."""
+"""Compare-and-set on the real node code is linearizable.
+
+The tests use random faults, and scripted schedules that expose plausible implementation mistakes.
+"""
 
 from dataclasses import replace
 from functools import partial
@@ -47,14 +49,15 @@ KEY = "key1"
 @lengths.seeds(quick=2, in_ci=30, long=2000, shares=10)
 def test_histories_are_linearizable_under_faults(seeds, monkeypatch):
     for seed in seeds:
-        monkeypatch.setattr(rounds, "WINNERS", (1, 2, 2, 64)[seed % 4])  # runs have few writes
+        # Runs have few writes, so the list of recent winners must be short in order to overflow.
+        monkeypatch.setattr(rounds, "WINNERS", (1, 2, 2, 64)[seed % 4])
         seen, problems = registers.simulate(registers.plan_of_seed(seed))
         assert not problems
         assert seen.verdicts[Verdict.YES]
 
 
 class Stage:
-    """A world without random faults, and the clients Ann and Bob."""
+    """A simulated cluster without random faults, and with the clients Ann and Bob."""
 
     def __init__(self, nodes=3, changes=0, **settings):
         settings = replace(Plan.settings, **{"anti_entropy_s": 0.0, **settings})
@@ -75,7 +78,7 @@ class Stage:
         assert condition()
 
     def cut_off(self, *names):
-        """From the other machines, in place of the last cut."""
+        """Disconnect these machines from the others, after healing the previous partition."""
         self.world.network.unblock(self._cut)
         self._cut = both_ways(names, [name for name in self.machines if name not in names])
         self.world.network.block(self._cut)
@@ -86,7 +89,7 @@ class Stage:
         return client.verdict
 
     def read(self, client, via):
-        self.wait(0.01)  # calls that touch would count as concurrent
+        self.wait(0.01)  # without a gap, successive calls would be treated as concurrent
         client.read(KEY, via)
         self.until(lambda: client.verdict)
         return self.seen.values[client.versions[KEY]]
@@ -149,7 +152,7 @@ def an_empty_disk_votes(patch):
 
 
 def a_write_follows_the_copying():
-    """n4 replaces n3. It has copied, and before anyone hears of that, n1 and n3 are alone."""
+    """Replace n3 with n4, and isolate n1 and n3 before they learn that n4 has copied the data."""
     stage = Stage(changes=1)
     stage.send("n1", StageChange(1, Change(ChangeKind.REPLACE, "n3", by="n4", address="n4")))
     stage.wait()
@@ -238,7 +241,7 @@ def a_look_settles_a_doubt(patch):
 
 
 def a_node_repeats_a_write_that_was_chosen():
-    """n1's disk fills in the middle of the round, and its next node gets the request again."""
+    """Fill n1's disk in the middle of a Paxos round, so the next node repeats the request."""
     stage = Stage()
     stage.is_lost = lambda envelope: isinstance(envelope.message, Commit)
     stage.ann.timeout_s = 0.0
@@ -270,7 +273,7 @@ def a_repetition_speaks_for_the_ballot(patch):
         (a_node_repeats_a_write_that_was_chosen, a_repetition_speaks_for_the_ballot),
     ],
 )
-def test_a_mistake_is_caught(schedule, mistake, monkeypatch):
+def test_scripted_run_exposes_an_injected_paxos_bug(schedule, mistake, monkeypatch):
     stage = schedule()
     assert not stage.seen.violations(stage.world)
     mistake(monkeypatch)
@@ -278,10 +281,10 @@ def test_a_mistake_is_caught(schedule, mistake, monkeypatch):
     assert stage.seen.violations(stage.world)
 
 
-# Single rules -------------------------------------------------------------------------------------
+# Individual protocol rules -----------------------------------------------------------------------
 
 
-def test_a_new_disk_serves_gets_after_a_quorum_and_votes_after_all_owners():
+def test_wiped_node_serves_gets_after_copying_a_quorum_but_votes_only_after_all():
     stage = Stage(nodes=5, n=5, r=3, w=3, anti_entropy_s=2.0)
     stage.cut_off("n1")
     stage.lose_disk("n2")
@@ -296,7 +299,7 @@ def test_a_new_disk_serves_gets_after_a_quorum_and_votes_after_all_owners():
     stage.until(lambda: not stage.machines["n2"].node.acceptor.obstacle(KEY))
 
 
-def test_a_caller_that_may_have_been_forgotten_is_not_told_no(monkeypatch):
+def test_outcome_is_unknown_if_the_record_of_a_successful_write_was_evicted(monkeypatch):
     monkeypatch.setattr(rounds, "WINNERS", 2)
     stage = Stage()
     stage.is_lost = lambda envelope: envelope.receiver == "A"
@@ -311,7 +314,7 @@ def test_a_caller_that_may_have_been_forgotten_is_not_told_no(monkeypatch):
     assert stage.ann.verdict is Verdict.UNKNOWN
 
 
-def test_a_tombstone_waits_for_the_proposal_that_has_the_deleted_value(monkeypatch):
+def test_tombstone_is_not_reaped_while_a_proposal_holds_the_deleted_value(monkeypatch):
     def stays(self, reserved):
         if reserved.startswith(ACCEPTED):
             raise CorruptData("not yet")
@@ -338,7 +341,7 @@ def test_a_chosen_proposal_is_committed_before_it_is_reaped():
     assert [copy.values for copy in stage.world.stored_copies(KEY).values()] == [(b"A",)] * 3
 
 
-def test_a_corrupt_proposal_is_no_vote_until_it_is_repaired():
+def test_node_with_a_corrupt_proposal_does_not_vote_until_repaired():
     stage = Stage()
     stage.cut_off("n3")
     stage.is_lost = lambda envelope: isinstance(envelope.message, Commit)
@@ -356,7 +359,7 @@ def test_a_corrupt_proposal_is_no_vote_until_it_is_repaired():
     assert stage.read(stage.bob, via="n3") == b"A"
 
 
-def test_an_old_disk_loses_the_records_behind_corrupt_data_too(monkeypatch):
+def test_paxos_records_are_discarded_even_if_the_scan_hits_corrupt_data(monkeypatch):
     stage = Stage()
     stage.create(stage.ann, via="n1")
     stage.wait()
@@ -373,7 +376,7 @@ def test_an_old_disk_loses_the_records_behind_corrupt_data_too(monkeypatch):
     assert machine.node.replica.read(KEY).values == (b"A",)
 
 
-def test_a_clock_that_is_far_ahead_ends_no_lease():
+def test_node_clock_far_ahead_does_not_expire_a_lease():
     stage = Stage()
     stage.ann.write(KEY, ABSENT, b"A", ttl_s=100.0, via="n1")
     stage.until(lambda: stage.ann.verdict)
@@ -394,7 +397,7 @@ def test_a_clock_that_was_ahead_does_not_block_a_lock(is_forwarded, monkeypatch)
         assert client.verdict is Verdict.YES
 
 
-def test_a_caller_whose_version_is_still_there_has_not_won_before(monkeypatch):
+def test_retried_write_succeeds_if_its_expected_version_is_still_current(monkeypatch):
     monkeypatch.setattr(rounds, "WINNERS", 1)
     stage = Stage()
     stage.ann.skew_s = 300.0
@@ -406,7 +409,7 @@ def test_a_caller_whose_version_is_still_there_has_not_won_before(monkeypatch):
     assert stage.bob.verdict is Verdict.YES
 
 
-def test_a_slow_clock_catches_up_with_busy_callers_whose_ballots_it_hears_late():
+def test_client_with_a_slow_clock_catches_up_with_competing_ballots():
     now = 0.0
     call = Call(Put(0, (Item(KEY, b"A"),), 0.0), "", 1, Doubts(), lambda: now, lambda: now)
     while call.next_request(1).round.ballot <= (others := int((now + 300) * BALLOTS_PER_S)):
@@ -415,7 +418,7 @@ def test_a_slow_clock_catches_up_with_busy_callers_whose_ballots_it_hears_late()
         assert now < 0.5
 
 
-def test_a_clock_that_is_ahead_does_not_wait_behind_all_later_callers():
+def test_client_with_a_fast_clock_is_not_starved_by_later_clients():
     stage, ids = Stage(), count(1)
 
     def next_round(reply=None):
@@ -430,7 +433,7 @@ def test_a_clock_that_is_ahead_does_not_wait_behind_all_later_callers():
     assert stage.create(stage.ann, via="n1") is Verdict.YES
 
 
-def fill(stage, *names):
+def fill_disks(stage, *names):
     for name in names:
         stage.machines[name].crash()
         stage.machines[name].fill_disk(has_reserve=True)
@@ -439,11 +442,11 @@ def fill(stage, *names):
 
 
 @pytest.mark.parametrize("full", [2, 3])
-def test_every_node_reads_a_lock_on_full_disks_and_says_why_it_cannot_write(full):
+def test_lock_on_full_disks_is_readable_and_writes_report_the_full_disk(full):
     stage = Stage(nodes=4)
     stage.create(stage.ann, via="n1")
     stage.wait()
-    fill(stage, *stage.world.owners(KEY)[:full])
+    fill_disks(stage, *stage.world.owners(KEY)[:full])
     for id, via in enumerate(stage.machines, 1):
         assert (stage.read(stage.bob, via), stage.bob.verdict) == (b"A", Verdict.YES)
         call = Call(
@@ -453,12 +456,12 @@ def test_every_node_reads_a_lock_on_full_disks_and_says_why_it_cannot_write(full
         assert refusal.is_disk_full and refusal.is_unwritten and "is full" in refusal.detail
 
 
-def test_a_look_passes_over_the_disk_that_was_full_first():
+def test_read_on_full_disks_skips_the_replica_that_missed_the_write():
     stage = Stage()
     first, second, third = stage.world.owners(KEY)
-    fill(stage, first)
+    fill_disks(stage, first)
     assert stage.create(stage.ann, via=first) is Verdict.YES
-    fill(stage, second, third)
+    fill_disks(stage, second, third)
     for via in second, third:
         assert (stage.read(stage.bob, via), stage.bob.verdict) == (b"A", Verdict.YES)
 
@@ -479,7 +482,7 @@ def open_values(stage, prefix=""):
     return {name: sorted(values_of(partial(ask, stage, name), prefix)) for name in stage.machines}
 
 
-def test_a_proposal_is_open_on_its_only_owner_until_a_round_has_finished_it(monkeypatch):
+def test_proposal_accepted_by_one_node_stays_open_until_a_round_finishes_it(monkeypatch):
     monkeypatch.setattr(open_proposals, "PAGE_KEYS", 2)
     stage, keys = Stage(), [KEY, *(f"other{number}" for number in range(20))]
     stage.is_lost = lambda envelope: isinstance(envelope.message, Accept)
@@ -494,7 +497,7 @@ def test_a_proposal_is_open_on_its_only_owner_until_a_round_has_finished_it(monk
     assert open_values(stage, KEY) == {"n1": [], "n2": [], "n3": []}
 
 
-def test_a_read_can_settle_what_another_client_has_left_open():
+def test_read_can_complete_another_clients_open_proposal():
     stage = Stage()
     stage.is_lost = lambda envelope: isinstance(envelope.message, Accept | Commit)
     stage.ann.write(KEY, ABSENT, b"A", via="n1")
@@ -505,7 +508,7 @@ def test_a_read_can_settle_what_another_client_has_left_open():
         assert ask(stage, "n1", call.next_request(1 + settle)).copy.values == values
 
 
-def test_the_highest_ballot_that_a_node_takes_can_be_outbid():
+def test_highest_ballot_that_a_node_accepts_can_still_be_outbid():
     stage = Stage()
     highest = BALLOT_LEAD + int((stage.world.wall - 1) * BALLOTS_PER_S)
     assert isinstance(ask(stage, "n1", Get(1, (KEY,), round=Round(1 << 62, 0, 1, 0.0))), ErrorReply)

@@ -1,4 +1,4 @@
-"""The rules for conditional puts, each with a small history."""
+"""Tests of the conditional put checker on small handwritten histories."""
 
 from dynamo.protocol.messages import Condition, ErrorReason
 from dynamo.simulation import conditional_put_checks
@@ -8,8 +8,8 @@ from dynamo.simulation.writes import Violation
 OWNERS = ("n1", "n2", "n3")
 
 
-class Story:
-    """Writes of one key, one second each. Unless `began` is given, they don't overlap."""
+class HistoryBuilder:
+    """Builds a history of writes to one key, which overlap only if `began` is given."""
 
     def __init__(self) -> None:
         self.history = History()
@@ -58,107 +58,107 @@ REFUSED = {"succeeded": False, "refusal": ErrorReason.CONFLICT}
 # Earlier writes ----------------------------------------------------------------------------------
 
 
-def test_a_put_sees_what_was_acknowledged_before() -> None:
-    story = Story()
-    story.put()
-    story.if_absent(node="n2")
-    [violation] = story.violations()
+def test_conditional_put_that_ignores_an_acknowledged_write_is_a_violation() -> None:
+    builder = HistoryBuilder()
+    builder.put()
+    builder.if_absent(node="n2")
+    [violation] = builder.violations()
     assert violation.rule == "condition overlooked"
     assert "succeeded if absent, but 's put 1 key 0 (0.0000 to 0.9000)" in violation.text
-    story = Story()
-    one = story.put()
-    story.put(one)
-    story.if_context(one, node="n2")
-    assert story.rules == ["condition overlooked"]
+    builder = HistoryBuilder()
+    one = builder.put()
+    builder.put(one)
+    builder.if_context(one, node="n2")
+    assert builder.rules == ["condition overlooked"]
 
 
 def test_a_put_need_not_see_unacknowledged_or_concurrent_writes() -> None:
     for changes in ({"succeeded": False}, {"nodes": ("n1", "n4")}, {"began": 0.5}):
-        story = Story()
-        story.put(**changes)  # type: ignore[arg-type]
-        story.if_absent(node="n2", began=1.0)
-        assert story.rules == []
+        builder = HistoryBuilder()
+        builder.put(**changes)  # type: ignore[arg-type]
+        builder.if_absent(node="n2", began=1.0)
+        assert builder.rules == []
 
 
-def test_deleted_and_expired_values_are_absent() -> None:
-    story = Story()
-    one = story.put()
-    story.put(one, deleted=True)
-    story.if_absent()
-    assert story.rules == []
-    story = Story()
-    story.put(ttl_s=1.5)
-    story.if_absent(began=1.0)
-    assert story.rules == []
-    story = Story()
-    story.put(ttl_s=5.0)
-    story.if_absent(began=1.0)
-    assert story.rules == ["condition overlooked"]
+def test_put_if_absent_may_succeed_after_a_delete_or_expiry() -> None:
+    builder = HistoryBuilder()
+    one = builder.put()
+    builder.put(one, deleted=True)
+    builder.if_absent()
+    assert builder.rules == []
+    builder = HistoryBuilder()
+    builder.put(ttl_s=1.5)
+    builder.if_absent(began=1.0)
+    assert builder.rules == []
+    builder = HistoryBuilder()
+    builder.put(ttl_s=5.0)
+    builder.if_absent(began=1.0)
+    assert builder.rules == ["condition overlooked"]
 
 
 def test_versions_that_the_context_covers_are_no_conflict() -> None:
-    story = Story()
-    one = story.put()
-    two = story.put(one)
-    story.if_context(two)
-    assert story.rules == []
+    builder = HistoryBuilder()
+    one = builder.put()
+    two = builder.put(one)
+    builder.if_context(two)
+    assert builder.rules == []
 
 
 # Concurrent puts ---------------------------------------------------------------------------------
 
 
-def test_of_two_concurrent_puts_through_one_node_one_sees_the_other() -> None:
-    story = Story()
-    story.if_absent()
-    story.if_absent(began=0.5)
-    assert story.rules == ["both succeeded"]
-    assert story.violations(disks_are_reliable=False) == []
-    story = Story()
-    one = story.if_context()
-    story.if_context(began=0.5)
-    story.if_context(one)
-    assert "both succeeded" in story.rules
+def test_conflicting_puts_through_one_node_must_not_both_succeed() -> None:
+    builder = HistoryBuilder()
+    builder.if_absent()
+    builder.if_absent(began=0.5)
+    assert builder.rules == ["both succeeded"]
+    assert builder.violations(disks_are_reliable=False) == []
+    builder = HistoryBuilder()
+    one = builder.if_context()
+    builder.if_context(began=0.5)
+    builder.if_context(one)
+    assert "both succeeded" in builder.rules
 
 
 def test_concurrent_puts_through_two_nodes_or_sent_twice_may_both_succeed() -> None:
-    story = Story()
-    story.if_absent()
-    story.if_absent(began=0.5, node="n2")
-    assert story.rules == []
-    story = Story()
-    again = story.if_absent()
-    story.history.deliveries["key", again.written_at] = 2
-    story.if_absent(began=0.5)
-    assert story.rules == []
+    builder = HistoryBuilder()
+    builder.if_absent()
+    builder.if_absent(began=0.5, node="n2")
+    assert builder.rules == []
+    builder = HistoryBuilder()
+    again = builder.if_absent()
+    builder.history.deliveries["key", again.written_at] = 2
+    builder.if_absent(began=0.5)
+    assert builder.rules == []
 
 
 # Refusals ----------------------------------------------------------------------------------------
 
 
-def test_a_refused_put_has_seen_a_write() -> None:
-    story = Story()
-    story.put()
-    story.if_absent(**REFUSED)
-    assert story.rules == []
-    story = Story()
-    story.if_absent(**REFUSED)
-    assert story.rules == ["refused for nothing"]
+def test_put_refused_without_a_conflicting_write_is_a_violation() -> None:
+    builder = HistoryBuilder()
+    builder.put()
+    builder.if_absent(**REFUSED)
+    assert builder.rules == []
+    builder = HistoryBuilder()
+    builder.if_absent(**REFUSED)
+    assert builder.rules == ["refused for nothing"]
 
 
 def test_deleted_expired_and_refused_writes_are_no_reason_to_refuse_a_put() -> None:
-    story = Story()
-    one = story.put(nodes=OWNERS)
-    story.put(one, deleted=True)
-    story.put(ttl_s=0.5, nodes=OWNERS)
-    story.if_absent(began=3.0, **REFUSED)
-    story.if_absent(began=3.0, **REFUSED)
-    assert story.rules == ["refused for nothing"] * 2
+    builder = HistoryBuilder()
+    one = builder.put(nodes=OWNERS)
+    builder.put(one, deleted=True)
+    builder.put(ttl_s=0.5, nodes=OWNERS)
+    builder.if_absent(began=3.0, **REFUSED)
+    builder.if_absent(began=3.0, **REFUSED)
+    assert builder.rules == ["refused for nothing"] * 2
 
 
-def test_a_version_that_the_context_covers_is_no_reason_unless_it_was_delivered_twice() -> None:
-    story = Story()
-    one = story.put()
-    story.if_context(one, **REFUSED)
-    assert story.rules == ["refused for nothing"]
-    story.history.deliveries["key", one.written_at] = 2
-    assert story.rules == []
+def test_version_in_the_context_justifies_a_conflict_only_if_delivered_twice() -> None:
+    builder = HistoryBuilder()
+    one = builder.put()
+    builder.if_context(one, **REFUSED)
+    assert builder.rules == ["refused for nothing"]
+    builder.history.deliveries["key", one.written_at] = 2
+    assert builder.rules == []

@@ -33,7 +33,7 @@ def test_direct_reads_and_scans_return_values():
     assert any(any(scan.scanned.values()) for scan in run.history.of_kind("scan"))
 
 
-def test_nodes_read_immediately_also_between_a_step_and_its_commit():
+def test_nodes_answer_reads_immediately_even_during_a_commit():
     outcomes = set()
 
     class Recording(Machine):

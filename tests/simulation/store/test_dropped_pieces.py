@@ -1,5 +1,8 @@
-"""The master's own cleanup on simulated nodes: in the end no disk has a trace of dropped pieces,
-and all others are still there. Messages are late, doubled and out of order."""
+"""Tests of the master's real cleanup of shuffle pieces, on simulated nodes.
+
+In the end, no disk may contain a trace of the dropped pieces, and all other pieces must remain.
+Messages are delayed, duplicated and reordered.
+"""
 
 from dataclasses import replace
 from itertools import count
@@ -44,7 +47,7 @@ def blocks(subjob, attempt=1):
 
 
 class Nodes(Store):
-    """Four nodes, as a client sees them. Time passes while it waits for a reply."""
+    """A client of four simulated nodes. Virtual time passes while the client awaits a reply."""
 
     def __init__(self, seed):
         settings = replace(Plan.settings, expiry_batch=2, anti_entropy_s=0.0, gossip_s=5.0)
@@ -53,7 +56,7 @@ class Nodes(Store):
         self.clock, self.machines = self.world.clock, self.world.machines
         self.random = plan.stream("test")
         self.members = plan.node_names
-        """As the client knows them."""
+        """The cluster members that the client knows about."""
         self._ids, self._replies, self._dropper = count(1), {}, dropping.Dropper()
         self.world.network.receivers["client"] = self._receive
         self.clock.run(for_s=1.0)
@@ -102,7 +105,7 @@ class Nodes(Store):
             self.put(key, b"block", ttl_s=3600, ephemeral=True, durable=True)
 
     def traces(self):
-        """Each node and disk key with a copy, hint, tombstone or index entry of `ENDED`."""
+        """Return (node, disk key) for each copy, hint, tombstone or index entry of `ENDED`."""
         return [
             (name, disk_key)
             for name, machine in self.machines.items()
@@ -128,7 +131,7 @@ def nodes(request):
     return nodes
 
 
-def test_late_puts_go_even_after_a_repetition_that_has_found_nothing(nodes):
+def test_pieces_written_late_are_deleted_even_after_an_empty_cleanup_pass(nodes):
     piece_deletion.drop(nodes, PREFIX)
     for attempt in 2, 3:
         nodes.repeat(attempt - 1)
@@ -137,7 +140,7 @@ def test_late_puts_go_even_after_a_repetition_that_has_found_nothing(nodes):
     nodes.check_end()
 
 
-def test_hints_go_while_their_owner_is_down(nodes):
+def test_hints_for_dropped_pieces_are_deleted_while_their_owner_is_down(nodes):
     nodes.machines["n2"].crash()
     nodes.put_pieces(blocks(ENDED, 2))
     nodes.clock.run(for_s=3.0)
@@ -148,7 +151,7 @@ def test_hints_go_while_their_owner_is_down(nodes):
     nodes.check_end()
 
 
-def test_hints_go_that_are_delivered_after_their_owner_was_swept(nodes):
+def test_pieces_delivered_as_hints_after_the_cleanup_are_deleted(nodes):
     nodes.machines["n2"].crash()
     nodes.put_pieces(blocks(ENDED, 2))
     nodes.clock.run(for_s=3.0)
@@ -164,7 +167,7 @@ def test_hints_go_that_are_delivered_after_their_owner_was_swept(nodes):
     nodes.check_end()
 
 
-def test_a_node_that_crashes_in_its_sweep_and_stays_down_is_swept_when_it_returns(nodes):
+def test_node_that_crashes_during_cleanup_is_cleaned_up_when_it_returns(nodes):
     victim = nodes.machines[nodes.random.choice(nodes.members)]
     commit = victim.disk.commit
 
@@ -182,7 +185,7 @@ def test_a_node_that_crashes_in_its_sweep_and_stays_down_is_swept_when_it_return
     nodes.check_end()
 
 
-def test_a_drop_waits_for_a_member_that_the_client_has_not_heard_of(nodes):
+def test_piece_deletion_stays_pending_for_a_member_unknown_to_the_client(nodes):
     nodes.members = ["n1", "n2", "n3"]
     piece_deletion.drop(nodes, PREFIX)
     nodes.repeat(3)
@@ -191,8 +194,8 @@ def test_a_drop_waits_for_a_member_that_the_client_has_not_heard_of(nodes):
     nodes.check_end()
 
 
-def test_pieces_go_that_a_leaving_node_hands_off_meanwhile(nodes):
-    nodes.world.network.calm = True  # a doubled command is refused
+def test_pieces_are_deleted_while_a_leaving_node_hands_them_off(nodes):
+    nodes.world.network.calm = True  # a duplicated membership command would be refused
     staged = nodes.ask("any", StageChange(0, Change(ChangeKind.LEAVE, "n4")))
     nodes.ask("any", CommitPlan(0, staged.cluster.ring_state.ring_version))
     nodes.clock.run(lambda: nodes.machines["n4"].node.ownership.dropped > 0, for_s=60.0)
@@ -201,8 +204,8 @@ def test_pieces_go_that_a_leaving_node_hands_off_meanwhile(nodes):
     assert "n4" not in nodes.world.cluster.ring_state.members
 
 
-def test_a_former_leader_begins_no_drop(nodes):
-    """Its successor may have missed the subjob's result, and then needs the pieces."""
+def test_former_leader_cannot_start_deleting_pieces(nodes):
+    """The new leader may have missed the subjob's result, and would then need the pieces."""
 
     def refuse(written_at):
         raise TermOver(1)
@@ -213,7 +216,7 @@ def test_a_former_leader_begins_no_drop(nodes):
     assert list(nodes.list(PREFIX)) == sorted(blocks(ENDED))
 
 
-def test_the_late_drop_of_a_former_leader_takes_nothing_that_its_successor_needs(nodes):
+def test_late_deletion_by_a_former_leader_spares_pieces_its_successor_needs(nodes):
     needed = blocks("wc-1a2b.2") + blocks("wc-9f3c.1")
 
     def confirm_and_pause(written_at):
@@ -228,7 +231,7 @@ def test_the_late_drop_of_a_former_leader_takes_nothing_that_its_successor_needs
     assert list(nodes.list("piece:")) == sorted(blocks(RUNNING) + needed)
 
 
-def test_pieces_that_a_failed_run_keeps_for_reuse_outlast_the_drop_of_its_earlier_step(nodes):
+def test_pieces_kept_for_reuse_survive_the_cleanup_of_an_earlier_step(nodes):
     run = store_keys.run_of(ENDED)
     nodes.machines["n3"].crash()
     piece_deletion.drop(nodes, PREFIX)

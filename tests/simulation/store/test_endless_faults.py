@@ -19,7 +19,7 @@ EPHEMERAL = {"n": 1, "ephemeral": True, "ttl_s": 3600.0}
 
 
 @pytest.mark.parametrize("first", ["n1", "n2", "n3"])
-def test_join_frees_nodes_that_filled_up_at_different_times(first):
+def test_join_frees_space_on_nodes_that_filled_up_at_different_times(first):
     cluster = CalmCluster(3)
     cluster.put(PIECES, **EPHEMERAL)
     cluster.fill(first)
@@ -31,7 +31,7 @@ def test_join_frees_nodes_that_filled_up_at_different_times(first):
         assert any(copy.values for copy in cluster.stored_copies(key).values())
 
 
-def test_empty_disk_is_rebuilt_beside_a_full_disk():
+def test_empty_disk_is_rebuilt_while_another_disk_is_full():
     cluster = CalmCluster(3)
     cluster.fill("n1")
     cluster.put(NEW)
@@ -71,7 +71,7 @@ def test_expired_values_that_a_full_node_missed_are_reaped(size_bytes):
     assert cluster.reaches(lambda: not any(map(cluster.keys_on, cluster.machines)))
 
 
-def test_replaced_value_on_a_full_node_does_not_return():
+def test_replaced_value_on_a_full_node_does_not_reappear():
     cluster = CalmCluster(3, reap_after_s=2.0, clock_slack_s=1.0)
     cluster.put(OLD)
     cluster.fill("n1")
@@ -81,7 +81,7 @@ def test_replaced_value_on_a_full_node_does_not_return():
     assert cluster.reaches(lambda: not any(map(cluster.keys_on, cluster.machines)))
 
 
-def test_large_expired_values_do_not_use_up_the_reserve():
+def test_large_expired_values_do_not_use_up_reserved_disk_space():
     cluster = CalmCluster(3)
     cluster.fill("n1")
     cluster.put(NEW, bytes(5000), ttl_s=5.0)
@@ -169,19 +169,19 @@ def test_copy_that_all_owners_refuse_is_kept_and_holds_up_no_other_copy():
     assert cluster.keys_on(owner) == {"{a}1", "{a}2"}
 
 
-def test_copy_that_arrives_during_the_comparison_is_handed_off():
+def test_copy_that_arrives_during_the_hash_tree_comparison_is_handed_off():
     cluster = CalmCluster(2, n=1)
     [owner] = cluster.owners("{a}")
     [other] = {"n1", "n2"} - {owner}
     cluster.machines[owner].delay_fsync(3.0)
     cluster.call(other, StoreCopies, stray_copies("{a}1"))
-    cluster.clock.run(for_s=2.0)  # the owner is now committing the push
+    cluster.clock.run(for_s=2.0)  # the owner is now committing the first copy
     cluster.call(other, StoreCopies, stray_copies("{a}2"))
     assert cluster.reaches(lambda: not cluster.has_stray_copies())
     assert cluster.keys_on(owner) == {"{a}1", "{a}2"}
 
 
-def test_simulation_detects_a_change_that_waits_for_a_full_node(monkeypatch):
+def test_simulation_detects_a_membership_change_stuck_on_a_full_node(monkeypatch):
     on_reply = Repairs.on_reply
 
     def count_refusals_as_incomplete(repairs, message):

@@ -1,4 +1,4 @@
-"""Each kind of fault strikes, and ends."""
+"""Each kind of simulated fault takes effect, and later ends."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -50,9 +50,9 @@ def notes(world: World) -> list[str]:
         ("old_disks", "gets an old copy of its disk", "starts"),
     ],
 )
-def test_each_kind_strikes_and_ends(kind: str, begins: str, ends: str) -> None:
+def test_each_kind_of_fault_is_injected_and_later_ends(kind: str, begins: str, ends: str) -> None:
     world = world_with(kind)
-    texts = notes(world)[4:]  # without the first start of each machine
+    texts = notes(world)[4:]  # skip the initial start of each machine
     first = next(index for index, text in enumerate(texts) if begins in text)
     assert any(ends in text for text in texts[first:])
     assert all_nodes_are_connected(world)
@@ -78,7 +78,7 @@ def test_each_kind_of_fault_is_a_field_of_the_plan_and_occurs_in_some_seeds() ->
 
 
 def pongs(world: World, name: str) -> int:
-    """How many of the pings with ids 0 to 2 a node has answered."""
+    """Return how many of the pings with IDs 0 to 2 a node has answered."""
     passages = (event for event in world.trace if isinstance(event, Passage))
     sent = [passage.envelope.message for passage in passages if passage.envelope.sender == name]
     return sum(isinstance(message, Pong) and message.id < 3 for message in sent)
@@ -100,7 +100,7 @@ def test_a_paused_machine_receives_everything_when_it_resumes() -> None:
     assert pongs(world, "n1") == 3
 
 
-def test_a_node_gets_the_time_of_its_machine_s_wall_clock() -> None:
+def test_node_sees_the_wall_clock_of_its_machine() -> None:
     times: list[float] = []
 
     class Listens(Node):
@@ -117,9 +117,9 @@ def test_a_node_gets_the_time_of_its_machine_s_wall_clock() -> None:
     assert 1_000_000.0 - 7200.0 < times[1] < 1_000_000.0 - 7199.0
 
 
-def test_a_full_disk_takes_no_commit_until_there_is_free_space_again() -> None:
+def test_full_disk_rejects_commits_until_space_is_freed() -> None:
     world = World(Plan(seed=1))
-    world.clock.run(for_s=1.0)  # until the nodes have connected
+    world.clock.run(for_s=1.0)  # wait until the nodes have connected
     before = {name: machine.disk.snapshot() for name, machine in world.machines.items()}
     for machine in world.machines.values():
         machine.fill_disk()
@@ -136,9 +136,9 @@ def test_a_full_disk_takes_no_commit_until_there_is_free_space_again() -> None:
 
 
 def test_a_put_to_a_full_disk_is_answered_immediately() -> None:
-    """It does not wait for the client's timeout."""
+    """The client does not have to wait for its timeout."""
     world = World(Plan(seed=1))
-    world.clock.run(for_s=1.0)  # until the nodes have connected
+    world.clock.run(for_s=1.0)  # wait until the nodes have connected
     world.machines["n1"].fill_disk()
     client = VirtualClient("c1", world, count(1), pause_s=0.0)
     client.follow(iter([Operation("put", "key1", b"1", at_node="n1")]))
@@ -147,7 +147,7 @@ def test_a_put_to_a_full_disk_is_answered_immediately() -> None:
     assert world.clock.now < 1.5
 
 
-# Losses ------------------------------------------------------------------------------------------
+# Injected data loss ------------------------------------------------------------------------------
 
 
 def store(world: World, *names: str) -> bytes:
@@ -158,7 +158,7 @@ def store(world: World, *names: str) -> bytes:
     return disk_key
 
 
-def test_two_disks_never_lose_the_same_data_before_it_is_repaired() -> None:
+def test_fault_injection_spares_other_copies_until_lost_data_is_repaired() -> None:
     world = World(Plan(seed=1))
     disk_key = store(world, "n1", "n2", "n3")
     stored = {disk_key: world.machines["n1"].disk.snapshot()[disk_key]}

@@ -35,24 +35,24 @@ PUT_AND_GET = """\
 
 def small_world() -> World:
     world = World(Plan(seed=1, slow=0.3, slow_s=0.01))
-    world.clock.run(for_s=1.0)  # until the nodes have connected
+    world.clock.run(for_s=1.0)  # wait until the nodes have connected
     client = VirtualClient("c1", world, count(1), pause_s=0.0)
     client.follow(iter([Operation("put", "colour", b"green"), Operation("get", "colour")]))
     world.clock.run(for_s=1.0)
     return world
 
 
-def test_a_put_and_a_get() -> None:
+def test_ladder_diagram_shows_the_messages_of_a_put_and_a_get() -> None:
     drawn = ladder.draw(small_world().trace, ["c1", "n1", "n2", "n3"])
     assert "\n".join(drawn) == PUT_AND_GET
 
 
-def test_five_participants_fit_100_columns() -> None:
+def test_ladder_diagram_with_five_participants_fits_100_columns() -> None:
     lines = ladder.draw(small_world().trace, ["c1", "n1", "n2", "n3", "reader"])
     assert max(map(len, lines)) <= 100
 
 
-def test_lost_envelopes_and_machines_that_are_down() -> None:
+def test_ladder_diagram_shows_lost_messages_and_crashed_machines() -> None:
     get, done = Get(1, ("colour",)), GetReply(1, (versions.EMPTY,), ("n1",))
     trace: list[Passage | Note] = [
         Note(0.0, "n1", "starts"),
@@ -72,7 +72,7 @@ def test_lost_envelopes_and_machines_that_are_down() -> None:
     ]
 
 
-def test_one_key_with_its_replies() -> None:
+def test_ladder_diagram_for_one_key_shows_only_its_requests_and_replies() -> None:
     trace: list[Passage | Note] = [
         Passage(0.0, 0.1, Envelope("c1", "n1", Get(1, ("colour",))), ""),
         Passage(0.0, 0.1, Envelope("c1", "n1", Get(2, ("shape",))), ""),
@@ -86,7 +86,7 @@ def test_one_key_with_its_replies() -> None:
     ]
 
 
-def test_contexts_have_the_names_of_nodes_with_a_prime_for_later_actors() -> None:
+def test_diagram_labels_actors_by_node_name_and_adds_a_prime_to_later_actors() -> None:
     one = versions.update(versions.EMPTY, versions.NOTHING_SEEN, "n1-7f3-1", b"green", 1.0)
     two = versions.update(one, one.context, "n1-9a2-1", b"blue", 2.0)
     trace: list[Passage | Note] = [
@@ -98,13 +98,13 @@ def test_contexts_have_the_names_of_nodes_with_a_prime_for_later_actors() -> Non
 
 
 @pytest.mark.slow
-def test_many_seeds_print_their_progress(capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_prints_progress_for_several_seeds(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--seed", "3", "--seeds", "2"]) == 0
     assert "2 of 2 seeds, 0 with violations" in capsys.readouterr().out
 
 
 @pytest.mark.slow
-def test_an_operator_who_only_removes_lost_machines_has_a_column(capsys) -> None:
+def test_diagram_has_an_operator_column_when_only_lost_machines_are_removed(capsys) -> None:
     plans = map(Plan.of_seed, count(1))
     seed = next(plan.seed for plan in plans if plan.lost_domains and not plan.changes)
     assert main(["--seed", str(seed)]) == 0

@@ -1,4 +1,4 @@
-"""Large clusters agree and share partitions evenly. The benchmark `scale` measures the cost."""
+"""Large clusters agree on an evenly balanced ring. The `scale` benchmark measures the cost."""
 
 from collections import Counter
 from functools import partial

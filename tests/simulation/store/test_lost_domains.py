@@ -1,4 +1,4 @@
-"""Whole hosts and zones are lost while members and replicas change: no acknowledged write is."""
+"""No acknowledged write is lost when hosts or zones fail during membership and replica changes."""
 
 from dataclasses import replace
 
@@ -18,7 +18,7 @@ def in_domains(seed):
 
 
 def with_stale_replicas(seed):
-    """Replicas miss writes that nothing brings them later."""
+    """Return a plan in which replicas miss writes, and no anti-entropy repairs them."""
     plan = Plan(seed, keys=60, operations=40, loss=0.2, cuts=6, outages=3).in_domains()
     return replace(plan, settings=replace(plan.settings, anti_entropy_s=0.0))
 
@@ -39,7 +39,7 @@ def finds_a_lost_write(world, node_type=Node, first_seed=1):
 
 
 @pytest.mark.slow
-def test_no_rule_is_broken():
+def test_losing_hosts_or_zones_or_reducing_replicas_violates_no_invariant():
     runs = [simulate(in_domains(seed)) for seed in range(1, 9)]
     runs += [simulate(shrinking(seed)) for seed in range(1, 3)]
     for run in runs:
@@ -54,7 +54,7 @@ class DoesNotCatchUp(Node):
 
 
 @pytest.mark.slow
-def test_fewer_replicas_lose_writes_unless_the_remaining_ones_catch_up():
+def test_reducing_replicas_loses_writes_unless_remaining_replicas_catch_up():
     assert finds_a_lost_write(shrinking, DoesNotCatchUp, first_seed=104)
 
 
@@ -64,7 +64,8 @@ def test_a_lost_host_leaves_partitions_unknown_unless_replicas_are_spread(monkey
     monkeypatch.setattr(World, "can_lose", lambda self, names: True)
 
     def crowded(seed):
-        plan = replace(with_stale_replicas(seed), lost_domains=1)  # or all hosts might be lost
+        # Lose only one failure domain, because otherwise all hosts might be lost.
+        plan = replace(with_stale_replicas(seed), lost_domains=1)
         return replace(plan, nodes=7, hosts=3, zones=0, changes=0)
 
     runs = (simulate(crowded(seed)) for seed in range(1, 20))

@@ -1,4 +1,4 @@
-"""The simulation with disks on which every record is large, so that outlines have no values."""
+"""Runs the simulation with every record treated as large, so record outlines omit all values."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.support import lengths
 
 @pytest.mark.long
 @lengths.seeds(in_ci=6, long=20)
-def test_no_outline_is_taken_for_its_record(seeds, monkeypatch):
+def test_record_outline_without_values_is_never_mistaken_for_the_full_record(seeds, monkeypatch):
     monkeypatch.setattr(MemoryDisk, "large_bytes", 0)
     for seed in seeds:
         run = simulate(seed)

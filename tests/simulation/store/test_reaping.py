@@ -49,7 +49,7 @@ class NeverReaps(Node):
 
 
 def has_reaped(run: Run) -> bool:
-    """True if no disk has a record of some deleted key."""
+    """Return whether some deleted key has been removed entirely from an owner's disk."""
     return any(
         siblings == versions.EMPTY
         for key in {op.key for op in run.history.of_kind("delete") if op.succeeded}
@@ -67,8 +67,11 @@ def test_deleted_values_stay_deleted_after_their_tombstones_are_reaped(seeds: ra
 
 
 def delete_while_one_is_down(node_type: type[Node], ttl_s: float | None = None) -> list[Violation]:
-    """n3 has each value, misses each delete, and returns after the tombstones may be reaped. With
-    `ttl_s` each value is not deleted, but replaced by one with this time to live."""
+    """Delete values while n3 is down, and return the resulting violations.
+
+    n3 stores every value, and restarts after the tombstones are old enough to be reaped. With
+    `ttl_s`, each value is replaced by a value with that time to live instead of being deleted.
+    """
     plan = Plan(seed=1, keys=8, settings=replace(Plan.settings, timeout_s=0.5, reap_after_s=0.5))
     world = World(plan, node_type)
     client = VirtualClient("c1", world, count(1), pause_s=0.01)
@@ -103,7 +106,7 @@ def test_values_deleted_while_a_node_is_down_stay_deleted_when_it_returns() -> N
     assert delete_while_one_is_down(Node) == []
 
 
-def test_values_replaced_by_an_expired_one_stay_replaced() -> None:
+def test_replaced_value_does_not_reappear_after_its_replacement_expires() -> None:
     assert delete_while_one_is_down(Node, ttl_s=0.5) == []
     rules = {violation.rule for violation in delete_while_one_is_down(ReapsAfterAQuorum, 0.5)}
     assert "resurrected" in rules

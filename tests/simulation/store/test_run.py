@@ -1,4 +1,4 @@
-"""The node in the simulation: no seed breaks a rule. Also tests the command's output.
+"""Tests of the store's invariants under simulated faults, and of the simulation command.
 
 `make test-long` runs 500 more seeds with `make simulate`.
 """
@@ -26,7 +26,7 @@ from tests.support.waiting import DEADLINE_S
 
 @pytest.mark.max_cases(slow=10)
 @pytest.mark.parametrize("seed", lengths.first(range(1, 51), quick=2, in_ci=50))
-def test_no_seed_breaks_a_rule(seed: int) -> None:
+def test_store_violates_no_invariant_under_random_faults(seed: int) -> None:
     run = simulate(seed)
     assert not run.violations, report(run)
 
@@ -34,15 +34,17 @@ def test_no_seed_breaks_a_rule(seed: int) -> None:
 @pytest.mark.long
 @lengths.seeds(in_ci=5, long=25)
 @pytest.mark.parametrize("world", [hard, single])
-def test_no_hard_plan_breaks_a_rule(world: Callable[[int], Plan], seeds: range) -> None:
+def test_store_violates_no_invariant_under_many_simultaneous_faults(
+    world: Callable[[int], Plan], seeds: range
+) -> None:
     for seed in seeds:
         run = simulate(world(seed))
         assert not run.violations, report(run)
 
 
 @pytest.mark.long
-def test_faults_occur() -> None:
-    """Seeds without faults would prove little."""
+def test_each_expected_fault_occurs_in_some_store_simulation() -> None:
+    """The simulation would prove little if its faults never occurred."""
     missing = {"failure", "siblings", "delivered twice", "lost", "cut off", NODE_DOWN}
     missing |= {"is paused", "resumes", "is on time again", "has a correct clock"}
     missing |= {"crashes", "crashes in a commit", "crashes after a commit"}
@@ -75,7 +77,7 @@ def test_a_seed_always_gives_the_same_run() -> None:
 
 
 @pytest.mark.slow
-def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
+def test_store_simulation_does_not_depend_on_pythonhashseed() -> None:
     outputs = []
     for hash_seed in ("1", "2"):
         done = subprocess.run(
@@ -95,7 +97,7 @@ def test_a_seed_does_not_depend_on_python_s_string_hashes() -> None:
 
 
 class AlwaysTicks:
-    """A component that every step runs."""
+    """A wrapper that makes a node component run in every step, even when it is idle."""
 
     idle_until = -math.inf
 
@@ -111,7 +113,7 @@ class RunsAllComponents(Node):
 
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.parametrize("seed", lengths.first([16, 20, 40], in_ci=2))
-def test_a_component_that_a_step_skips_has_no_work(seed: int) -> None:
+def test_skipping_idle_node_components_does_not_change_the_run(seed: int) -> None:
     assert simulate(seed).fingerprint == simulate(seed, RunsAllComponents).fingerprint
 
 
@@ -140,7 +142,9 @@ def test_a_violation_is_printed_with_the_command_that_repeats_it(
     assert "StoreCopies key" in capsys.readouterr().out
 
 
-def test_many_seeds_stop_after_a_number_of_failures(capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_stops_after_the_given_number_of_failed_seeds(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["--seed", "3", "--seeds", "9", "--most", "1"], broken) == 1
     shown = capsys.readouterr().out
     assert "1 of 9 seeds, 1 with violations" in shown
@@ -148,8 +152,8 @@ def test_many_seeds_stop_after_a_number_of_failures(capsys: pytest.CaptureFixtur
 
 
 @pytest.mark.long
-def test_many_seeds_run_in_several_processes() -> None:
-    """Started like by a user, because that determines what a spawned process can import."""
+def test_command_runs_seeds_in_several_processes() -> None:
+    """Start the command as a user would, because that determines what its children can import."""
     done = subprocess.run(
         [sys.executable, "-m", "dynamo.simulation", "--seeds", "11", "--processes", "2"],
         capture_output=True,
@@ -168,7 +172,9 @@ def test_help_lists_the_kinds_of_faults(capsys: pytest.CaptureFixture[str]) -> N
     assert all(text in shown for text in FAULTS.values())
 
 
-def test_the_exception_of_one_of_many_seeds_is_printed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_prints_which_of_several_seeds_raised_an_exception(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert main(["--seeds", "2"], lambda seed: simulate(seed, Raises)) == 1
     assert "of seed 2; repeat with: make simulate SEED=2" in capsys.readouterr().out
 
@@ -178,7 +184,7 @@ class Raises(Node):
         raise ZeroDivisionError
 
 
-def test_an_exception_names_the_seed() -> None:
+def test_exception_in_a_simulation_names_the_seed() -> None:
     with pytest.raises(ZeroDivisionError) as raised:
         simulate(3, Raises)
     [note] = raised.value.__notes__

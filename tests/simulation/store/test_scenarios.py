@@ -1,4 +1,4 @@
-"""The ladders in docs/internals/scenarios/ show what the nodes do."""
+"""The ladder diagrams in docs/internals/scenarios/ match what the nodes really do."""
 
 import re
 
@@ -10,11 +10,11 @@ HINT = "if this is intended, run: python -m tests.simulation.store.scenarios --w
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.file.stem)
-def test_a_scenario_gives_the_ladder_in_its_file(scenario: Scenario) -> None:
+def test_scenario_produces_the_documented_ladder_diagram(scenario: Scenario) -> None:
     assert scenario.text() == scenario.file.read_text(), HINT
 
 
-def test_each_file_has_a_scenario_and_a_ladder_and_is_listed() -> None:
+def test_each_scenario_page_has_a_script_a_diagram_and_a_readme_link() -> None:
     files = {scenario.file.name for scenario in SCENARIOS}
     assert {path.name for path in FOLDER.glob("*.md")} == files | {"README.md"}
     listed = re.findall(r"\]\(([\w-]+\.md)\)", (FOLDER / "README.md").read_text())

@@ -1,7 +1,7 @@
-"""One disk is slow or hangs while clients update one key with conditional puts.
+"""Tests in which one disk is slow or hangs while clients update a key with conditional puts.
 
-No request may fail or take long, and each update that succeeds is in the result once. Each remedy
-is taken out in turn, and the runs must notice.
+No request may fail or take long, and each successful update must appear in the result exactly once.
+Each safeguard is removed in turn, and the simulation must detect its absence.
 """
 
 import math
@@ -23,14 +23,14 @@ from tests.simulation.store.worlds import report
 from tests.support import lengths
 
 KEY = "key1"
-FAULT_AT, MENDED_AT, END_AT = 1.5, 4.0, 8.0
-RUSHES = (FAULT_AT, MENDED_AT + RECOVERY_S)
-"""Around these times the puts move to another owner, and clients make no pauses."""
+FAULT_AT, FIXED_AT, END_AT = 1.5, 4.0, 8.0
+RUSHES = (FAULT_AT, FIXED_AT + RECOVERY_S)
+"""The times at which puts move to another owner. Clients don't pause around these times."""
 RUSH_S = 0.2
 
 
-class LoyalClient(VirtualClient):
-    """Like the real client, it asks the first owner, and stays with a node that answers."""
+class StickyClient(VirtualClient):
+    """Asks the first owner and keeps using a node that answers, as the real client does."""
 
     def nodes_for(self, operation):
         return list(self._world.owners(operation.key))
@@ -41,12 +41,12 @@ class LoyalClient(VirtualClient):
         self._world.clock.after(min([0.4 * self._random.random(), *until_rush_s]), self._begin)
 
     def _take_back(self, operation, reply):
-        """A put that was written is repeated late, when others have replaced it."""
+        """Delay the retry of an already written put until other clients have replaced it."""
         self._world.clock.after(0.4 if reply.dots else 0.0, super()._take_back, operation, reply)
 
 
 def updates(world, client):
-    """Append a word of its own to the value, as `dynamo.update` would."""
+    """Yield operations that append unique words to the value, as `dynamo.update` would."""
     for number in count():
         if world.clock.now > END_AT:
             return
@@ -62,12 +62,12 @@ def run(seed, fsync_s, machine_type=Machine):
     def work(world):
         first = world.machines[world.owners(KEY)[0]]
         world.clock.after(FAULT_AT, first.delay_fsync, fsync_s)
-        world.clock.after(MENDED_AT, first.delay_fsync, 0.0)
+        world.clock.after(FIXED_AT, first.delay_fsync, 0.0)
         ids = count(1)
-        clients = [LoyalClient(name, world, ids, plan.pause_s) for name in plan.client_names]
+        clients = [StickyClient(name, world, ids, plan.pause_s) for name in plan.client_names]
         for client in clients:
             client.follow(updates(world, client))
-        # The commit that hangs may be that of another key, while puts of this one are reading.
+        # The hanging commit may belong to another key, while puts to `KEY` are still reading.
         other = Put(0, (Item(world.neighbour_of(KEY, same_partition=True), b""),), 1.0)
         world.network.receivers["bystander"] = lambda reply: True
         world.clock.after(FAULT_AT, first.receive, Envelope("bystander", first.name, other))
@@ -78,8 +78,8 @@ def run(seed, fsync_s, machine_type=Machine):
     return simulate(plan, machine_type=machine_type, workload=work)
 
 
-def faults(done):
-    """What is wrong with a run."""
+def problems_in(done):
+    """Return the problems found in a finished run."""
     operations = done.history.operations
     puts = [op for op in operations if op.kind == "put"]
     found = {violation.rule for violation in done.violations}
@@ -90,7 +90,7 @@ def faults(done):
     result = next(iter(done.copies[KEY].values())).values[0].split()
     if sorted(result) != sorted(op.value.split()[-1] for op in puts if op.succeeded):
         found.add("the result is not that of the successful puts")
-    # Only the requests at the begin of a fault wait for its first commit to be overdue.
+    # Only requests at the start of the fault have to wait until a commit is overdue.
     if any(op.began_at > FAULT_AT + 1.0 and op.ended_at - op.began_at > 0.9 for op in operations):
         found.add("the disk is not avoided")
     return found
@@ -99,16 +99,19 @@ def faults(done):
 @pytest.mark.guarantee("a disk is slow")
 @lengths.seeds(in_ci=2, long=40)
 @pytest.mark.parametrize("fsync_s", [1.0, math.inf])
-def test_clients_go_on_and_each_update_counts_once(fsync_s, seeds):
+def test_slow_disk_does_not_block_clients_and_each_update_applies_once(fsync_s, seeds):
     for seed in seeds:
         done = run(seed, fsync_s)
-        assert not faults(done), report(done)
+        assert not problems_in(done), report(done)
 
 
 def is_found(fault, fsync_s=math.inf, machine_type=Machine, first_seed=1):
-    """`first_seed` saves time: most seeds miss the moments in which two puts can win."""
+    """Return whether any of 100 seeds exposes `fault`.
+
+    `first_seed` saves time, because most seeds miss the moments in which two puts can both win.
+    """
     seeds = range(first_seed, first_seed + 100)
-    return any(fault in faults(run(seed, fsync_s, machine_type)) for seed in seeds)
+    return any(fault in problems_in(run(seed, fsync_s, machine_type)) for seed in seeds)
 
 
 class NeverOverdue(Machine):
@@ -123,18 +126,18 @@ def test_a_node_that_does_not_time_its_commits_is_detected():
 
 
 @pytest.mark.slow
-def test_a_put_that_conflicts_with_its_own_successor_is_detected(monkeypatch):
+def test_false_conflict_for_an_already_applied_put_is_detected(monkeypatch):
     monkeypatch.setattr(PendingConditionalPut, "_was_replaced", lambda self, current: False)
     assert is_found("the result is not that of the successful puts")
 
 
 @pytest.mark.slow
-def test_a_node_that_goes_on_with_a_put_that_it_gave_back_is_detected(monkeypatch):
+def test_node_that_continues_a_put_after_handing_it_back_is_detected(monkeypatch):
     monkeypatch.setattr(PendingConditionalPut, "give_back", PendingRequest.give_back)
     assert is_found("two puts have won", first_seed=12)
 
 
 @pytest.mark.slow
-def test_a_node_that_takes_conditional_puts_right_after_its_recovery_is_detected(monkeypatch):
+def test_node_that_accepts_conditional_puts_too_soon_after_recovery_is_detected(monkeypatch):
     monkeypatch.setattr(coordinator, "HANDOVER_S", 0.0)
     assert is_found("two puts have won", first_seed=14)

@@ -1,4 +1,4 @@
-"""A node behind a slow link gets each copy about once, and a quorum over such a link is reached."""
+"""A node behind a slow link receives each copy about once, and can still be part of a quorum."""
 
 from dataclasses import replace
 
@@ -26,7 +26,7 @@ from tests.support import lengths
 
 VALUE = bytes(1 << 20)
 KEYS = [f"{{extent {number // 16}}}{number}" for number in range(48)]
-"""The chunks of a file: sixteen in a row have the same partition."""
+"""Keys that imitate a file's chunks: each 16 consecutive keys share a partition."""
 BYTES_PER_S = 250_000
 
 
@@ -36,7 +36,7 @@ class IgnoresProgress(Node):
 
 
 class Cluster:
-    """Nodes with the settings of real ones."""
+    """A simulated cluster with the default production settings."""
 
     def __init__(self, nodes, node_type):
         self.world = World(Plan(1, nodes, settings=Settings()), node_type)
@@ -63,7 +63,10 @@ class Cluster:
 
 
 def sent_for_each_missed_byte(nodes, node_type):
-    """Infinite if n3 has not caught up in twice the time that the link needs."""
+    """Return the bytes sent to n3 over a slow link for each byte that n3 missed.
+
+    The result is infinite if n3 has not caught up within twice the time that the link needs.
+    """
     cluster = Cluster(nodes, node_type)
     cluster.world.machines["n3"].crash()
     for key in KEYS:
@@ -77,17 +80,17 @@ def sent_for_each_missed_byte(nodes, node_type):
 
 @pytest.mark.long
 @pytest.mark.parametrize("nodes", [3, 4], ids=["by anti-entropy", "with hints"])
-def test_a_node_catches_up_with_few_bytes_to_spare(nodes):
+def test_node_catches_up_over_a_slow_link_with_little_redundant_traffic(nodes):
     assert 1 <= sent_for_each_missed_byte(nodes, Node) <= 1.3
 
 
 @pytest.mark.long
-def test_it_does_not_if_nodes_ignore_progress():
+def test_catching_up_wastes_bandwidth_if_nodes_ignore_progress_messages():
     assert sent_for_each_missed_byte(3, IgnoresProgress) > 2
 
 
 @pytest.mark.parametrize("is_owner", [True, False], ids=["at an owner", "forwarded"])
-def test_a_quorum_may_take_longer_than_the_timeout(is_owner):
+def test_request_over_a_slow_link_may_take_longer_than_the_timeout(is_owner):
     cluster = Cluster(4, Node)
     owners = cluster.world.owners("key")
     [other] = cluster.world.machines.keys() - owners
@@ -100,13 +103,13 @@ def test_a_quorum_may_take_longer_than_the_timeout(is_owner):
     assert reply.siblings[0].values == (VALUE,)
 
 
-def test_it_may_not_if_nodes_ignore_progress():
+def test_put_over_a_slow_link_fails_if_nodes_ignore_progress_messages():
     cluster = Cluster(3, IgnoresProgress)
     cluster.slow_down("n3", bytes_per_s=50_000)
     assert isinstance(cluster.put("key", w=3), ErrorReply)
 
 
-def test_no_request_goes_on_for_ever(monkeypatch):
+def test_request_over_a_slow_link_fails_at_the_maximum_request_duration(monkeypatch):
     monkeypatch.setattr(pending, "MAX_REQUEST_S", 15.0)
     cluster = Cluster(3, Node)
     cluster.slow_down("n3", bytes_per_s=50_000)
@@ -114,6 +117,6 @@ def test_no_request_goes_on_for_ever(monkeypatch):
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(1, 5), in_ci=2))
-def test_no_rule_is_broken(seed):
+def test_slow_links_violate_no_invariant(seed):
     run = simulate(replace(Plan.drawn(seed), slow_links=3))
     assert not run.violations, report(run)

@@ -1,4 +1,4 @@
-"""Hash trees stay those of their index under faults, and the simulation notices if they don't."""
+"""Hash trees match their index under faults, and the simulation detects any mismatch."""
 
 from dataclasses import replace
 
@@ -27,13 +27,13 @@ def finds_wrong_tree():
 
 
 @pytest.mark.parametrize("seed", first(list(range(1, 21)), in_ci=2))
-def test_trees_stay_right_when_their_hashing_spans_many_writes_and_faults(seed, monkeypatch):
+def test_hash_trees_stay_correct_when_hashing_spans_many_writes_and_faults(seed, monkeypatch):
     monkeypatch.setattr("dynamo.protocol.replica.trees.SLICE", 1)
     monkeypatch.setattr("dynamo.protocol.replica.trees.PAUSE_S", 0.01)
     assert not broken_rules(replace(PLAN, seed=seed, bit_flips=3).scrubbed())
 
 
-def test_a_tree_that_keeps_dropped_copies_is_found(monkeypatch):
+def test_hash_tree_that_keeps_dropped_copies_is_detected(monkeypatch):
     def remove(trees, partition, key):
         trees._staging.delete(index_key(partition, segment_of(key), key))
 
@@ -41,7 +41,7 @@ def test_a_tree_that_keeps_dropped_copies_is_found(monkeypatch):
     assert finds_wrong_tree()
 
 
-def test_saved_trees_that_outlast_a_write_are_found(monkeypatch):
+def test_saved_hash_tree_that_is_stale_after_a_write_is_detected(monkeypatch):
     monkeypatch.setattr(saved_trees, "LIST_KEY", b"mtrees")
     monkeypatch.setattr(saved_trees, "tree_key", b"mtree%d".__mod__)
     take = saved_trees.take

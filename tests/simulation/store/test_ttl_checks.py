@@ -1,4 +1,4 @@
-"""The rules for expiry, each with a small history."""
+"""Tests of the expiry checker on small handwritten histories."""
 
 from dynamo.disk.contract import EXPIRIES
 from dynamo.simulation import ttl_checks
@@ -7,8 +7,8 @@ from dynamo.simulation.writes import Violation
 from dynamo.values.versions import Dot, Siblings, Version
 
 
-class Story:
-    """A value that expires at 10.0, and a get of it, by default from 8.0 to 9.0."""
+class ExpiryHistory:
+    """A history with a value that expires at time 10, and a get from `began` to `ended`."""
 
     def __init__(self, shown: bytes | None, began: float = 8.0, ended: float = 9.0) -> None:
         self.history = History()
@@ -24,31 +24,31 @@ class Story:
         return [violation.rule for violation in ttl_checks.check(self.history)]
 
 
-def test_a_value_is_shown_only_until_it_expires() -> None:
-    assert Story(b"1").rules == []
-    assert Story(b"1", 9.5, 10.5).rules == []
-    assert Story(b"1", 10.0, 10.5).rules == ["expired value"]
-    assert Story(b"1", 5000.0, 5001.0).rules == ["expired value"]
+def test_returning_an_expired_value_is_a_violation() -> None:
+    assert ExpiryHistory(b"1").rules == []
+    assert ExpiryHistory(b"1", 9.5, 10.5).rules == []
+    assert ExpiryHistory(b"1", 10.0, 10.5).rules == ["expired value"]
+    assert ExpiryHistory(b"1", 5000.0, 5001.0).rules == ["expired value"]
 
 
-def test_a_value_is_hidden_only_after_it_has_expired() -> None:
-    assert Story(None, 10.0, 11.0).rules == []
-    assert Story(None, 9.5, 10.5).rules == []
-    assert Story(None).rules == ["hidden value"]
+def test_hiding_a_value_before_its_expiry_is_a_violation() -> None:
+    assert ExpiryHistory(None, 10.0, 11.0).rules == []
+    assert ExpiryHistory(None, 9.5, 10.5).rules == []
+    assert ExpiryHistory(None).rules == ["hidden value"]
 
 
-def test_a_wrong_clock_excuses_errors_while_it_is_wrong() -> None:
-    late, early = Story(b"1", 20.0, 21.0), Story(None)
+def test_expiry_errors_are_tolerated_only_while_a_clock_is_wrong() -> None:
+    late, early = ExpiryHistory(b"1", 20.0, 21.0), ExpiryHistory(None)
     late.history.clocks.set("n1", 20.5, -60.0)
     early.history.clocks.set("n1", 2.0, 60.0)
     assert late.rules == early.rules == []
     late.history.clocks.set("n1", 20.5, 0.0)
     early.history.clocks.set("n1", 3.0, 0.0)
-    assert late.rules == []  # at 20.5 the clock showed both times
+    assert late.rules == []  # at 20.5 the clock showed both the wrong and the correct time
     assert early.rules == ["hidden value"]
 
 
-def test_no_record_of_ephemeral_values_remains() -> None:
+def test_leftover_record_of_an_ephemeral_value_is_a_violation() -> None:
     history = History()
     assert leftovers(history, {b"v\x00\x01other": b""}) == []
     [violation] = leftovers(history, {b"v\x00\x01key~1": b""})

@@ -1,4 +1,4 @@
-"""Plans for particular faults, each drawn from a seed; and the report of a run."""
+"""Seeded simulation plans for particular faults, and a helper that formats a run's report."""
 
 from dataclasses import replace
 
@@ -13,7 +13,7 @@ def report(run: Run) -> str:
 
 
 def hard(seed: int) -> Plan:
-    """Several kinds of faults at the same time."""
+    """Return a plan with several kinds of faults at the same time."""
     return replace(
         Plan.drawn(seed),
         nodes=3,
@@ -30,14 +30,14 @@ def hard(seed: int) -> Plan:
 
 
 def single(seed: int) -> Plan:
-    """A hard world with one replica of each key: no other node has what a crash loses."""
+    """Return a `hard` plan with one replica per key, so no other node can mask data loss."""
     plan = hard(seed)
     settings = replace(plan.settings, n=1, r=1, w=1)
     return replace(plan, bit_flips=0, old_disks=0, settings=settings)
 
 
 def with_late_replies(seed: int) -> Plan:
-    """Nodes restart while replies to their earlier requests are in flight."""
+    """Return a plan in which nodes restart while replies to their requests are in flight."""
     return replace(
         hard_without_anti_entropy(seed),
         operations=60,
@@ -58,14 +58,14 @@ def with_late_replies(seed: int) -> Plan:
 
 
 def with_pauses(seed: int) -> Plan:
-    """Machines are paused while requests wait in their sockets, and then resume."""
+    """Return a plan in which machines pause and resume while requests wait in their sockets."""
     return replace(
         Plan.drawn(seed), nodes=3, keys=2, clients=4, operations=60, pauses=15, faults_last_s=10.0
     )
 
 
 def busy(seed: int) -> Plan:
-    """Healthy machines that are so busy that replies take many times `suspect_s`."""
+    """Return a plan whose healthy machines are so busy that reply times far exceed `suspect_s`."""
     draw = stream(seed, "busy")
     return Plan(
         seed,
@@ -81,7 +81,7 @@ def busy(seed: int) -> Plan:
 
 
 def often_down(seed: int) -> Plan:
-    """Nodes are down for long, and w=n, so every quorum needs hints."""
+    """Return a plan with long node outages and w=n, so that write quorums need hints."""
     return replace(
         Plan.drawn(seed),
         nodes=5,
@@ -100,19 +100,23 @@ def often_down(seed: int) -> Plan:
 
 
 def often_down_with_loss(seed: int) -> Plan:
-    """The same with lost messages, so hints must be sent again; and so many keys that no later
-    write brings what a lost hint had."""
+    """Return an `often_down` plan with message loss, so that hints must be resent.
+
+    The plan has enough keys that no later write makes up for a lost hint.
+    """
     return replace(often_down(seed), keys=200, loss=0.3, outages=20, faults_last_s=15.0)
 
 
 def with_flipped_bits(seed: int) -> Plan:
-    """Disks with flipped bits."""
+    """Return a plan in which bits flip on the disks."""
     return replace(Plan.drawn(seed), bit_flips=30).scrubbed()
 
 
 def with_many_flipped_bits(seed: int) -> Plan:
-    """So many flipped bits that corrupt copies are also written to, while replicas miss writes that
-    nothing brings them later."""
+    """Return a plan with enough bit flips that writes also reach corrupt copies.
+
+    Replicas also miss writes, and nothing repairs them later.
+    """
     return Plan(
         seed,
         nodes=3,
@@ -130,7 +134,7 @@ def with_many_flipped_bits(seed: int) -> Plan:
 
 
 def drawn_without_anti_entropy(seed: int) -> Plan:
-    """No anti-entropy, which would repair what another component has missed."""
+    """Return a random plan without anti-entropy, which would mask other components' bugs."""
     return without_anti_entropy(Plan.drawn(seed))
 
 
@@ -143,7 +147,7 @@ def without_anti_entropy(plan: Plan) -> Plan:
 
 
 def with_crashes_in_commits(seed: int) -> Plan:
-    """Nodes crash in long commits, when they have sent copies of what they lose."""
+    """Return a plan in which nodes crash in long commits, losing writes they have already sent."""
     plan = Plan(
         seed,
         keys=2,

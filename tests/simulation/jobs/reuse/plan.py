@@ -1,4 +1,4 @@
-"""The plan of a seed: versions of one job, each an edit of the one before."""
+"""Plans for the reuse simulation: successive versions of a job, each an edit of the previous."""
 
 from dataclasses import dataclass, replace
 from random import Random
@@ -12,14 +12,17 @@ from tests.simulation.jobs.plan import GRAPHS, JobPlan, Plan, StepPlan
 
 FILES = 6
 BAD_FILE = FILES - 1
-"""It makes a mapper raise whose version is `CARELESS`."""
+"""The input file that makes the `CARELESS` version of a mapper raise an exception."""
 CARELESS = 0
 TROUBLE_S = 40.0
 
 
 @dataclass(frozen=True, kw_only=True)
 class Version(JobPlan):
-    """`name` is that of its run. `code` has the versions of each step's mapper and reducer."""
+    """One version of the job.
+
+    `name` is the run's name. `code` contains the mapper and reducer versions of each step.
+    """
 
     files: tuple[int, ...]
     code: tuple[tuple[int, int], ...]
@@ -49,17 +52,17 @@ class Version(JobPlan):
 @dataclass(frozen=True, kw_only=True)
 class ReusePlan(Plan):
     evictions: int = 0
-    """How often the cache is cut to a random size, or cleared."""
+    """The number of times that the cache is trimmed to a random size, or cleared."""
     damages: int = 0
-    """How often a key of the cache, or a piece or chunk that only it names, is lost or changed."""
+    """The number of times that a cache entry, or a cached piece or chunk, is lost or corrupted."""
     always: Literal["", "evicts", "loses entries"] = ""
-    """What happens after each request of a later run, once it has looked into the cache."""
+    """The cache fault to inject after every request that a later run makes after its lookup."""
     rots_at: float | None = None
-    """When all chunks that only the cache names are changed."""
+    """The time at which all chunks that only the cache references are corrupted."""
 
 
 def drawn(seed: int) -> ReusePlan:
-    """The workers and the trouble of `Plan.drawn`, with other jobs."""
+    """Return a plan with the workers and faults of `Plan.drawn`, and several versions of a job."""
     dice = Random(seed)
     base = Plan.drawn(2 * seed + 1).without("walls", "gone", "commits")
     versions = [first_version(dice.choice(GRAPHS), [dice.randint(0, 2) for _ in range(4)])]

@@ -70,7 +70,7 @@ class StoredRecord(Record):
             case requests.SweepAgain():
                 return runs.sweep_again(store, run)
             case requests.Publish() if self.state.ended and term != world.term:
-                raise TermOver(term)  # the simulation above covers late commits
+                raise TermOver(term)  # the main job simulation covers late commits
         return super().perform(request, run, term)
 
     def check_output(self) -> None:

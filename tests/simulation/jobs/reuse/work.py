@@ -1,4 +1,4 @@
-"""Tasks over numbers that read and write the store as real ones do, and the same without tasks.
+"""Numeric tasks that use the store as real tasks do, and a sequential reference implementation.
 
 A mapper changes each number, and a reducer each of its sorted numbers, according to its version.
 """
@@ -25,7 +25,7 @@ from tests.simulation.jobs.work import BadRecord, PiecesMissing
 
 BAD = -1
 SECONDS = 25.0
-"""What each task claims to have taken: three are worth keeping without the option."""
+"""The duration that each task reports. Three such tasks are worth caching even without `reuse`."""
 
 
 def numbers_of(file: int) -> list[int]:
@@ -33,7 +33,7 @@ def numbers_of(file: int) -> list[int]:
 
 
 def encoded(numbers: list[int]) -> bytes:
-    """Long enough to have a chunk of its own."""
+    """Encode numbers as JSON, padded so that the file needs its own chunk."""
     return msgspec.json.encode(numbers).ljust(SMALL_BYTES + 1)
 
 
@@ -62,7 +62,7 @@ def _reduced(numbers: Iterable[int], reducer: int) -> list[int]:
 
 
 def evaluate(version: Version) -> tuple[list[int], int]:
-    """The job's output, and how many numbers its mappers read."""
+    """Return the job's expected output, and how many numbers its mappers read."""
     written: list[list[int]] = []
     count = 0
     for step, (mapper, reducer) in zip(version.steps, version.code):
@@ -80,7 +80,7 @@ def run_map(store: Store, version: Version, specs: Assign) -> FullResult:
     attempt, step = specs.task.attempt, specs.subjob.step
     try:
         read = read_files(store, (part.path for part in specs.task.split.slices))
-    except FileMissing as error:  # its run has ended
+    except FileMissing as error:  # the task's run has already ended
         raise BadRecord(str(error)) from error
     except CorruptData as error:
         raise Violation(f"{attempt} of {attempt.task.job} can't read: {error}") from error
@@ -95,7 +95,7 @@ def run_map(store: Store, version: Version, specs: Assign) -> FullResult:
 
 
 class ReduceInput:
-    """A reduce attempt. These start when all maps are done."""
+    """The input of a reduce attempt, which here starts only after all maps are done."""
 
     complete = True
 

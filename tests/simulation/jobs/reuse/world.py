@@ -37,7 +37,7 @@ class ReuseWorld(World):
         super().__init__(plan, log=log)
         self._collector = Collector(self.keys, lease_s=3600, keep_deleted_s=0)
         self._repeats: list[str] = []
-        """The runs that began when the same work had succeeded."""
+        """The runs that started after an identical job had succeeded."""
         write_many(self.keys, {f"/in/{n}": work.encoded(work.numbers_of(n)) for n in range(FILES)})
 
     def new_record(self, job: Version) -> StoredRecord:
@@ -61,11 +61,11 @@ class ReuseWorld(World):
         return self.records[assignment.specs.subjob.run].plan
 
     def tasks_that_ran(self) -> Counter[str]:
-        """By run."""
+        """Return the number of tasks that each run executed."""
         tasks = {attempt.task for attempt in self.attempts}
         return Counter(store_keys.run_of(task.job) for task in tasks)
 
-    # Trouble -------------------------------------------------------------------------------------
+    # Fault injection -----------------------------------------------------------------------------
 
     def _begin(self) -> None:
         super()._begin()
@@ -110,14 +110,17 @@ class ReuseWorld(World):
         self.keys.multi_put(dict.fromkeys(self._chunks(), b"damaged"))
 
     def _chunks(self) -> list[str]:
-        """Those that only the cache names. None while a job runs: it would lose its own parts."""
+        """Return the chunks that only the cache references.
+
+        The list is empty while a job is running, because that job would lose its own output parts.
+        """
         if not all(record.state.ended for record in self.records.values()):
             return []
         found = Scan(self.keys).run()
         only_cached = found.of_cache - found.of_files
         return sorted(key for upload in only_cached for key in found.chunks.get(upload, ()))
 
-    # The end -------------------------------------------------------------------------------------
+    # Final checks --------------------------------------------------------------------------------
 
     def _settle(self) -> None:
         super()._settle()
