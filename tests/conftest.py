@@ -45,12 +45,12 @@ pytest.register_assert_rewrite(
     "tests.support.environments",
 )
 
-# The simulations make millions of small objects and hardly a circle of them: to look for circles
-# less often saves a twentieth of their time.
+# The simulations create millions of small objects but few reference cycles, so running the garbage
+# collector less often saves 5% of their time.
 gc.set_threshold(50_000, 20, 100)
 
-# A busy machine is slow now and then, in drawing too; a test that hangs meets pytest's own timeout.
-# Each run draws the same examples.
+# Hypothesis's time limits are off because a busy machine can be slow. pytest's own timeout catches
+# tests that hang. Each run draws the same examples.
 settings.register_profile(
     "repeatable",
     max_examples=50,
@@ -71,10 +71,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def _reset_signals() -> None:
-    """Let the processes that tests start get all signals, however the suite was started.
+    """Reset signal handling so that child processes receive all signals.
 
-    `nohup` ignores SIGHUP, and `&` in a script SIGINT and SIGQUIT. Children inherit an ignored
-    signal, but no handler: with one that does nothing, the suite still survives its terminal."""
+    `nohup` ignores SIGHUP, and `&` in a script ignores SIGINT and SIGQUIT. Children inherit ignored
+    signals but not handlers, so a no-op handler protects only pytest itself.
+    """
     others = signal.SIGHUP, signal.SIGQUIT, signal.SIGTERM
     signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGINT, *others])
     signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -99,20 +100,20 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
-    """pytest would spell out a parameter of many megabytes, in the test's name and its reports."""
+    """Shorten the id of a huge parameter, which pytest would print in full in every report."""
     if isinstance(val, str | bytes) and len(val) > ID_CHARACTERS:
         return f"{argname} of length {len(val)}"
     return None
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """`make test` leaves out slow tests, and most examples of the others."""
+    """Register the `spawns` mark and load a Hypothesis profile, a short one for `make test`."""
     from tests.plugins.collecting import is_quick  # pytest must be the first to import a plugin
 
     config.addinivalue_line("markers", "spawns: its processes start afresh, not as forks")
     default = "short" if is_quick(config) else "repeatable"
     settings.load_profile(config.getoption("--hypothesis-profile") or default)
-    if examples := os.environ.get("FUZZ_EXAMPLES"):  # `make fuzz`
+    if examples := os.environ.get("FUZZ_EXAMPLES"):  # set by `make fuzz`
         settings.register_profile(
             "fuzz",
             settings.get_profile("repeatable"),
@@ -135,7 +136,7 @@ def no_cache_in_the_home_folder(tmp_path_factory: pytest.TempPathFactory) -> Ite
 
 @pytest.fixture(autouse=True)
 def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
-    """A test that fails halfway must not fail the next ones."""
+    """Restore the shared clusters after each test, so that a failure can't affect later tests."""
     yield
     for config, cluster in running.clusters:
         running.restore(config, cluster)
@@ -143,19 +144,19 @@ def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
 
 @pytest.fixture(scope="module", autouse=True)
 def no_chosen_key() -> None:
-    """A command chooses a key for its whole process, which tests of commands share with others."""
+    """Forget the process-wide access key that a command in an earlier module may have selected."""
     keyfiles.use(None)
 
 
 @pytest.fixture
 def no_second_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    """For a test that counts requests, or needs them at one node, also on a busy machine."""
+    """Disable hedged requests, for tests that count requests or expect them at a specific node."""
     monkeypatch.setattr("dynamo.net.client.hedged_requests.MIN_WAIT_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)
 def no_warning_is_used_up() -> None:
-    """A process gives some warnings once, and an earlier test may have had them."""
+    """Reset the once-per-process warnings, which an earlier test may have triggered."""
     for name in (
         "features.environments.masking",
         "runners.cluster.connections",

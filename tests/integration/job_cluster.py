@@ -1,8 +1,7 @@
-"""A whole cluster of real processes, store nodes, masters and workers, and jobs on it that can be
-held at a moment and let go on.
+"""A cluster of real processes, and jobs that tests can pause at a chosen point.
 
 with JobCluster(folder) as cluster:
-    job = cluster.begin(HeldJob("wc", held="map"))
+    job = HeldJob(cluster, folder, "wc", held="map")
     job.wait_until_held()
     cluster.kill("worker", "w1")
     job.let_go()
@@ -42,7 +41,7 @@ from tests.support.running import free_workers
 from tests.support.waiting import wait_until
 
 LOOK_S = 0.1
-"""How often what costs the cluster calls is looked at."""
+"""The polling interval for conditions that send requests to the cluster."""
 MAPS, REDUCES = 4, 3
 TEXTS = [f"to be or not to be, that is n{number}\n" * 5 for number in range(MAPS)]
 
@@ -95,11 +94,11 @@ class MyReducer(Held, Reducer):
 
 
 OWN_MOUNTS = ["unshare", "--mount", *(["--map-root-user"] if os.geteuid() else [])]
-"""What runs a command that may mount what nobody else sees."""
+"""The prefix that runs a command in a private mount namespace."""
 
 
 def why_no_mounts() -> str:
-    """Why nothing can be mounted here for a process alone; "" if it can."""
+    """Return why private mounts are unavailable, or "" if they work."""
     if shutil.which(OWN_MOUNTS[0]) is None:
         return "the command `unshare` (util-linux) is not installed"
     mount = [*OWN_MOUNTS, "mount", "-t", "tmpfs", "tmpfs", "/mnt"]
@@ -108,17 +107,17 @@ def why_no_mounts() -> str:
 
 
 class _Processes(ClusterProcesses):
-    """Masters that can be held; and a worker, if it is named, with a small disk."""
+    """Starts masters whose commits can be paused, and optionally a worker with a small disk."""
 
     def __init__(self, config: ClusterConfig) -> None:
         super().__init__(config)
         self.has_hash_seeds = False
-        """Whether each worker gets another seed for `hash`, as on machines of their own."""
+        """Whether each worker has a different PYTHONHASHSEED, as on separate machines."""
         self._small_disk: tuple[str, Path] | None = None
 
     @contextlib.contextmanager
     def small_disk_of(self, worker: str, folder: Path) -> Iterator[None]:
-        """If the worker is started now, its tasks have a disk of 256 KiB only, at `folder`."""
+        """Give `worker` a 256 KiB scratch disk at `folder` if it starts in the `with` block."""
         self._small_disk = worker, folder
         try:
             yield
@@ -135,7 +134,7 @@ class _Processes(ClusterProcesses):
             command = ["env", f"PYTHONHASHSEED={server.name[1:]}", *command]
         if server.kind == "worker" and self._small_disk and self._small_disk[0] == server.name:
             folder = self._small_disk[1]
-            # It is mounted for this process and its children only, and goes with them.
+            # The mount is private to the worker and its children, and vanishes when they exit.
             script = f'mount -t tmpfs -o size=256k tmpfs "{folder}" && exec "$@"'
             set_up = ["sh", "-c", script, "sh"]
             return [*OWN_MOUNTS, *set_up, "env", f"TMPDIR={folder}", *command]
@@ -143,7 +142,7 @@ class _Processes(ClusterProcesses):
 
 
 class JobCluster:
-    """Three store nodes, three masters and a worker with a single slot beside each node."""
+    """A cluster of three nodes, three workers and, by default, three masters."""
 
     def __init__(self, folder: Path, slots: int = 1, masters: int = 3) -> None:
         self.config = write_config(folder, masters=masters, slots=slots)
@@ -151,7 +150,7 @@ class JobCluster:
         self._open = contextlib.ExitStack()
         self.processes = _Processes(self.config)
         self.orphans: list[Process] = []
-        """What servers that were killed had started."""
+        """The child processes of servers that were killed."""
 
     def __enter__(self) -> "JobCluster":
         with self._open:
@@ -175,7 +174,7 @@ class JobCluster:
         self._open.close()
 
     def restore(self) -> None:
-        """Undo all that a test has done to the servers, and end its jobs."""
+        """Resume or restart all servers, and kill the jobs that a test left running."""
         self.let_commits_go_on()
         self._continue_all()
         self.start()
@@ -190,14 +189,14 @@ class JobCluster:
         for process in self.processes.running().values():
             process.signal(signal.SIGCONT)
 
-    # What may happen to it -----------------------------------------------------------------------
+    # Fault injection -----------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start what does not run, and wait until it answers."""
+        """Start the servers that are not running, and wait until they answer."""
         self.processes.up(lambda line: None)
 
     def kill(self, kind: str, name: str) -> None:
-        """kill -9 of one server."""
+        """Kill a server with SIGKILL and wait until it has exited."""
         victim = self.process(kind, name)
         self.orphans += processes.descendants([victim])
         victim.signal(signal.SIGKILL)
@@ -215,18 +214,18 @@ class JobCluster:
     def let_commits_go_on(self) -> None:
         self._hold.unlink(missing_ok=True)
 
-    # What it says --------------------------------------------------------------------------------
+    # Cluster state -------------------------------------------------------------------------------
 
     @property
     def leader(self) -> str:
-        """The master that leads."""
+        """The name of the leading master."""
         return wait_until(self._leaders, "a master that leads")[0]
 
     def _leaders(self) -> list[str]:
         return [said["master"] for said in self.master.leader_infos().values() if said["leads"]]
 
     def wait_for_workers(self) -> None:
-        """Wait until all workers are known and idle."""
+        """Wait until all workers are registered and idle."""
         wait_until(
             lambda: [w["running"] for w in self.master.workers()] == [0] * len(self.config.workers),
             "idle workers",
@@ -244,7 +243,10 @@ class JobCluster:
 
 
 class HeldJob:
-    """A job whose tasks wait at the moment `held` until `let_go`; it moves `bulk_bytes` besides."""
+    """A word count whose tasks pause at the point named `held` until `let_go` is called.
+
+    The option `bulk_bytes` adds random data to the shuffle.
+    """
 
     def __init__(
         self, cluster: JobCluster, folder: Path, name: str, held: str = "", **fields: object
@@ -267,7 +269,7 @@ class HeldJob:
         (self._folder / "open").touch()
 
     def held(self) -> dict[str, int]:
-        """The attempts that are held, and the processes they are in."""
+        """Return the process id of each paused task attempt."""
         found = {path.stem: path.read_text() for path in self._folder.glob("*.held")}
         return {attempt: int(pid) for attempt, pid in found.items() if pid}
 
@@ -275,7 +277,7 @@ class HeldJob:
         wait_until(lambda: len(self.held()) >= count, f"{count} held tasks")
 
     def past_tasks(self) -> list[PastTask]:
-        """The tasks of the run, which has ended, as its history tells."""
+        """Return the tasks of the finished run from the job history."""
         name, run = self.name, self.record()["run"]
         store = self.cluster.store
         wait_until(lambda: run in [r.run for r in history.runs(store, name)], "the history")
@@ -285,7 +287,7 @@ class HeldJob:
         return self.cluster.keys(store_keys.pieces(self.record()["run"]))
 
     def worker_of(self, kind: str) -> str:
-        """A worker that runs a task of this kind, which need not be the first to tell of it."""
+        """Wait for a running task of this kind, and return the worker of the last task listed."""
 
         def at() -> list[str]:
             return [t["worker"] for t in self.record()["tasks"] if t["attempt"].startswith(kind)]
@@ -301,8 +303,7 @@ class HeldJob:
         return self.record()
 
     def check_end(self) -> dict:
-        """It succeeds; output and counters are those of a job that nothing has happened to; nothing
-        else is left of it."""
+        """Check that the job succeeds like a fault-free run and leaves no temporary data."""
         record = self.wait_for_end()
         assert record["state"] == "succeeded", record["error"]
         parts, counters = self._expected()
@@ -325,20 +326,20 @@ class HeldJob:
         self.cluster.wait_until_no_orphan()
 
     def output(self, without: str = "") -> dict[str, bytes]:
-        """The content of each file by its name."""
+        """Return the content of each output file, keyed by file name."""
         store = self.cluster.store
         paths = {one.rpartition("/")[2]: one for one in files.paths_under(store, self.spec.output)}
         paths.pop(without, None)
         return {name: b"".join(files.read(store, path)) for name, path in paths.items()}
 
     def _chunks(self) -> set[str]:
-        """The chunks of what is visible of its output."""
+        """Return the chunk keys of the job's published output files."""
         store = self.cluster.store
         found = files.stat_many(store, files.paths_under(store, self.spec.output))
         return {key for manifest in found.values() for key in manifest.chunk_keys}
 
     def _expected(self) -> tuple[dict[str, bytes], Counter[str]]:
-        """What the inline runner makes of it."""
+        """Return the output files and counters that the inline runner produces for this job."""
         folder = self._folder / "plain"
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir()
@@ -350,7 +351,7 @@ class HeldJob:
 
 
 def _local(spec: JobSpec, code: bytes, folder: Path) -> JobSpec:
-    """The same job over local files, held nowhere."""
+    """Return a copy of `spec` that uses local files and never pauses."""
     [given] = spec.inputs
     steps = source_check.check_source(code, spec.code, spec.steps)
     if given.path == "/books":

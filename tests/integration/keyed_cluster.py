@@ -39,7 +39,7 @@ class Keyed(NamedTuple):
         return Client(self.nodes, key=key, timeout_s=DEADLINE_S)
 
     def add(self, name: str, role: Role) -> str:
-        """The key file of a new person, whom all servers know."""
+        """Add a user, wait until all servers accept the new key, and return the key file's path."""
         servers = keyfiles.read(self.server_key).servers
         path = self.folder / f"{name}.key"
         keyfiles.write(path, new_key(name, role, cluster="test", servers=servers))

@@ -1,8 +1,8 @@
-"""A line with a rate, a delay and losses between two network devices.
+"""Emulates a network link with limited bandwidth, delay and packet loss.
 
     python line.py DEVICE DEVICE MBIT_PER_S ROUND_TRIP_S LOSS
 
-It makes the two TAP devices, prints a line, and carries packets until its input is closed. The
+The program creates two TAP devices, prints "ready", and forwards packets until stdin is closed. The
 kernel's netem does the same, but many kernels lack it.
 """
 
@@ -17,9 +17,9 @@ from contextlib import suppress
 from random import Random
 
 TUNSETIFF, IFF_TAP, IFF_NO_PI = 0x400454CA, 0x0002, 0x1000
-"""From linux/if_tun.h."""
+"""Constants from linux/if_tun.h for creating a TAP device."""
 BUFFER_S = 0.1
-"""A packet that would have to wait longer for its turn is dropped, as by a router."""
+"""The maximum queueing delay. Packets that would wait longer are dropped, as by a router."""
 
 
 class Direction:
@@ -32,7 +32,7 @@ class Direction:
         self._random = Random(source)
         self._free_at = 0.0
         self.under_way = deque()
-        """Each packet after the time at which it arrives."""
+        """The packets in transit, as (arrival time, packet) pairs."""
 
     def take(self, now):
         with suppress(BlockingIOError):

@@ -1,4 +1,4 @@
-"""A cluster of real nodes under a recorded workload: what may happen to it, and what it did wrong.
+"""A harness that injects faults into real nodes under load and checks the recorded history.
 
 with Trial(config, ClusterProcesses(config), seed=1) as trial:
     trial.kill("n2")
@@ -34,18 +34,18 @@ from tests.support.waiting import wait_until
 KEYS = [f"key{number}" for number in range(1, 7)]
 
 CLOCK_SKEW_S = 0.1
-"""How far a client's clock is off, at most, either way."""
+"""The maximum error of a client's clock, in either direction."""
 
 Copies = dict[str, dict[str, Siblings]]
-"""Key -> owner -> what the owner holds."""
+"""The stored versions, indexed by key and then by the name of the replica's node."""
 
 
 def quiet(line: str) -> None:
-    """What `ClusterProcesses` says is of no interest."""
+    """Discard a progress message from `ClusterProcesses`."""
 
 
 class Trial:
-    """Nodes, clients that work on them from the beginning, and a judgement at the end."""
+    """Store nodes under a recorded client workload, which `judge` checks at the end."""
 
     def __init__(self, config: ClusterConfig, processes: ClusterProcesses, seed: int) -> None:
         self.config = config
@@ -76,10 +76,10 @@ class Trial:
     ) -> None:
         self._open.close()
 
-    # What may happen to the nodes ----------------------------------------------------------------
+    # Fault injection -----------------------------------------------------------------------------
 
     def kill(self, *names: str) -> None:
-        """kill -9, all of them before any is awaited."""
+        """Send SIGKILL to all the named nodes, then wait until they have exited."""
         killed = [self._process(name) for name in names]
         began = time.monotonic()
         for process in killed:
@@ -92,30 +92,30 @@ class Trial:
         self._processes.up(quiet)
 
     def suspend(self, name: str) -> None:
-        """SIGSTOP: the process is there, its connections too, and nothing answers."""
+        """Pause a node with SIGSTOP, so that its connections stay open but it does not answer."""
         self._process(name).signal(signal.SIGSTOP)
 
     def resume(self, name: str) -> None:
         self._process(name).signal(signal.SIGCONT)
 
-    # What the nodes say --------------------------------------------------------------------------
+    # Node status ---------------------------------------------------------------------------------
 
     def wait_until_down(self, name: str, seen_by: str) -> None:
-        """Wait until the node `seen_by` takes `name` to be down."""
+        """Wait until the node `seen_by` considers the node `name` down."""
         self.work.wait_until(
             lambda: self._status(seen_by)["members"].get(name) is False,
             f"{seen_by} to take {name} to be down",
         )
 
     def wait_until_kept(self, owner: str, copies: int) -> None:
-        """Wait until there are hinted copies of so many keys for `owner`."""
+        """Wait until the nodes hold at least `copies` hinted copies for `owner`."""
         self.work.wait_until(
             lambda: sum(self._hints(name).get(owner, 0) for name in self._observers) >= copies,
             f"{copies} hinted copies for {owner}",
         )
 
     def wait_until_acknowledged_by(self, some: Collection[str]) -> None:
-        """Wait until a write that begins from now on is acknowledged, stored by `some` alone."""
+        """Wait until a new write is acknowledged using only the nodes in `some`."""
         now = time.monotonic()
         self.work.wait_until(
             lambda: any(
@@ -130,13 +130,16 @@ class Trial:
         return {owner: kept["copies"] for owner, kept in hints.items()}
 
     def _status(self, name: str) -> dict:
-        """What a node says of itself; without members if it does not answer."""
+        """Return a node's status, or a status without members if the node does not answer."""
         (status,) = self._observers[name].status(timeout_s=1.0).values()
         return status if isinstance(status, dict) else {"members": {}}
 
     def _at_rest(self) -> bool:
-        """Looked at twice: what one node has just asked of another that was looked at before it,
-        the second look sees."""
+        """Return whether all nodes are idle.
+
+        Each node is checked twice, because it may receive a peer's request just after its first
+        check.
+        """
         return all(self._rests(name) for _ in range(2) for name in self._observers)
 
     def _rests(self, name: str) -> bool:
@@ -149,20 +152,20 @@ class Trial:
             and not status["anti_entropy"]["filling"]
         )
 
-    # The judgement -------------------------------------------------------------------------------
+    # Checking the history ------------------------------------------------------------------------
 
     def judge(self, known_to: int | None = None) -> list[Violation]:
-        """Stop the work, wait for rest, read all back, stop the nodes: all that was wrong.
+        """Stop the workload, read all keys back, stop the nodes, and return all violations.
 
-        `known_to` is how many owners must know of each acknowledged write before anybody reads: w
-        owners, where it isn't given.
+        `known_to` is the number of replicas that must store each acknowledged write before the
+        final reads. It defaults to the write quorum.
         """
         self.work.stop()
         w = self.config.write_quorum
         wait_until(self._at_rest, "rest: all up and whole, nothing in flight, no hints")
         rested = {key: self._copies_of(key) for key in KEYS}
         self._read_back()
-        with contextlib.suppress(AssertionError):  # then the disks will show it
+        with contextlib.suppress(AssertionError):  # the disk check below reports any divergence
             wait_until(lambda: all(map(self._agrees, KEYS)), "the end of all repairs")
             wait_until(self._at_rest, "the delivery of hints that repairs have left")
         self._end_processes()
@@ -180,7 +183,7 @@ class Trial:
         return self._ring.preference_list(key, self.config.replicas)
 
     def _read_back(self) -> None:
-        """The quiet end, as in the simulation: every copy of each key, a plain get, a list."""
+        """Record the simulation's final reads: an all-replica get, a default get and a listing."""
         reader = self._recorded("reader")
         for key in KEYS:
             reader.perform(Operation("get", key, r=self.config.replicas))
@@ -201,7 +204,7 @@ class Trial:
         return all(copy == first for copy in others)
 
     def _on_disk(self) -> tuple[Copies, dict[str, list[bytes]]]:
-        """What the owners of each key have on disk, and the hinted copies on each; nodes ended."""
+        """Read the replicas and hints from the nodes' disks. The nodes must be stopped."""
         copies: Copies = {key: {} for key in KEYS}
         hints: dict[str, list[bytes]] = {}
         for node in self.config.nodes:
@@ -215,10 +218,10 @@ class Trial:
             disk.close()
         return copies, hints
 
-    # Parts ---------------------------------------------------------------------------------------
+    # Helpers -------------------------------------------------------------------------------------
 
     def _found_ring(self) -> Ring:
-        """The ring as the nodes know it."""
+        """Fetch the current ring from the nodes."""
         (found, *_) = inspect.rings(list(self.config.node_addresses.values())).values()
         if isinstance(found, DynamoError):
             raise found
@@ -244,5 +247,5 @@ class Trial:
 
     def _end_processes(self) -> None:
         for process in self._processes.running().values():
-            process.signal(signal.SIGCONT)  # one that was left suspended would not end
+            process.signal(signal.SIGCONT)  # a suspended node could not shut down
         self._processes.down(quiet)

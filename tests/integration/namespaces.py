@@ -1,12 +1,12 @@
-"""Hosts on this machine: network namespaces of their own, joined by one switch.
+"""Simulates hosts as network namespaces that are connected by a switch.
 
     host n1 ── eth0 ┐
     host n2 ── eth0 ┼ the switch, a bridge in a namespace of its own
     clients ── eth0 ┘
 
-Nothing is added to the machine's own network, so any addresses will do, and everything goes with
-the namespaces. It takes root and the command `ip` (iproute2); no firewall is needed: a host that
-must not reach another gets a blackhole route to it, and one that is cut off from all is unplugged.
+The machine's own network is not changed, so any addresses can be used, and deleting the namespaces
+cleans up everything. This requires root and `ip` (iproute2), but no firewall. A blackhole route
+blocks one destination, and disabling a switch port isolates a host.
 """
 
 import contextlib
@@ -26,11 +26,11 @@ from dynamo.config import ClusterConfig
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
 
 CLONE_NEWNET = 0x40000000
-"""A network namespace, for setns(2)."""
+"""The setns(2) flag for a network namespace."""
 
 
 def why_not() -> str:
-    """Why no namespaces can be made here; "" if they can."""
+    """Return why network namespaces are unavailable, or "" if they work."""
     if os.name != "posix" or shutil.which("ip") is None:
         return "the command `ip` (iproute2) is not installed"
     if os.geteuid() != 0:
@@ -48,7 +48,7 @@ def why_not() -> str:
 
 
 class Network:
-    """Use it as a context: all namespaces are gone at its end."""
+    """A context manager that creates a namespace for each host and deletes them all on exit."""
 
     def __init__(self, hosts: Sequence[str]) -> None:
         self._name = f"dynamo-{uuid4().hex[:8]}"
@@ -74,13 +74,15 @@ class Network:
         return f"10.0.0.{self._hosts.index(host) + 1}"
 
     def command(self, host: str, command: Sequence[str]) -> list[str]:
-        """What runs `command` on a host; the process that starts it becomes it."""
+        """Return a command line that executes `command` on `host` without an extra process."""
         return ["ip", "netns", "exec", self._namespace(host), *command]
 
     @contextlib.contextmanager
     def entered(self, host: str) -> Iterator[None]:
-        """This thread is on `host`: what it connects is connected from there, and so it is for the
-        threads and processes that it starts."""
+        """Move this thread into the network namespace of `host` for the `with` block.
+
+        New sockets, threads and processes inherit the namespace.
+        """
         with _opened(Path("/proc/thread-self/ns/net")) as before:
             with _opened(Path("/run/netns") / self._namespace(host)) as namespace:
                 _set_namespace(namespace)
@@ -90,27 +92,26 @@ class Network:
                 _set_namespace(before)
 
     def drop(self, sender: str, receiver: str) -> None:
-        """From now on nothing gets from `sender` to `receiver`; the other way it does."""
+        """Drop all packets from `sender` to `receiver`, in that direction only."""
         route = ["route", "add", "blackhole", self.address(receiver)]
         _ip("-netns", self._namespace(sender), *route)
 
     def separate(self, some: Sequence[str], others: Sequence[str]) -> None:
-        """From now on nothing gets from `some` to `others`, nor back."""
+        """Drop all packets between the two groups of hosts, in both directions."""
         for one in some:
             for other in others:
                 self.drop(one, other)
                 self.drop(other, one)
 
     def unplug(self, host: str) -> None:
-        """From now on nothing gets from or to `host`."""
+        """Drop all packets from and to `host`."""
         _ip("-netns", self._switch, "link", "set", f"to-{host}", "down")
 
     @contextlib.contextmanager
     def slow(
         self, host: str, mbit_per_s: float, round_trip_s: float = 0.0, loss: float = 0.0
     ) -> Iterator[None]:
-        """Meanwhile `host` is behind a line with this rate and this share of lost packets, in each
-        direction."""
+        """Apply a bandwidth limit, delay and packet loss to both directions of a host's link."""
         near, far, outer = (f"{part}-{host}" for part in ("near", "far", "out"))
         shape = map(str, (mbit_per_s, round_trip_s, loss))
         line = [sys.executable, str(Path(__file__).with_name("line.py")), near, far, *shape]
@@ -128,12 +129,12 @@ class Network:
                 link("delete", outer)
 
     def sent_to(self, host: str) -> int:
-        """Bytes that have reached `host` so far, with the headers of their packets."""
+        """Return the number of bytes that `host` has received, including packet headers."""
         shown = _ip("-netns", self._namespace(host), "-json", "-stats", "link", "show", "eth0")
         return json.loads(shown)[0]["stats64"]["rx"]["bytes"]
 
     def heal(self) -> None:
-        """Everything gets everywhere again."""
+        """Restore connectivity between all hosts."""
         for host in self._hosts:
             _ip("-netns", self._switch, "link", "set", f"to-{host}", "up")
             _ip("-netns", self._namespace(host), "route", "flush", "type", "blackhole")
@@ -166,7 +167,7 @@ class Network:
 
 
 class ProcessesOnHosts(ClusterProcesses):
-    """Each server runs on the host that its number says."""
+    """Starts each server on the host with the same number, such as worker w2 on host n2."""
 
     def __init__(self, config: ClusterConfig, network: Network) -> None:
         super().__init__(config)

@@ -14,7 +14,10 @@ HOSTS = ["n1", "n2", "n3"]
 
 
 class ClusterOnHosts(JobCluster):
-    """A node, a worker and perhaps a master on each host; who asks is at the host "clients"."""
+    """A cluster with a node, a worker and optionally a master on each host.
+
+    The test itself connects from the host "clients".
+    """
 
     def __init__(self, folder: Path, network: Network, masters: int, settings: str = "") -> None:
         super().__init__(folder)
@@ -32,7 +35,7 @@ class ClusterOnHosts(JobCluster):
 
 
 def run(network: Network, host: str, folder: Path, *words: str, **environment: str) -> str:
-    """The output of a `mapreduce` command on a host, in a folder of its own."""
+    """Run a `mapreduce` command in `folder` on `host`, and return its output."""
     command = network.command(host, [sys.executable, "-P", "-m", "mapreduce", *words])
     ended = subprocess.run(
         command,

@@ -1,9 +1,8 @@
-"""Clients at work on a real cluster, and the history of all they did.
+"""Runs a client workload on a real cluster and records all its operations.
 
-The history is the one that the simulation keeps (`dynamo.simulation.history`), so that its checkers
-judge real processes too. A write is known by the time its client stamped on it. Since it's the
-client that stamps, a recorded client makes its own messages and takes the replies as they came:
-they also tell which versions, under which dots, a get returned.
+The history has the simulation's format (`dynamo.simulation.history`), so the same checkers apply. A
+write is identified by its client timestamp. A recorded client therefore builds its own messages. It
+also keeps the raw replies, which contain the versions and dots that a get returned.
 """
 
 import time
@@ -21,44 +20,44 @@ from dynamo.simulation.history import History, Operation
 from dynamo.values.versions import Siblings
 from tests.support.waiting import wait_until
 
-OFTEN = 1_000_000
-"""Deliveries of a write that may have been sent again: nobody counts them."""
+UNKNOWN_DELIVERIES = 1_000_000
+"""The delivery count that stands for "unknown", for a write that may have been resent."""
 
 
 class Recorder:
-    """The history of all clients; they may be in any threads."""
+    """A thread-safe recorder of the operations of all clients."""
 
     def __init__(self) -> None:
         self.history = History()
         self._lock = Lock()
         self._kills: list[tuple[float, float]] = []
-        """From when to when a node was being killed."""
+        """The start and end time of each node kill."""
         self._clock_began_at = time.time() - time.monotonic()
         self._writes: dict[float, Operation] = {}
-        """By the times that their clients have stamped on them."""
+        """The recorded operations, keyed by client timestamp."""
         recorder = self
 
         class RecordedRounds(OvertakenPut):
             def next_round(self, put, reply, now, wall):
-                if not self.rounds:  # later rounds may have other times
+                if not self.rounds:  # later rounds of the put may use new timestamps
                     self.written_at = put.written_at
                 following = super().next_round(put, reply, now, wall)
                 with recorder._lock:
                     operation = recorder._writes.get(self.written_at)
-                    if operation is None:  # of a client that is not recorded
+                    if operation is None:  # the put comes from an unrecorded client
                         return following
                     return recorder.history.next_round(operation, reply, following)
 
         calls.OvertakenPut = RecordedRounds
 
     def begin(self, operation: Operation, skew_s: float) -> None:
-        """Take in an operation that begins now, by a client whose clock is off by `skew_s`."""
-        with self._lock:  # the order of the history is that of the beginnings
+        """Record the start of an operation by a client whose clock is off by `skew_s`."""
+        with self._lock:  # keeps the history ordered by start time
             self.history.begin(operation, time.monotonic(), self._clock_began_at + skew_s)
             self._writes[operation.written_at] = operation
 
     def crashed(self, since: float) -> None:
-        """A node was killed at some time from `since` until now."""
+        """Record that a node was killed between `since` and now."""
         now = time.monotonic()
         self.history.crashed_at.append(now)
         self._kills.append((since, now))
@@ -69,22 +68,22 @@ class Recorder:
         return sum(operation.succeeded for operation in list(self.history.operations))
 
     def count_deliveries(self) -> None:
-        """Say of each write how often it may have reached a node that coordinates it.
+        """Record how many times each write may have reached a coordinator.
 
-        Clients and nodes send a request again to somebody else when it has been silent for long,
-        or when a node has started again and knows nothing of it. So what was answered sooner, while
-        no node was killed, was delivered once; unless it was overtaken.
+        Clients and nodes resend a request after a long silence or a node restart. A write was
+        therefore delivered exactly once if it was answered quickly, no node was killed meanwhile,
+        and no other write overtook it.
         """
         for op in self.history.of_kind("put", "delete"):
             ended_at = op.ended_at if op.succeeded and op.ended_at else float("inf")
             killed = any(op.began_at <= to and since <= ended_at for since, to in self._kills)
             was_quick = ended_at - op.began_at < Settings().resend_s
             once = was_quick and not killed and len(op.times) == 1 and not op.overtaken
-            self.history.deliveries[op.key, op.written_at] = 1 if once else OFTEN
+            self.history.deliveries[op.key, op.written_at] = 1 if once else UNKNOWN_DELIVERIES
 
 
 class RecordedClient:
-    """A client whose operations, in any number of threads, go into a history."""
+    """A thread-safe client that records its operations in a history."""
 
     def __init__(
         self,
@@ -105,7 +104,7 @@ class RecordedClient:
         self._client.close()
 
     def perform(self, operation: Operation) -> Operation:
-        """Do `operation` and record what came of it; one that fails may have happened or not."""
+        """Perform `operation` and record its outcome. A failed write may still take effect."""
         operation.client = self.name
         self._recorder.begin(operation, self._skew_s)
         try:
@@ -138,7 +137,7 @@ class RecordedClient:
 
 class _MessageClient(Client):
     def ask(self, make: Callable[[int], Get | Put], op: Operation) -> Message:
-        """The reply to one message, which is made with a fresh id."""
+        """Send the message that `make` builds from a new request id, and return the reply."""
         id = next(self._ids)
         # Requests with different timeouts are not coalesced. Puts in one batch would get one time,
         # and the checkers could not tell them apart.
@@ -170,16 +169,16 @@ class Workload:
         ]
 
     def go_on(self, operations: int) -> None:
-        """Return when so many more operations have succeeded."""
+        """Wait until this many more operations have succeeded."""
         enough = self._recorder.done + operations
         self.wait_until(lambda: self._recorder.done >= enough, f"{operations} more operations")
 
     def wait_until(self, condition: Callable[[], object], what: str) -> None:
-        """As `tests.support.waiting.wait_until`; what a thread died of is raised at once."""
+        """Wait until `condition` holds, but raise a workload thread's exception immediately."""
         wait_until(lambda: self._raise_failures() or condition(), what)
 
     def stop(self) -> None:
-        """Return when the operations under way have ended."""
+        """Stop the workload and wait for its pending operations."""
         self._stopping.set()
         self._pool.shutdown()
         self._raise_failures()
@@ -197,7 +196,7 @@ class Workload:
                 return
 
     def _script(self, random: Random, thread: str, client: RecordedClient) -> Iterator[Operation]:
-        """Operations that collide: contexts that are used more than once, and blind writes."""
+        """Yield conflicting operations, including blind writes and writes with reused contexts."""
         readings: dict[str, Siblings] = {}
         number = 0
         while True:
@@ -220,7 +219,7 @@ def _choose(random: Random, key: str, value: bytes, readings: dict[str, Siblings
     reading = readings.get(key)
     if reading is None or choice < 0.50:
         return Operation("get", key)
-    if random.random() < 0.8:  # else the context is used again, as a careless program does
+    if random.random() < 0.8:  # otherwise reuse the stale context, like a careless program
         del readings[key]
     saw = tuple(version.written_at for version in reading.versions)
     if choice < 0.90:

@@ -1,6 +1,6 @@
-"""The commands of this release and of earlier ones, which come from the repository's history.
+"""Runs commands of the current release, or of earlier releases taken from the git history.
 
-An earlier release runs on the libraries of this one, and without the compiled core.
+An earlier release uses the currently installed libraries, and runs without the compiled core.
 """
 
 import os
@@ -34,7 +34,7 @@ VERSIONS = {
 
 
 class Release:
-    """The packages in the folder `sources`."""
+    """A release whose packages are in the folder `sources`."""
 
     def __init__(self, sources: Path, version: str) -> None:
         self.sources, self.version = sources, version
@@ -60,7 +60,7 @@ THIS = Release(ROOT, __version__)
 
 
 def earlier(commit: str, folders: pytest.TempPathFactory) -> Release:
-    """The release of `commit`. Skips the test if this checkout does not have it."""
+    """Extract the release at `commit`, or skip the test if the git history lacks that commit."""
     sources, version = folders.getbasetemp() / f"release-{commit}", VERSIONS[commit]
     if not sources.exists():
         command = ["git", "-C", ROOT, "archive", commit, "cli", "dynamo", "mapreduce", "examples"]

@@ -1,4 +1,4 @@
-"""Hold a job after its map tasks, and count the tasks that a later run repeats."""
+"""Helpers that pause a job after its map phase and count the tasks that a later run repeats."""
 
 from pathlib import Path
 
@@ -6,11 +6,11 @@ from mapreduce.features.reuse.code.named import MAX_FILES
 from tests.integration.job_cluster import HeldJob, JobCluster
 
 BULK_BYTES = 1 << 16
-"""Pieces of this size are stored, not attached to their results."""
+"""A map output size that is written to the store instead of being sent with the task's result."""
 
 
 def with_finished_maps(cluster: JobCluster, folder: Path, name: str, **options: object) -> HeldJob:
-    for number in range(MAX_FILES + 1):  # so that the marks in the folder don't count for reuse
+    for number in range(MAX_FILES + 1):  # reuse ignores marker files in a folder this large
         (folder / str(number)).touch()
     job = HeldJob(cluster, folder, name, "reduce", bulk_bytes=BULK_BYTES, slow_start=1, **options)
     job.wait_until_held()
@@ -18,7 +18,7 @@ def with_finished_maps(cluster: JobCluster, folder: Path, name: str, **options: 
 
 
 def tasks_that_ran(job: HeldJob) -> tuple[int, int]:
-    """It succeeds with the output of a local run."""
+    """Check the job's output, and return how many map and reduce tasks were not reused."""
     record = job.wait_for_end()
     assert record["state"] == "succeeded", record["error"]
     output = job.output()

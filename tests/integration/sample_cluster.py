@@ -1,8 +1,9 @@
-"""Fills the cluster in the current folder, and checks it, with calls that every release has.
+"""Writes and verifies sample data in the current folder's cluster, for upgrade tests.
 
     python sample_cluster.py STEP...    # the names of functions, in order
 
-Tests run it with one release after another, so it imports nothing from them.
+This script runs under several releases, so it uses only APIs that all of them provide, and imports
+nothing from `tests`.
 """
 
 import io
@@ -39,7 +40,10 @@ class MyReducer(Reducer):
     def reduce(self, key, values):
         yield key, sum(values)
 """
-"""Its last map task waits while the file HOLD exists. Only the masters' folders have that name."""
+"""A word count whose last map task waits while the file $HOLD exists.
+
+The variable's value is stored only in the masters' data folders.
+"""
 
 
 def fill(cluster):

@@ -1,12 +1,10 @@
-"""A master whose commits can be held in their middle: `mapreduce master`, for tests of what happens
-just then.
+"""A variant of `mapreduce master` whose output commits a test can pause halfway.
 
     python -m tests.integration.serve_holding_master NAME --config FILE --ready-fd NUMBER
 
-While there is a file `hold` in the folder of cluster.ini, the second part of an output waits to
-become visible, and so does what comes after it. Such a master also takes a silent worker for lost
-sooner than others do, and repeats deletions sooner. If that folder has a file `keep` at its start,
-any finished work of a job that fails is worth keeping.
+While a file named `hold` exists next to cluster.ini, a commit waits before publishing its second
+part file. This master also times out silent workers and retries deletions sooner than usual. If a
+file named `keep` exists at startup, it keeps a failed job's finished tasks however short they were.
 """
 
 import re
@@ -27,12 +25,12 @@ from mapreduce.features.reuse import reuser
 from tests.support.waiting import wait_until
 
 HELD = re.compile(r"/part-00001\Z|^/table/day=[13]/part-")
-"""The second part of an output, or of a load of `tests.integration.table_history`."""
+"""Matches the second part file of a job's output, or of a `table_history` write."""
 POLICY = Policy(worker_timeout_s=2.0)
 
 
 class HoldingClient(Client):
-    """A client that waits with the second part of an output while the file `hold` exists."""
+    """A client that delays writing an output's second part file while the file `hold` exists."""
 
     hold: Path
 

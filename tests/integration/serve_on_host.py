@@ -1,10 +1,10 @@
-"""A store node on a host of a test's own network: `dynamo serve`, with the address of that host.
+"""A variant of `dynamo serve` that runs a node at an address in a test's network namespace.
 
     python -m tests.integration.serve_on_host NAME ADDRESS... --config FILE --ready-fd NUMBER
 
-cluster.ini may name addresses of the loopback interface only, since nodes have no keys yet. In a
-test's namespaces nobody else is, so the nodes get other addresses here, past that check: one
-HOST:PORT for each node of the file, in its order.
+By default, a cluster.ini without access keys allows only loopback addresses. A test's namespaces
+are private, so this program replaces the addresses after that check. Pass one HOST:PORT for each
+node, in the file's order.
 """
 
 from dataclasses import replace
@@ -18,7 +18,7 @@ from dynamo.net.server import node_server as server
 
 
 def moved(config: ClusterConfig, addresses: list[str]) -> ClusterConfig:
-    """The cluster with other addresses of its nodes."""
+    """Return a copy of `config` in which the nodes have the given addresses."""
     nodes = (replace(node, address=to) for node, to in zip(config.nodes, addresses, strict=True))
     return replace(config, nodes=tuple(nodes))
 

@@ -10,15 +10,15 @@ KEPT = {f"kept/{number}": b"value %d" % number for number in range(300)}
 
 
 PAUSE_S = 0.03
-"""Between two writes: the nodes shall have time to move what is to move."""
+"""The pause between writes, which leaves the nodes time to transfer partitions."""
 
 
 class Writer:
-    """A thread that counts up key after key, and looks each time at what it wrote before."""
+    """A thread that writes increasing counters and checks that no acknowledged value is lost."""
 
     def __init__(self, client: Client) -> None:
         self.acknowledged: dict[str, int] = {}
-        """Key -> the highest count whose put was acknowledged."""
+        """The highest acknowledged count of each key."""
         self.wrong: list[str] = []
         self.failed: list[DynamoError] = []
         self._client = client
@@ -52,7 +52,7 @@ class Writer:
             self.wrong.append(f"{key}: {found!r}, and {least} was acknowledged")
 
     def goes_on(self) -> bool:
-        """True once it has written some more."""
+        """Wait until another write is acknowledged, then return True."""
         before = sum(self.acknowledged.values())
         wait_until(lambda: sum(self.acknowledged.values()) > before, "the writer to go on")
         return True

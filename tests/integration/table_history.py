@@ -1,6 +1,7 @@
-"""Jobs that change and read one table side by side, and the rules that their history must obey.
+"""Runs concurrent updates and reads of a table, and checks their history for consistency.
 
-Each load writes one row to both days of a week. Only week 1 is reloaded.
+The table is partitioned by day, and each "week" has two days. Each append or reload writes one row
+to both days of a week. Only week 1 is reloaded.
 """
 
 import itertools
@@ -18,7 +19,7 @@ from mapreduce import Dataset
 from mapreduce.errors import JobError, JobFailed
 
 KINDS = ["append", "append", "reload", "compact", "read"]
-CLEAR = ("would undo that", "is publishing", "changed while", "changed or removed")
+CONFLICT_MESSAGES = ("would undo that", "is publishing", "changed while", "changed or removed")
 
 
 class Call(NamedTuple):
@@ -28,7 +29,7 @@ class Call(NamedTuple):
     began_at: float
     ended_at: float
     outcome: object
-    """The rows of a reader; "done", "refused" or "killed"."""
+    """The rows that a read returned, or else "done", "refused" or "killed"."""
 
 
 def perform(table, kind, week, name, **where):
@@ -47,7 +48,9 @@ def perform(table, kind, week, name, **where):
             rows = Dataset.from_items([{"day": day, "load": name} for day in days], per_task=2)
             rows.write(table, **how)
     except (JobError, JobFailed) as error:
-        if kind in ("append", "reload") or not any(words in str(error) for words in CLEAR):
+        if kind in ("append", "reload") or not any(
+            words in str(error) for words in CONFLICT_MESSAGES
+        ):
             raise
         return "refused"
     return "done"
@@ -60,7 +63,7 @@ def call(run, kind, week, name):
 
 
 def actor(run, seed, kinds):
-    """Makes calls of these kinds in a random order."""
+    """Run the table operations in `kinds` in a random order, and return their records."""
     chance = random.Random(seed)
     return [
         call(run, kind, 1 if kind == "reload" else chance.randrange(2), f"{seed}-{number}")
@@ -83,8 +86,8 @@ def check(history):
                 assert load in seen or may_be_replaced, f"{load} is lost for {reader}"
 
 
-def _in_a_mortal_process(table, kind, week, name):
-    """About every third commit is killed at one of its renames or deletes."""
+def _perform_with_kills(table, kind, week, name):
+    """Run a table operation in a fork, killing about a third of commits at a rename or delete."""
     reading, writing = os.pipe()
     if not (child := os.fork()):
         left = itertools.count(random.Random(name).randrange(36), -1)
@@ -111,5 +114,5 @@ def _in_a_mortal_process(table, kind, week, name):
 
 if __name__ == "__main__":
     _, folder, own_seed, *own_kinds = sys.argv
-    perform(folder, "read", 0, "", runner="inline")  # so that the forks need no imports
-    print(json.dumps(actor(lambda *one: _in_a_mortal_process(folder, *one), own_seed, own_kinds)))
+    perform(folder, "read", 0, "", runner="inline")  # imports all modules before forking
+    print(json.dumps(actor(lambda *one: _perform_with_kills(folder, *one), own_seed, own_kinds)))

@@ -1,8 +1,7 @@
-"""The laboratory suite of MIT's course 6.824 (6.5840): what a coordinator and workers that ask it
-for work have to hold, on a cluster of real processes. See docs/origins/coordinator.md.
+"""The checks of the MapReduce lab in MIT's course 6.824 (6.5840), run on a real cluster.
 
-Its programs are in tests/integration/mit_6824/. All of their jobs run at once here, and wait for
-one another's marks and slots.
+See docs/origins/coordinator.md. The job files are in tests/integration/mit_6824/. All jobs run
+concurrently, so their tasks wait for slots as well as for marker files.
 """
 
 import contextlib
@@ -36,13 +35,15 @@ from tests.support.waiting import wait_until
 LABORATORY = Path(__file__).parent / "mit_6824"
 WORDS = ["whale", "ocean", "ships", "stars", "waves", "storm", "calms", "depth", "light", "crews"]
 SLOTS = 3
-SHORT_TROUBLE = 1894
-"""A seed by which no task of four maps and four reduces is tried more than twice, though each phase
-has its exits and its stalls."""
+FEW_RETRIES_SEED = 1894
+"""A seed for crash.py that causes exits and stalls in both phases, but few retries.
+
+With four map and four reduce tasks, no task needs more than two attempts.
+"""
 
 
-def shelf(books: int, lines: int) -> dict[str, str]:
-    """Books of one size by their paths, so that each is a split of its own."""
+def random_books(books: int, lines: int) -> dict[str, str]:
+    """Return random books by path. All have the same size, so each becomes one input split."""
     dice = random.Random(6824)
     sizes = [(f"/shelf/{number}.txt", lines) for number in range(books)]
     return {
@@ -50,11 +51,11 @@ def shelf(books: int, lines: int) -> dict[str, str]:
     }
 
 
-BOOKS = shelf(8, 40)
+BOOKS = random_books(8, 40)
 
 
 class Laboratory:
-    """A cluster with books, and jobs of the suite's programs on it."""
+    """Uploads books to a cluster and runs the lab's job files on them."""
 
     def __init__(self, cluster: JobCluster, folder: Path, books: dict[str, str]) -> None:
         self.cluster, self._folder, self._books = cluster, folder, books
@@ -62,7 +63,7 @@ class Laboratory:
             files.write(cluster.store, path, io.BytesIO(text.encode()))
 
     def begin(self, source: Path, name: str = "", **fields: object) -> HeldJob:
-        """A job of a program over all books, a map task for each."""
+        """Start the job in `source` on all books, with one map task per book."""
         name = name or source.stem
         marks = self._folder / name
         marks.mkdir()
@@ -74,12 +75,12 @@ class Laboratory:
 
 @pytest.fixture(scope="module")
 def jobs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, HeldJob]]:
-    """A job of each program, all of which run."""
+    """A running job for each of the lab's programs, keyed by name."""
     cluster = JobCluster(tmp_path_factory.mktemp("cluster"), SLOTS, masters=1)
     cluster.processes.has_hash_seeds = True
     with cluster:
         laboratory = Laboratory(cluster, tmp_path_factory.mktemp("marks"), BOOKS)
-        several = SLOTS + 1  # more than one worker takes
+        several = SLOTS + 1  # more tasks than one worker has slots
         yield {
             job.name: job
             for job in (
@@ -91,7 +92,7 @@ def jobs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, HeldJob
                     reducers=4,
                     max_attempts=100,
                     time_limit_s=1.0,
-                    params=trouble(SHORT_TROUBLE, stall_s=1000),
+                    params=crash_params(FEW_RETRIES_SEED, stall_s=1000),
                 ),
                 laboratory.begin(
                     LABORATORY / "mtiming.py",
@@ -113,17 +114,17 @@ def jobs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, HeldJob
         }
         for record in cluster.master.jobs():
             if record["state"] == "running":
-                with contextlib.suppress(JobError):  # it has just ended
+                with contextlib.suppress(JobError):  # the job may have just ended
                     cluster.master.kill_job(record["name"])
 
 
-def trouble(seed: int, stall_s: float, victim: str = "task") -> dict[str, str]:
+def crash_params(seed: int, stall_s: float, victim: str = "task") -> dict[str, str]:
     return {"seed": str(seed), "stall_s": str(stall_s), "victim": victim}
 
 
 def lines_of(job: HeldJob) -> list[str]:
-    """All lines of the output, sorted, when the job has succeeded."""
-    waits(job)
+    """Wait for the job to succeed, and return its sorted output lines."""
+    await_job(job)
     assert job.record()["state"] == "succeeded", job.record()["error"]
     parts = [data for name, data in job.output().items() if name.startswith("part-")]
     assert all(not data or data.endswith(b"\n") for data in parts)
@@ -131,8 +132,7 @@ def lines_of(job: HeldJob) -> list[str]:
 
 
 def sequential(source: Path, books: dict[str, str], whole: bool = False) -> list[str]:
-    """The same lines by a plain program: all records to the mapper, then all values of a key to
-    the reducer."""
+    """Return the expected output lines by running the mapper and reducer in a plain loop."""
     program = runpy.run_path(str(source))
     mapper, reducer = program["MyMapper"](), program["MyReducer"]()
     gathered = defaultdict(list)
@@ -145,7 +145,7 @@ def sequential(source: Path, books: dict[str, str], whole: bool = False) -> list
     return sorted(f"{key}\t{value}" for key, value in pairs)
 
 
-# The output is that of a sequential run -----------------------------------------------------------
+# Comparison with a sequential run ----------------------------------------------------------------
 
 
 @pytest.mark.max_cases(slow=1)
@@ -155,37 +155,39 @@ def sequential(source: Path, books: dict[str, str], whole: bool = False) -> list
     [ROOT / "examples" / "wordcount.py", LABORATORY / "indexer.py", LABORATORY / "partition.py"],
     ids=lambda source: source.stem,
 )
-def test_the_output_is_that_of_a_sequential_run(jobs: dict[str, HeldJob], source: Path) -> None:
-    """Also where the partition of a key is `hash(key) mod R` by Python's own hash, though each
-    worker was started with another seed for it: else a key's values would be torn apart."""
+def test_cluster_output_matches_a_sequential_run(jobs: dict[str, HeldJob], source: Path) -> None:
+    """The `partition` job uses Python's `hash`, and each worker starts with a different hash seed.
+
+    All values of a key must still reach the same reducer.
+    """
     assert lines_of(jobs[source.stem]) == sequential(source, BOOKS)
 
 
-# Tasks really run at once -------------------------------------------------------------------------
+# Parallel execution ------------------------------------------------------------------------------
 
 
 @pytest.mark.long
-def test_maps_run_at_once_in_several_workers(jobs: dict[str, HeldJob]) -> None:
+def test_map_tasks_run_concurrently_on_several_workers(jobs: dict[str, HeldJob]) -> None:
     seen = [line.split("\t") for line in lines_of(jobs["mtiming"])]
     assert len(seen) >= 2
     assert all(worker.startswith("worker-") and int(count) >= 2 for worker, count in seen)
 
 
 @pytest.mark.long
-def test_reduces_run_at_once_in_several_workers(jobs: dict[str, HeldJob]) -> None:
+def test_reduce_tasks_run_concurrently_on_several_workers(jobs: dict[str, HeldJob]) -> None:
     seen = [line.split("\t") for line in lines_of(jobs["rtiming"])]
     assert [letter for letter, _ in seen] == list("abcdefghij")
     assert all(int(count) >= 2 for _, count in seen)
 
 
-# How often they run -------------------------------------------------------------------------------
+# Number of task attempts -------------------------------------------------------------------------
 
 
 @pytest.mark.long
-def test_a_map_runs_once_if_nothing_fails_though_it_takes_up_to_five_seconds(
+def test_slow_map_tasks_run_exactly_once_if_nothing_fails(
     jobs: dict[str, HeldJob],
 ) -> None:
-    """Copies of slow tasks are allowed, as they are by default."""
+    """Map tasks take up to five seconds, and backup attempts are enabled as they are by default."""
     job = jobs["jobcount"]
     assert job.spec.backups
     assert lines_of(job) == ["maps\t8"]
@@ -196,7 +198,7 @@ def test_a_map_runs_once_if_nothing_fails_though_it_takes_up_to_five_seconds(
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_the_page_s_run_by_hand_counts_eight(
+def test_jobcount_commands_on_the_coordinator_page_print_the_documented_output(
     jobs: dict[str, HeldJob], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     page = (ROOT / "docs/origins/coordinator.md").read_text("utf-8")
@@ -209,15 +211,18 @@ def test_the_page_s_run_by_hand_counts_eight(
         prints(CliRunner().invoke(mapreduce_main, arguments), expected)
 
 
-# The end ------------------------------------------------------------------------------------------
+# Job completion ----------------------------------------------------------------------------------
 
 
 @pytest.mark.long
-def test_when_anybody_says_that_it_is_the_end_the_output_is_final(jobs: dict[str, HeldJob]) -> None:
+def test_output_is_final_as_soon_as_the_job_is_reported_finished(jobs: dict[str, HeldJob]) -> None:
     job = jobs["early_exit"]
     wait_until(lambda: job.record()["reduce"]["done"] > 0, "the reduces that are quick")
     with ThreadPoolExecutor() as observers:
-        seen = [observers.submit(observed, job, ended) for ended in (waits, asks, looks)]
+        seen = [
+            observers.submit(observed, job, ended)
+            for ended in (await_job, poll_status, poll_success_file)
+        ]
         assert job.record()["state"] == "running"
         assert job.output() == {}
         assert not any(future.done() for future in seen)
@@ -228,29 +233,31 @@ def test_when_anybody_says_that_it_is_the_end_the_output_is_final(jobs: dict[str
 
 
 def observed(job: HeldJob, until_the_end: Callable[[HeldJob], None]) -> dict[str, bytes]:
-    """The output at the moment that somebody has learnt of the end. The commit's mark may still be
-    beside `_SUCCESS`."""
+    """Return the job's output as soon as `until_the_end` returns.
+
+    The `_PUBLISHING` marker is ignored, because it may briefly coexist with `_SUCCESS`.
+    """
     until_the_end(job)
     return job.output(without=PUBLISHING)
 
 
-def waits(job: HeldJob) -> None:
+def await_job(job: HeldJob) -> None:
     with contextlib.closing(open_master(job.cluster.config)) as master:
         while master.await_job(job.name, 0.5)["state"] == "running":
             pass
 
 
-def asks(job: HeldJob) -> None:
+def poll_status(job: HeldJob) -> None:
     with contextlib.closing(open_master(job.cluster.config)) as master:
         wait_until(lambda: master.job_status(job.name)["ended_at"], "the end")
 
 
-def looks(job: HeldJob) -> None:
+def poll_success_file(job: HeldJob) -> None:
     success = f"{job.spec.output}/_SUCCESS"
     wait_until(lambda: files.paths_under(job.cluster.store, success), success)
 
 
-# Exits and stalls ---------------------------------------------------------------------------------
+# Tasks that exit or stall ------------------------------------------------------------------------
 
 
 @pytest.mark.long
@@ -259,20 +266,20 @@ def test_tasks_that_exit_or_stall_at_random_do_not_change_the_output(
 ) -> None:
     job = jobs["crash"]
     books = {path: BOOKS[path] for path in list(BOOKS)[:4]}
-    assert lines_of(job) == without_trouble(books)
-    assert fates(job).keys() == set(
+    assert lines_of(job) == expected_crash_output(books)
+    assert outcome_counts(job).keys() == set(
         itertools.product(("map", "reduce"), ("exit", "stall", "go on"))
     )
 
 
-def fates(job: HeldJob) -> Counter[tuple[str, str]]:
-    """How often what has happened in which phase."""
+def outcome_counts(job: HeldJob) -> Counter[tuple[str, str]]:
+    """Count the outcomes that crash.py recorded, by (phase, outcome)."""
     marks = [path.name for path in Path(job.spec.params["folder"]).iterdir()]
     return Counter((mark.partition("-")[0], mark.split(maxsplit=4)[-1]) for mark in marks)
 
 
-def without_trouble(books: dict[str, str]) -> list[str]:
-    """What `crash` has to give."""
+def expected_crash_output(books: dict[str, str]) -> list[str]:
+    """Return the output lines that crash.py must produce."""
     sizes = {
         "a": sorted(books),
         "b": sorted(str(len(path)) for path in books),
@@ -282,12 +289,12 @@ def without_trouble(books: dict[str, str]) -> list[str]:
     return [f"{key}\t{' '.join(values)}" for key, values in sizes.items()]
 
 
-# At full length -----------------------------------------------------------------------------------
+# Full-size runs ----------------------------------------------------------------------------------
 
 
 @pytest.fixture
-def calm(tmp_path: Path) -> Iterator[JobCluster]:
-    """Workers with a slot each, as those of the laboratory, and nothing else to do."""
+def idle_cluster(tmp_path: Path) -> Iterator[JobCluster]:
+    """An idle cluster with one slot per worker, as in the lab."""
     (tmp_path / "cluster").mkdir()
     with JobCluster(tmp_path / "cluster") as cluster:
         yield cluster
@@ -299,18 +306,20 @@ def calm(tmp_path: Path) -> Iterator[JobCluster]:
     lengths.first([LABORATORY / "indexer.py", ROOT / "examples" / "wordcount.py"], in_ci=0),
     ids=lambda source: source.stem,
 )
-def test_books_of_megabytes_and_ten_reduces(calm: JobCluster, tmp_path: Path, source: Path) -> None:
-    books = shelf(8, 20_000)
-    job = Laboratory(calm, tmp_path, books).begin(source, reducers=10)
+def test_large_input_with_ten_reducers_matches_a_sequential_run(
+    idle_cluster: JobCluster, tmp_path: Path, source: Path
+) -> None:
+    books = random_books(8, 20_000)
+    job = Laboratory(idle_cluster, tmp_path, books).begin(source, reducers=10)
     assert lines_of(job) == sequential(source, books)
 
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_maps_run_once_where_they_wait_for_one_another_too(
-    calm: JobCluster, tmp_path: Path
+def test_map_tasks_run_exactly_once_when_they_queue_for_slots(
+    idle_cluster: JobCluster, tmp_path: Path
 ) -> None:
-    laboratory = Laboratory(calm, tmp_path, BOOKS)
+    laboratory = Laboratory(idle_cluster, tmp_path, BOOKS)
     for number in range(3):
         given = {"input_format": "whole", "reducers": 1}
         job = laboratory.begin(LABORATORY / "jobcount.py", f"jobcount-{number}", **given)
@@ -321,22 +330,22 @@ def test_maps_run_once_where_they_wait_for_one_another_too(
 @pytest.mark.systems
 @pytest.mark.parametrize("victim", lengths.first(["worker", "task"], in_ci=1))
 @pytest.mark.parametrize("seed", lengths.first([1, 2], in_ci=1))
-def test_exits_and_stalls_of_ten_seconds(
-    calm: JobCluster, tmp_path: Path, seed: int, victim: str
+def test_output_is_correct_despite_crashes_and_ten_second_stalls(
+    idle_cluster: JobCluster, tmp_path: Path, seed: int, victim: str
 ) -> None:
-    """Where it is the workers that end, they are started again every second, as in the suite."""
-    workers = [calm.process("worker", one.name) for one in calm.config.workers]
-    job = Laboratory(calm, tmp_path, BOOKS).begin(
+    """Killed workers are restarted every second, as in MIT's test suite."""
+    workers = [idle_cluster.process("worker", one.name) for one in idle_cluster.config.workers]
+    job = Laboratory(idle_cluster, tmp_path, BOOKS).begin(
         LABORATORY / "crash.py",
         input_format="whole",
         reducers=10,
         max_attempts=100,
-        params=trouble(seed, stall_s=10, victim=victim),
+        params=crash_params(seed, stall_s=10, victim=victim),
     )
     while job.record()["state"] == "running":
-        with contextlib.suppress(DynamoError):  # one has ended while it was being started
-            calm.start()
+        with contextlib.suppress(DynamoError):  # a worker may be killed during its startup
+            idle_cluster.start()
         time.sleep(1.0)
-    assert lines_of(job) == without_trouble(BOOKS)
-    assert fates(job)["map", "exit"] > 0
+    assert lines_of(job) == expected_crash_output(BOOKS)
+    assert outcome_counts(job)["map", "exit"] > 0
     assert all(one.alive for one in workers) == (victim == "task")

@@ -1,4 +1,4 @@
-"""The network that tests make does to packets what it says, and goes without a trace."""
+"""Tests that the simulated network in namespaces.py drops the right packets and cleans up."""
 
 import contextlib
 import socket
@@ -28,7 +28,7 @@ def network() -> Iterator[Network]:
 
 
 def arrives(network: Network, sender: str, receiver: str) -> bool:
-    """True if a datagram gets through, False if none of several does."""
+    """Return whether any of several datagrams from `sender` reaches `receiver`."""
     with (
         on(network, receiver) as receiving,
         on(network, sender) as sending,
@@ -37,7 +37,7 @@ def arrives(network: Network, sender: str, receiver: str) -> bool:
         receiving.bind((network.address(receiver), PORT))
         receiving.settimeout(0.1)
         for _ in range(5):
-            with contextlib.suppress(OSError):  # the sender may know that there is no way
+            with contextlib.suppress(OSError):  # sending fails at once if there is no route
                 sending.sendto(b"hello", (network.address(receiver), PORT))
             with contextlib.suppress(TimeoutError):
                 return receiving.recv(16) == b"hello"
@@ -49,7 +49,7 @@ def on(network: Network, host: str) -> socket.socket:
         return socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 
 
-def test_what_is_dropped_one_way_gets_through_the_other_way(network: Network) -> None:
+def test_network_drop_blocks_packets_in_one_direction_only(network: Network) -> None:
     assert arrives(network, "a", "b")
     network.drop("a", "b")
     assert not arrives(network, "a", "b")
@@ -65,7 +65,7 @@ def test_hosts_that_are_separated_reach_only_their_own_side(network: Network) ->
     assert [way for way in ways if arrives(network, *way)] == [("a", "c"), ("c", "a")]
 
 
-def test_an_unplugged_host_reaches_nobody_until_all_is_healed(network: Network) -> None:
+def test_unplugged_host_is_unreachable_until_the_network_is_healed(network: Network) -> None:
     network.unplug("b")
     assert not arrives(network, "a", "b") and not arrives(network, "b", "c")
     assert arrives(network, "a", "c")
@@ -73,7 +73,7 @@ def test_an_unplugged_host_reaches_nobody_until_all_is_healed(network: Network) 
     wait_until(lambda: arrives(network, "b", "c"), "the way to an unplugged host")
 
 
-def test_nothing_is_left_of_a_network_whose_test_fails() -> None:
+def test_network_namespaces_are_deleted_when_a_test_fails() -> None:
     with pytest.raises(RuntimeError, match="the test"), Network(["a"]) as network:
         names = [word for word in network.command("a", []) if word.startswith("dynamo-")]
         assert names and names[0] in namespaces()
@@ -81,7 +81,7 @@ def test_nothing_is_left_of_a_network_whose_test_fails() -> None:
     assert not any(name.startswith(names[0].rpartition("-")[0]) for name in namespaces())
 
 
-def test_a_thread_is_back_in_its_own_network_afterwards(network: Network) -> None:
+def test_thread_returns_to_its_original_namespace_after_leaving_a_host(network: Network) -> None:
     before = addresses()
     with network.entered("a"):
         assert network.address("a") in addresses()

@@ -1,4 +1,4 @@
-"""The wheel of this checkout, for tests that install it for the system's Python."""
+"""Builds a wheel of this checkout, for tests that install it with the system's Python."""
 
 import shutil
 from pathlib import Path
@@ -10,7 +10,7 @@ SYSTEM_PYTHON = "/usr/bin/python3"
 
 
 def build(folder: Path) -> Path:
-    """A folder in `folder` with our wheel, and those of the libraries that servers need."""
+    """Build wheels of this project and its server dependencies, and return their folder."""
     sources, wheels = folder / "sources", folder / "wheels"
     unneeded = shutil.ignore_patterns(".*", "__pycache__", "*.so", "build", "tests", "var")
     shutil.copytree(ROOT, sources, symlinks=True, ignore=unneeded)

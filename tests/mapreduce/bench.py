@@ -1,4 +1,4 @@
-"""An executor to test, over a store in a folder."""
+"""A test harness that runs tasks in an `Executor` with a folder-backed store."""
 
 import functools
 import os
@@ -17,14 +17,14 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 
 class Bench:
-    """An executor over a store in a folder, and what it has said."""
+    """An executor with a folder-backed store, and a queue of its task outcomes."""
 
     def __init__(self, folder: Path, slots: int = 1, allowance: WorkerLimits = UNLIMITED) -> None:
         self.folder = folder
         self.allowance = allowance
         self.store: Store = FolderStore(folder / "store")
         self.done: SimpleQueue[Outcome] = SimpleQueue()
-        os.environ["MAPREDUCE_BENCH"] = str(folder)  # by which `others` finds its processes
+        os.environ["MAPREDUCE_BENCH"] = str(folder)  # lets `others` identify child processes
         open_store = functools.partial(FolderStore, folder / "store")
         self.executor = Executor(
             slots, open_store, self.done.put, files="local", allowance=allowance
@@ -33,8 +33,10 @@ class Bench:
     def order(
         self, setup: str, *, job: str = "job", number: int = 1, index: int = 0, **fields: Any
     ) -> tuple[SubjobSpec, MapTask]:
-        """A task, with its phase, whose mapper runs `setup`, some statements, and then nothing.
-        `fields` are those of its `JobSpec`."""
+        """Return a subjob and a map task whose mapper only runs the statements in `setup`.
+
+        `fields` are passed to the `JobSpec`.
+        """
         body = "\n        ".join(setup.splitlines())
         source = (
             "import os, sys, time, signal, subprocess, itertools\n"
@@ -53,7 +55,7 @@ class Bench:
         return self.done.get(timeout=DEADLINE_S)
 
     def others(self) -> list[int]:
-        """Living processes that come from this bench except templates and their forks."""
+        """Return the ids of this bench's live processes, except template and task processes."""
         mark = f"MAPREDUCE_BENCH={self.folder}\0".encode()
         marked = [
             int(p.parent.name) for p in Path("/proc").glob("[0-9]*/environ") if mark in read(p)
@@ -61,18 +63,18 @@ class Bench:
         return [pid for pid in marked if alive(pid) and not (is_child(pid) or is_fork(pid))]
 
     def told(self, name: str) -> str:
-        """What user code has written into a file, once it is there."""
+        """Wait until a task has written the file `name`, and return its content."""
         path = self.folder / name
         wait_until(lambda: path.exists() and path.read_text().endswith("\n"), name)
         return path.read_text().strip()
 
     def tell(self, name: str, value: str) -> str:
-        """A statement of user code that writes a file."""
+        """Return a Python statement that writes the expression `value` to the file `name`."""
         return f"open({str(self.folder / name)!r}, 'w').write(str({value}) + '\\n')"
 
 
 def read(path: Path) -> bytes:
-    """A file of /proc, empty if its process has gone or is another user's."""
+    """Read a file in /proc. Return b"" if its process has exited or belongs to another user."""
     try:
         return path.read_bytes()
     except OSError:
@@ -80,7 +82,7 @@ def read(path: Path) -> bytes:
 
 
 def stat(pid: int) -> list[bytes]:
-    """State, parent and so on (proc(5)); empty for a process that has gone."""
+    """Return the fields of /proc/PID/stat after the command, or [] if the process has exited."""
     return read(Path(f"/proc/{pid}/stat")).rpartition(b")")[2].split()
 
 
@@ -90,12 +92,12 @@ def alive(pid: int) -> bool:
 
 
 def is_child(pid: int) -> bool:
-    """True for children of this process."""
+    """Return whether `pid` is a direct child of this process."""
     return stat(pid)[1:2] == [str(os.getpid()).encode()]
 
 
 def is_fork(pid: int) -> bool:
-    """True for a process of tasks that a template of this process has forked."""
+    """Return whether `pid` is a task process forked by one of this process's template processes."""
     _, parent, _, session, *_ = stat(pid) or [b"0"] * 4
     command = read(Path(f"/proc/{int(parent)}/cmdline"))
     return int(session) == pid and is_child(int(parent)) and b"template.main" in command

@@ -1,4 +1,4 @@
-"""What tests of tasks in processes share."""
+"""The fixture shared by tests that run tasks in child processes."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,5 +1,7 @@
-"""OpenSSH's SFTP server and an FTP server on loopback. Both serve this machine's own files, so a
-test sees with `Path` what has arrived."""
+"""Runs an SFTP server (OpenSSH) or an FTP server on loopback.
+
+Both serve the local file system, so a test can inspect uploaded files with `Path`.
+"""
 
 import contextlib
 import getpass
@@ -20,7 +22,7 @@ import pytest
 from mapreduce.data.remote import known_hosts
 from tests.cli.cluster.sshd import ssh_server
 
-with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # for asyncore
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # asyncore warns
     from pyftpdlib.authorizers import DummyAuthorizer
     from pyftpdlib.handlers import FTPHandler
     from pyftpdlib.ioloop import IOLoop
@@ -31,7 +33,7 @@ KINDS = ["sftp", "ftp"]
 
 class Server(NamedTuple):
     address: str
-    """Its URL, without a path."""
+    """The server's URL, without a path."""
     drop_connections: Callable[[], None]
 
 
@@ -41,7 +43,7 @@ def server(kind):
 
 @contextlib.contextmanager
 def sftp_server():
-    """The key for it is in fsspec's configuration, also for child processes."""
+    """Run an SFTP server, and configure its login key in fsspec, also for child processes."""
     with (
         tempfile.TemporaryDirectory() as folder,
         ssh_server(Path(folder, "sshd")) as sshd,
@@ -66,7 +68,7 @@ def sftp_server():
 
 @contextlib.contextmanager
 def ftp_server(handler=FTPHandler):
-    """The password for it is in its URL."""
+    """Run an FTP server whose URL includes the password."""
     logging.getLogger("pyftpdlib").addHandler(logging.NullHandler())
     password, users = secrets.token_hex(), DummyAuthorizer()
     users.add_user("ann", password, "/", perm="elradfmw")
@@ -78,7 +80,7 @@ def ftp_server(handler=FTPHandler):
         while not stops.is_set():
             with turn:
                 ftpd.ioloop.loop(timeout=0.01, blocking=False)
-            stops.wait(0.0001)  # for others to get the lock
+            stops.wait(0.0001)  # lets other threads acquire the lock
 
     def drop_connections():
         with turn:

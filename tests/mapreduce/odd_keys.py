@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 @dataclass(frozen=True)
 class Product:
-    """Products with the same price tie."""
+    """A key ordered by price alone, so unequal products can tie."""
 
     name: int
     price: int

@@ -1,4 +1,4 @@
-"""A server that speaks S3, in a thread of this process, for it and its children."""
+"""Runs a mock S3 server in a thread, for this process and its children."""
 
 import logging
 import os
@@ -10,22 +10,24 @@ import fsspec
 
 
 def new_folder() -> str:
-    """The URL of a folder that nothing is in."""
+    """Return the S3 URL of a new, empty folder."""
     return f"s3://{_bucket()}/{uuid.uuid4().hex}"
 
 
 @cache
 def client() -> Any:
-    """A file system that shares no cache with those of the product, as if in another process."""
+    """Return an S3 file system that shares no cache with the code under test."""
     _bucket()
     return fsspec.filesystem("s3", skip_instance_cache=True)
 
 
 @cache
 def _bucket() -> str:
-    """The bucket of a server that runs as long as this process. How to get there says the
-    environment, as for anybody's S3."""
-    from moto.moto_server.threaded_moto_server import ThreadedMotoServer  # takes a second
+    """Start an S3 server for the lifetime of this process, and return its bucket's name.
+
+    Clients find the server through the standard AWS environment variables.
+    """
+    from moto.moto_server.threaded_moto_server import ThreadedMotoServer  # a slow import
 
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     server = ThreadedMotoServer(ip_address="127.0.0.1", port=0, verbose=False)

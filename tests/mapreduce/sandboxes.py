@@ -1,4 +1,4 @@
-"""Executors in sandboxes, over a store in a folder that is opened to them."""
+"""Creates sandboxed executors that can access a folder-backed store."""
 
 import shutil
 import subprocess
@@ -12,8 +12,11 @@ from tests.mapreduce.bench import Bench
 
 
 def why_no_sandbox() -> str:
-    """Why there can be no sandbox here; "" if there can. Each process that collects tests asks, so
-    without Python."""
+    """Return why sandboxes are unavailable, or "" if they work.
+
+    The probe runs `true` instead of Python, because every pytest process calls it during
+    collection.
+    """
     if shutil.which(sandbox.BWRAP) is None:
         return "bubblewrap is not installed"
     plain = ["--unshare-all", "--unshare-user", "--disable-userns", "--ro-bind", "/", "/", "true"]
@@ -25,9 +28,9 @@ needs_bwrap = pytest.mark.skipif(bool(why := why_no_sandbox()), reason=why)
 
 
 def box(folder: Path, **limits: float) -> Bench:
-    """A bench whose one slot is a sandbox."""
+    """Return a `Bench` whose only slot runs tasks in a sandbox."""
     store = str(folder / "store")
-    Path(store).mkdir()  # before a sandbox is made, which is at once
+    Path(store).mkdir()  # must exist first, because the executor starts a sandbox immediately
     allowance = WorkerLimits(
         worker="w1", sandbox="bwrap", binds=(BindMount(store, store, writable=True),), **limits
     )

@@ -1,4 +1,4 @@
-"""Specifications for tests: jobs of one step, from a source file's classes."""
+"""Builds specifications of single-step jobs whose classes are in a source file."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ _OF_STEP = StepSpec.__struct_fields__
 
 
 def job_spec(name: str = "wc", inputs: tuple[str, ...] = ("/books",), **fields: Any) -> JobSpec:
-    """A job over `inputs`; `fields` are those of `JobSpec` or of its only `StepSpec`."""
+    """Return a job over `inputs`, passing each field to `JobSpec` or to its only `StepSpec`."""
     step = {field: fields.pop(field) for field in _OF_STEP if field in fields}
     fields.setdefault("output", f"/out/{name}")
     fields.setdefault("code", Code(filename="wc.py"))

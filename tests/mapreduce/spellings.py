@@ -1,5 +1,7 @@
-"""Different keys in ascending order, each spelled in several ways. No code of the product decides
-here what is equal or what comes first."""
+"""Sample keys in ascending order, each with several equal representations.
+
+Equality and order are written out by hand, so they don't depend on the code under test.
+"""
 
 import math
 from dataclasses import dataclass
@@ -16,7 +18,7 @@ CHICAGO = ZoneInfo("America/Chicago")
 
 
 def moment(hour, minute):
-    """A time in UTC on the day when Chicago's clocks went back, at 7:00 UTC."""
+    """Return equal forms of a UTC time on the day when Chicago's clocks went back at 7:00 UTC."""
     utc = datetime(2023, 11, 5, hour, minute, tzinfo=UTC)
     return [utc.astimezone(CHICAGO), utc, pd.Timestamp(utc).tz_convert(CHICAGO)]
 
@@ -54,7 +56,7 @@ DURATIONS = [
     [timedelta(minutes=1), pd.Timedelta("1min"), np.timedelta64(1, "m"), np.timedelta64(60, "s")],
 ]
 FAMILIES = [NUMBERS, TEXTS, CLOCK_TIMES, MOMENTS, DURATIONS]
-"""The items of a family can be compared with each other."""
+"""Groups of keys that are mutually comparable."""
 KEYS = [
     *(NULLS, *NUMBERS, *TEXTS, [b"n", np.bytes_(b"n")], [date(2021, 3, 1)]),
     *(*CLOCK_TIMES, *MOMENTS, *DURATIONS),
@@ -71,4 +73,4 @@ class Frozen:
 
 
 WRAPPERS = [lambda key: key, lambda key: ("a", key), lambda key: frozenset([key]), Named, Frozen]
-"""Make composite keys, with the same order."""
+"""Functions that wrap a key in a composite key while preserving the sort order."""

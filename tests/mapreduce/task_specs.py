@@ -1,4 +1,4 @@
-"""Creates map tasks for tests, of jobs whose code is a string."""
+"""Creates map tasks from job source code given as a string."""
 
 import zlib
 from typing import Any
@@ -24,8 +24,11 @@ def map_order(
     output: str = "/out",
     **fields: Any,
 ) -> tuple[SubjobSpec, MapTask]:
-    """A map task over `slices`, by default over nothing: `setup` and `cleanup` still run.
-    Another source is another run; `fields` are those of `JobSpec`."""
+    """Return a subjob and a map task that reads `slices`.
+
+    Without slices, only `setup` and `cleanup` run. Each distinct source has its own run id.
+    `fields` are passed to the `JobSpec`.
+    """
     [step] = source_check.check_source(
         source.encode(), Code(filename=f"{job}.py"), [StepSpec(reducers=reducers)]
     )

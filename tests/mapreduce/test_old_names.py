@@ -29,13 +29,13 @@ def python(*arguments, **options):
         ("usercode.fields", "engine.usercode.executables.fields"),
     ],
 )
-def test_an_old_name_gives_the_same_module_and_leaves_it_unchanged(old, new):
+def test_old_module_name_imports_the_moved_module_without_renaming_it(old, new):
     module = importlib.import_module(f"mapreduce.{old}")
     assert module is importlib.import_module(f"mapreduce.{new}")
     assert module.__name__ == module.__spec__.name == f"mapreduce.{new}"
 
 
-def test_no_old_name_hides_a_module():
+def test_old_module_names_do_not_shadow_existing_modules():
     paths = [ROOT / "mapreduce" / old.replace(".", "/") for old in old_names.MOVED]
     files = [file for path in paths for file in (path / "__init__.py", path.with_suffix(".py"))]
     assert [file for file in files if file.exists()] == []
@@ -55,14 +55,14 @@ def test_no_old_name_hides_a_module():
         "[found] = set(ThreadPoolExecutor(8).map(load, range(8)))",
     ],
 )
-def test_each_form_of_import_works_as_the_first_of_a_process(program):
+def test_every_import_form_of_an_old_module_name_works_in_a_new_process(program):
     printed = python("-W", "error", "-c", f"{program}\nprint(found.__module__)")
     assert printed == "mapreduce.engine.usercode.executables.fields\n"
 
 
 @pytest.mark.slow
 @pytest.mark.spawns
-def test_a_task_finds_old_names_that_only_its_program_has_imported(tmp_path):
+def test_task_can_use_old_module_names_imported_by_the_main_program(tmp_path):
     program = """
 import mapreduce.data.ordering, mapreduce.engine.events, mapreduce.usercode.fields
 import mapreduce.scheduling.scheduler
@@ -78,7 +78,7 @@ print(*mapreduce.Dataset.range(1).flat_map(names).collect())
     assert python("-c", program, cwd=tmp_path) == "Ordering Tick Scheduler FirstFields\n"
 
 
-def test_a_module_that_never_existed_is_reported_by_the_name_given():
+def test_import_error_under_an_old_package_name_shows_the_requested_name():
     with pytest.raises(ModuleNotFoundError, match=r"'mapreduce\.scheduling\.nothing'"):
         importlib.import_module("mapreduce.scheduling.nothing")
 
@@ -88,17 +88,17 @@ def test_python_runs_a_module_by_its_old_name():
     assert "--temporary-directory" in python("-m", "mapreduce.jsonwire.sorting", "--help")
 
 
-def test_the_shuffle_has_the_names_that_the_first_manual_imports():
+def test_old_shuffle_module_exports_the_standalone_shuffle_api():
     shuffle = importlib.import_module("mapreduce.data.shuffle")
     assert all(getattr(shuffle, name) is getattr(standalone, name) for name in standalone.__all__)
 
 
-def test_plain_pickle_loads_the_values_in_old_pieces():
+def test_pickle_that_refers_to_an_old_module_name_still_loads():
     assert pickle.loads(b"cmapreduce.partials\nPartial\n(I3\ntR.") == Partial(3)
 
 
 @pytest.mark.spawns
-def test_the_table_loads_none_of_its_modules():
+def test_importing_mapreduce_does_not_load_the_moved_modules():
     program = "import sys, mapreduce; print(*(name for name in sys.modules if 'mapreduce' in name))"
     assert set(python("-c", program).split()) == {"mapreduce", "mapreduce.old_names"}
 

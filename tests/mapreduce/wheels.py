@@ -1,4 +1,4 @@
-"""Wheels for tests, which need no index. The format is that of PEP 427."""
+"""Builds minimal wheels (PEP 427), so that tests need no package index."""
 
 import os
 import zipfile
@@ -6,7 +6,7 @@ from pathlib import Path
 
 
 def wheel(folder: Path, name: str, version: str, code: str = "", requires: str = "") -> Path:
-    """A wheel with the module `name`, and a program of that name which prints its version."""
+    """Build a wheel with the module `name` and a command `name` that prints the version."""
     info = f"{name}-{version}.dist-info"
     needs = f"Provides-Extra: fast\nRequires-Dist: {requires}\n" if requires else ""
     files = {

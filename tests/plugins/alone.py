@@ -19,7 +19,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
-    """Both processes set up the test's fixtures; only the new one calls the test."""
+    """Run a test marked `alone` in a new pytest process. Both processes set up its fixtures."""
     if not pyfuncitem.get_closest_marker("alone") or _IS_ALONE in os.environ:
         return None
     done = subprocess.run(

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Sequence
 import pytest
 
 
-@pytest.hookimpl(tryfirst=True)  # before -m and -k select
+@pytest.hookimpl(tryfirst=True)  # the marks must exist before -m and -k select tests
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    # In this order, so that a case that leaves `make test` never leaves CI.
+    # The slow limit is applied first, so that a case dropped from `make test` still runs in CI.
     for item in _surplus(items, "slow"):
         item.add_marker(pytest.mark.long)
     for item in _surplus(items, "quick"):
@@ -20,7 +20,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _surplus(items: Iterable[pytest.Item], length: str) -> Iterator[pytest.Item]:
-    """Yield the cases of the given length that exceed their test's limit."""
+    """Yield the "quick" or "slow" cases that exceed their test's `max_cases` limit."""
     by_test = defaultdict(list)
     for item in items:
         limits = _limits(item)

@@ -51,7 +51,7 @@ def _compile_share(config: pytest.Config) -> None:
     for module in modules[number :: worker["workercount"]]:
         compiled = rewrite.get_cache_dir(module) / (module.stem + rewrite.PYC_TAIL)
         if not compiled.exists() and not pytest_ignore_collect(module, config):
-            with suppress(OSError, SyntaxError):  # the collection reports what matters
+            with suppress(OSError, SyntaxError):  # pytest's collection reports real errors
                 compiled.parent.mkdir(parents=True, exist_ok=True)
                 stamp, code = rewrite._rewrite_test(module, config)
                 rewrite._write_pyc(config.stash[rewrite.assertstate_key], code, stamp, compiled)

@@ -11,7 +11,10 @@ from tests.support.running import running
 
 @pytest.fixture(scope="module")
 def common_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    """One node, which halves the cost of a job, one master, and two workers with one slot each."""
+    """A cluster with one master and two single-slot workers.
+
+    It has only one node, which halves the cost of a job.
+    """
     folder = tmp_path_factory.mktemp("common")
     config = write_config(folder, nodes=1, workers=2, slots=1, settings="fsync = no")
     with running(config):

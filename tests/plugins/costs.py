@@ -3,9 +3,9 @@
     python -m tests.plugins.costs FILE          # the most expensive modules
     python -m tests.plugins.costs FILE TEXT     # the most expensive tests whose names contain TEXT
 
-The clock says little where tests wait, or share the cores. The CPU time is that of the pytest
-process and its descendants, so it lacks servers that have outlived the command that started them.
-A fixture counts for the first test that uses it.
+Wall time is misleading when tests wait or share cores. The CPU time covers pytest and its
+descendants, but not servers that have outlived the command that started them. A fixture's cost is
+attributed to the first test that uses it.
 """
 
 import argparse
@@ -35,7 +35,7 @@ def _count(letter):
 _count(b"s")
 os.register_at_fork(after_in_child=lambda: _count(b"f"))
 """
-"""A `sitecustomize` that adds a letter to a file for each start and each fork of a Python."""
+"""A `sitecustomize` module that appends a letter to a file whenever Python starts or forks."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -79,7 +79,7 @@ class Recorder:
 
 
 def _cpu_s() -> float:
-    """Of this process and its descendants, also those that have ended."""
+    """Return the CPU time of this process and its descendants, including those that have exited."""
     from mapreduce.engine.processes.killing import descendants
 
     total = sum(os.times()[:4])

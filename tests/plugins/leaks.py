@@ -32,7 +32,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 _PRODUCT_PACKAGES = ("dynamo", "mapreduce")
 _LIBRARY_FOLDERS = (sysconfig.get_path("stdlib"), sysconfig.get_path("purelib"), "<frozen")
 _HELPER_COMMANDS = re.compile(rf"resource_tracker|{re.escape(forks.__file__)}")
-"""The processes that live as long as pytest: multiprocessing's tracker and the parents of forks."""
+"""Matches helpers that live as long as pytest: multiprocessing's tracker and the fork servers."""
 
 
 class Origin:
@@ -97,7 +97,7 @@ def _calling_package() -> str | None:
     return None
 
 
-# The checks --------------------------------------------------------------------------------------
+# Leak checks -------------------------------------------------------------------------------------
 
 
 @pytest.fixture(autouse=True)
@@ -193,7 +193,7 @@ def _release_product_caches() -> None:
 
 
 def _leaked_threads() -> list[str]:
-    # Without leases, their heartbeat thread only finishes a sleep that is not worth waiting for.
+    # The lease heartbeat thread is ignored, because it exits after its current sleep.
     return [
         f"The thread {thread.name!r}, started by {_thread_origins[thread]}"
         for thread in threading.enumerate()

@@ -1,6 +1,6 @@
-"""A pytest plugin: a test may print, log or raise a lone surrogate, as undecodable file names have.
+"""A pytest plugin that escapes lone surrogates, as in undecodable file names, in test reports.
 
-pytest-xdist sends reports as strict UTF-8, and would abort the whole run.
+pytest-xdist sends reports as strict UTF-8, and would otherwise abort the whole run.
 """
 
 import pytest

@@ -13,18 +13,18 @@ import pytest
 UNAVOIDABLE = (
     # The test makes no sense for this parameter or this user.
     r"does not apply: ",
-    # A shallow clone, or sources without git.
+    # The checkout is a shallow clone or has no git history.
     r"the repository's history lacks ",
-    # The kernel refuses, as it does in many containers.
+    # The kernel forbids the operation, as it does in many containers.
     r"network namespaces (need root|are not allowed here)",
     r"mounts are not allowed here",
     r"no file system can be mounted here: mount: ",
     r"bubblewrap does not work here",
     r"no tcp6 here",
 )
-"""Patterns for the beginning of a reason."""
+"""Patterns that match the start of the skip reasons that `--strict-skips` allows."""
 COMPILED = (r"needs the compiled core", r"could not import 'plyvel'")
-"""Further ones, for the part of CI that runs without these on purpose."""
+"""The additional skip reasons that `--may-lack-compiled` allows."""
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
@@ -47,7 +47,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Report, Repo
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, Report, Report]:
-    """A whole module can be skipped while it is imported."""
+    """Apply `--strict-skips` to modules that are skipped during import."""
     return _checked((yield), collector.config)
 
 

@@ -1,4 +1,4 @@
-"""A test marked `alone` sees nothing of earlier tests, and can still fail."""
+"""Tests that the mark `alone` isolates a test from earlier tests and still reports its failure."""
 
 import os
 import subprocess
@@ -25,7 +25,7 @@ def test_finds(expected):
 """
 
 
-def test_each_row_gets_a_new_process_and_its_own_result(tmp_path):
+def test_alone_mark_gives_each_case_a_new_process_and_its_own_result(tmp_path):
     (tmp_path / "pytest.ini").write_text(
         "[pytest]\naddopts = -p tests.plugins.alone -p tests.plugins.skips"
     )

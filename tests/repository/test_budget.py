@@ -79,19 +79,19 @@ def guarantees_by_test():
     }
 
 
-def test_each_guarantee_is_marked_on_a_test():
+def test_every_core_guarantee_has_a_marked_test():
     assert set(guarantees_by_test().values()) == GUARANTEES
 
 
 @pytest.mark.slow
-def test_each_promise_has_its_test_in_ci():
+def test_every_test_with_a_guarantee_mark_runs_in_ci():
     marked = guarantees_by_test()
     in_ci = collected(ROOT, "-m", "not long", *marked)
     assert {row.partition("[")[0] for row in in_ci} == set(marked)
 
 
 @pytest.mark.slow
-def test_only_the_surplus_of_slow_rows_becomes_long(tmp_path, monkeypatch):
+def test_max_cases_marks_only_excess_slow_cases_as_long(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
     (tmp_path / "test_sample.py").write_text(SAMPLE.format(limits="slow=3"))
@@ -101,7 +101,7 @@ def test_only_the_surplus_of_slow_rows_becomes_long(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_row_that_leaves_the_quick_tests_stays_in_ci(tmp_path, monkeypatch):
+def test_case_dropped_from_quick_tests_by_max_cases_still_runs_in_ci(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.delenv("PYTEST_ADDOPTS", raising=False)
     (tmp_path / "test_sample.py").write_text(SAMPLE.format(limits="quick=0, slow=3"))

@@ -1,4 +1,4 @@
-"""`.ci/run`, with a `make` that only prints its arguments and an installation that does nothing."""
+"""Tests `.ci/run`, using a fake `make` that prints its arguments and an empty install script."""
 
 import os
 import re
@@ -25,28 +25,28 @@ def run(tmp_path):
     return run
 
 
-def made(ended):
+def make_calls(ended):
     return re.findall(r"^make (?!install$)(.*)", ended.stdout, re.MULTILINE)
 
 
-def test_the_parts_of_the_workflow_are_the_whole_run_and_the_long_tests(run):
+def test_workflow_parts_cover_the_full_ci_run_and_the_long_tests(run):
     (matrix,) = re.findall(r" part: .*", (ROOT / ".github/workflows/ci.yml").read_text())
-    of_parts = [one for part in re.findall(r'"(\w+)"', matrix) for one in made(run(part))]
-    assert of_parts == ["test-long", *made(run())]
+    of_parts = [one for part in re.findall(r'"(\w+)"', matrix) for one in make_calls(run(part))]
+    assert of_parts == ["test-long", *make_calls(run())]
 
 
-def test_a_run_over_the_budget_says_so_and_passes(run):
+def test_ci_run_over_its_time_budget_warns_but_passes(run):
     assert "budget" not in run().stdout
-    late = run(SECONDS="3001")  # bash's clock starts there
+    late = run(SECONDS="3001")  # bash's elapsed-time counter starts at this value
     assert late.returncode == 0 and "over the budget" in late.stdout
 
 
 @pytest.mark.parametrize(("target", "stage"), [("install", "installation"), ("lint", "lint")])
-def test_a_failure_ends_the_run_with_the_times_so_far(run, target, stage):
+def test_failed_ci_stage_ends_the_run_and_prints_stage_times(run, target, stage):
     ended = run(FAILING=target)
     assert ended.returncode and re.search(rf"\d s  {stage}: FAILED\n +\d+ s  in all", ended.stdout)
 
 
-def test_an_unknown_part_starts_nothing(run):
+def test_unknown_ci_part_is_rejected_before_anything_runs(run):
     ended = run("quik")
     assert (ended.returncode, ended.stdout) == (2, "") and "quick" in ended.stderr

@@ -1,4 +1,4 @@
-"""A fork of tests/support/forks.py is like a spawned process, but for the modules that it has."""
+"""Tests that processes from tests/support/forks.py match spawned ones, except for their imports."""
 
 import json
 import os
@@ -11,7 +11,7 @@ import pytest
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="does not apply: no subreapers")
 
 AS_A_TASK = [sys.executable, "-P", "-c"]
-SAYS_WHAT_IT_IS = """
+PRINT_STATE = """
 import json, os, resource, signal, sys
 is_fork = "mapreduce.executor.child" in sys.modules
 print(json.dumps([is_fork, {
@@ -36,12 +36,12 @@ def forks_are_used(pytestconfig):
         pytest.skip("does not apply: --spawn")
 
 
-def what_it_is(*before, **options):
+def process_state(*before, **options):
     reading, writing = os.pipe()
     os.write(writing, b"passed")
     try:
         ended = subprocess.run(
-            [*before, *AS_A_TASK, SAYS_WHAT_IT_IS, str(reading)],
+            [*before, *AS_A_TASK, PRINT_STATE, str(reading)],
             input=b"given",
             capture_output=True,
             pass_fds=[reading],
@@ -55,29 +55,31 @@ def what_it_is(*before, **options):
 
 
 @pytest.mark.parametrize("start_new_session", [False, True])
-def test_a_fork_is_like_a_spawned_process(tmp_path, start_new_session):
-    what_it_is()  # the parent starts before the changes
+def test_forked_program_has_the_same_process_state_as_a_spawned_program(
+    tmp_path, start_new_session
+):
+    process_state()  # starts the fork server before the settings change
     options = {"cwd": tmp_path, "umask": 0o27, "start_new_session": start_new_session}
     options["env"] = {**os.environ, "COLOUR": "green"}
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
-        forked, spawned = what_it_is(**options), what_it_is("env", **options)
+        forked, spawned = process_state(**options), process_state("env", **options)
     finally:
         signal.signal(signal.SIGHUP, before)
     assert (forked[0], spawned[0]) == (True, False)
     assert forked[1] == spawned[1]
 
 
-def test_another_variable_that_python_reads_at_its_start_spawns():
-    assert not what_it_is(env={**os.environ, "PYTHONHASHSEED": "7"})[0]
+def test_program_with_a_different_startup_variable_is_spawned_not_forked():
+    assert not process_state(env={**os.environ, "PYTHONHASHSEED": "7"})[0]
 
 
 @pytest.mark.spawns
-def test_a_marked_test_spawns():
-    assert not what_it_is()[0]
+def test_spawns_mark_disables_forking():
+    assert not process_state()[0]
 
 
-def test_the_check_for_processes_that_are_left_sees_a_fork():
+def test_leak_check_detects_a_forked_process():
     from tests.plugins.leaks import child_processes
 
     command = [*AS_A_TASK, "import mapreduce.executor; input()"]

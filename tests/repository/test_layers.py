@@ -1,6 +1,6 @@
-"""The layers: imports go downward only, so the engine imports no feature.
+"""Tests that modules import only from their own layer or lower layers.
 
-Everything is read from the source with `ast`. ARCHITECTURE.md draws the same.
+The imports are read from the source with `ast`. ARCHITECTURE.md shows the same layers.
 """
 
 import ast
@@ -17,7 +17,7 @@ from mapreduce.old_names import current_name
 from tests.support.paths import ROOT
 from tests.support.source_modules import ENGINE, inside, named
 
-# From the lowest to the highest. A layer imports only those before it.
+# Layers are listed from lowest to highest. A layer may import only the layers before it.
 STORE = named(
     "dynamo",
     """release errors system sizes crc asgi addresses host_names own_keys foreign keyfiles inifile
@@ -38,19 +38,19 @@ INTERFACES = (
 )
 LAYERS = (*STORE, "dynamo", *ENGINE, *FEATURES, *DRIVERS, *INTERFACES, "mapreduce")
 COMMANDS = ("dynamo.cli", "mapreduce.__main__")
-"""They are above everything and may import it all."""
+"""The command-line modules, which are above all layers and may import any of them."""
 
 BELOW_THE_STORE = named("dynamo", "disk protocol")
-"""Who uses the interface `Store` knows nothing of these; only `DRIVE_THE_NODE` do."""
+"""The node's internals, which only the packages in `DRIVE_THE_NODE` may import."""
 DRIVE_THE_NODE = named("dynamo", "disk protocol simulation net cli")
 STORE_INTERFACE = named(
     "dynamo",
     """release errors system sizes crc options store users arguments own_keys foreign files fencing
     values.versions""",
 )
-"""All that mapreduce sees of the store."""
+"""The `dynamo` modules that any `mapreduce` module may import."""
 CONNECTS = named("mapreduce", "cluster features.reuse.cluster runners.cluster.connections")
-"""Who may also open a connection to a cluster, and read where it is."""
+"""The `mapreduce` modules that may also import the network and config modules in `CONNECTION`."""
 CONNECTION = named("dynamo", "net config addresses host_names keyfiles disk.value_files")
 
 NETWORK = ("dynamo.net", "mapreduce.cluster")
@@ -93,10 +93,10 @@ PURE = (
     ),
     *named("mapreduce.runners.jsonwire", "actions master messages tables worker"),
 )
-"""State machines and values: time is an argument, randomness is injected, nothing is sent."""
+"""Modules that do no I/O, and receive the time and random generators as arguments."""
 NOT_IN_PURE = ("gevent", "zerorpc", "plyvel", "time", "socket", "threading", "zmq", "asyncio")
 STATEFUL_RANDOM = ("Random", "SystemRandom")
-"""The names of `random` that may be used there: generators that are handed in."""
+"""The names that pure modules may import from `random`, for generators passed in by callers."""
 
 STANDARD_LIBRARY_ONLY = ("dynamo.values",)
 
@@ -105,18 +105,21 @@ FEATURE_NAMES = re.compile(
     r"^compared$|^requirements$|^depends_on$|(?-i:^series$)",
     re.IGNORECASE,
 )
-"""Finds the features and their options in identifiers."""
+"""Matches identifiers that refer to a feature or to a feature's option."""
 DECLARE_OPTIONS = named("mapreduce.engine.plan", "options specs")
 NAMED_IN_THE_ENGINE = {
     "mapreduce.api.steps": {"skip_bad_records"},
     "mapreduce.engine.usercode.shipping.source_check": {"skip_bad_records"},
     "mapreduce.engine.usercode.shipping.stored_code": {"spec.env"},
     "mapreduce.engine.usercode.shipping.pickling": {"Compared", "compared"},
-    # These only look alike: the fingerprint of an SSH key, and a folder in sandboxes.
+    # These matches are not features: an SSH key's fingerprint, and a folder in sandboxes.
     "mapreduce.data.remote.ssh_transport": {"fingerprint"},
     "mapreduce.engine.processes.sandbox": {"REQUIREMENTS"},
 }
-"""All that the engine says of features elsewhere. The first four are in ARCHITECTURE.md."""
+"""The feature names allowed in engine modules outside `DECLARE_OPTIONS`.
+
+ARCHITECTURE.md explains the first four entries.
+"""
 
 
 parsed = functools.cache(ast.parse)
@@ -124,7 +127,10 @@ parsed = functools.cache(ast.parse)
 
 @functools.cache
 def layer_of(module: str) -> str | None:
-    """The longest layer that holds `module`; a package's own __init__ is its own layer."""
+    """Return the most specific layer that contains `module`, or None.
+
+    The layer of a top-level package contains only its `__init__`.
+    """
     fitting = [layer for layer in LAYERS if inside(module, [layer])]
     fitting = [layer for layer in fitting if "." in layer or layer == module]
     return max(fitting, key=len, default=None)
@@ -132,7 +138,7 @@ def layer_of(module: str) -> str | None:
 
 def module_name(path: Path) -> str:
     parts = path.relative_to(ROOT).with_suffix("").parts
-    if parts[0] == "cli":  # dynamo/cli is a link to it
+    if parts[0] == "cli":  # dynamo/cli is a symlink to cli/
         parts = ("dynamo", *parts)
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
@@ -150,7 +156,7 @@ def statements(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def imports(module: str, tree: ast.AST) -> Iterator[tuple[int, str, str | None]]:
-    """(line, module, name) for every import, also in functions; name is None for `import x`."""
+    """Yield (line, module, name) for every import at any depth. `name` is None for `import x`."""
     for node in statements(tree):
         if isinstance(node, ast.Import):
             yield from ((node.lineno, alias.name, None) for alias in node.names)
@@ -166,13 +172,13 @@ def is_module(name: str) -> bool:
 
 
 def imported(module: str, name: str | None) -> str:
-    """`from dynamo.values import ring` imports dynamo.values.ring, not only its package."""
+    """Return the module that `from module import name` loads, which may be a submodule."""
     joined = f"{module}.{name}"
     return joined if name and is_module(joined) else module
 
 
 def violations(module: str, source: str) -> list[str]:
-    """What in `source`, the text of `module`, breaks the layers: one line each."""
+    """Return a message for each layering rule that a module's source breaks."""
     tree = parsed(source)
     found = []
     for line, target, name in imports(module, tree):
@@ -216,7 +222,7 @@ def broken_layers(module: str, target: str) -> Iterator[str]:
 
 
 def module_level_random(module: str, tree: ast.AST) -> Iterator[str]:
-    """Uses of random.choice and its like, whose state is shared by the whole process."""
+    """Yield a message for each use of the global random generator, such as `random.choice`."""
     for node in ast.walk(tree):
         if (
             isinstance(node, ast.Attribute)
@@ -245,7 +251,7 @@ def import_graph() -> dict[str, set[str]]:
 
 
 def feature_names(source: str) -> set[str]:
-    """The identifiers in `source` that name a feature, or one of its options."""
+    """Return the identifiers in `source` that refer to a feature or to a feature's option."""
     found = set()
     for node in ast.walk(parsed(source)):
         names = (getattr(node, field, None) for field in ("id", "attr", "arg", "name"))
@@ -256,7 +262,7 @@ def feature_names(source: str) -> set[str]:
 
 
 def knows_our_paths(source: str) -> bool:
-    """True if `source` uses the path of its own file, or of a module that it imports from us."""
+    """Return whether `source` uses its own `__file__` or that of an imported `mapreduce` module."""
     tree = parsed(source)
     ours = {name for _, target, name in imports("", tree) if inside(target, ["mapreduce"])}
     paths = {"__file__", *(f"{name}.__file__" for name in ours)}
@@ -269,11 +275,11 @@ def sources_in(layers: Iterable[str]) -> dict[str, str]:
     return {module: path.read_text() for module, path in files.items() if inside(module, layers)}
 
 
-# What must hold ----------------------------------------------------------------------------------
+# Tests of the layering rules ---------------------------------------------------------------------
 
 
 @pytest.mark.slow
-def test_every_import_goes_downward() -> None:
+def test_no_module_imports_a_higher_layer() -> None:
     found = [
         line
         for path in source_files("dynamo", "mapreduce", "cli")
@@ -292,12 +298,12 @@ def test_every_module_is_in_a_layer() -> None:
 
 
 @pytest.mark.slow
-def test_nothing_imports_an_old_name() -> None:
+def test_no_source_file_imports_an_old_module_name() -> None:
     targets = set().union(*import_graph().values())
     assert [name for name in targets if current_name(name) != name] == []
 
 
-def test_the_diagram_has_the_folders_in_the_order_of_their_layers() -> None:
+def test_architecture_diagram_lists_the_folders_in_layer_order() -> None:
     diagram = (ROOT / "ARCHITECTURE.md").read_text().partition("```\nmapreduce/\n")[2]
     drawn, parent = [], ""
     for indent, name in re.findall(r"^( +)(\w+)/", diagram.partition("```")[0], re.MULTILINE):
@@ -312,12 +318,12 @@ def test_the_diagram_has_the_folders_in_the_order_of_their_layers() -> None:
 
 
 @pytest.mark.slow
-def test_no_cycles() -> None:
+def test_import_graph_has_no_cycles() -> None:
     graphlib.TopologicalSorter(import_graph()).prepare()
 
 
 @pytest.mark.slow
-def test_the_engine_names_features_only_at_the_border() -> None:
+def test_engine_mentions_features_only_in_the_allowed_modules() -> None:
     found = {
         module: names
         for module, source in sources_in(ENGINE).items()
@@ -326,7 +332,7 @@ def test_the_engine_names_features_only_at_the_border() -> None:
     assert found == NAMED_IN_THE_ENGINE
 
 
-def test_no_feature_knows_the_paths_of_the_engine() -> None:
+def test_feature_modules_do_not_depend_on_engine_file_paths() -> None:
     assert [module for module, text in sources_in(FEATURES).items() if knows_our_paths(text)] == []
 
 
@@ -339,11 +345,11 @@ def test_no_feature_knows_the_paths_of_the_engine() -> None:
         "print(run.spec.env)",
     ],
 )
-def test_a_feature_in_the_engine_is_seen(source: str) -> None:
+def test_layer_check_detects_feature_names_in_source_code(source: str) -> None:
     assert feature_names(source)
 
 
-def test_a_path_of_the_engine_is_seen() -> None:
+def test_layer_check_detects_use_of_engine_file_paths() -> None:
     assert knows_our_paths("ENGINE = Path(__file__).parents[1] / 'tasks'")
     assert knows_our_paths(
         "from mapreduce.engine.usercode import awaiting\nfile = awaiting.__file__"
@@ -407,7 +413,7 @@ BAD_SOURCES = {
 
 
 @pytest.mark.parametrize(("module", "source"), BAD_SOURCES.values(), ids=BAD_SOURCES.keys())
-def test_a_violation_is_seen(module: str, source: str) -> None:
+def test_layer_check_detects_forbidden_imports(module: str, source: str) -> None:
     assert violations(module, source)
 
 
@@ -424,5 +430,5 @@ GOOD_SOURCES = {
 
 
 @pytest.mark.parametrize(("module", "source"), GOOD_SOURCES.values(), ids=GOOD_SOURCES.keys())
-def test_what_is_allowed_passes(module: str, source: str) -> None:
+def test_layer_check_accepts_allowed_imports(module: str, source: str) -> None:
     assert violations(module, source) == []

@@ -1,4 +1,4 @@
-"""CI and `make test-long` together run every row, and CI's rows have what is promised of them."""
+"""Tests how tests/support/lengths.py divides test cases between CI and `make test-long`."""
 
 from itertools import combinations, product
 
@@ -16,7 +16,9 @@ def rows(decorator):
 @pytest.mark.parametrize(
     ("choose", "together", "most"), [(lengths.each, 1, 5), (lengths.pairs, 2, 22)]
 )
-def test_ci_has_all_combinations_in_few_rows_and_the_others_are_long(choose, together, most):
+def test_few_ci_cases_cover_all_option_values_or_pairs_and_the_rest_are_long(
+    choose, together, most
+):
     def combined(rows):
         return {values for row in rows for values in combinations(enumerate(row), together)}
 
@@ -27,7 +29,7 @@ def test_ci_has_all_combinations_in_few_rows_and_the_others_are_long(choose, tog
     assert len(in_ci) <= most
 
 
-def test_longer_runs_have_more_seeds():
+def test_seed_ranges_are_divided_between_quick_ci_and_long_runs():
     assert rows(lengths.seeds(quick=2, in_ci=5, long=9)) == {
         (range(1, 3),): set(),
         (range(3, 6),): {"slow"},
@@ -36,6 +38,6 @@ def test_longer_runs_have_more_seeds():
     assert list(rows(lengths.seeds(in_ci=5, long=9))) == [(range(1, 6),), (range(1, 10),)]
 
 
-def test_shares_have_each_seed_once():
+def test_splitting_seeds_into_shares_uses_each_seed_once():
     shares = [list(seeds) for (seeds,) in rows(lengths.seeds(in_ci=0, long=7, shares=3))]
     assert shares == [[1, 2], [3, 4], [5, 6, 7]]

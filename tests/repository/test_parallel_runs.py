@@ -1,4 +1,4 @@
-"""The tests run in as many processes as suit the machine, and in any order."""
+"""Tests the support for running the test suite in parallel and in random order."""
 
 import re
 import subprocess
@@ -14,7 +14,7 @@ from tests.support.paths import ROOT
     ("cores", "memory_gb", "count"),
     [(1, 16, 1), (2, 16, 3), (2, 2, 2), (4, 16, 4), (64, 256, 8), (64, 5, 5), (4, 0.5, 1)],
 )
-def test_a_process_for_each_core_and_gb(cores, memory_gb, count):
+def test_number_of_pytest_processes_depends_on_cores_and_memory(cores, memory_gb, count):
     assert processes.count(cores, int(memory_gb * 10**9)) == count
 
 
@@ -25,7 +25,7 @@ def printed(folder, source, *options):
 
 
 @pytest.mark.slow
-def test_a_lone_surrogate_does_not_abort_the_run(tmp_path):
+def test_lone_surrogate_in_a_report_does_not_abort_an_xdist_run(tmp_path):
     source = (
         "import logging\n"
         "def test_log(): logging.error('\\udcff')\n"
@@ -35,7 +35,7 @@ def test_a_lone_surrogate_does_not_abort_the_run(tmp_path):
 
 
 @pytest.mark.slow
-def test_modules_are_shuffled_whole_also_with_xdist(tmp_path):
+def test_shuffle_option_reorders_modules_but_not_their_tests_under_xdist(tmp_path):
     for module in range(6):
         source = "".join(f"def test_{module}{test}(): ...\n" for test in range(7 - module))
         (tmp_path / f"test_{module}.py").write_text(source)

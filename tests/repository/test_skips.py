@@ -1,4 +1,4 @@
-"""No test is skipped without a word, and with `--strict-skips` none for a missing program."""
+"""Tests that skips print their reasons, and that `--strict-skips` fails avoidable skips."""
 
 import os
 import subprocess
@@ -38,7 +38,7 @@ MISSING = ("needs an anvil", "needs a hammer", "needs tongs", "needs a forge")
 
 
 def run_pytest(folder, *options):
-    """Run the tests above with the project's settings."""
+    """Run the sample tests in TESTS and MODULE with the project's pytest settings."""
     (folder / "test_each.py").write_text(TESTS)
     (folder / "test_module.py").write_text(MODULE)
     settings = ["-c", ROOT / "pyproject.toml", "--rootdir", folder, "--confcutdir", folder]
@@ -69,6 +69,6 @@ def test_strict_skips_fail_unless_they_are_unavoidable(tmp_path):
 
 
 @pytest.mark.slow
-def test_only_compiled_parts_may_be_lacking_on_request(tmp_path):
+def test_may_lack_compiled_option_allows_only_skips_for_compiled_parts(tmp_path):
     done = run_pytest(tmp_path, "--strict-skips", "--may-lack-compiled")
     assert "1 failed, 2 skipped, 1 xfailed, 3 errors" in done.stdout

@@ -13,8 +13,10 @@ SLEEP = re.compile(r"(time|gevent|asyncio)\.sleep\((?!0\))")
 
 
 def uses_of_time(node: ast.AST, polls: bool = False) -> Iterator[int]:
-    """The lines that assert on a clock, or sleep outside a loop that polls. Classes are left out:
-    they are mappers and servers, which may be slow on purpose."""
+    """Yield the lines that assert on a clock or sleep outside a polling loop.
+
+    Helper classes are ignored, because mappers and servers may be slow on purpose.
+    """
     if isinstance(node, ast.Assert) and CLOCK.search(ast.unparse(node.test)):
         yield node.lineno
     if isinstance(node, ast.Call) and not polls and SLEEP.match(ast.unparse(node)):
@@ -35,5 +37,5 @@ def test_no_test_asserts_a_duration_or_sleeps_for_a_fixed_time() -> None:
 
 
 @pytest.mark.parametrize("source", ["time.sleep(0.1)", "assert time.monotonic() - began < 5"])
-def test_both_are_found(source: str) -> None:
+def test_timing_check_detects_fixed_sleeps_and_duration_assertions(source: str) -> None:
     assert list(uses_of_time(ast.parse(source))) == [1]

@@ -1,4 +1,4 @@
-"""Copies of this checkout."""
+"""Copies this checkout's source files for tests that build or change them."""
 
 import os
 import shutil
@@ -16,6 +16,6 @@ def copy_sources(folder: Path) -> None:
         pytest.skip("needs a git checkout")
     command = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
     for name in subprocess.check_output(command, cwd=ROOT, text=True).splitlines():
-        if os.path.lexists(ROOT / name):  # not deleted since the last commit
+        if os.path.lexists(ROOT / name):  # git also lists files deleted since the last commit
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / name, folder / name, follow_symlinks=False)

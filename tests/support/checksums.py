@@ -2,6 +2,6 @@
 
 
 def with_the_same_crc(data: bytes) -> bytes:
-    """Other bytes: the polynomial of CRC-32 is added to the first five."""
+    """Return different bytes with the same CRC-32, by XORing its polynomial into the first five."""
     polynomial = bytes.fromhex("410671db01")
     return bytes(a ^ b for a, b in zip(data, polynomial)) + data[len(polynomial) :]

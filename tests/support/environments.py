@@ -15,9 +15,9 @@ from tests.support.paths import ROOT
 CONSTRAINTS = ROOT / "constraints.txt"
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["classifiers"]))
-"""The supported versions, oldest first."""
+"""The supported Python versions, oldest first."""
 QUICKLY = {"CFLAGS": "-O0 -g0", "PIP_COMPILE": "no", "PYTHONDONTWRITEBYTECODE": ""}
-"""Compiling is most of an installation: don't optimize C, and compile modules only on use."""
+"""Variables that speed up installation by skipping C optimization and bytecode precompilation."""
 ENVIRONMENT = QUICKLY | {
     name: value
     for name, value in os.environ.items()
@@ -26,7 +26,7 @@ ENVIRONMENT = QUICKLY | {
 
 
 def run(folder: Path, *command: object) -> str:
-    """What a command printed; fails the test with it if the exit code isn't 0."""
+    """Run a command and return its output. Fail the test if the command fails."""
     done = subprocess.run(
         [str(word) for word in command],
         cwd=folder,
@@ -40,15 +40,15 @@ def run(folder: Path, *command: object) -> str:
 
 
 def new_python(folder: Path, base: str | Path = sys.executable) -> Path:
-    """The interpreter of a new virtual environment."""
+    """Create a virtual environment and return the path of its interpreter."""
     run(folder.parent, base, "-m", "venv", folder)
     return folder / "bin" / "python"
 
 
 def find_python(version: str) -> Path:
-    """The interpreter of this version; skips the test if there is none."""
+    """Return the interpreter for a Python version, or skip the test if it is not installed."""
     found = shutil.which(f"python{version}")
-    # Version managers also have commands for versions that are switched off.
+    # Version managers also put shims for inactive versions on PATH, so try running the command.
     if not found or subprocess.run([found, "--version"], capture_output=True).returncode:
         pytest.skip(f"needs python{version} on PATH")
     return Path(found).resolve()

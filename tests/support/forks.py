@@ -1,18 +1,21 @@
-"""Turns the start of one of our programs into a fork of a process that has imported the package.
+"""Starts this project's programs faster by forking a process that has already imported them.
 
-Imports are nine tenths of the start of a server, a command or a task's process. After `install`,
-`subprocess.Popen` asks a *parent* for these programs: a process with one thread that has imported
-their modules, and does nothing but fork. The fork takes the arguments, variables, folder, file
-descriptors, limits, network and session that a spawned process would have. It is forked twice while
-the caller is a subreaper (prctl(2)), which makes it the caller's own child: waiting and signals
-work as always. A server or command first forks a parent of its own, for the programs it starts.
+Imports take 90% of the startup time of a server, command or task process. After `install`,
+`subprocess.Popen` requests these programs from a fork server, called a *parent* in the code. This
+is a single-threaded process that has imported their modules and only forks. The fork receives the
+arguments, environment, working directory, file descriptors, limits, network namespace and session
+that a spawned process would have.
 
-What differs: the fork finds modules imported, its hash seed is 0, and a node takes no commit on a
-busy machine for a sign of a slow disk. Everything else is spawned: other programs, those behind
-`sh` or `bwrap`, and those with other `_READ_AT_START` variables.
+A double fork while the caller is a subreaper (prctl(2)) makes the new process the caller's own
+child, so waiting and signals work as usual. A server or command first forks its own fork server for
+the programs that it starts.
 
-This file is also the parent's program. It imports nothing of `tests`, which would count as a
-module of the user in a task's process.
+A fork differs in three ways: its modules are already imported, its hash seed is 0, and a node does
+not mistake a busy machine for a slow disk. Other programs are spawned normally, as are those
+started through `sh` or `bwrap` or with different `_READ_AT_START` variables.
+
+This file is also the fork server's program. It imports nothing from `tests`, because a task process
+would treat that as a user module.
 """
 
 import builtins
@@ -75,7 +78,10 @@ TABLES: Modules = (
     "numpy.random",
     "pandas",
 )
-"""For a template that imports these libraries anyway. They keep the first one's thread counts."""
+"""The modules preloaded for a template process that would import pandas anyway.
+
+These libraries keep the thread counts that the first such process requested.
+"""
 LOCAL_RUNS: Modules = (
     *TASKS,
     "dynamo.cli.mapreduce",
@@ -86,7 +92,7 @@ LOCAL_RUNS: Modules = (
     "psutil",
     "rich.progress",
 )
-"""Like `TASKS` without gevent and zerorpc, which the tasks of a local run don't have."""
+"""The modules preloaded for `mapreduce run`. Local tasks must not load gevent or zerorpc."""
 CLUSTERS: Modules = (
     *LOCAL_RUNS,
     "dynamo.cli.dynamo",
@@ -104,12 +110,15 @@ CLUSTERS: Modules = (
 
 _OUR_MODULES = re.compile(r"mapreduce|(dynamo\.cli|mapreduce\.cluster)\..*|tests.*\.serv\w+")
 _READ_AT_START = re.compile(rb"(PYTHON|LC_|MALLOC_|GEVENT).*|LANG|LD_PRELOAD|TZ|MAPREDUCE_CORE")
-"""Variables that Python, the C library or an imported module has read before the fork. Not
-LD_LIBRARY_PATH: the import of OpenCV changes it, and no later program would be a fork."""
+"""Matches variables that Python, the C library or an imported module reads before the fork.
+
+LD_LIBRARY_PATH is left out because importing OpenCV changes it, which would disable all later
+forks.
+"""
 _SEED = {b"PYTHONHASHSEED": b"0"}
 _OVERDUE_S = 60.0
 _TITLE_BYTES, _VARIABLES_BYTES = 4096, 65536
-"""The room that a parent has for what /proc shows of its forks."""
+"""The space that a fork server reserves for its forks' `cmdline` and `environ` in /proc."""
 _LIMITS = {number for name, number in vars(resource).items() if name.startswith("RLIMIT_")}
 _NETWORK = Path("/proc/thread-self/ns/net")
 _PR_SET_CHILD_SUBREAPER, _PR_GET_CHILD_SUBREAPER = 36, 37
@@ -120,7 +129,7 @@ _spawn_signature = inspect.signature(_spawn)
 
 
 def modules_for(words: list[str]) -> Modules | None:
-    """What the parent of `python WORDS` has imported; None for a program that is spawned."""
+    """Return the modules to preload for `python WORDS`, or None if the program must be spawned."""
     match words:
         case ["-P", "-c", code, *_] if "mapreduce.executor" in code:
             return TASKS
@@ -139,23 +148,23 @@ def _scripts() -> list[str]:
     return [str(Path(sys.executable).with_name(name)) for name in ("dynamo", "mapreduce")]
 
 
-# The caller --------------------------------------------------------------------------------------
+# The process that calls Popen --------------------------------------------------------------------
 
 
 class Parents:
-    """The parents of one process. Each starts when it is first needed."""
+    """The fork servers of one process. Each server starts when it is first needed."""
 
     def __init__(self, only: socket.socket | None = None) -> None:
-        """`only` leads to a parent that serves all programs."""
+        """If `only` is given, use the fork server at that socket for all programs."""
         self.are_used = True
-        """While it is false, all programs are spawned."""
+        """Whether forking is enabled. If false, all programs are spawned."""
         self._only = only
         self._for_tasks = TASKS
         self._started: dict[Modules, tuple[subprocess.Popen, socket.socket]] = {}
         self._lock = threading.Lock()
 
     def install(self) -> None:
-        """Serve `subprocess.Popen` in this process from now on. Needs Linux."""
+        """Patch `subprocess.Popen` in this process to use the fork servers. Requires Linux."""
         usual = _circumstances(dict(os.environb))
 
         def execute_child(popen: subprocess.Popen, *given: object) -> None:
@@ -177,12 +186,12 @@ class Parents:
         subprocess.Popen._execute_child = execute_child
 
     def choose_for_templates(self) -> None:
-        """Give each template the parent that has most of its imports."""
+        """Start each template process from the fork server that preloads most of its imports."""
         from mapreduce.executor import launching
         from mapreduce.executor.templates import pool
 
         def start_first(origin: launching.Origin) -> None:
-            if not self.are_used:  # A parent can be chosen only when the job's imports are known.
+            if not self.are_used:  # choosing a fork server must wait for the job's imports
                 start_early(origin)
 
         def template(fd: int, mark: str, origin: launching.Origin) -> subprocess.Popen:
@@ -235,14 +244,14 @@ class Parents:
                     cwd=Path(__file__).parents[2],
                     stdin=its_end,
                     stdout=subprocess.DEVNULL,
-                    process_group=0,  # Ctrl-C is not for it
+                    process_group=0,  # keeps Ctrl-C from reaching the fork server
                 )
             self._started[request.preloaded] = process, control
         return self._started[request.preloaded][1]
 
 
 def _request(call: SimpleNamespace) -> SimpleNamespace | None:
-    """What a fork must know of a call of `Popen`; None if only a spawned process will do."""
+    """Return the fork request for a `Popen` call, or None if the program must be spawned."""
     special = (call.executable, call.preexec_fn, call.gid, call.gids, call.uid)
     if call.shell or not call.close_fds or any(one is not None for one in special):
         return None
@@ -274,7 +283,7 @@ def _request(call: SimpleNamespace) -> SimpleNamespace | None:
 
 
 def _circumstances(variables: dict[bytes, bytes]) -> object:
-    """What a fork can't take over, so it must be as it was when the parent started."""
+    """Return the state that a fork can't change, which must match that of the fork server."""
     read = {name: value for name, value in variables.items() if _READ_AT_START.fullmatch(name)}
     return _SEED | read, os.getpid(), os.getsid(0), os.geteuid(), sys.executable
 
@@ -298,11 +307,11 @@ def _as_subreaper() -> Iterator[None]:
         _libc.prctl(_PR_SET_CHILD_SUBREAPER, before.value, 0, 0, 0)
 
 
-# The parent and its forks ------------------------------------------------------------------------
+# The fork server and its forks -------------------------------------------------------------------
 
 
 def _serve() -> socket.socket:
-    """Fork for each channel that arrives on stdin, until that ends. Returns only in a fork."""
+    """Fork once for each socket received on stdin, and exit at EOF. Only the forks return."""
     control = socket.socket(fileno=0)
     while fds := socket.recv_fds(control, 1, 1)[1]:
         channel = socket.socket(fileno=fds[0])
@@ -313,12 +322,12 @@ def _serve() -> socket.socket:
             return channel
         os.waitpid(between, 0)
         with channel, contextlib.suppress(OSError):
-            channel.send(b".")  # the caller has adopted the fork
+            channel.send(b".")  # tells the caller that the fork is now its child
     os._exit(0)
 
 
 def _become_requested(channel: socket.socket) -> list[str]:
-    """Make this fork what the caller has asked for. Returns the words after `python`."""
+    """Set up this fork as the caller requested, and return its arguments after `python`."""
     message, fds, _, _ = socket.recv_fds(channel, 1 << 20, 250)
     if not message:  # the caller was interrupted
         os._exit(1)
@@ -381,7 +390,9 @@ def _take_over(request: SimpleNamespace) -> None:
 
 def _show(command: list[str], variables: dict[bytes, bytes]) -> None:
     """Overwrite the memory that /proc shows as `cmdline` and `environ`, as setproctitle(3) does.
-    The C library must no longer use the variables in it."""
+
+    The C library must no longer refer to the environment variables in that memory.
+    """
     fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
     start, end, variables_start, variables_end = map(int, fields[45:49])
     # If the last byte is not zero, the kernel shows the text up to the first zero.
@@ -392,7 +403,7 @@ def _show(command: list[str], variables: dict[bytes, bytes]) -> None:
 
 
 def _open_streams() -> None:
-    """Python has chosen the buffering of the old ones for the parent's files."""
+    """Reopen the standard streams, whose buffering was chosen for the fork server's files."""
     for fd, name in enumerate(("stdin", "stdout", "stderr")):
         old = getattr(sys, name)
         buffering = 0 if fd and old.write_through else -1
@@ -406,7 +417,7 @@ def _open_streams() -> None:
 
 
 def _run(words: list[str]) -> None:
-    """Do what `python WORDS` does."""
+    """Run the program in this process, as `python WORDS` would."""
     main = sys.modules["__main__"] = ModuleType("__main__")
     main.__builtins__ = builtins
     sys.orig_argv = [sys.executable, *words]
@@ -457,7 +468,7 @@ if __name__ == "__main__":
     if "COVERAGE_PROCESS_CONFIG" in os.environ:
         _save_coverage_before_reports()
     assert threading.active_count() == 1, "an import has started a thread"
-    warnings.filterwarnings("ignore", ".* is multi-threaded")  # as in a template
+    warnings.filterwarnings("ignore", ".* is multi-threaded")  # as template processes do
     os.environb.clear()
     _show([sys.executable, __file__], {})
     gc.freeze()

@@ -1,4 +1,4 @@
-"""Imitates another host at a shared disk."""
+"""Simulates a second host that uses the same shared disk."""
 
 import contextlib
 import fcntl
@@ -10,7 +10,10 @@ import pytest
 
 @contextlib.contextmanager
 def on_another_host(*, shares_locks: bool = False) -> Iterator[None]:
-    """Unless it `shares_locks`, it gets every lock, as on Lustre with `localflock`."""
+    """Change the host name for the `with` block.
+
+    Unless `shares_locks` is true, every `flock` succeeds, as on Lustre with `localflock`.
+    """
     system, name, *rest = os.uname()
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(os, "uname", lambda: os.uname_result((system, f"{name}-2", *rest)))

@@ -1,4 +1,4 @@
-"""How many of a test's seeds or rows `make test` runs, how many CI, and `make test-long` all."""
+"""Divides a test's seeds or cases between `make test`, CI and `make test-long`."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -8,11 +8,11 @@ import pytest
 from hypothesis import settings
 
 fewer_examples = settings(max_examples=settings().max_examples // 4)
-"""For a property test whose examples are expensive, as those that run jobs are."""
+"""Hypothesis settings for property tests with expensive examples, such as whole jobs."""
 
 
 def first(values: Iterable[object], *, in_ci: int, quick: int = 0) -> list[object]:
-    """Parameters of which `make test` runs the first `quick`, and CI the first `in_ci`."""
+    """Mark parameters so that `make test` runs the first `quick`, and CI the first `in_ci`."""
     marks = [()] * quick + [pytest.mark.slow] * (in_ci - quick)
     return [
         pytest.param(value, marks=marks[place] if place < in_ci else pytest.mark.long)
@@ -21,8 +21,11 @@ def first(values: Iterable[object], *, in_ci: int, quick: int = 0) -> list[objec
 
 
 def seeds(*, in_ci: int, long: int, quick: int = 0, shares: int = 1) -> pytest.MarkDecorator:
-    """The parameter `seeds`: a range. `make test` runs the seeds from 1 to `quick`, CI also those
-    up to `in_ci`, and `make test-long` all up to `long`: together, or in `shares` side by side."""
+    """Parametrize a test with `seeds`, a range of random seeds.
+
+    `make test` runs the seeds from 1 to `quick`, and CI continues up to `in_ci`. `make test-long`
+    runs all seeds up to `long`, split into `shares` cases that can run in parallel.
+    """
     ranges = [(1, quick, ()), (quick + 1, in_ci, pytest.mark.slow)]
     borders = [long * share // shares for share in range(shares + 1)]
     ranges += [(before + 1, last, pytest.mark.long) for before, last in pairwise(borders)]
@@ -35,13 +38,16 @@ def seeds(*, in_ci: int, long: int, quick: int = 0, shares: int = 1) -> pytest.M
 
 
 def pairs(**options: Iterable[object]) -> pytest.MarkDecorator:
-    """A parameter for each option. In CI each value meets each value of every other option;
-    `make test-long` runs the rest of the product. A mapping gives names to its values."""
+    """Parametrize a test with all combinations of the options, covering each value pair in CI.
+
+    `make test-long` runs the remaining combinations. If an option is a mapping, its keys become the
+    test ids.
+    """
     return _product(options, together=2)
 
 
 def each(**options: Iterable[object]) -> pytest.MarkDecorator:
-    """Like `pairs`, for options that hardly bear on each other: each value runs in CI."""
+    """Parametrize like `pairs`, but cover only each single value in CI, for independent options."""
     return _product(options, together=1)
 
 
@@ -69,8 +75,10 @@ def _named(option: str, values: Iterable[object]) -> list[tuple[str, object]]:
 
 
 def _covering(rows: list[tuple[int, ...]], together: int) -> set[tuple[int, ...]]:
-    """Few of the rows, which have every combination of `together` values that any row has. Each
-    next one adds the most combinations, and of such rows it has the values that were used least."""
+    """Return a small subset of `rows` that covers every combination of `together` values.
+
+    Rows are chosen greedily by how many combinations they add. Ties go to the least-used values.
+    """
     missing = {row: set(combinations(enumerate(row), together)) for row in rows}
     used: Counter[tuple[int, int]] = Counter()
     chosen = set()

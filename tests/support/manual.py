@@ -13,7 +13,7 @@ FILES = sorted(
     + [
         Path(parent, name)
         for folder in (*FOLDERS, ".ci")
-        for parent, _, names in os.walk(ROOT / folder)  # it does not enter linked folders
+        for parent, _, names in os.walk(ROOT / folder)  # os.walk does not follow symlinks
         for name in names
         if "__pycache__" not in parent and not Path(parent, name).is_symlink()
     ]
@@ -31,7 +31,7 @@ def text_of(path: Path) -> str:
 
 
 def prose(page: Path) -> str:
-    """A page without its blocks of code."""
+    """Return a page's text without its code blocks."""
     return re.sub(r"(?ms)^ *```.*?^ *```", "", text_of(page))
 
 

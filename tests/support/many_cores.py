@@ -1,4 +1,4 @@
-"""As `sitecustomize.py` of an environment, it makes all its processes see PRETEND_CORES cores."""
+"""A `sitecustomize.py` that makes every Python process see PRETEND_CORES cores."""
 
 import os
 
@@ -7,7 +7,7 @@ if _cores := int(os.environ.get("PRETEND_CORES", 0)):
     _at_start = _real_affinity(0)
 
     def _affinity(pid):
-        """A process that has restricted itself sees the truth."""
+        """Return the simulated cores, or the real ones if the process has narrowed its affinity."""
         allowed = _real_affinity(pid)
         return set(range(_cores)) if allowed >= _at_start else allowed
 

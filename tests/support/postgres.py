@@ -23,7 +23,7 @@ def programs():
 def server():
     """Start a new server, and yield its connection string."""
     user = "nobody" if os.geteuid() == 0 else None  # PostgreSQL refuses to run as root
-    # Unlike pytest's folders, /tmp is open to that user, and short enough for a socket's path.
+    # Unlike pytest's folders, /tmp is accessible to `nobody` and short enough for a socket's path.
     with tempfile.TemporaryDirectory(prefix="postgres-", dir="/tmp") as folder:
         if user:
             shutil.chown(folder, user)

@@ -2,12 +2,15 @@
 
 from dynamo.system.resources import usable_cpus, usable_memory_bytes
 
-MOST = 8
+MAX_PROCESSES = 8
 
 
 def count(cores: int, memory_bytes: int) -> int:
-    """One for each core and GB. Two cores get three, because many tests wait."""
-    return max(1, min(3 if cores == 2 else cores, memory_bytes // 10**9, MOST))
+    """Return the number of pytest processes: one per core, but at most one per GB of memory.
+
+    A two-core machine runs three processes, because many tests spend their time waiting.
+    """
+    return max(1, min(3 if cores == 2 else cores, memory_bytes // 10**9, MAX_PROCESSES))
 
 
 if __name__ == "__main__":

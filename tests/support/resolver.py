@@ -1,4 +1,4 @@
-"""A resolver for this process. It knows only what a test tells it, and asks no name server."""
+"""A fake DNS resolver that knows only the names that a test adds."""
 
 import socket
 import threading
@@ -11,7 +11,7 @@ from tests.support.waiting import DEADLINE_S
 
 
 class Resolver:
-    """The lookup of a name that begins with "slow" waits for `may_answer`."""
+    """A fake `getaddrinfo`. Lookups of names that start with "slow" wait for `may_answer`."""
 
     def __init__(self):
         self.ips = {}

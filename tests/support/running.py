@@ -1,4 +1,4 @@
-"""Runs the servers of a cluster.ini for as long as tests need them, and restores shared ones."""
+"""Starts and stops test clusters, and restores shared clusters between tests."""
 
 import signal
 from collections.abc import Iterator
@@ -12,12 +12,12 @@ from mapreduce.errors import JobError
 from tests.support.waiting import DEADLINE_S, wait_until
 
 clusters: list[tuple[ClusterConfig, ClusterProcesses]] = []
-"""Those that run now. One that outlives a test is shared, and conftest.py restores it."""
+"""The running clusters. conftest.py restores any cluster that outlives a test."""
 PATIENTLY = "tests.support.serve_patiently"
 
 
 def patiently(command: list[str]) -> list[str]:
-    """The command `python ... -m MODULE ...` of a server, with patient failure detectors."""
+    """Rewrite a server's `python -m MODULE` command to use long failure-detection timeouts."""
     place = command.index("-m") + 1
     return [*command[:place], PATIENTLY, *command[place:]]
 
@@ -29,7 +29,11 @@ class PatientProcesses(ClusterProcesses):
 
 @contextmanager
 def running(config: ClusterConfig, *, patient: bool = True) -> Iterator[ClusterProcesses]:
-    """A test that makes a server silent, and waits until others notice, can't be `patient`."""
+    """Run the cluster's servers during the `with` block.
+
+    `patient` lengthens the failure-detection timeouts. Turn it off if the test waits for a silent
+    server to be detected.
+    """
     cluster = PatientProcesses(config) if patient else ClusterProcesses(config)
     clusters.append((config, cluster))
     try:
@@ -41,7 +45,7 @@ def running(config: ClusterConfig, *, patient: bool = True) -> Iterator[ClusterP
 
 
 def restore(config: ClusterConfig, cluster: ClusterProcesses) -> None:
-    """Undo what a test may have left: stopped or ended servers, running jobs, drained workers."""
+    """Resume or restart servers, kill running jobs and undrain workers after a test."""
     alive = cluster.running()
     for process in alive.values():
         process.signal(signal.SIGCONT)
@@ -58,7 +62,7 @@ def free_workers(master: Connection) -> None:
     """Kill all running jobs, and wait until every worker is idle and takes tasks."""
     for job in master.jobs():
         if job["state"] == "running":
-            with suppress(JobError):  # it has just ended
+            with suppress(JobError):  # the job may have just ended
                 master.kill_job(job["name"])
     for worker in master.workers():
         if worker["draining"]:

@@ -1,9 +1,9 @@
-"""A server that does not take a busy machine for a failure.
+"""Runs a server with long timeouts, so that it does not mistake a busy machine for a failure.
 
     python -m tests.support.serve_patiently MODULE ARGUMENTS...    # for `python -m MODULE ...`
 
-Only silence is judged later. A server that has ended is noticed as soon as ever, by its closed
-connections.
+Only silent servers are detected later. A server that exits is still noticed immediately, because
+its connections close.
 """
 
 import runpy
@@ -22,7 +22,7 @@ PATIENCE_S = 60.0
 
 
 def patient(policy: Policy) -> Policy:
-    """A slow worker may collect more strikes, and a slow task gets no backup."""
+    """Return a policy that tolerates more missed heartbeats and delays backup attempts."""
     strikes = round(policy.strikes * PATIENCE_S / policy.worker_timeout_s)
     times = ("worker_timeout_s", "order_timeout_s", "backup_after_s")
     return msgspec.structs.replace(policy, strikes=strikes, **dict.fromkeys(times, PATIENCE_S))

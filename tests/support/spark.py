@@ -1,4 +1,4 @@
-"""Spark for tests, which are skipped where it can't run."""
+"""Helpers that start and stop Spark, and skip tests where it is not installed."""
 
 import contextlib
 import importlib.util
@@ -21,7 +21,7 @@ needs_spark = pytest.mark.skipif(
 )
 
 QUICK_JAVA = {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"}
-"""Variables for a JVM that lives for seconds: it would spend most of them on optimizing itself."""
+"""Variables that keep a short-lived JVM from spending most of its time on JIT compilation."""
 
 
 def stop_java() -> None:
@@ -36,8 +36,10 @@ def stop_java() -> None:
 
 @contextlib.contextmanager
 def standalone_cluster(folder: Path) -> Iterator[str]:
-    """The URL of a cluster of Spark's own kind on loopback: a master, and two workers with a core
-    each. All their files are in `folder`."""
+    """Run a standalone Spark cluster on loopback, and yield its URL.
+
+    The cluster has a master and two single-core workers, and keeps all its files in `folder`.
+    """
     import pyspark
 
     [port] = free_ports(1)
@@ -62,7 +64,7 @@ def standalone_cluster(folder: Path) -> Iterator[str]:
     servers = [start("127.0.0.1", "master.Master", "--port", str(port))]
     try:
         limits = ["--cores", "1", "--memory", "1g", "--work-dir", str(folder / "work")]
-        # Spark copies a slow task only to another host.
+        # The workers need two addresses, because Spark runs speculative tasks only on another host.
         hosts = ("127.0.0.1", "127.0.0.2")
         servers += [start(host, "worker.Worker", *limits, url) for host in hosts]
         wait_until(

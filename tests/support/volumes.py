@@ -11,7 +11,7 @@ from tests.support.waiting import wait_until
 
 
 class Volume:
-    """A small file system of its own at `folder`."""
+    """A small file system mounted at `folder`."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True)
@@ -22,14 +22,14 @@ class Volume:
         self.run("mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", str(self.folder))
 
     def unmount(self) -> None:
-        """The kernel may hold it for a moment after the last process that used it has ended."""
+        """Unmount the volume, retrying because it may stay busy briefly after its users exit."""
         wait_until(self._unmounted, f"the unmounting of {self.folder}")
 
     def _unmounted(self) -> bool:
         return subprocess.run(["umount", str(self.folder)], capture_output=True).returncode == 0
 
     def fill(self, but_bytes: int) -> None:
-        """Take all room but so much."""
+        """Fill the volume until only `but_bytes` are free."""
         room = os.statvfs(self.folder)
         with self._ballast.open("ab") as file:
             if taken_bytes := room.f_bavail * room.f_frsize - but_bytes:

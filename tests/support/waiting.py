@@ -1,4 +1,4 @@
-"""Waits for what other threads, greenlets or processes do, with one deadline for all tests."""
+"""Helpers that wait for other threads, greenlets or processes, with one deadline for all tests."""
 
 import time
 from collections.abc import Callable
@@ -6,11 +6,11 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-# Only a hang reaches it, however busy the machine is. To show that something ends without waiting
-# for a timeout, a test makes that timeout `FOREVER_S`.
+# The deadline is so long that only a hang reaches it, even on a busy machine. To show that an
+# operation does not wait for a timeout, a test sets that timeout to `FOREVER_S`.
 DEADLINE_S = 300.0
 FOREVER_S = 3000.0
-LONGEST_POLL_S = 0.25
+MAX_POLL_S = 0.25
 
 
 def wait_until(
@@ -31,18 +31,21 @@ def wait_until(
         waited_s = time.monotonic() - began_at
         if waited_s > deadline_s:
             raise AssertionError(f"waited {deadline_s:.0f} s in vain for: {what}")
-        sleep(max(poll_s, min(waited_s / 10, LONGEST_POLL_S)))
+        sleep(max(poll_s, min(waited_s / 10, MAX_POLL_S)))
     return value
 
 
 def yield_until(condition: Callable[[], object], what: str) -> None:
-    """`wait_until` for a condition that other greenlets of this thread make true."""
-    import gevent  # some processes that wait here must not load it
+    """Wait like `wait_until`, but let this thread's other greenlets run meanwhile."""
+    import gevent  # imported late, because some users of this module must not load gevent
 
     wait_until(condition, what, poll_s=0.002, sleep=gevent.sleep)
 
 
 def stall(seconds: float, sleep: Callable[[float], T] = time.sleep) -> T:
-    """Play a slow or stopped party. The delay is the fault that the test injects, never a wait for
-    something: the test must also pass if it lasts much longer."""
+    """Sleep to simulate a slow or paused component.
+
+    Use this only to inject a fault, never to wait for an event. The test must also pass if the
+    delay lasts much longer.
+    """
     return sleep(seconds)

@@ -1,5 +1,8 @@
-"""examples/deploy/Dockerfile builds, and jobs run in its image. No registry of images is needed,
-and no container runtime: the base is made of Debian's packages, and commands run in a chroot."""
+"""Tests that examples/deploy/Dockerfile builds an image that can run jobs.
+
+No image registry or container runtime is needed. The base image is built from Debian packages, and
+commands run in a chroot.
+"""
 
 import os
 import platform
@@ -16,7 +19,7 @@ JOB = "from mapreduce import Dataset; print(Dataset.range(10).sum())"
 
 
 @pytest.mark.long
-def test_the_image_runs_a_cluster_as_its_own_user(tmp_path: Path) -> None:
+def test_docker_image_runs_a_cluster_as_the_dynamo_user(tmp_path: Path) -> None:
     if not (shutil.which("buildah") and shutil.which("mmdebstrap")):
         pytest.skip("needs buildah and mmdebstrap")
     if os.geteuid():

@@ -1,4 +1,4 @@
-"""`init --hosts A,B,C --nodes 9`: three nodes and three workers in each network namespace."""
+"""Tests a cluster with three nodes and three workers per host, using network namespaces."""
 
 import shutil
 
@@ -50,7 +50,7 @@ def cluster(network, tmp_path, monkeypatch):
 
 
 def check_shares(workers):
-    """The workers of one host have all of it, once. Each has at least one CPU."""
+    """Check that a host's workers divide its CPUs and memory, with at least one CPU each."""
     assert len(workers) == 3
     assert sum(worker["slots"] for worker in workers) == max(usable_cpus(), 3)
     for worker in workers:
@@ -59,7 +59,9 @@ def check_shares(workers):
 
 
 @pytest.mark.long
-def test_workers_share_their_host_and_the_cluster_survives_its_loss(cluster, network, tmp_path):
+def test_workers_divide_host_resources_and_cluster_survives_losing_a_host(
+    cluster, network, tmp_path
+):
     for address in cluster.processes.hosts:
         check_shares([worker for worker in cluster.master.workers() if worker["host"] == address])
     assert Growing.of(cluster.config.path).found("status")["tolerance"] == (
@@ -71,7 +73,7 @@ def test_workers_share_their_host_and_the_cluster_survives_its_loss(cluster, net
     wait_until(job.pieces, "the pieces of the other maps")
 
     lost = cluster.config.master(cluster.leader).host
-    network.unplug(cluster.processes.hosts[lost])  # first, so that no connection is closed
+    network.unplug(cluster.processes.hosts[lost])  # before the kills, so peers see only silence
     for server in servers(cluster.config):
         if server.host == lost:
             cluster.kill(server.kind, server.name)

@@ -1,4 +1,4 @@
-"""Servers that listen on another address than the one that others call, and on IPv6."""
+"""Tests servers that listen behind forwarded ports or on IPv6."""
 
 import socket
 import socketserver
@@ -29,7 +29,7 @@ class MyReducer(Reducer):
 
 @contextmanager
 def forwarded(public, private):
-    """Pass connections from one (host, port) to another, as the host of a container does."""
+    """Forward connections from the `public` (host, port) to `private`, like a container's host."""
 
     def copy(source, target):
         with suppress(OSError):
@@ -54,7 +54,7 @@ def forwarded(public, private):
             server.shutdown()
 
 
-def counts_lines(folder, text):
+def check_line_count_job(folder, text):
     (folder / "cluster.ini").write_text(text + "[worker w1]\nnode = n1\nslots = 1\n")
     (folder / "job.py").write_text(JOB)
     (folder / "lines").write_text("a\nb\na\n")
@@ -78,7 +78,7 @@ def test_a_job_runs_on_servers_that_are_called_through_forwarded_ports(tmp_path,
             if "master" in server:
                 text += f"election = 127.0.0.2:{election}\n"
                 stack.enter_context(forwarded(("127.0.0.2", election), ("127.0.0.1", election)))
-        counts_lines(tmp_path, text)
+        check_line_count_job(tmp_path, text)
 
 
 @pytest.mark.long
@@ -93,7 +93,7 @@ def test_a_job_runs_on_ipv6(tmp_path, monkeypatch):
     for server in ("node n1", "node n2", "master m1", "master m2"):
         text += f"[{server}]\naddress = [::1]:{next(ports)}\n"
         text += f"election = [::1]:{next(ports)}\n" * ("master" in server)
-    counts_lines(tmp_path, text)
+    check_line_count_job(tmp_path, text)
 
 
 def loaded(folder, text):
@@ -105,7 +105,7 @@ def loaded(folder, text):
     ("written", "meant"),
     [("0.0.0.0", "0.0.0.0:7401"), ("[::]", "[::]:7401"), ("[0::1]:80", "[::1]:80")],
 )
-def test_listen_has_the_port_of_the_address_unless_it_names_one(tmp_path, written, meant):
+def test_listen_setting_defaults_to_the_port_of_the_server_address(tmp_path, written, meant):
     text = f"[cluster]\nkeys = k\n[node a]\naddress = a.example:7401\nlisten = {written}\n"
     assert loaded(tmp_path, text).node("a").listen == meant
 
@@ -114,6 +114,8 @@ def test_listen_has_the_port_of_the_address_unless_it_names_one(tmp_path, writte
     ("written", "reason"),
     [("0.0.0.0", "has no keys"), ("[::]", "has no keys"), ("eth0", "expected an IP address")],
 )
-def test_listen_does_not_open_a_cluster_without_keys(tmp_path, written, reason):
+def test_listen_setting_rejects_interface_names_and_wildcards_without_keys(
+    tmp_path, written, reason
+):
     with pytest.raises(ConfigError, match=rf":3: listen = .*{reason}"):
         loaded(tmp_path, f"[node a]\naddress = 127.0.0.1:7401\nlisten = {written}\n")

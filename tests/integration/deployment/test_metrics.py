@@ -1,4 +1,4 @@
-"""Prometheus reads the metrics of every server of a cluster, and understands them."""
+"""Tests the servers' Prometheus metrics, readiness endpoints and example monitoring files."""
 
 import contextlib
 import json
@@ -44,7 +44,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]
 
 
 def readiness(address: str) -> int:
-    """The status of `/ready`; 0 if nothing listens."""
+    """Return the HTTP status of `/ready`, or 0 if no server is listening."""
     try:
         with urllib.request.urlopen(f"http://{address}/ready", timeout=DEADLINE_S) as answer:
             return int(answer.status)
@@ -56,7 +56,7 @@ def readiness(address: str) -> int:
 
 
 @pytest.mark.slow
-def test_a_worker_is_ready_with_a_master_and_a_node_without_its_peers(tmp_path: Path) -> None:
+def test_worker_readiness_needs_a_master_but_node_readiness_needs_no_peers(tmp_path: Path) -> None:
     pytest.importorskip("prometheus_client")
     config = with_metrics(write_config(tmp_path, nodes=2, masters=1, workers=1, slots=1))
     commands = {one.name: ClusterProcesses(config).command(one) for one in servers(config)}
@@ -85,7 +85,9 @@ def promtool(*arguments: str, stdin: str = "") -> None:
 
 
 @pytest.mark.slow
-def test_prometheus_reads_every_server(cluster: ClusterConfig, tmp_path: Path) -> None:
+def test_prometheus_scrapes_metrics_from_every_server(
+    cluster: ClusterConfig, tmp_path: Path
+) -> None:
     if not shutil.which("prometheus"):
         pytest.skip("needs Debian's package prometheus")
     (port,) = free_ports(1)
@@ -103,10 +105,10 @@ def test_prometheus_reads_every_server(cluster: ClusterConfig, tmp_path: Path) -
     )
 
     def found(query: str) -> dict[str, str]:
-        """The values of a query, by instance."""
+        """Return the results of a Prometheus query, keyed by instance."""
         try:
             answer = json.loads(read_url(f"http://127.0.0.1:{port}/api/v1/query?query={query}"))
-        except OSError:  # it is starting
+        except OSError:  # Prometheus is still starting
             return {}
         return {one["metric"]["instance"]: one["value"][1] for one in answer["data"]["result"]}
 
@@ -126,7 +128,7 @@ def read_url(url: str) -> Any:
 
 
 @pytest.mark.slow
-def test_requests_are_counted_from_the_start(cluster: ClusterConfig) -> None:
+def test_node_metrics_count_puts_without_exposing_keys_or_values(cluster: ClusterConfig) -> None:
     node = cluster.nodes[0]
 
     def puts() -> int:
@@ -134,7 +136,7 @@ def test_requests_are_counted_from_the_start(cluster: ClusterConfig) -> None:
         return int(float(re.search(pattern, read(node.metrics))[1]))  # type: ignore[index]
 
     before = puts()
-    call = zerorpc.Client(f"tcp://{node.address}")  # always asks this node
+    call = zerorpc.Client(f"tcp://{node.address}")  # unlike Client, it calls only this node
     for number in range(20):
         call.put(f"key:{number}", b"secret value")
     call.close()
@@ -143,26 +145,26 @@ def test_requests_are_counted_from_the_start(cluster: ClusterConfig) -> None:
 
 
 @pytest.mark.slow
-def test_names_and_units_follow_the_conventions(cluster: ClusterConfig) -> None:
+def test_metric_names_and_units_follow_prometheus_conventions(cluster: ClusterConfig) -> None:
     for address in addresses(cluster):
         promtool("check", "metrics", stdin=read(address))
 
 
 @pytest.mark.slow
-def test_the_example_rules_are_valid_and_fire() -> None:
+def test_example_alert_rules_are_valid_and_fire() -> None:
     promtool("check", "rules", "alerts.yml")
     promtool("test", "rules", "alerts_test.yml")
 
 
 @pytest.mark.parametrize("file", ["alerts.yml", "dashboard.json"])
-def test_the_examples_name_only_metrics_that_exist(file: str) -> None:
+def test_monitoring_examples_use_only_existing_metrics(file: str) -> None:
     series = {metric.name + suffix for metric in METRICS for suffix in SUFFIXES[metric.kind]}
     text = (EXAMPLES / file).read_text()
     named = set(re.findall(r"\b(?:dynamo|mapreduce)_\w+", text))
     assert named and named <= series
 
 
-def test_a_missing_library_is_an_error_that_says_what_to_do(
+def test_missing_prometheus_client_error_suggests_pip_install(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(sys.modules, "prometheus_client", None)

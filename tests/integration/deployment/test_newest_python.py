@@ -1,5 +1,8 @@
-"""Bytecode changes with each version of Python, so the code that reads it is tested on the newest
-too. This environment has only the libraries that these tests need, and no compiled core."""
+"""Runs the tests of bytecode analysis on the newest supported Python.
+
+Bytecode changes with each Python version. The environment contains only the libraries that these
+tests need, and no compiled core.
+"""
 
 import pytest
 
@@ -22,14 +25,14 @@ TESTS = (
 
 
 @pytest.mark.long
-def test_the_code_that_reads_bytecode_works_there(tmp_path):
+def test_bytecode_analysis_works_on_the_newest_python(tmp_path):
     python = environments.new_python(
         tmp_path / "venv", environments.find_python(environments.PYTHONS[-1])
     )
     install = "-m", "pip", "install", "--constraint", environments.CONSTRAINTS
     environments.run(tmp_path, python, *install, *LIBRARIES.split())
     variables = f"PYTHONPATH={ROOT}", "PYTEST_ADDOPTS="
-    # The fixtures of all tests are left out: they need the libraries of clusters.
+    # tests/conftest.py is excluded because it imports the cluster libraries.
     options = (
         "--confcutdir=tests/mapreduce",
         f"--basetemp={tmp_path / 'tests'}",

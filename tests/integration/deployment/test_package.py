@@ -36,7 +36,7 @@ pytestmark = pytest.mark.systems
 
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A git repository with the files of this checkout, as they are now."""
+    """A new git repository that contains the current files of this checkout."""
     folder = tmp_path_factory.mktemp("package") / "repository"
     copy_sources(folder)
     run(folder, "git", "init", "--quiet")
@@ -48,7 +48,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def packages(repository: Path) -> Path:
-    """A folder with the sdist, and the wheel built from it, by the backend in pyproject.toml."""
+    """A folder with an sdist and a wheel built from that sdist by the project's build backend."""
     folder = repository.parent / "packages"
     python = new_python(repository.parent / "builder")
     settings = PYPROJECT["build-system"]
@@ -68,7 +68,7 @@ def unpacked_sdist(packages: Path, folder: Path) -> Path:
     return source
 
 
-def test_packages_have_files_in_place_of_links(packages: Path) -> None:
+def test_wheel_and_sdist_contain_code_and_manual_as_regular_files(packages: Path) -> None:
     (wheel,) = packages.glob("*.whl")
     (sdist,) = packages.glob("*.tar.gz")
     with zipfile.ZipFile(wheel) as archive:
@@ -95,7 +95,7 @@ def test_packages_have_files_in_place_of_links(packages: Path) -> None:
     assert {name for name in folders if ".dist-info" not in name} == {"dynamo", "mapreduce"}
 
 
-# CI has each source, Python, set of versions and core once.
+# These cases cover each package source, Python version, dependency set and core at least once.
 IN_CI = [
     ("wheel", "this", "pinned", "compiled"),
     ("git", "newest", "pinned", "compiled"),
@@ -129,7 +129,7 @@ def test_an_installed_package_runs_jobs(
     }[source]
     if core == "python":
         monkeypatch.setitem(ENVIRONMENT, "CC", str(tmp_path / "no-compiler"))
-        package = unpacked_sdist(packages, tmp_path)  # pip may have a wheel of it in its cache
+        package = unpacked_sdist(packages, tmp_path)  # bypasses a compiled wheel in pip's cache
     constraints = CONSTRAINTS
     if versions == "lowest":
         constraints = tmp_path / "lowest.txt"
@@ -143,7 +143,7 @@ def test_an_installed_package_runs_jobs(
 
 
 def lowest(dependency: str) -> str:
-    """The constraint for the lowest allowed version: "rich==13" for "rich>=13"."""
+    """Return a pin to the lowest allowed version, such as "rich==13" for "rich>=13"."""
     requirement = Requirement(dependency)
     bounds = [one.version for one in requirement.specifier if one.operator in (">=", "==")]
     assert bounds, f"{dependency} needs a lower bound in pyproject.toml"
@@ -153,7 +153,7 @@ def lowest(dependency: str) -> str:
 def check_first_commands(
     folder: Path, python: Path, package: str | Path, constraints: Path, core: str
 ) -> None:
-    """The README's four commands install the package and count words on a cluster."""
+    """Check that the README's four commands install the package and count words on a cluster."""
     install, *others = first_commands((ROOT / "README.md").read_text())
     assert len(others) == 3
     (folder / "book.txt").write_text(BOOK)
@@ -171,6 +171,6 @@ def check_first_commands(
 
 
 def first_commands(readme: str) -> list[str]:
-    """What the README tells a user to type who has no checkout."""
+    """Return the README's quick-start commands for a user without a checkout."""
     block = readme[readme.index("$ pip install") :].partition("```")[0]
     return re.findall(r"^\$ (.*?)(?: +#.*)?$", block, re.MULTILINE)

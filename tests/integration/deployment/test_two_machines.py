@@ -1,4 +1,4 @@
-"""The job of the README on a cluster over two machines, with keys, set up by three commands."""
+"""Runs the README's job on a two-machine cluster with access keys."""
 
 import json
 import shutil
@@ -23,7 +23,7 @@ def network() -> Iterator[Network]:
 
 
 @pytest.mark.long
-def test_the_cluster_runs_with_keys_and_without_a_trusted_network(
+def test_two_machine_cluster_runs_a_job_with_access_keys_and_no_trusted_network(
     network: Network, tmp_path: Path
 ) -> None:
     a, b, laptop = (tmp_path / host for host in ("a", "b", "laptop"))
@@ -31,7 +31,7 @@ def test_the_cluster_runs_with_keys_and_without_a_trusted_network(
     laptop.mkdir()
     try:
         run(network, "a", tmp_path, "init", "a", "--hosts", ",".join(addresses))
-        shutil.copytree(a, b)  # what `mapreduce up --ssh` does where there is ssh
+        shutil.copytree(a, b)  # stands in for the copy that `mapreduce up --ssh` makes
         run(network, "a", a, "up", "--host", addresses[0])
         run(network, "b", b, "up", "--host", addresses[1])
 

@@ -1,4 +1,4 @@
-"""The collector of a real cluster with keys, and uploads that are real processes."""
+"""Tests garbage collection of file chunks on a real cluster, with real upload processes."""
 
 import os
 import signal
@@ -34,7 +34,10 @@ leases.PATIENCE = int(os.environ.get("TEST_PATIENCE", leases.PATIENCE))
 rpc.PING_S, rpc.SILENCE_S = 1.0, 8.0
 main()
 """
-"""ZeroMQ gives up the connections of a stopped process before a lease is over, as by default."""
+"""A node program with short timeouts.
+
+As with the defaults, ZeroMQ drops a stopped process's connections before its lease expires.
+"""
 
 
 @pytest.fixture
@@ -112,14 +115,14 @@ def restart(processes, nodes):
 
 def wait_for_uploads(store, is_expected, what):
     def look():
-        with suppress(DynamoError):  # nodes have just started
+        with suppress(DynamoError):  # restarted nodes may not answer yet
             return is_expected(uploads(store))
 
     wait_until(look, what)
 
 
 @pytest.mark.guarantee("an upload is killed or stopped")
-def test_slow_and_stopped_uploads_stay_while_a_node_restarts_and_a_killed_one_goes(cluster):
+def test_collector_deletes_killed_upload_but_keeps_slow_and_paused_uploads(cluster):
     config, processes, store = cluster
     with (
         dynamo(config, "put", "-", "/slow") as slow,
@@ -146,7 +149,7 @@ def test_slow_and_stopped_uploads_stay_while_a_node_restarts_and_a_killed_one_go
 
 
 @pytest.mark.long
-def test_neither_a_forked_child_nor_another_upload_keeps_chunks(cluster):
+def test_forked_child_or_second_upload_does_not_keep_abandoned_chunks_alive(cluster):
     config, _, store = cluster
     with (
         python(config, OPEN_FILE, "/killed", "fork") as forking,
@@ -162,7 +165,7 @@ def test_neither_a_forked_child_nor_another_upload_keeps_chunks(cluster):
 
 
 @pytest.mark.long
-def test_a_stopped_upload_stays_while_all_nodes_restart(cluster):
+def test_paused_upload_survives_a_restart_of_all_nodes(cluster):
     config, processes, store = cluster
     with dynamo(config, "put", "-", "/piped") as piped:
         send(piped, DATA)
@@ -192,7 +195,7 @@ with open(sys.argv[3], "rb") as source:
 
 
 @pytest.mark.long
-def test_when_the_patience_ends_a_file_is_uploaded_again_and_a_pipe_fails(
+def test_expired_upload_is_retried_from_a_file_but_fails_from_a_pipe(
     cluster, tmp_path, capfd, monkeypatch
 ):
     config, processes, store = cluster

@@ -1,4 +1,4 @@
-"""Appends, reloads, compactions, readers and kills side by side lose no row and double none."""
+"""Tests that concurrent and killed table updates neither lose nor duplicate rows."""
 
 import functools
 import json
@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 ACTORS = 3
 
 
-def check_side_by_side(run, act, meanwhile=lambda: None):
+def check_concurrent_updates(run, act, meanwhile=lambda: None):
     history = [call(run, "reload", 1, "first")]
     with ThreadPoolExecutor(ACTORS) as threads:
         actors = threads.map(act, range(ACTORS))
@@ -33,7 +33,9 @@ def check_side_by_side(run, act, meanwhile=lambda: None):
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(20), in_ci=1))
-def test_in_a_folder(seed, tmp_path, monkeypatch):
+def test_local_table_stays_consistent_under_concurrent_and_killed_updates(
+    seed, tmp_path, monkeypatch
+):
     table = str(tmp_path / "table")
     monkeypatch.setenv("TMPDIR", str(tmp_path))  # killed jobs leave their scratch folders
 
@@ -43,12 +45,12 @@ def test_in_a_folder(seed, tmp_path, monkeypatch):
         printed = subprocess.check_output(command, cwd=ROOT)
         return [Call(*one) for one in json.loads(printed)]
 
-    history = check_side_by_side(functools.partial(perform, table, runner="inline"), act)
+    history = check_concurrent_updates(functools.partial(perform, table, runner="inline"), act)
     assert any(one.outcome == "killed" for one in history)
 
 
 @pytest.mark.parametrize("seed", lengths.first(range(5), in_ci=1))
-def test_on_a_cluster_whose_leader_is_killed_in_a_commit(seed, tmp_path):
+def test_cluster_table_stays_consistent_when_leader_is_killed_during_a_commit(seed, tmp_path):
     with JobCluster(tmp_path) as servers, Cluster(servers.config.path) as cluster:
         run = functools.partial(perform, "/table", cluster=cluster)
 
@@ -60,4 +62,4 @@ def test_on_a_cluster_whose_leader_is_killed_in_a_commit(seed, tmp_path):
             finally:
                 servers.let_commits_go_on()
 
-        check_side_by_side(run, lambda number: actor(run, f"{seed}.{number}", KINDS), kill)
+        check_concurrent_updates(run, lambda number: actor(run, f"{seed}.{number}", KINDS), kill)

@@ -1,4 +1,4 @@
-"""The demo's job gives the identical output although servers are killed in the middle of it."""
+"""Tests examples/demo.py, and its word count while servers are killed."""
 
 import os
 import re
@@ -29,7 +29,7 @@ JOB = "wordcount"
     [("w2", "n3"), pytest.param("w1", "n1", marks=[pytest.mark.faults, pytest.mark.long])],
     ids=["apart", "side by side"],
 )
-def test_a_worker_and_a_node_killed_in_the_middle_change_nothing(
+def test_word_count_is_correct_when_a_worker_and_a_node_are_killed_mid_job(
     tmp_path: Path, worker: str, node: str
 ) -> None:
     config = write_config(tmp_path, slots=1)
@@ -60,8 +60,10 @@ def kill_in_the_middle(
     node: str,
     orphans: list[Process],
 ) -> None:
-    """SIGKILL a worker and a node once some map tasks are done and others are not; `orphans` gets
-    the processes that the worker had started."""
+    """SIGKILL a worker and a node in the middle of the map phase.
+
+    Their child processes are appended to `orphans`.
+    """
     master = open_master(config)
 
     def in_the_middle() -> bool:
@@ -84,8 +86,8 @@ def kill_in_the_middle(
 
 
 @pytest.mark.slow
-def test_the_demo_itself_says_that_its_output_is_right(capsys, monkeypatch) -> None:
-    monkeypatch.setenv("DYNAMO_CONFIG", "/absent/cluster.ini")  # the demo must not use it
+def test_demo_script_succeeds_and_reports_correct_output(capsys, monkeypatch) -> None:
+    monkeypatch.setenv("DYNAMO_CONFIG", "/absent/cluster.ini")  # the demo must ignore this setting
     monkeypatch.setattr(demo, "is_in_the_foreground", lambda: False)
     assert demo.main() == 0
     printed = capsys.readouterr().out
@@ -119,7 +121,7 @@ def test_ctrl_c_stops_the_demo_and_leaves_no_process(tmp_path: Path) -> None:
     wait_until(lambda: not any(one.alive for one in family), "the end of all servers")
 
 
-def test_the_demo_sees_a_wrong_output() -> None:
+def test_demo_detects_wrong_word_counts() -> None:
     counts = demo.Counter({"to": 2, "be": 2})
     demo.compare("to\t2\nbe\t2\n", counts)
     for wrong in ("be\t2\nto\t3\n", "be\t2\n", "be\t2\nto\t2\nto\t2\n"):

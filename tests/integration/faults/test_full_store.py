@@ -22,7 +22,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 @pytest.fixture
 def config(tmp_path):
-    """Three masters, and three nodes whose disks have 128 MiB each."""
+    """A cluster configuration with three masters and three nodes on 128 MiB disks."""
     with contextlib.ExitStack() as stack:
         for node in ("n1", "n2", "n3"):
             stack.enter_context(contextlib.contextmanager(mounted)(Volume, tmp_path / "var" / node))

@@ -1,9 +1,8 @@
-"""Whatever is killed, and whenever: a job gives the same output, byte for byte, and the same
-counters, and nothing else is left of it.
+"""Tests that killing a server changes neither a job's output nor its counters, and leaks no data.
 
-A cluster of real processes: three store nodes with three copies of each key, three masters, a
-worker beside each node. The jobs wait at files that a test makes, so that a server goes at the very
-moment that is meant. What was killed is started again after the test.
+The cluster consists of real processes: three store nodes with three replicas of each key, three
+masters and a worker for each node. Tasks wait for a file that the test creates, so a server can be
+killed at an exact point. Killed servers are restarted after each test.
 """
 
 import io
@@ -49,17 +48,17 @@ def cluster(running: JobCluster) -> Iterator[JobCluster]:
 
 
 def held_in(phase: str, cluster: JobCluster, folder: Path, name: str) -> HeldJob:
-    """A job in the middle of a phase."""
+    """Start a job and return it once it is paused in `phase`."""
     if phase == "commit":
         cluster.hold_commits()
         job = HeldJob(cluster, folder, name)
         wait_until(lambda: "part-00000" in job.output(), "a part of the output")
         assert "part-00001" not in job.output()
-    elif phase == "store":  # a map has stored some of its pieces
+    elif phase == "store":  # a map task has stored part of its output
         job = HeldJob(cluster, folder, name, "store", memory_bytes=2 << 20, bulk_bytes=6 << 20)
         job.wait_until_held()
         wait_until(job.pieces, "pieces")
-    elif phase == "fetch":  # reduces have fetched what there is, and a map still runs
+    elif phase == "fetch":  # reducers have fetched finished map output; one map task still runs
         job = HeldJob(cluster, folder, name, "last map", bulk_bytes=1 << 20)
         job.wait_until_held()
         wait_until(lambda: job.record()["reduce"]["running"] == 2, "early reduces")
@@ -72,17 +71,20 @@ def held_in(phase: str, cluster: JobCluster, folder: Path, name: str) -> HeldJob
 VICTIM_RUNS = {"map": "map", "store": "map", "fetch": "reduce", "reduce": "reduce"}
 
 
-TELLING = {
+CI_CASES = {
     ("worker", "store"), ("worker", "reduce"),
     ("node", "fetch"), ("node", "commit"),
     ("master", "map"), ("master", "fetch"),
 }  # fmt: skip
-"""What CI tries, beside tests/mapreduce/cluster/master/test_failover.py: each kind of server, and
-each phase. `make faults` and `make test-long` try the rest."""
+"""The (server, phase) cases that CI may run, covering each kind of server and each phase.
+
+`make faults` and `make test-long` run the rest. tests/mapreduce/cluster/master/test_failover.py has
+further cases.
+"""
 
 
-CELLS = [
-    pytest.param(*cell, marks=() if cell in TELLING else [pytest.mark.faults, pytest.mark.long])
+CASES = [
+    pytest.param(*cell, marks=() if cell in CI_CASES else [pytest.mark.faults, pytest.mark.long])
     for cell in itertools.product(
         ("worker", "node", "master"), ("map", "store", "fetch", "reduce", "commit")
     )
@@ -92,8 +94,10 @@ CELLS = [
 @pytest.mark.guarantee("a worker or the leading master dies")
 @pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "phase"), CELLS)
-def test_a_server_is_killed(cluster: JobCluster, tmp_path: Path, kind: str, phase: str) -> None:
+@pytest.mark.parametrize(("kind", "phase"), CASES)
+def test_job_output_is_unchanged_when_a_server_is_killed_in_any_phase(
+    cluster: JobCluster, tmp_path: Path, kind: str, phase: str
+) -> None:
     job = held_in(phase, cluster, tmp_path, f"{kind}-{phase}")
     worker = job.worker_of(VICTIM_RUNS[phase]) if phase in VICTIM_RUNS else "w1"
     victims = {"worker": worker, "node": worker.replace("w", "n"), "master": cluster.leader}
@@ -125,7 +129,7 @@ class Second(Held, Reducer):
 @pytest.mark.parametrize(
     "kind", ["worker", pytest.param("master", marks=[pytest.mark.faults, pytest.mark.long])]
 )
-def test_a_node_that_has_missed_the_cleanup_keeps_no_pieces(
+def test_node_that_missed_job_cleanup_loses_its_shuffle_pieces_after_restart(
     cluster: JobCluster, tmp_path: Path, kind: str
 ) -> None:
     first = StepSpec(mapper="First", reducer="Second", reducers=REDUCES)
@@ -158,14 +162,17 @@ class MyReducer(Held, Reducer):
 
 
 def traces_on_disk(cluster: JobCluster, name: str, run: str) -> list[bytes]:
-    """Kill a node; returns its copies, hints, tombstones and index entries of the run's pieces."""
+    """Kill a node and return the keys on its disk that refer to the run's shuffle pieces.
+
+    These include replicas, hints, tombstones and index entries.
+    """
     cluster.kill("node", name)
     [node] = [node for node in cluster.config.nodes if node.name == name]
     prefix, pending = store_keys.pieces(run).encode(), store_keys.PENDING_DROPS.encode()
     engine = node.engine or default_engine()
 
     def try_to_open():
-        with suppress(NodeFailed):  # the lock outlasts the process for a moment
+        with suppress(NodeFailed):  # the database lock briefly outlives the process
             return open_disk(node.data, engine, node=name, fsync=True, reserve_bytes=0)
 
     with closing(wait_until(try_to_open, f"the disk of {name}")) as disk:
@@ -173,7 +180,7 @@ def traces_on_disk(cluster: JobCluster, name: str, run: str) -> list[bytes]:
 
 
 @pytest.mark.parametrize("end", lengths.first(["killed", "succeeded", "failed"], in_ci=1))
-def test_no_disk_keeps_a_piece_of_a_job_that_ends_while_a_node_is_down(
+def test_shuffle_pieces_leave_all_disks_if_job_ends_while_a_node_is_down(
     cluster: JobCluster, tmp_path: Path, end: str
 ) -> None:
     code = SOURCE + (FAILS_WHEN_LET_GO if end == "failed" else b"")
@@ -194,12 +201,12 @@ def test_no_disk_keeps_a_piece_of_a_job_that_ends_while_a_node_is_down(
     assert [traces_on_disk(cluster, name, run) for name in ("n1", "n2", "n3")] == [[], [], []]
 
 
-# One worker is slow, or has no room ---------------------------------------------------------------
+# Slow workers and full disks ---------------------------------------------------------------------
 
 
 @pytest.mark.guarantee("a task is slow")
 @pytest.mark.slow
-def test_a_task_that_stands_still_is_overtaken_by_its_copy(
+def test_stalled_task_is_overtaken_by_its_backup_attempt(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
     job = HeldJob(cluster, tmp_path, "straggler", "store", backups=True)
@@ -209,7 +216,7 @@ def test_a_task_that_stands_still_is_overtaken_by_its_copy(
     os.kill(pid, signal.SIGSTOP)
     job.let_go()
     record = job.check_end()
-    assert record["backups"] >= 1  # on a busy machine a reduce may have one too
+    assert record["backups"] >= 1  # on a busy machine, a reduce task may get a backup too
     [tried] = [task for task in job.past_tasks() if task.task == slow.partition(".")[0]]
     told = [(attempt.state, attempt.backup) for attempt in tried.attempts]
     assert told == [("killed", False), ("succeeded", True)]
@@ -217,7 +224,7 @@ def test_a_task_that_stands_still_is_overtaken_by_its_copy(
 
 
 @pytest.mark.long
-def test_a_worker_that_stands_still_does_no_harm_when_it_goes_on(
+def test_job_output_is_correct_when_a_paused_worker_resumes_after_its_timeout(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
     job = HeldJob(cluster, tmp_path, "asleep", "map")
@@ -231,7 +238,7 @@ def test_a_worker_that_stands_still_does_no_harm_when_it_goes_on(
 
 
 @pytest.mark.long
-def test_a_worker_whose_disk_is_full_hands_its_tasks_on(
+def test_tasks_that_fail_on_a_full_worker_disk_are_retried_on_other_workers(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
     if reason := why_no_mounts():
@@ -273,14 +280,14 @@ POISONED = SOURCE.replace(
 
 @pytest.fixture
 def poison(cluster: JobCluster) -> str:
-    """A path with two lines that end whoever reads them, among others."""
+    """The path of an input file in which two lines crash the mapper's process."""
     text = "to be\nexit\nor not\ncrash\nto be\n"
     files.write(cluster.store, "/poison", io.BytesIO(text.encode()))
     return "/poison"
 
 
 @pytest.mark.slow
-def test_records_that_crash_a_task_are_left_out_and_told(
+def test_records_that_crash_a_task_are_skipped_and_reported(
     cluster: JobCluster, tmp_path: Path, poison: str
 ) -> None:
     given = {"code_text": POISONED, "inputs": (poison,), "skip_bad_records": 2}
@@ -305,7 +312,7 @@ def test_records_that_crash_a_task_are_left_out_and_told(
 
 
 @pytest.mark.long
-def test_a_record_that_crashes_its_task_fails_the_job_if_none_may_be_left_out(
+def test_record_that_crashes_its_task_fails_the_job_without_skip_bad_records(
     cluster: JobCluster, tmp_path: Path, poison: str
 ) -> None:
     given = {"code_text": POISONED, "inputs": (poison,), "max_attempts": 2}

@@ -1,4 +1,4 @@
-"""A host of three, with two nodes, a master and a worker, dies with its disks during a job."""
+"""Tests losing one of three hosts, with its disks and all its servers, during a job."""
 
 import re
 import shutil
@@ -31,7 +31,7 @@ def cluster(tmp_path):
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("comes_back", [True, pytest.param(False, marks=pytest.mark.faults)])
-def test_the_output_is_right_and_no_key_is_lost(cluster, tmp_path, comes_back):
+def test_job_output_and_stored_keys_survive_the_loss_of_a_host(cluster, tmp_path, comes_back):
     commands = Growing.of(cluster.config.path)
     assert commands.found("status")["tolerance"] == (
         "any one host may be lost without losing data or service"

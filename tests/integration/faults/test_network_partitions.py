@@ -1,6 +1,6 @@
-"""Networks that part the nodes under a workload: nothing acknowledged is lost, all agree again.
+"""Tests that network partitions lose no acknowledged write, and that replicas converge again.
 
-Every node has a host of its own (a network namespace), and so have the clients.
+Each node runs in its own network namespace, and the clients share a separate namespace.
 """
 
 import sys
@@ -23,7 +23,7 @@ PORT = 7401
 
 
 class NodesOnHosts(ProcessesOnHosts):
-    """They have the addresses of `config`, which are not those of its file."""
+    """Starts nodes at the addresses in `config`, overriding those in cluster.ini."""
 
     def __init__(self, config: ClusterConfig, network: Network) -> None:
         super().__init__(config, network)
@@ -46,8 +46,8 @@ def hosts() -> Iterator[Network]:
 
 @pytest.fixture
 def network(hosts: Network) -> Iterator[Network]:
-    """Hosts that reach each other, and do so again behind the test."""
-    with hosts.entered("clients"):  # not between tests, when shared clusters must be reachable
+    """A fully connected network that is healed again after the test."""
+    with hosts.entered("clients"):  # only during the test: shared clusters are unreachable here
         yield hosts
     hosts.heal()
 
@@ -63,7 +63,7 @@ def trial(network: Network, tmp_path: Path) -> Iterator[Trial]:
 
 @pytest.mark.guarantee("the network is partitioned")
 @pytest.mark.slow
-def test_both_sides_of_a_partition_take_writes_and_agree_again(
+def test_both_sides_of_a_network_partition_accept_writes_and_converge(
     network: Network, trial: Trial
 ) -> None:
     network.separate(["n1", "n2"], ["n3", "n4", "n5"])
@@ -76,23 +76,23 @@ def test_both_sides_of_a_partition_take_writes_and_agree_again(
 
 
 @pytest.mark.long
-def test_nodes_that_hear_nobody_are_not_heard_or_miss_each_other_catch_up(
+def test_nodes_catch_up_after_total_one_way_and_pairwise_partitions(
     network: Network, trial: Trial
 ) -> None:
-    network.unplug("n2")  # cut off from all
+    network.unplug("n2")  # n2 is cut off from all hosts
     trial.wait_until_down("n2", seen_by="n3")
     trial.work.go_on(operations=80)
     network.heal()
     trial.work.go_on(operations=60)
 
-    for other in ("n1", "n2", "n3", "n5"):  # n4 hears the others and is not heard
+    for other in ("n1", "n2", "n3", "n5"):  # n4 can receive from its peers but not send to them
         network.drop("n4", other)
     trial.wait_until_down("n4", seen_by="n3")
     trial.work.go_on(operations=60)
     network.heal()
     trial.work.go_on(operations=60)
 
-    network.separate(["n1"], ["n5"])  # they reach all but each other
+    network.separate(["n1"], ["n5"])  # only the link between n1 and n5 is cut
     trial.wait_until_down("n1", seen_by="n5")
     trial.wait_until_down("n5", seen_by="n1")
     trial.work.go_on(operations=100)
@@ -103,7 +103,9 @@ def test_nodes_that_hear_nobody_are_not_heard_or_miss_each_other_catch_up(
 
 @pytest.mark.long
 @pytest.mark.faults
-def test_kills_and_pauses_in_the_middle_of_a_partition(network: Network, trial: Trial) -> None:
+def test_no_write_is_lost_when_nodes_are_killed_and_paused_during_a_partition(
+    network: Network, trial: Trial
+) -> None:
     network.separate(["n1", "n2"], ["n3", "n4", "n5"])
     trial.wait_until_acknowledged_by(["n1", "n2"])
     trial.kill("n1", "n3")
@@ -122,10 +124,10 @@ def test_kills_and_pauses_in_the_middle_of_a_partition(network: Network, trial: 
 
 
 @pytest.mark.long
-def test_a_client_that_reaches_a_node_that_reaches_nobody_is_served_by_others(
+def test_client_of_an_isolated_node_is_served_by_the_other_nodes(
     network: Network, tmp_path: Path
 ) -> None:
-    """Three nodes: nobody is left to stand in. A request has longer than any test may take."""
+    """Three nodes leave no fallback node, and the client's timeout is too long to be reached."""
     written = write_config(tmp_path, nodes=3, masters=0, workers=0)
     hosts = NODES[:3]
     config = moved(written, [f"{network.address(node)}:{PORT}" for node in hosts])

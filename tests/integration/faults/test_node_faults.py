@@ -1,6 +1,6 @@
-"""Nodes are killed and suspended under a workload: nothing acknowledged is lost.
+"""Tests that no acknowledged write is lost when nodes are killed or suspended under load.
 
-Every test records all that clients did and were told, and the simulation's checkers judge it.
+Each test records all client requests and replies, and verifies them with the simulation's checkers.
 """
 
 import shutil
@@ -16,7 +16,7 @@ from tests.integration.machines import Trial
 
 @pytest.fixture
 def trial(tmp_path: Path) -> Iterator[Trial]:
-    """Four nodes, so that one is left over to stand in for another."""
+    """A workload on four nodes, so that one node is available as a fallback for hinted handoff."""
     config = write_config(tmp_path, nodes=4, masters=0, workers=0)
     with Trial(config, ClusterProcesses(config), seed=1) as trial:
         yield trial
@@ -24,7 +24,7 @@ def trial(tmp_path: Path) -> Iterator[Trial]:
 
 @pytest.mark.guarantee("a store node dies")
 @pytest.mark.slow
-def test_nodes_are_killed_one_by_one_then_all_at_once_and_nothing_is_lost(trial: Trial) -> None:
+def test_no_write_is_lost_when_nodes_are_killed_in_turn_or_all_at_once(trial: Trial) -> None:
     nodes = list(trial.config.node_addresses)
     for killed in (*([name] for name in nodes), nodes, nodes):
         trial.work.go_on(operations=60)
@@ -37,7 +37,7 @@ def test_nodes_are_killed_one_by_one_then_all_at_once_and_nothing_is_lost(trial:
 
 
 @pytest.mark.long
-def test_nodes_suspended_until_others_miss_them_come_back_and_nothing_is_lost(trial: Trial) -> None:
+def test_no_write_is_lost_when_nodes_are_suspended_until_considered_down(trial: Trial) -> None:
     for name, other in (("n2", "n3"), ("n4", "n1")):
         trial.work.go_on(operations=60)
         trial.suspend(name)
@@ -49,7 +49,7 @@ def test_nodes_suspended_until_others_miss_them_come_back_and_nothing_is_lost(tr
 
 
 @pytest.mark.long
-def test_a_node_that_was_away_long_gets_all_it_missed_before_anybody_reads(trial: Trial) -> None:
+def test_restarted_node_receives_all_missed_writes_without_read_repair(trial: Trial) -> None:
     trial.work.go_on(operations=60)
     trial.kill("n2")
     trial.wait_until_kept("n2", copies=2)
@@ -74,12 +74,12 @@ def test_a_node_restored_from_an_old_copy_of_its_disk_uses_no_version_twice(
     shutil.move(tmp_path / "old copy", data)
     trial.start()
     trial.work.go_on(operations=100)
-    # What the node acknowledged and no longer has, an operator has thrown away.
+    # Lost writes are expected, because restoring the old copy discarded acknowledged data.
     assert {found.rule for found in trial.judge()} <= {"lost write", "thin write"}
 
 
 @pytest.mark.long
-def test_writes_that_really_are_lost_are_seen_by_the_checkers(trial: Trial) -> None:
+def test_history_checkers_detect_lost_writes_after_all_disks_are_wiped(trial: Trial) -> None:
     trial.work.go_on(operations=60)
     trial.work.stop()
     trial.kill(*trial.config.node_addresses)
@@ -90,7 +90,7 @@ def test_writes_that_really_are_lost_are_seen_by_the_checkers(trial: Trial) -> N
 
 
 @pytest.mark.long
-def test_a_trial_that_fails_leaves_no_node_not_even_a_suspended_one(tmp_path: Path) -> None:
+def test_fault_harness_stops_even_suspended_nodes_when_a_test_fails(tmp_path: Path) -> None:
     config = write_config(tmp_path, nodes=3, masters=0, workers=0)
     processes = ClusterProcesses(config)
     with pytest.raises(RuntimeError, match="the test"), Trial(config, processes, seed=1) as trial:

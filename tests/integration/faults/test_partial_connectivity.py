@@ -1,7 +1,6 @@
-"""Networks in which not everybody reaches everybody: jobs on them give what they give anywhere.
+"""Tests jobs, status reports and elections when some hosts can't reach each other.
 
-Every node has a host of its own (a network namespace), with a worker and a master beside it; two
-hosts don't reach each other, and all others reach both.
+Each host is a network namespace with a node, a worker and possibly a master.
 """
 
 import contextlib
@@ -29,18 +28,18 @@ def network() -> Iterator[Network]:
         yield network
 
 
-def job_of(cluster: JobCluster, folder: Path, held: str = "") -> HeldJob:
+def start_job(cluster: JobCluster, folder: Path, held: str = "") -> HeldJob:
     (folder / "job").mkdir()
     return HeldJob(cluster, folder / "job", "wc", held=held)
 
 
 @pytest.mark.long
-def test_a_job_goes_on_when_its_leader_and_a_worker_lose_sight_of_each_other(
+def test_job_continues_when_the_leader_and_a_worker_lose_their_connection(
     network: Network, tmp_path: Path
 ) -> None:
-    """In the middle of the shuffle. The nodes of the two hosts don't reach each other either."""
+    """The link is cut during the shuffle, and also separates the two hosts' store nodes."""
     with ClusterOnHosts(tmp_path, network, masters=3) as cluster:
-        job = job_of(cluster, tmp_path, held="setup")
+        job = start_job(cluster, tmp_path, held="setup")
         job.wait_until_held()
         leader = cluster.leader
         host = f"n{leader[1:]}"
@@ -56,13 +55,13 @@ def test_a_job_goes_on_when_its_leader_and_a_worker_lose_sight_of_each_other(
 @pytest.mark.long
 @pytest.mark.systems
 @pytest.mark.parametrize("moment", lengths.first(["map", "setup", "reduce"], in_ci=2))
-def test_what_two_hosts_hold_for_each_other_comes_through_the_third(
+def test_data_between_two_disconnected_hosts_is_relayed_by_the_third(
     network: Network, tmp_path: Path, moment: str
 ) -> None:
-    """There is one copy of everything."""
+    """Each key has a single replica, so no other node can supply the data."""
     settings = "replicas = 1\nread_quorum = 1\nwrite_quorum = 1"
     with ClusterOnHosts(tmp_path, network, masters=1, settings=settings) as cluster:
-        job = job_of(cluster, tmp_path, held=moment)
+        job = start_job(cluster, tmp_path, held=moment)
         job.wait_until_held()
         network.separate(["n2"], ["n3"])
         job.let_go()
@@ -72,14 +71,16 @@ def test_what_two_hosts_hold_for_each_other_comes_through_the_third(
 
 @pytest.mark.long
 @pytest.mark.systems
-def test_a_host_that_another_one_does_not_hear(network: Network, tmp_path: Path) -> None:
-    """What it sends there is lost, and so no connection comes about either way."""
+def test_job_succeeds_when_packets_between_two_hosts_are_dropped_one_way(
+    network: Network, tmp_path: Path
+) -> None:
+    """Dropping packets in one direction prevents TCP connections in both directions."""
     network.drop("n3", "n2")
     with ClusterOnHosts(tmp_path, network, masters=1) as cluster:
-        job_of(cluster, tmp_path).check_end()
+        start_job(cluster, tmp_path).check_end()
 
 
-# What status says --------------------------------------------------------------------------------
+# Status reports ----------------------------------------------------------------------------------
 
 
 @pytest.mark.long
@@ -120,7 +121,7 @@ def test_status_names_the_servers_that_do_not_reach_each_other(
         assert "w3" not in problems()
 
 
-# The election ------------------------------------------------------------------------------------
+# Leader election ---------------------------------------------------------------------------------
 
 
 @pytest.mark.long
@@ -145,7 +146,9 @@ def test_a_master_that_does_not_reach_the_leader_does_not_take_the_lead(
         term = elections[first].leader_info.term
         cut_off = next(host for host in HOSTS if host != first)
         network.separate([first], [cut_off])
-        wait_until(lambda: tried(elections[cut_off]) >= tried(elections[first]) + 2, "tries")
+        wait_until(
+            lambda: raft_term(elections[cut_off]) >= raft_term(elections[first]) + 2, "tries"
+        )
         assert elections[first].leader_info == (term, first)
         assert elections[first].decide("end:job", "killed", term) == "killed"
         network.heal()
@@ -153,6 +156,6 @@ def test_a_master_that_does_not_reach_the_leader_does_not_take_the_lead(
         wait_until(lambda: elections[cut_off].decided == {"end:job": "killed"}, "what it missed")
 
 
-def tried(election: Election) -> int:
-    """Which term of Raft's it is in: each try to lead begins another one."""
+def raft_term(election: Election) -> int:
+    """Return the master's Raft term, which increases with each election attempt."""
     return int(election._raft.getStatus()["raft_term"])

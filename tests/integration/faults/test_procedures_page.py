@@ -1,4 +1,8 @@
-"""docs/operating/procedures.md is true: a test causes a fault and runs its section's commands."""
+"""Tests the recovery procedures in docs/operating/procedures.md.
+
+Each test is named after a section of the page. It causes that fault and runs the section's
+commands.
+"""
 
 import doctest
 import math
@@ -34,7 +38,7 @@ pytestmark = pytest.mark.slow
 PAGE = (ROOT / "docs/operating/procedures.md").read_text()
 SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE))
 REPEATED = ("dynamo status", "mapreduce status", "dynamo transfers", "dynamo put")
-"""An operator repeats these until they show what the page does."""
+"""Commands that are retried until their output matches the page."""
 JOB = """
 import os, time
 from mapreduce import Mapper, Reducer
@@ -52,7 +56,7 @@ class MyReducer(Reducer):
 
 
 class Site:
-    """A cluster.ini in `folder`, and an operator's shell there."""
+    """A cluster in `folder`, with methods that run an operator's commands there."""
 
     def __init__(self, folder):
         self.folder, self.sections = folder, {"cluster": "keys = keys"}
@@ -86,7 +90,7 @@ class Site:
         processes(self.config).up(lambda line: None)
 
     def kill(self, hosts):
-        """End the servers of these hosts at once, and delete their folders."""
+        """Kill the servers on these hosts and delete their data folders."""
         for server, process in ClusterProcesses(self.config).running().items():
             if server.host in hosts:
                 process.signal(signal.SIGKILL)
@@ -109,7 +113,7 @@ class Site:
         return ended.stdout
 
     def follow(self, section, block=None):
-        """Run the commands of a section, or of one of its blocks."""
+        """Run the commands in a section of the page, or only those in one of its code blocks."""
         text = SECTIONS[section].replace("/mnt/backups", str(self.folder.parent / "backups"))
         found = [text for _, text in blocks(text)]
         for words, expected in commands("".join(found) if block is None else found[block]):
@@ -121,7 +125,7 @@ class Site:
     def _mismatch(self, words, expected):
         ended, flags = self.shell(*words), doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
         is_as_shown = doctest.OutputChecker().check_output(expected or "...", ended.stdout, flags)
-        # `dynamo status` fails while it has something to report.
+        # `dynamo status` exits with an error whenever it reports a problem.
         has_failed = ended.returncode and words != ["dynamo", "status"]
         if has_failed or not is_as_shown:
             print(mismatch := f"$ {' '.join(words)}\n{ended.stdout}{ended.stderr}")
@@ -129,7 +133,7 @@ class Site:
         return ""
 
     def fill(self):
-        """Store keys and a file; returns what the store has."""
+        """Store sample keys and a file, and return the stored data."""
         with self.store() as store:
             store.multi_put({f"key:{number}": b"%d" % number for number in range(300)})
             write(store, "/kept", os.urandom(2 * MIB))
@@ -141,7 +145,7 @@ class Site:
 
     @contextmanager
     def during_a_job(self):
-        """Three tasks run during the block; afterwards the job must end with the right output."""
+        """Keep three tasks running during the `with` block, then check the job's output."""
         go = self.folder / "go"
         (self.folder / "job.py").write_text(JOB)
         with self.store() as store:
@@ -166,7 +170,7 @@ def site(tmp_path):
     site.shell("mapreduce", "down")
 
 
-def test_every_section_has_a_test():
+def test_every_section_of_the_procedures_page_has_a_test():
     for title in SECTIONS:
         assert f"test_{title.lower().replace(' ', '_')}" in globals()
 
@@ -191,7 +195,7 @@ def test_a_disk_is_full(site):
 
 
 def start_without_disks(site, *names):
-    """Start these nodes on empty folders; their own are in `away`."""
+    """Restart the named nodes on empty folders, and return the folder with their old data."""
     site.run("mapreduce down")
     (away := site.folder / "away").mkdir()
     for name in names:
@@ -206,8 +210,11 @@ def unknown_partitions(site):
 
 
 class OneSlowDisk(SlowDiskProcesses):
-    """Only n1 times its commits strictly. If the others gave requests back too, as they may on a
-    busy machine, n1 could be the last to be asked, and would keep them."""
+    """Starts a cluster in which only n1 detects slow commits.
+
+    On a busy machine, the other nodes might also hand requests back as too slow. n1 could then be
+    the last node asked, and would keep the requests.
+    """
 
     def command(self, server):
         return (SlowDiskProcesses if server.name == "n1" else ClusterProcesses).command(
@@ -228,7 +235,7 @@ def test_a_disk_is_slow(site):
         assert {reading.values for reading in store.multi_get(keys).values()} == {(b"xx",)}
     site.follow("A disk is slow", 0)
     assert "its disk is slow" in site.shell("mapreduce", "status").stdout
-    delay_fsync(folder, 0.0)  # or the node would be killed only after a long wait
+    delay_fsync(folder, 0.0)  # otherwise stopping the node would take a long time
     site.follow("A disk is slow", 1)
     shutil.rmtree(folder)
     site.follow("A disk is slow", 2)
@@ -256,7 +263,7 @@ def test_several_disks_are_lost(site):
     site.start("abc", ["node"])
     before = site.fill()
     with site.store() as store:
-        store.multi_get(list(store.list("")), r=3)  # read repair: n1 has missed no write
+        store.multi_get(list(store.list("")), r=3)  # read repair gives n1 every write
     start_without_disks(site, "n2", "n3")
     everything = [0, site.config.partitions, site.config.partitions]
     wait_until(lambda: unknown_partitions(site) == everything, "unknown partitions")

@@ -1,10 +1,10 @@
-"""A job of some minutes while servers die at random: what to kill and when is drawn by a seed.
+"""Runs a job for several minutes while servers are killed at random.
 
     make faults SEED=7
 
-At most one store node and one master are away at a time, as three copies and three masters promise;
-workers may go all at once. Real processes don't do the same twice, so a seed draws the same faults,
-but not the same run.
+At most one store node and one master are down at a time, which three replicas and three masters
+tolerate. All workers may be down at once. A seed reproduces the faults but not the exact run,
+because real processes are not deterministic.
 """
 
 import os
@@ -18,8 +18,8 @@ from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.support import lengths
 
 TASKS, REDUCES = (300, 1200), 12
-LONGEST_S = 900.0
-"""How long the job may take; without faults the longer one is a minute and a half."""
+MAX_DURATION_S = 900.0
+"""The job's time limit. Without faults, the larger job takes 90 seconds."""
 
 SOURCE = b"""
 import random
@@ -46,14 +46,14 @@ class MyReducer(Reducer):
 """
 
 
-class Trouble:
+class FaultInjector:
     """Kills servers and starts them again, until a job is over."""
 
     def __init__(self, cluster: JobCluster, job: HeldJob, seed: int) -> None:
         self._cluster = cluster
         self._job = job
         self._random = Random(seed)
-        self._deadline = time.monotonic() + LONGEST_S
+        self._deadline = time.monotonic() + MAX_DURATION_S
         self.killed: list[str] = []
 
     def go_on(self) -> None:
@@ -66,7 +66,10 @@ class Trouble:
             self._cluster.start()
 
     def _victims(self) -> list[tuple[str, str]]:
-        """Who goes together: some workers, a node, a master, and mostly the leading one."""
+        """Choose servers to kill together: any workers, and at most one node and one master.
+
+        The master is usually the leader.
+        """
         chosen = self._random
         workers = [("worker", f"w{number}") for number in (1, 2, 3)]
         victims = chosen.sample(workers, chosen.choice((0, 1, 1, 2, 3)))
@@ -78,7 +81,7 @@ class Trouble:
         return victims
 
     def _is_over(self, wait_s: float) -> bool:
-        """Let so much time pass; True as soon as the job has ended."""
+        """Wait up to `wait_s` for the job to end, and return whether it has ended."""
         until = time.monotonic() + wait_s
         while self._job.record()["state"] == "running":
             assert time.monotonic() < self._deadline, f"still running: {self._job.record()}"
@@ -90,20 +93,22 @@ class Trouble:
 
 @pytest.mark.long
 @pytest.mark.faults
-@pytest.mark.timeout(LONGEST_S + 120.0)
+@pytest.mark.timeout(MAX_DURATION_S + 120.0)
 @pytest.mark.parametrize("tasks", lengths.first(TASKS, in_ci=1))
-def test_servers_that_die_at_random_change_nothing(tmp_path: Path, tasks: int) -> None:
+def test_job_output_is_unchanged_when_servers_are_killed_at_random(
+    tmp_path: Path, tasks: int
+) -> None:
     seed = int(os.environ.get("FAULTS_SEED", "1"))
     with JobCluster(tmp_path, slots=2) as cluster:
         inputs = (f"range:{tasks}",)
         given = {"code_text": SOURCE, "inputs": inputs, "reducers": REDUCES, "backups": True}
         job = HeldJob(cluster, tmp_path, "random", "slow", **given)
-        trouble = Trouble(cluster, job, seed)
-        trouble.go_on()
+        injector = FaultInjector(cluster, job, seed)
+        injector.go_on()
         record = job.check_end()
         print(
-            f"seed {seed}: {len(trouble.killed)} servers killed, "
+            f"seed {seed}: {len(injector.killed)} servers killed, "
             f"{record['takeovers']} times another master, {record['backups']} copies"
         )
-        assert trouble.killed
+        assert injector.killed
         assert record["counters"]["numbers"] == tasks

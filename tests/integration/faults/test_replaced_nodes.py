@@ -1,6 +1,6 @@
-"""A cluster loses all its first nodes, one by one, under a client that goes on reading and writing.
+"""Tests replacing all of a cluster's original nodes while a client reads and writes.
 
-The client is told of n1, n2 and n3, and at the end none of them is there.
+The client's seed nodes are n1, n2 and n3, none of which remains at the end.
 """
 
 import signal
@@ -29,7 +29,7 @@ def growing(tmp_path: Path) -> Iterator[Growing]:
 
 @pytest.mark.long
 @pytest.mark.faults
-def test_all_first_nodes_go_and_nothing_is_lost(growing: Growing) -> None:
+def test_replacing_all_original_nodes_loses_no_data(growing: Growing) -> None:
     seeds = list(growing.config.node_addresses.values())
     kept = {f"kept/{number}": b"value %d" % number for number in range(KEYS)}
     with Client(seeds) as client, Writer(client) as writer:
@@ -80,7 +80,7 @@ def test_all_first_nodes_go_and_nothing_is_lost(growing: Growing) -> None:
 
 
 @pytest.mark.long
-def test_a_node_that_is_removed_while_a_change_waits_for_it_lets_the_change_go_on(
+def test_removing_a_dead_node_unblocks_a_pending_membership_change(
     growing: Growing,
 ) -> None:
     growing.add("n4")
@@ -97,5 +97,5 @@ def test_a_node_that_is_removed_while_a_change_waits_for_it_lets_the_change_go_o
         assert client.get("key").value == b"value"
     told = {node["name"]: node["state"] for node in growing.found("transfers")["nodes"]}
     assert {name for name, state in told.items() if state == "up"} == {"n1", "n2", "n4"}
-    growing.up()  # it comes back, and learns that nobody waits for it any more
+    growing.up()  # n3 restarts and learns that it was removed
     wait_until(lambda: "n3: is not a member" in growing.log("n3"), "n3 to hear that it is out")

@@ -1,4 +1,4 @@
-"""Finished work outlasts masters, restarts and its own job, on a cluster of real processes."""
+"""Tests that finished tasks stay reusable after takeovers, restarts and killed jobs."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,7 +24,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[JobCluster]:
 
 @pytest.fixture
 def cluster(running: JobCluster) -> Iterator[JobCluster]:
-    """Afterwards, removing the jobs must leave nothing of their work."""
+    """The shared cluster. Teardown checks that removing all jobs deletes their cached results."""
     yield running
     running.restore()
     for record in running.master.jobs():
@@ -33,7 +33,7 @@ def cluster(running: JobCluster) -> Iterator[JobCluster]:
     wait_until(lambda: not running.keys("piece:{"), "the end of all pieces")
 
 
-def test_the_work_of_an_interrupted_job_outlasts_a_takeover_and_a_restart(
+def test_tasks_of_an_interrupted_job_are_reused_after_takeover_and_restart(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
     job = with_finished_maps(cluster, tmp_path, "continued")
@@ -56,7 +56,9 @@ def test_the_work_of_an_interrupted_job_outlasts_a_takeover_and_a_restart(
 
 
 @pytest.mark.long
-def test_a_kill_deletes_work_that_nobody_asked_to_keep(cluster: JobCluster, tmp_path: Path) -> None:
+def test_killing_a_job_without_reuse_deletes_its_cached_results(
+    cluster: JobCluster, tmp_path: Path
+) -> None:
     job = with_finished_maps(cluster, tmp_path, "killed")
     cluster.master.interrupt_job(job.name)
     pieces = job.pieces()
@@ -71,7 +73,7 @@ def test_a_kill_deletes_work_that_nobody_asked_to_keep(cluster: JobCluster, tmp_
 
 
 @pytest.mark.long
-def test_a_job_with_reuse_keeps_its_work_while_it_runs_and_after_a_kill(
+def test_cached_results_of_a_reuse_job_survive_a_kill_and_are_protected_in_use(
     cluster: JobCluster, tmp_path: Path
 ) -> None:
     job = with_finished_maps(cluster, tmp_path, "asked", reuse=True)
@@ -88,7 +90,9 @@ def test_a_job_with_reuse_keeps_its_work_while_it_runs_and_after_a_kill(
 
 
 @pytest.mark.long
-def test_ctrl_c_in_a_program_keeps_the_finished_work(cluster: JobCluster, tmp_path: Path) -> None:
+def test_ctrl_c_in_a_program_keeps_finished_tasks_for_reuse(
+    cluster: JobCluster, tmp_path: Path
+) -> None:
     go_on = tmp_path / "go on"
 
     class LastWaits(Mapper):
@@ -107,7 +111,7 @@ def test_ctrl_c_in_a_program_keeps_the_finished_work(cluster: JobCluster, tmp_pa
         job = Job("pressed", mapper=LastWaits, combine_files=False)
         with pytest.raises(KeyboardInterrupt, match=r"finished work is kept.*reuse=True"):
             client.run(job, "/books", progress=press_ctrl_c)
-        go_on.mkdir()  # reuse would see a file
+        go_on.mkdir()  # a folder, because a new file would prevent reuse
         job = Job("pressed", mapper=LastWaits, combine_files=False, reuse=True)
         result = client.run(job, "/books")
         assert result.summary["steps"][0]["map"]["reused"] == MAPS - 1

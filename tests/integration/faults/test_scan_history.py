@@ -1,8 +1,8 @@
-"""The promise of a scan, against the history of seeded writers, while servers die, join and leave.
+"""Checks scans against a history of concurrent writes while servers die, join and leave.
 
-Each key has one writer, so its writes are in order. A write can be read from its start until the
-next one is acknowledged. A scan must give a value that could be read during its job, and may omit a
-key only if the key could be read as absent.
+Each key has one writer, so its writes are ordered. A write is readable from its start until the
+next write is acknowledged. A scan must return a value that was readable during its job, and may
+omit a key only if a get could have found the key absent.
 """
 
 import math
@@ -28,7 +28,7 @@ KEYS = [f"k:{number:03}" for number in range(300)]
 WRITERS = 2
 PAUSE_S = 0.05
 SIZES = (0, 0, 0, 0, 0, 100_000, 100_000, 140_000)
-"""So a partition has several pages, and values that come apart from them."""
+"""Value sizes that give a partition several scan pages, and some separately fetched values."""
 
 
 @dataclass
@@ -68,7 +68,7 @@ class History:
         label = None if chance.random() < 0.2 else f"{key} {len(self._writes[key])}".encode()
         ttl_s = chance.choice([None, None, None, 0.5, 5.0])
         self._writes[key].append(write := Write(label, ttl_s or math.inf, time.time()))
-        with suppress(DynamoError):  # then it may take effect at any time
+        with suppress(DynamoError):  # a failed write may still take effect at any later time
             if label is None:
                 self._store.delete(key)
             else:
@@ -76,7 +76,7 @@ class History:
             write.ended_at = time.time()
 
     def readable(self, key, began_at, ended_at):
-        """What a get could have returned between two times."""
+        """Yield each value that a get of `key` could have returned between the two times."""
         for write in reversed([one for one in self._writes[key] if one.began_at < ended_at]):
             if write.ended_at + write.ttl_s > began_at:
                 yield write.label
@@ -88,7 +88,7 @@ class History:
 
 
 def scan_during(fault, cluster, history, gate: Path):
-    """The fault comes between two pages of a partition."""
+    """Run a scan job, call `fault` between two pages of a partition, and check the result."""
 
     def mapper(key, value):
         if key > "k:050" and not gate.exists():
@@ -114,7 +114,7 @@ def scan_during(fault, cluster, history, gate: Path):
 
 @pytest.mark.faults
 @pytest.mark.parametrize("seed", lengths.first(range(5), in_ci=1))
-def test_each_key_comes_once_with_a_value_that_a_get_could_have_returned(tmp_path, seed):
+def test_scan_returns_each_key_once_with_a_value_that_a_get_could_have_returned(tmp_path, seed):
     config = write_config(tmp_path, workers=1, slots=1, settings="partitions = 4\nfsync = no")
     servers = Growing.of(config.path)
     first, second = random.Random(seed).sample(["n1", "n2", "n3"], 2)

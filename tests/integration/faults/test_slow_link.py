@@ -1,4 +1,4 @@
-"""The README's commands from a laptop that reaches one host, over a bad link."""
+"""Runs the README's commands from a laptop that reaches only one host, over a slow link."""
 
 import os
 import subprocess
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.systems
 
 
 @pytest.mark.long
-def test_a_job_at_5_mbit_with_300_ms_and_losses_through_a_standby(tmp_path):
+def test_job_is_submitted_through_a_standby_master_over_a_slow_lossy_link(tmp_path):
     if reason := why_not():
         pytest.skip(reason)
     words = [os.urandom(12).hex() for _ in range(2000)] * 20

@@ -1,4 +1,4 @@
-"""Two people on a real cluster without keys, which preempts, and whose leading master dies."""
+"""Tests preemption between two users on a cluster without access keys, after a takeover."""
 
 import signal
 from collections.abc import Iterator
@@ -47,7 +47,7 @@ def processes(tmp_path: Path) -> Iterator[ClusterProcesses]:
 
 
 @pytest.mark.long
-def test_a_slot_is_taken_back_by_login_name_under_the_next_leader(
+def test_new_leader_preempts_a_task_for_a_user_with_another_login_name(
     processes: ClusterProcesses, tmp_path: Path
 ) -> None:
     config, source, gate = load(tmp_path / "cluster.ini"), tmp_path / "job.py", tmp_path / "gate"

@@ -26,7 +26,7 @@ def prefix():
 
 
 def migration():
-    """Return the guide's definitions, and the code that runs its job."""
+    """Return the guide's migration example: its definitions, and the code that runs its job."""
     *_, definitions, job = re.findall(r"```python\n(.*?)```", GUIDE.read_text(), re.DOTALL)
     namespace = {"__name__": "__main__"}
     exec(definitions, namespace)
@@ -84,7 +84,7 @@ def test_overwrite_reports_the_number_of_deleted_keys(cluster, prefix, capsys):
 
 
 @pytest.mark.slow
-def test_refused_options_are_explained(cluster, prefix):
+def test_unsupported_options_for_keys_output_are_rejected_with_a_remedy(cluster, prefix):
     pairs = Dataset.read(f"scan:{prefix}")
     with pytest.raises(JobError, match=r"rejects=True .* is for files"):
         pairs.write(f"keys:new-{prefix}", rejects=True, cluster=cluster)
@@ -93,7 +93,7 @@ def test_refused_options_are_explained(cluster, prefix):
 
 
 @pytest.mark.slow
-def test_the_migration_keeps_siblings_and_the_time_to_live(cluster, prefix):
+def test_example_migration_merges_siblings_and_keeps_the_time_to_live(cluster, prefix):
     key = f"{prefix}ann"
     for sibling in (b'["Tea"]', b'["MILK"]'):
         cluster.store.put(key, sibling, context={}, ttl_s=3600)
@@ -105,7 +105,7 @@ def test_the_migration_keeps_siblings_and_the_time_to_live(cluster, prefix):
     assert version.expires_at == pytest.approx(time.time() + 3600, abs=1800)
 
 
-def test_the_migration_respects_changes_since_the_scan():
+def test_example_migration_respects_keys_changed_since_the_scan():
     now = 1.8e9
 
     def clock():

@@ -1,4 +1,4 @@
-"""Resources, variables and requirements of jobs on a cluster with keys and several users."""
+"""Tests job resources, environment variables and requirements on a multi-user cluster."""
 
 import contextlib
 import io
@@ -31,7 +31,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-# Jobs with functions of this file store its text, so it must not spell out what tests search for.
+# Jobs store this file's source, so the secret that tests search for must not appear in it.
 SECRET = "correct horse".replace(" ", "-")
 PIN = "q7z"
 SOURCE = """\
@@ -46,7 +46,7 @@ class MyMapper(Mapper):
 
 @contextlib.contextmanager
 def started(folder, more="", has_metrics=False, **options):
-    """`more` are further lines of the last worker."""
+    """Run a cluster with access keys, adding `more` to the last worker's configuration."""
     path = write_config(folder, nodes=1, slots=1, settings=SETTING, **options).path
     path.write_text(path.read_text() + more)
     config = with_metrics(load(path)) if has_metrics else load(path)
@@ -70,57 +70,57 @@ def cluster(tmp_path_factory):
             yield cluster
 
 
-def types(cluster, *words, person="ann"):
+def run_command(cluster, *words, user="ann"):
     env = {
-        "DYNAMO_KEY": f"{cluster.folder}/{person}.key",
+        "DYNAMO_KEY": f"{cluster.folder}/{user}.key",
         "DYNAMO_CONFIG": str(cluster.config.path),
     }
     return CliRunner().invoke(main, list(map(str, words)), env=env)
 
 
-def create(cluster, name, *words, person="ann"):
+def create(cluster, name, *words, user="ann"):
     source = cluster.folder / "job.py"
     given = "--input", "/in", "--output", f"/out/{name}", "--reducers", "0"
-    result = types(cluster, "new_job", name, source, *given, *words, person=person)
+    result = run_command(cluster, "new_job", name, source, *given, *words, user=user)
     assert result.exit_code == 0, result.output
 
 
-def as_person(cluster, name):
+def connect_as(cluster, name):
     return Cluster(cluster.config.path, key=cluster.folder / f"{name}.key")
 
 
 def restart(cluster, server, between=lambda: None):
-    assert types(cluster, "down", server).exit_code == 0
+    assert run_command(cluster, "down", server).exit_code == 0
     between()
     cluster.processes.up(say=lambda line: None)
 
 
-def test_a_task_runs_on_the_worker_that_has_what_it_asks_for(cluster):
-    assert "64 CPUs, 1024 GiB, 2 GPUs" in types(cluster, "status").stdout
+def test_task_runs_on_the_worker_that_has_the_requested_resources(cluster):
+    assert "64 CPUs, 1024 GiB, 2 GPUs" in run_command(cluster, "status").stdout
     create(cluster, "gpus", "--gpus", "2", "--cpus", "50", "--memory", "1TB", "--env", "TOKEN=x")
-    assert types(cluster, "run_job", "gpus", "--wait").exit_code == 0
-    assert types(cluster, "output", "gpus").stdout == "X\t0,1\n"
+    assert run_command(cluster, "run_job", "gpus", "--wait").exit_code == 0
+    assert run_command(cluster, "output", "gpus").stdout == "X\t0,1\n"
 
 
-def test_a_request_that_no_worker_can_meet_is_refused(cluster):
+def test_resource_request_that_no_worker_can_meet_is_refused(cluster):
     create(cluster, "huge", "--gpus", "3")
-    refusal = types(cluster, "run_job", "huge").stderr
+    refusal = run_command(cluster, "run_job", "huge").stderr
     assert "asks for 3 GPUs, but w1 has " in refusal
-    with as_person(cluster, "ann") as ann, pytest.raises(JobError, match="w2 has 64 CPUs"):
+    with connect_as(cluster, "ann") as ann, pytest.raises(JobError, match="w2 has 64 CPUs"):
         ann.submit(Job("huge", cpus=65), "/in")
 
 
-def test_no_other_user_can_read_a_value_anywhere(cluster):
+def test_secret_env_value_is_hidden_from_other_users_and_logs(cluster):
     create(cluster, "hers", "--env", f"TOKEN={SECRET}")
     restart(cluster, "master-m1")
     for words in ("--wait",), ("--wait", "--update"):
-        assert "using ***" in types(cluster, "run_job", "hers", *words).output
-        assert types(cluster, "output", "hers").stdout.strip() == SECRET.upper()
-    with as_person(cluster, "eve") as eve:
+        assert "using ***" in run_command(cluster, "run_job", "hers", *words).output
+        assert run_command(cluster, "output", "hers").stdout.strip() == SECRET.upper()
+    with connect_as(cluster, "eve") as eve:
         stored = eve.store.multi_get(list(eve.store.list("")))
     seen = [value for reading in stored.values() for value in reading.values]
     for words in ("status", "hers", "--json"), ("jobs", "--json"), ("logs", "hers"):
-        seen.append(types(cluster, *words, person="eve").stdout_bytes)
+        seen.append(run_command(cluster, *words, user="eve").stdout_bytes)
     seen += [path.read_bytes() for path in cluster.folder.rglob("*.log") if "logs" in path.parts]
     assert any(b"using ***" in text for text in seen)
     assert not any(SECRET.encode() in text for text in seen)
@@ -144,7 +144,7 @@ class MyMapper(Mapper):
 """
 
 
-def test_no_page_of_the_dashboard_and_no_metric_has_a_value(cluster, tmp_path, monkeypatch):
+def test_dashboard_and_metrics_do_not_expose_secret_env_values(cluster, tmp_path, monkeypatch):
     def look(*expected):
         pages = "/jobs", "/jobs/talks", "/jobs/talks/runs", "/cluster"
         item = "/data/item?key=/out/talks/_SUCCESS"
@@ -154,41 +154,44 @@ def test_no_page_of_the_dashboard_and_no_metric_has_a_value(cluster, tmp_path, m
     (tmp_path / "job.py").write_text(TALKS)
     given = "--input", "/in", "--output", "/out/talks", "--set", f"gate={tmp_path}/gate"
     env = "--reducers", "0", "--env", f"TOKEN={SECRET}", "--env", f"PIN={PIN}"
-    assert "PIN has" in types(cluster, "new_job", "talks", tmp_path / "job.py", *given, *env).stderr
-    assert types(cluster, "run_job", "talks").exit_code == 0
+    assert (
+        "PIN has"
+        in run_command(cluster, "new_job", "talks", tmp_path / "job.py", *given, *env).stderr
+    )
+    assert run_command(cluster, "run_job", "talks").exit_code == 0
     monkeypatch.setenv("DYNAMO_KEY", f"{cluster.folder}/eve.key")
     seen = []
     with contextlib.closing(Questions(cluster.config)) as questions:
         wait_until(lambda: look("printed *** PIN=***", "raised ***", "status ***"), "the job")
-        seen.append(types(cluster, "status", "talks", "--json", person="eve").stdout)
+        seen.append(run_command(cluster, "status", "talks", "--json", user="eve").stdout)
         (tmp_path / "gate").touch()
         wait_until(lambda: look("counted ***", "Done in"), "its end")
     seen += map(read, addresses(cluster.config))
     for words in ("status", "talks"), ("history", "talks"), ("jobs",):
-        seen.append(types(cluster, *words, "--json", person="eve").stdout)
-    with as_person(cluster, "eve") as eve:
+        seen.append(run_command(cluster, *words, "--json", user="eve").stdout)
+    with connect_as(cluster, "eve") as eve:
         seen.append(str(eve.store.multi_get(list(eve.store.list("")))))
     assert not any(SECRET in text or f"PIN={PIN}" in text for text in seen)
 
 
-def test_a_token_is_of_no_use_to_another_user(cluster):
+def test_stored_token_of_a_secret_env_value_is_useless_to_another_user(cluster):
     def stored_env(name):
-        with as_person(cluster, "eve") as eve:
+        with connect_as(cluster, "eve") as eve:
             return records.read_spec(eve.store, name)[0].env
 
-    for name, person in ("first", "ann"), ("second", "ann"), ("guess", "eve"):
-        create(cluster, name, "--env", f"TOKEN={SECRET}", person=person)
+    for name, user in ("first", "ann"), ("second", "ann"), ("guess", "eve"):
+        create(cluster, name, "--env", f"TOKEN={SECRET}", user=user)
     token = stored_env("first")
     assert token == stored_env("second") != stored_env("guess")
-    assert types(cluster, "rm", "first").exit_code == 0
-    with as_person(cluster, "eve") as eve, pytest.raises(JobError, match="have no value"):
+    assert run_command(cluster, "rm", "first").exit_code == 0
+    with connect_as(cluster, "eve") as eve, pytest.raises(JobError, match="have no value"):
         eve.submit(Job("first", env=token), "/in", name="first")
 
 
-def test_a_job_whose_values_were_lost_with_the_masters_folders_says_so(cluster):
+def test_job_asks_for_its_env_values_again_after_master_data_is_lost(cluster):
     create(cluster, "lost", "--env", f"TOKEN={SECRET}")
     restart(cluster, "master-m1", lambda: shutil.rmtree(cluster.config.masters[0].data))
-    assert "again with --replace and --env TOKEN" in types(cluster, "run_job", "lost").stderr
+    assert "again with --replace and --env TOKEN" in run_command(cluster, "run_job", "lost").stderr
 
 
 def version_of_greet():
@@ -203,14 +206,14 @@ def version_of_greet():
 def test_workers_install_a_wheel_that_is_sent_with_the_job(cluster, tmp_path):
     path = wheel(tmp_path, "greet", "4.0")
     job = Job("needs", mapper=version_of_greet(), requirements=["--no-index", str(path)])
-    with as_person(cluster, "ann") as ann:
+    with connect_as(cluster, "ann") as ann:
         handle = ann.submit(job, "/in")
         path.unlink()
         assert list(handle.results()) == [(0, "4.0")]
 
 
 @pytest.mark.long
-def test_workers_with_other_versions_of_a_library_are_named(tmp_path, monkeypatch):
+def test_warning_names_workers_with_different_library_versions(tmp_path, monkeypatch):
     def install(version):
         folder = tmp_path / version / "site-packages"
         for name in ("greet", "unused"):
@@ -239,7 +242,7 @@ def test_workers_with_other_versions_of_a_library_are_named(tmp_path, monkeypatc
 
 
 @needs_bwrap
-def test_a_sandbox_gets_variables_only_inside_and_the_requirements_that_are_sent(
+def test_sandboxed_task_receives_env_values_privately_and_shipped_requirements(
     tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)

@@ -1,4 +1,4 @@
-"""Pieces are found under the salts with which they were written, whatever is chosen later."""
+"""Tests that shuffle pieces stay readable after a ring change selects new salts for their keys."""
 
 import subprocess
 import sys
@@ -20,7 +20,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 pytestmark = pytest.mark.slow
 
 REDUCERS = 64
-"""Enough that a new ring changes the salts of some stored pieces."""
+"""Enough reducers that a new ring changes the key salts of some stored shuffle pieces."""
 
 
 def join(cluster: JobCluster, node: str) -> None:
@@ -40,12 +40,12 @@ def join(cluster: JobCluster, node: str) -> None:
     wait_until(is_known, f"a ring with {node}")
 
 
-def test_no_map_runs_again_after_a_join_and_a_takeover_or_with_reuse(tmp_path: Path) -> None:
+def test_map_output_survives_a_node_join_for_both_takeover_and_reuse(tmp_path: Path) -> None:
     folders = [tmp_path / name for name in ("cluster", "continued", "reused")]
     for folder in folders:
         folder.mkdir()
     with JobCluster(folders[0]) as cluster:
-        join(cluster, "n4")  # three nodes store everything, and need no salts
+        join(cluster, "n4")  # with only three nodes, each stores all keys and no salts are used
         reused = with_finished_maps(cluster, folders[2], "reused", reducers=REDUCERS, reuse=True)
         assert cluster.master.kill_job(reused.name)["has_kept_work"]
         job = with_finished_maps(cluster, folders[1], "continued", reducers=REDUCERS)

@@ -1,4 +1,4 @@
-"""The input scan:PREFIX as users meet it, on a cluster with access keys."""
+"""Tests the job input `scan:PREFIX` on a cluster with access keys."""
 
 import json
 import os
@@ -51,7 +51,7 @@ def submit(cluster, *words):
     return done.output
 
 
-def test_each_partition_is_a_map_task_beside_its_node(cluster):
+def test_scan_runs_one_data_local_map_task_per_partition(cluster):
     result = run(cluster, "scan:user:")
     assert sorted(result) == PAIRS and not warnings(result)
     assert result.counters["map_tasks_beside_data"] == PARTITIONS
@@ -59,14 +59,14 @@ def test_each_partition_is_a_map_task_beside_its_node(cluster):
 
 
 @pytest.mark.parametrize("name", [None, "csv", "pickle", "files", "parquet"])
-def test_no_format_applies_and_a_prefix_is_no_file_name(cluster, name):
+def test_scan_ignores_input_formats_and_treats_its_prefix_literally(cluster, name):
     prefixes = "a.zip", "b=1/c.csv.gz", "d*/", "e.parquet"
     cluster.store.multi_put(items := {f"{prefix}1": b"\xff\n\0" for prefix in prefixes})
     scans = Dataset.read(*(f"scan:{one}" for one in prefixes), format=name, on_error="reject")
     assert scans.collect(cluster=cluster) == list(items.items())
 
 
-def test_the_verbs_of_a_dataset_get_pairs(cluster):
+def test_dataset_operations_receive_key_value_pairs_from_a_scan(cluster):
     users = Dataset.read("scan:user:")
     towns = users.count_by(lambda pair: json.loads(pair[1])["town"])
     assert dict(towns.collect(cluster=cluster)) == {0: 10, 1: 10, 2: 10}
@@ -79,12 +79,12 @@ def test_the_verbs_of_a_dataset_get_pairs(cluster):
     assert Dataset.read(written).count(cluster=cluster) == len(USERS)
 
 
-def test_a_join_does_not_take_a_scan_for_small(cluster):
+def test_join_does_not_treat_a_scan_as_a_small_input(cluster):
     joined = Dataset.read("scan:user:").join(Dataset.read("scan:cart:"))
     assert joined.small_sides(cluster.store) == [None]
 
 
-def test_an_action_reads_a_scan_once(cluster):
+def test_dataset_that_uses_a_scan_three_times_reads_it_once(cluster):
     users = Dataset.read("scan:user:")
     thrice = users.union(users, Dataset.read("scan:user:"))
     paths = [one.path for step in thrice.to_job().steps for one in step.inputs]
@@ -92,7 +92,7 @@ def test_an_action_reads_a_scan_once(cluster):
     assert sorted(thrice.collect(cluster=cluster)) == sorted(3 * PAIRS)
 
 
-def test_a_job_file_reads_the_scan_of_its_command_once(cluster, tmp_path):
+def test_job_file_reads_a_scan_given_on_the_command_line_once(cluster, tmp_path):
     source = tmp_path / "twice.py"
     source.write_text(
         "from mapreduce import Dataset\n"
@@ -103,18 +103,18 @@ def test_a_job_file_reads_the_scan_of_its_command_once(cluster, tmp_path):
     assert cluster.store.get("twice:user:1").value == 2 * USERS["user:1"]
 
 
-def test_steps_that_each_read_a_scan_are_warned(cluster):
+def test_reading_the_same_scan_in_two_steps_warns(cluster):
     first = Step(inputs=["scan:user:"])
     result = run(cluster, steps=[first, Step(inputs=[first, "scan:user:"])])
     assert "reads scan:user: 2 times" in warnings(result)
 
 
-def test_a_program_gets_lines_of_key_and_value(cluster):
+def test_streaming_program_receives_a_scan_as_key_tab_value_lines(cluster):
     submit(cluster, "--mapper", "cat", "--reducer", "cat", "scan:user:29", "-o", "/lines")
     assert Dataset.read("/lines").collect(cluster=cluster) == ['user:29\t{"town": 2}']
 
 
-def test_siblings_and_an_empty_prefix_are_warned_of(cluster):
+def test_scan_warns_about_siblings_and_prefixes_without_keys(cluster):
     for value in (b"old", b"new"):
         for key in ("both:1", "both:2"):
             cluster.store.put(key, value, context={})
@@ -126,7 +126,7 @@ def test_siblings_and_an_empty_prefix_are_warned_of(cluster):
     assert Dataset.read("scan:nothing:").sort().collect(cluster=cluster) == []
 
 
-def test_only_the_exact_forms_of_own_keys_are_left_out(cluster):
+def test_scan_omits_internal_keys_but_keeps_similar_user_keys(cluster):
     alike = {"job:42:owner", "piece:rook", "file:{mine}:1", "file-meta:1", "access:ann"}
     cluster.store.multi_put(dict.fromkeys(alike, b"mine"))
     large = Dataset.range(4).map(lambda number: (number, os.urandom(9000))).sort()
@@ -138,19 +138,19 @@ def test_only_the_exact_forms_of_own_keys_are_left_out(cluster):
 
 
 @pytest.mark.parametrize("prefix", ["/", "file:{", "piece:{", "file-meta:lease:", "access:people"])
-def test_a_prefix_within_own_keys_is_refused(cluster, prefix):
+def test_scan_of_an_internal_key_prefix_is_refused(cluster, prefix):
     with pytest.raises(JobError, match="that the cluster keeps"):
         run(cluster, f"scan:{prefix}")
 
 
-def test_a_scan_is_never_reused(cluster):
+def test_scan_results_are_never_reused_from_the_cache(cluster):
     values = Dataset.read("scan:again:").count_by(lambda pair: pair[1]).sort()
     for value in (b"1", b"2"):
         cluster.store.put("again:1", value)
         assert values.collect(cluster=cluster, reuse=True) == [(value, 1)]
 
 
-def test_options_for_files_are_refused(cluster):
+def test_scan_rejects_options_that_apply_only_to_files(cluster):
     with pytest.raises(JobError, match="skip_bad_records finds records by their position"):
         run(cluster, "scan:user:", skip_bad_records=1)
     with pytest.raises(JobError, match="year"):
@@ -158,13 +158,15 @@ def test_options_for_files_are_refused(cluster):
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
-def test_runners_without_a_store_refuse(runner):
+def test_inline_and_local_runners_reject_scan_input(runner):
     with pytest.raises(JobError, match="run the job on a cluster"):
         Dataset.read("scan:user:").count(runner=runner)
 
 
 @pytest.mark.parametrize("path", ["scan:user:", "scan:user:/a.txt", "scan:u*/*.txt"])
-def test_a_local_namesake_wins(cluster, tmp_path, monkeypatch, path):
+def test_local_path_named_like_a_scan_takes_precedence_over_the_scan(
+    cluster, tmp_path, monkeypatch, path
+):
     monkeypatch.chdir(tmp_path)
     Path("scan:user:").mkdir()
     Path("scan:user:/a.txt").write_text("local\n")
@@ -172,13 +174,13 @@ def test_a_local_namesake_wins(cluster, tmp_path, monkeypatch, path):
     assert lines.collect(runner="inline") == lines.collect(cluster=cluster) == ["local"]
 
 
-def test_all_reducers_see_the_same_keys_after_pieces_were_lost(cluster, tmp_path):
-    """The key moves from a reducer that is done to one that has not read its pieces yet."""
+def test_reducers_see_a_consistent_scan_after_map_output_is_lost(cluster, tmp_path):
+    """The update moves the key from a finished reducer to a reducer that has not read its input."""
     gate, store = tmp_path / "gate", cluster.store
 
     def mapper(key, value):
         yield int(value), key
-        yield 1, os.urandom(9000)  # so the pieces are in the store, not in the task's result
+        yield 1, os.urandom(9000)  # large enough that the map output goes to the store
 
     class Keys(Reducer):
         def setup(self):
@@ -198,7 +200,7 @@ def test_all_reducers_see_the_same_keys_after_pieces_were_lost(cluster, tmp_path
     assert list(job.results()) == [("moving:1", 1)]
 
 
-def test_a_second_sample_does_not_replace_the_split_points(cluster, tmp_path):
+def test_sorted_scan_keeps_split_points_stored_by_another_attempt(cluster, tmp_path):
     gate = tmp_path / "gate"
 
     def mapper(key, value):
@@ -215,7 +217,7 @@ def test_a_second_sample_does_not_replace_the_split_points(cluster, tmp_path):
 
 
 @needs_bwrap
-def test_a_sandboxed_task_can_scan(tmp_path):
+def test_sandboxed_task_can_read_scan_input(tmp_path):
     options = {"settings": SETTINGS, "worker_settings": "sandbox = bwrap"}
     config = write_config(tmp_path, nodes=1, workers=1, slots=1, **options)
     with running(config), Cluster(config.path) as cluster:

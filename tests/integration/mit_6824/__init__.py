@@ -1,5 +1,5 @@
-"""The programs of the laboratory suite, as job files: they find out how often, and when, they run.
+"""Job files modelled on the test programs of the MapReduce lab in MIT's course 6.824 (6.5840).
 
-Each looks at what its namesake in the laboratory "MapReduce" of MIT's course 6.824 (6.5840) looks
-at. They leave marks in the folder that `--set folder=` names, which is on this machine.
+Each job checks the same property as the lab program of the same name. The jobs record when and how
+often their tasks run, using marker files in the local folder that `--set folder=` names.
 """

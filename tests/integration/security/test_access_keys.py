@@ -1,4 +1,4 @@
-"""A whole cluster with keys: who gets in, and what each may do there."""
+"""Tests authentication and role permissions on a cluster with access keys."""
 
 import contextlib
 import io
@@ -52,7 +52,7 @@ def ann(cluster: Keyed) -> str:
     return cluster.add("ann", Role.USER)
 
 
-# What each role may do ---------------------------------------------------------------------------
+# Role permissions --------------------------------------------------------------------------------
 
 
 def test_a_standby_forwards_calls_with_the_name_and_the_role_of_their_caller(
@@ -85,7 +85,7 @@ def test_a_standby_forwards_calls_with_the_name_and_the_role_of_their_caller(
         master.remove_job("forwarded")
 
 
-def test_a_reader_has_no_connection_watched(cluster: Keyed) -> None:
+def test_nodes_do_not_track_the_connection_of_a_client_with_the_reader_role(cluster: Keyed) -> None:
     with cluster.client(cluster.add("watched", Role.READER)) as store:
         store.get("colour")
         store.stay_connected(lambda: True, wait=True)
@@ -93,7 +93,7 @@ def test_a_reader_has_no_connection_watched(cluster: Keyed) -> None:
         assert not any(store._router.presence._first_tries)
 
 
-def test_a_reader_reads_and_writes_nothing(cluster: Keyed, ann: str) -> None:
+def test_reader_role_can_read_but_not_write(cluster: Keyed, ann: str) -> None:
     reader = cluster.add("reader", Role.READER)
     with cluster.client(ann) as store:
         store.put("colour", b"green")
@@ -110,8 +110,8 @@ def test_a_reader_reads_and_writes_nothing(cluster: Keyed, ann: str) -> None:
         assert store.get("colour").value == b"green"
 
 
-def test_nobody_but_a_server_can_call_as_a_member(cluster: Keyed, ann: str) -> None:
-    """Such a call would fetch the replies to that member, and let it count as up."""
+def test_user_key_cannot_impersonate_a_cluster_member(cluster: Keyed, ann: str) -> None:
+    """An impersonator could fetch the member's replies and make the member appear to be up."""
     frame = wire.encode(wire.Frame("n2", 0, []))
     with (
         SocketContext(keyfiles.read(ann)) as context,
@@ -120,7 +120,7 @@ def test_nobody_but_a_server_can_call_as_a_member(cluster: Keyed, ann: str) -> N
         on_connection(cluster.nodes[0], DEADLINE_S, context, lambda node: node("exchange", frame))
 
 
-def test_a_user_can_change_neither_members_nor_keys_nor_records_of_jobs(
+def test_user_role_cannot_change_membership_access_keys_or_job_records(
     cluster: Keyed, ann: str
 ) -> None:
     with cluster.client(ann) as store:
@@ -165,10 +165,10 @@ def test_only_its_owner_or_an_administrator_changes_a_job(cluster: Keyed, ann: s
         assert of["boss"].kill_job("slow")["owner"] == "ann"
 
 
-# Who does not get in -----------------------------------------------------------------------------
+# Authentication ----------------------------------------------------------------------------------
 
 
-def test_a_revoked_key_ends_its_connections_and_opens_none(cluster: Keyed) -> None:
+def test_revoked_key_is_refused_on_existing_and_new_connections(cluster: Keyed) -> None:
     eve = cluster.add("eve", Role.USER)
     with cluster.client(eve) as before, cluster.client(cluster.server_key) as store:
         before.put("eve", b"was here")
@@ -189,7 +189,9 @@ def test_a_revoked_key_ends_its_connections_and_opens_none(cluster: Keyed) -> No
 
 
 @pytest.mark.parametrize("kind", ["none", "unknown", "of another cluster"])
-def test_who_has_no_valid_key_is_told_so_at_once(cluster: Keyed, tmp_path: Path, kind: str) -> None:
+def test_client_without_a_valid_key_is_refused_without_waiting_for_a_timeout(
+    cluster: Keyed, tmp_path: Path, kind: str
+) -> None:
     key = ""
     if kind != "none":
         servers = keyfiles.read(cluster.server_key).servers if kind == "unknown" else ()
@@ -200,7 +202,7 @@ def test_who_has_no_valid_key_is_told_so_at_once(cluster: Keyed, tmp_path: Path,
 
 
 def listening(pids: list[int]) -> dict[str, str]:
-    """Address -> protocol of all internet sockets on which these processes listen."""
+    """Return the protocol of each internet address on which these processes listen."""
     inodes = set()
     for pid in pids:
         for file in Path(f"/proc/{pid}/fd").iterdir():
@@ -216,7 +218,7 @@ def listening(pids: list[int]) -> dict[str, str]:
 
 
 def answer_to(address: str, data: bytes, wait_s: float = 0.5) -> bytes:
-    """What a server sends to someone who sends `data` over plain TCP."""
+    """Send `data` over plain TCP and return the server's response."""
     host, _, port = address.rpartition(":")
     answer = b""
     with socket.create_connection((host, int(port)), timeout=DEADLINE_S) as connection:
@@ -229,7 +231,7 @@ def answer_to(address: str, data: bytes, wait_s: float = 0.5) -> bytes:
 
 
 def served(address: str, key: KeyFile | None, method: str) -> bool:
-    """True if a server answers the call of someone with this key."""
+    """Return whether the server answers a call made with `key`."""
     with SocketContext(key) as context:
         try:
             on_connection(address, 1.0, context, lambda server: server(method))
@@ -256,7 +258,9 @@ def test_no_socket_of_the_cluster_serves_anybody_without_a_key(cluster: Keyed) -
             assert not served(address, key, "leader"), address
 
 
-def test_a_thousand_strangers_change_nothing(cluster: Keyed, ann: str) -> None:
+def test_unauthenticated_connections_do_not_disrupt_nodes_or_leak_memory(
+    cluster: Keyed, ann: str
+) -> None:
     running = list(cluster.processes.running().values())
 
     def rss_mib() -> float:

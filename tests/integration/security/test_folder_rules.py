@@ -1,4 +1,4 @@
-"""Colleagues on one cluster: the rules of folders, and who has written a file."""
+"""Tests folder permissions, quotas and file authorship on a multi-user cluster."""
 
 import contextlib
 import io
@@ -45,16 +45,16 @@ ROLES = {
 }
 MAY_WRITE = ("owner", "writer", "admin")
 CONTENT = os.urandom(5000)
-"""Too large for a manifest, so it has a chunk."""
+"""File content that is too large to be inlined in a manifest, so it is stored as a chunk."""
 _numbers = count()
 
 
 class Refused(Exception):
-    """A command has ended with the exit code of a user's error."""
+    """A command exited with status 2, which indicates a user error."""
 
 
-class Person:
-    """The ways in which the holder of a key reaches the cluster."""
+class User:
+    """A user's access to the cluster through commands, the store client, fsspec and jobs."""
 
     def __init__(self, cluster: Keyed, key: str, stack: contextlib.ExitStack) -> None:
         self._cluster, self._key = cluster, key
@@ -63,7 +63,7 @@ class Person:
         self.fs = DynamoFileSystem(config=str(cluster.config.path), key=key)
         stack.callback(self.fs.store.close)
 
-    def types(self, *words, main=dynamo_cli.main, input=None):
+    def command(self, *words, main=dynamo_cli.main, input=None):
         env = {"DYNAMO_KEY": self._key, "DYNAMO_CONFIG": str(self._cluster.config.path)}
         result = CliRunner().invoke(main, list(map(str, words)), env=env, input=input)
         if result.exit_code:
@@ -71,9 +71,9 @@ class Person:
         return result.output
 
     def json(self, *words):
-        return json.loads(self.types(*words, "--json"))
+        return json.loads(self.command(*words, "--json"))
 
-    def calls(self, *call):
+    def rpc(self, *call):
         with SocketContext(keyfiles.read(self._key)) as context:
             return on_connection(self._cluster.nodes[0], DEADLINE_S, context, lambda on: on(*call))
 
@@ -83,7 +83,7 @@ class Person:
     def read(self, path):
         return b"".join(files.read(self.store, path))
 
-    def runs(self, output, mapper=Mapper, **options):
+    def run_job(self, output, mapper=Mapper, **options):
         name = f"job{next(_numbers)}"
         job = Job(name, mapper=mapper, reducers=0, max_attempts=1, **options)
         status = self.jobs.submit(job, "range:1", name=name, output=output).wait()
@@ -98,35 +98,35 @@ def team(tmp_path_factory):
     with running(config) as servers, contextlib.ExitStack() as stack:
         cluster = Keyed(config, servers, folder)
         patch = stack.enter_context(pytest.MonkeyPatch.context())
-        patch.setenv("DYNAMO_CONFIG", str(config.path))  # for dynamo:// URLs
-        team = {"server": Person(cluster, cluster.server_key, stack)}
+        patch.setenv("DYNAMO_CONFIG", str(config.path))  # dynamo:// URLs find the cluster here
+        team = {"server": User(cluster, cluster.server_key, stack)}
         for name, role in list(ROLES.items())[:-1]:
-            team["server"].types(
+            team["server"].command(
                 "keys", "add", name, "--role", role, "-o", folder / name, main=mapreduce_cli.main
             )
-        team["admin"] = Person(cluster, cluster.add("admin", Role.ADMIN), stack)
-        team |= {name: Person(cluster, str(folder / name), stack) for name in ROLES.keys() - team}
-        team["admin"].types("folder", "/lab", "--owner", "owner", "--allow", "writer")
+        team["admin"] = User(cluster, cluster.add("admin", Role.ADMIN), stack)
+        team |= {name: User(cluster, str(folder / name), stack) for name in ROLES.keys() - team}
+        team["admin"].command("folder", "/lab", "--owner", "owner", "--allow", "writer")
         yield team
 
 
 def test_a_quota_warns_then_refuses_writes_until_files_are_deleted(team):
     admin, user = team["admin"], team["other"]
     user.put("/small/a", bytes(900))
-    admin.types("folder", "/small", "--quota", "1000")
+    admin.command("folder", "/small", "--quota", "1000")
     warning = "/small has 900 B, 90% of its quota of 1000 B"
     assert warning in user.json("status")["warnings"]
-    assert warning in user.types("status", main=mapreduce_cli.main)
+    assert warning in user.command("status", main=mapreduce_cli.main)
     user.put("/small/b", bytes(100))
     wait_until(lambda: folders.refusals(user.store, ["/small/c"]), "the next count")
     numbers = "/small has reached its quota of 1000 B: it had 1000 B"
     for write in (lambda: user.put("/small/c"), lambda: admin.put("/small/c")):
         wait_until(lambda write=write: fails(write, OverQuota, numbers), "the refusal")
     wait_until(lambda: fails(lambda: user.store.put("/small/c", b""), OverQuota, numbers), "nodes")
-    user.store.delete("/small/c")  # a try may have come before the nodes knew of the count
+    user.store.delete("/small/c")  # a put may have succeeded before the quota took effect
     with pytest.raises(JobError, match=numbers):
-        user.runs("/small/out")
-    user.types("delete", "-r", "/small")
+        user.run_job("/small/out")
+    user.command("delete", "-r", "/small")
     census.take(admin.store, ["/small"])
     wait_until(lambda: not fails(lambda: user.put("/small/c", b""), OverQuota), "the new count")
 
@@ -140,8 +140,12 @@ def fails(write, kind, words=""):
 
 
 class Scene(NamedTuple):
-    """`folder` is in /lab, and has the file `file` and the deleted file `gone`. `shared` is a file
-    in a folder without a rule, and `local` a local folder with two files."""
+    """The paths on which a write test operates.
+
+    `folder` is in /lab, and contains the existing `file`, the deleted file `gone` and the unused
+    path `new`. `shared` is a file in an unrestricted folder, and `local` is a local folder with two
+    files.
+    """
 
     folder: str
     file: str
@@ -160,19 +164,19 @@ def stream(who, path, mode):
         file.write(CONTENT)
 
 
-WRITES: dict[str, Callable[[Person, Scene], object]] = {
-    "put": lambda who, at: who.types("put", at.local / "a", at.new),
-    "put over": lambda who, at: who.types("put", at.local / "a", at.file),
-    "put -": lambda who, at: who.types("put", "-", at.file, input=CONTENT),
-    "put -r": lambda who, at: who.types("put", "-r", at.local, at.new),
-    "delete": lambda who, at: who.types("delete", at.file),
-    "delete -r": lambda who, at: who.types("delete", "-r", at.folder),
-    "purge": lambda who, at: who.types("delete", "--purge", at.file),
-    "purge deleted": lambda who, at: who.types("delete", "--purge", at.gone),
-    "undelete": lambda who, at: who.types("undelete", at.gone),
-    "cp in": lambda who, at: who.types("cp", at.shared, at.file),
-    "mv in": lambda who, at: who.types("mv", at.shared, at.new),
-    "mv out": lambda who, at: who.types("mv", at.file, at.shared),
+WRITES: dict[str, Callable[[User, Scene], object]] = {
+    "put": lambda who, at: who.command("put", at.local / "a", at.new),
+    "put over": lambda who, at: who.command("put", at.local / "a", at.file),
+    "put -": lambda who, at: who.command("put", "-", at.file, input=CONTENT),
+    "put -r": lambda who, at: who.command("put", "-r", at.local, at.new),
+    "delete": lambda who, at: who.command("delete", at.file),
+    "delete -r": lambda who, at: who.command("delete", "-r", at.folder),
+    "purge": lambda who, at: who.command("delete", "--purge", at.file),
+    "purge deleted": lambda who, at: who.command("delete", "--purge", at.gone),
+    "undelete": lambda who, at: who.command("undelete", at.gone),
+    "cp in": lambda who, at: who.command("cp", at.shared, at.file),
+    "mv in": lambda who, at: who.command("mv", at.shared, at.new),
+    "mv out": lambda who, at: who.command("mv", at.file, at.shared),
     "Store.put": lambda who, at: who.store.put(at.file, b"plain"),
     "Store.put_async": lambda who, at: who.store.put_async(at.new, b"").result(),
     "Store.multi_put": lambda who, at: who.store.multi_put({at.file: b"", at.new: b""}),
@@ -180,8 +184,8 @@ WRITES: dict[str, Callable[[Person, Scene], object]] = {
     "Store.multi_delete": lambda who, at: who.store.multi_delete([at.file, at.new]),
     "put of a record": lambda who, at: who.store.put(record_of(who, at), b""),
     "delete of a record": lambda who, at: who.store.delete(record_of(who, at)),
-    "zerorpc put": lambda who, at: who.calls("put", at.file, "plain"),
-    "zerorpc delete": lambda who, at: who.calls("delete", at.file),
+    "zerorpc put": lambda who, at: who.rpc("put", at.file, "plain"),
+    "zerorpc delete": lambda who, at: who.rpc("delete", at.file),
     "files.write": lambda who, at: who.put(at.new),
     "files.remove": lambda who, at: files.remove(who.store, at.file, purge=True),
     "write_many": lambda who, at: smallfiles.write_many(who.store, {at.new: CONTENT, at.file: b""}),
@@ -192,8 +196,8 @@ WRITES: dict[str, Callable[[Person, Scene], object]] = {
     "fs.copy": lambda who, at: who.fs.copy(at.shared, at.new),
     "fs.mv": lambda who, at: who.fs.mv(at.file, at.new),
     "fs.rm": lambda who, at: who.fs.rm(at.folder, recursive=True, purge=True),
-    "job": lambda who, at: who.runs(at.new),
-    "job to a URL": lambda who, at: who.runs(f"dynamo://{at.new}"),
+    "job": lambda who, at: who.run_job(at.new),
+    "job to a URL": lambda who, at: who.run_job(f"dynamo://{at.new}"),
 }
 
 
@@ -253,18 +257,18 @@ def written_by_a_job(team, path):
         def map(self, key, value):
             yield key, "long" * 200
 
-    team["owner"].runs(path, Long)
+    team["owner"].run_job(path, Long)
     return max(team["owner"].store.list(f"{path}/"))
 
 
 def older_than_its_rule(team, path):
     team["other"].put("/old/file")
-    team["admin"].types("folder", "/old", "--owner", "owner")
+    team["admin"].command("folder", "/old", "--owner", "owner")
     return "/old/file"
 
 
 @pytest.mark.parametrize("origin", [uploaded, moved_in, written_by_a_job, older_than_its_rule])
-def test_no_other_user_reaches_a_file_through_its_chunks(team, origin):
+def test_other_user_cannot_change_a_protected_file_through_its_chunks(team, origin):
     path = f"/lab/{origin.__name__}"
     path = origin(team, path) or path
     store, content = team["other"].store, team["owner"].read(path)
@@ -294,7 +298,7 @@ def test_a_purge_in_a_shared_folder_still_frees_its_chunks_at_once(team):
     assert not other.store.get(chunk).values
 
 
-def test_a_task_that_writes_files_itself_keeps_to_the_rules_of_its_owner(team):
+def test_task_that_writes_files_has_the_folder_permissions_of_the_job_owner(team):
     class Saving(Mapper):
         def map(self, key, value):
             import fsspec
@@ -303,28 +307,28 @@ def test_a_task_that_writes_files_itself_keeps_to_the_rules_of_its_owner(team):
             yield key, value
 
     with pytest.raises(AssertionError, match="other may not write in /lab"):
-        team["other"].runs("/shared/refused", Saving)
-    team["writer"].runs("/shared/permitted", Saving)
+        team["other"].run_job("/shared/refused", Saving)
+    team["writer"].run_job("/shared/permitted", Saving)
     assert files.stat(team["owner"].store, "/lab/from-a-task").writer == "writer"
 
 
-def test_a_former_writer_can_not_delete_an_output_with_its_job(team):
-    team["admin"].types("folder", "/project", "--owner", "owner", "--allow", "other")
-    name = team["other"].runs("/project/out")
-    team["admin"].types("folder", "/project", "--deny", "other")
+def test_user_who_lost_write_access_cannot_delete_job_output(team):
+    team["admin"].command("folder", "/project", "--owner", "owner", "--allow", "other")
+    name = team["other"].run_job("/project/out")
+    team["admin"].command("folder", "/project", "--deny", "other")
     with pytest.raises(Refused, match="other may not write in /project, only owner"):
-        team["other"].types("rm", name, "--output", main=mapreduce_cli.main)
+        team["other"].command("rm", name, "--output", main=mapreduce_cli.main)
     assert team["owner"].fs.exists("/project/out/_SUCCESS")
-    team["other"].types("rm", name, main=mapreduce_cli.main)
+    team["other"].command("rm", name, main=mapreduce_cli.main)
 
 
-def test_files_know_their_writer(team):
+def test_file_listings_show_the_user_who_wrote_each_file(team):
     owner, writer = team["owner"], team["writer"]
     owner.put("/who/large")
     smallfiles.write_many(writer.store, {"/who/small": b"text", "/who/gone": CONTENT})
-    writer.types("cp", "/who/large", "/who/copy")
-    owner.types("mv", "/who/small", "/who/moved")
-    owner.types("delete", "/who/gone")
+    writer.command("cp", "/who/large", "/who/copy")
+    owner.command("mv", "/who/small", "/who/moved")
+    owner.command("delete", "/who/gone")
     owner.store.put("/who/old", msgspec.msgpack.encode([0, 1.0, []]))
     found = {entry["key"]: entry["writer"] for entry in owner.json("ls", "/who/")}
     writers = {"large": "owner", "copy": "writer", "moved": "writer", "old": None}
@@ -335,7 +339,7 @@ def test_files_know_their_writer(team):
         {"writer": "owner", "size_bytes": 5000, "files": 1},
         {"writer": None, "size_bytes": 0, "files": 1},
     ]
-    writer.runs("/who/out")
+    writer.run_job("/who/out")
     assert {entry["writer"] for entry in owner.json("ls", "/who/out/")} == {"writer"}
 
 
@@ -354,32 +358,34 @@ def test_files_know_their_writer(team):
         ("admin", "--clear", "name the folder"),
     ],
 )
-def test_a_wrong_change_of_rules_changes_nothing(team, name, words, message):
+def test_invalid_folder_command_is_refused_and_leaves_the_rules_unchanged(
+    team, name, words, message
+):
     with pytest.raises(Refused, match=message):
-        team[name].types("folder", *words.split())
+        team[name].command("folder", *words.split())
     (entry,) = team["reader"].json("folder", "/lab/")
     assert (entry["owner"], entry["writers"], entry["quota_bytes"]) == ("owner", ["writer"], None)
 
 
 @pytest.mark.parametrize("key", [folders.RULES, folders.SIZES])
-def test_nodes_refuse_a_users_write_of_the_rules(team, key):
+def test_only_admins_can_write_the_keys_that_store_folder_rules_and_sizes(team, key):
     with pytest.raises(NotPermitted, match="needs the role admin"):
         team["owner"].store.delete(key)
 
 
-def test_a_backup_has_rules_and_writers_and_a_restore_keeps_to_the_rules(team, tmp_path):
+def test_restore_recovers_folder_rules_and_writers_and_obeys_permissions(team, tmp_path):
     admin, server = team["admin"], team["server"]
-    admin.types("folder", "/saved", "--owner", "owner", "--quota", "1GB")
+    admin.command("folder", "/saved", "--owner", "owner", "--quota", "1GB")
     team["owner"].put("/saved/file")
-    server.types("backup", tmp_path)
-    team["owner"].types("delete", "/saved/file")
+    server.command("backup", tmp_path)
+    team["owner"].command("delete", "/saved/file")
     with pytest.raises(Refused, match="other may not write in /saved"):
-        team["other"].types("restore", tmp_path, "--prefix", "/saved")
-    admin.types("folder", "/saved", "--clear")
+        team["other"].command("restore", tmp_path, "--prefix", "/saved")
+    admin.command("folder", "/saved", "--clear")
     restore = ("restore", tmp_path, "--overwrite", "--prefix", "/saved", "--prefix", folders.RULES)
     with pytest.raises(Refused, match="only an administrator can restore the rules"):
-        team["owner"].types(*restore)
-    admin.types(*restore)
+        team["owner"].command(*restore)
+    admin.command(*restore)
     assert folders.read(admin.store).rules["/saved"].quota_bytes == 10**9
     assert files.stat(admin.store, "/saved/file").writer == "owner"
 
@@ -388,27 +394,27 @@ def test_a_purge_says_when_the_space_is_not_free_yet(team, monkeypatch):
     owner = team["owner"]
     for path in "/lab/purged", "/lab/purged-too", "/open/purged":
         owner.put(path)
-    assert owner.types("delete", "--purge", "/open/purged") == ""
-    said = owner.types("delete", "--purge", "/lab/purged")
+    assert owner.command("delete", "--purge", "/open/purged") == ""
+    said = owner.command("delete", "--purge", "/lab/purged")
     assert "4.9 KiB are not free yet" in said
     assert "waits for" not in said
-    owner.types("delete", "/lab/purged-too")
+    owner.command("delete", "/lab/purged-too")
     monkeypatch.setattr(node_view, "statuses", lambda store, config: {"n1": {}, "n3": "no answer"})
-    assert "waits for n3" in owner.types("delete", "--purge", "/lab/purged-too")
+    assert "waits for n3" in owner.command("delete", "--purge", "/lab/purged-too")
 
 
-def test_a_move_says_that_the_rule_of_its_folder_stays_behind(team, caplog):
+def test_moving_a_folder_warns_that_its_access_rule_is_not_moved(team, caplog):
     admin = team["admin"]
-    admin.types("folder", "/old", "--owner", "owner", "--allow", "writer", "--quota", "1MB")
+    admin.command("folder", "/old", "--owner", "owner", "--allow", "writer", "--quota", "1MB")
     admin.put("/old/inner/file")
-    assert "rule" not in admin.types("mv", "/old/inner", "/old/renamed")
-    remedy = admin.types("mv", "/old", "/new").split("`")[1].split()
-    admin.types(*remedy[1:])
+    assert "rule" not in admin.command("mv", "/old/inner", "/old/renamed")
+    remedy = admin.command("mv", "/old", "/new").split("`")[1].split()
+    admin.command(*remedy[1:])
     rules = folders.read(admin.store).rules
     assert rules["/new"].people == ["owner", "writer"]
     assert rules["/new"].quota_bytes == rules["/old"].quota_bytes
-    assert "rule" not in admin.types("mv", "/new", "/old")
+    assert "rule" not in admin.command("mv", "/new", "/old")
     admin.fs.mv("/old", "/newer", recursive=True)
     assert "the rule of /old stays with that name" in caplog.text
     for folder in "/old", "/new":
-        admin.types("folder", folder, "--clear")
+        admin.command("folder", folder, "--clear")

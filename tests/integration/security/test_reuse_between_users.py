@@ -1,5 +1,4 @@
-"""A user changes what another's job reads, while it runs, and puts it back. The cache gets no
-result of these bytes."""
+"""Tests that a user can't poison another user's reuse cache by briefly changing a job's input."""
 
 import contextlib
 import time
@@ -26,7 +25,7 @@ from tests.support.waiting import wait_until
 pytestmark = pytest.mark.slow
 
 TEXT = b"right" * 1000
-"""Too long to be stored in its manifest."""
+"""File content that is too large to be inlined in a manifest."""
 OPTIONS = {
     "input_format": "whole:bytes=yes",
     "task_per_file": True,
@@ -54,14 +53,17 @@ def ann(cluster, eve):
 
 
 class Gate:
-    """Holds a task until it is opened. Its marks are empty folders, which reuse does not see."""
+    """A barrier that blocks a task until the test opens it.
+
+    The markers are empty folders, because these don't affect reuse.
+    """
 
     def __init__(self, folder):
         folder.mkdir()
         self.arrived, self.opened = folder / "arrived", folder / "opened"
 
     def waiting(self):
-        """The function with which a task waits."""
+        """Return a function that a task calls to wait at this gate."""
         arrived, opened = self.arrived, self.opened
 
         def wait():
@@ -86,7 +88,10 @@ def gate(tmp_path):
 
 
 def copying(wait=lambda: None):
-    """A job that returns the contents of its files. The cluster runs one task at a time."""
+    """Return a job that outputs each input file's content after calling `wait`.
+
+    The cluster has one slot, so a waiting task delays all the others.
+    """
 
     class Copy(Mapper):
         def map(self, name, content):
@@ -105,14 +110,14 @@ def reused(result):
 
 
 def with_chunk(store, path, chunk, digests):
-    """The manifest of a file of one chunk, with the same time and keys."""
+    """Return a file's manifest with its only chunk replaced, keeping the timestamp and keys."""
     manifest = files.stat(store, path)
     extents = (replace(manifest.extents[0], chunks=(chunk,)),)
     return msgspec.msgpack.encode(replace(manifest, extents=extents, digests=digests))
 
 
 def changes(store, path, kind):
-    """The values with which a user makes TEXT at `path` another text."""
+    """Return the store writes that replace TEXT at `path` with other bytes of the same CRC."""
     other = with_the_same_crc(TEXT)
     if kind == "key":
         return {path: other}
@@ -127,7 +132,7 @@ def changes(store, path, kind):
 
 
 def overwrite(store, values):
-    """Returns the values that were there."""
+    """Write `values` to the store and return the previous values."""
     before = store.multi_get(values)
     for key, value in values.items():
         store.put(key, value, context=before[key].context)
@@ -137,7 +142,7 @@ def overwrite(store, values):
 @pytest.mark.parametrize(
     "kind", ["chunk", "chunk and digest", "chunk, no digest", "manifest", "key"]
 )
-def test_an_input_that_is_changed_and_put_back_leaves_no_entry(ann, eve, gate, tmp_path, kind):
+def test_temporarily_changed_input_does_not_poison_the_reuse_cache(ann, eve, gate, tmp_path, kind):
     folder = f"{tmp_path.name}/" if kind == "key" else f"/{tmp_path.name}/"
     for name in "ab":
         if kind == "key":
@@ -155,8 +160,8 @@ def test_an_input_that_is_changed_and_put_back_leaves_no_entry(ann, eve, gate, t
     assert (state, reused(again)) == ("failed", 1)
 
 
-def test_a_record_is_not_bad_because_its_chunk_was_changed_for_a_moment(ann, eve, tmp_path):
-    """The task runs three times: it counts its records, tries the only one, and does its work."""
+def test_record_in_a_temporarily_changed_chunk_is_not_cached_as_skipped(ann, eve, tmp_path):
+    """The task runs three times: to count records, to probe its only record, and to map it."""
     second, third = Gate(tmp_path / "second"), Gate(tmp_path / "third")
     waits, setups = {2: second.waiting(), 3: third.waiting()}, tmp_path / "setups"
 
@@ -182,7 +187,7 @@ def test_a_record_is_not_bad_because_its_chunk_was_changed_for_a_moment(ann, eve
 
 
 @pytest.mark.parametrize("kind", ["chunk", "order"])
-def test_data_between_steps_that_is_changed_leaves_no_entry(ann, eve, gate, tmp_path, kind):
+def test_changed_intermediate_data_fails_the_job_and_is_not_cached(ann, eve, gate, tmp_path, kind):
     wait = gate.waiting()
 
     class Held(Mapper):
@@ -216,7 +221,7 @@ def test_data_between_steps_that_is_changed_leaves_no_entry(ann, eve, gate, tmp_
     assert state == "failed"
 
 
-def test_a_file_without_digests_is_read_but_its_tasks_always_run(ann):
+def test_file_without_digests_is_read_but_its_tasks_are_not_reused(ann):
     put(ann, "/old/a", TEXT)
     chunk = Chunk(len(TEXT), zlib.crc32(TEXT))
     overwrite(ann.store, {"/old/a": with_chunk(ann.store, "/old/a", chunk, b"")})
@@ -226,7 +231,7 @@ def test_a_file_without_digests_is_read_but_its_tasks_always_run(ann):
     assert "a change of /old/a would not be noticed" in str(result.summary["notes"])
 
 
-def test_copies_and_lists_that_were_replaced_are_uploaded_again(ann, eve, tmp_path):
+def test_tampered_input_copies_and_file_lists_are_uploaded_again(ann, eve, tmp_path):
     for name in "ab":
         (tmp_path / name).write_bytes(TEXT)
     found = input_copies.find(ann.store, [str(tmp_path)])
@@ -248,7 +253,7 @@ def as_ann(cluster, ann, monkeypatch, tmp_path):
 
 
 @pytest.mark.usefixtures("as_ann")
-def test_no_byte_of_another_file_is_read_at_a_url(ann, eve):
+def test_reading_a_replaced_url_input_fails_before_returning_any_data(ann, eve):
     put(ann, "/url/large", bytes(2 * RANGE_BYTES))
     source = UrlSource("")
     [file] = source.find("dynamo:///url/large", 1)
@@ -261,9 +266,10 @@ def test_no_byte_of_another_file_is_read_at_a_url(ann, eve):
 
 @pytest.mark.usefixtures("as_ann")
 @pytest.mark.parametrize(("chain", "count"), [("", 1), ("simplecache::", 0)])
-def test_tasks_of_a_url_are_reused_unless_it_is_chained(ann, chain, count):
+def test_tasks_are_reused_for_plain_urls_but_not_for_chained_urls(ann, chain, count):
     put(ann, "/url/small", TEXT)
     for expected in 0, count:
-        # No code of this module: it knows the folder of the cluster, whose logs change.
+        # The job uses no code from this module, which refers to the cluster's folder. The changing
+        # logs there would prevent reuse.
         result = Job("copy", **OPTIONS).run(f"{chain}dynamo:///url/small", runner="inline")
         assert (contents(result), reused(result)) == ([TEXT], expected)

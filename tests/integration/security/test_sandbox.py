@@ -1,4 +1,4 @@
-"""A job on a cluster of real processes whose worker runs tasks in a sandbox with limits."""
+"""Tests jobs on a real cluster whose worker runs tasks in a resource-limited sandbox."""
 
 import doctest
 import json
@@ -147,7 +147,7 @@ def call(
     return call
 
 
-def test_a_job_gives_the_right_output_from_inside(
+def test_sandboxed_job_is_correct_and_sees_no_network_or_worker_secrets(
     config: ClusterConfig, call: Callable[..., Result]
 ) -> None:
     Path("words").write_text(WORDS)
@@ -169,7 +169,7 @@ def test_a_job_gives_the_right_output_from_inside(
     assert lines == [f"{word}\t{count}" for word, count in sorted(counts.items())]
 
 
-def test_tasks_give_the_parts_one_schema_from_inside(call: Callable[..., Result]) -> None:
+def test_sandboxed_tasks_unify_the_schemas_of_parquet_parts(call: Callable[..., Result]) -> None:
     Path("job.py").write_text(
         "from mapreduce import Dataset\n"
         "job = Dataset.range(2, per_task=1).map(lambda n: {'level': [7, 0.5][n]})\n"
@@ -181,7 +181,7 @@ def test_tasks_give_the_parts_one_schema_from_inside(call: Callable[..., Result]
     assert repr(pq.read_table("first.parquet").to_pylist()) == "[{'level': 7.0}]"
 
 
-def test_what_is_others_in_the_store_is_read_and_never_changed_from_inside(
+def test_sandboxed_task_can_read_but_not_change_keys_it_does_not_own(
     config: ClusterConfig, call: Callable[..., Result]
 ) -> None:
     others = ("/user", "piece:{other-1a2b.1:00000}:00000.1.0:00000", "job:other:spec")
@@ -211,7 +211,9 @@ def test_what_is_others_in_the_store_is_read_and_never_changed_from_inside(
     assert found["key"] == "False None"
 
 
-def test_programs_work_inside(config: ClusterConfig, call: Callable[..., Result]) -> None:
+def test_streaming_programs_run_in_the_sandbox(
+    config: ClusterConfig, call: Callable[..., Result]
+) -> None:
     Path("fruit").write_text("pear\nplum\npear\n")
     Path("upper.sh").write_text("#!/bin/sh\ntr a-z A-Z\n")
     Path("upper.sh").chmod(0o755)
@@ -223,7 +225,9 @@ def test_programs_work_inside(config: ClusterConfig, call: Callable[..., Result]
     assert words == ["2", "PEAR", "1", "PLUM"]
 
 
-def test_the_page_is_true(config: ClusterConfig, call: Callable[..., Result]) -> None:
+def test_commands_on_the_sandbox_page_print_the_documented_output(
+    config: ClusterConfig, call: Callable[..., Result]
+) -> None:
     page = (ROOT / "docs/operating/sandbox.md").read_text()
     source, shown = re.findall(r"```(?:python|console)\n(.*?)```", page, re.DOTALL)[:2]
     Path("curious.py").write_text(source)
@@ -237,7 +241,7 @@ def test_the_page_is_true(config: ClusterConfig, call: Callable[..., Result]) ->
         assert doctest.OutputChecker().check_output(expected, printed, flags), printed
 
 
-def test_kill_job_ends_all_that_runs_inside(
+def test_kill_job_ends_all_task_processes_in_the_sandbox(
     config: ClusterConfig, call: Callable[..., Result]
 ) -> None:
     Path("job.py").write_text(HANGS)
@@ -261,7 +265,7 @@ def test_kill_job_ends_all_that_runs_inside(
     call(mapreduce, "rm", "hangs")
 
 
-def test_a_worker_that_can_have_no_sandbox_does_not_start(
+def test_sandboxed_worker_refuses_to_start_without_bubblewrap(
     config: ClusterConfig, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))

@@ -1,5 +1,4 @@
-"""Two users of one cluster: what one writes reaches neither the process nor the terminal of the
-other."""
+"""Tests that one user's data can't run code in another user's process or control their terminal."""
 
 import contextlib
 import io
@@ -36,9 +35,9 @@ from tests.support.waiting import DEADLINE_S, wait_until
 pytestmark = pytest.mark.slow
 
 OBJECTS = [(number, PurePosixPath(f"/{number}")) for number in range(200)]
-"""Harmless, but not plain data."""
+"""Pairs that are harmless but contain objects, so only a trusted pickle may load them."""
 NUMBERS = "range:4"
-"""The input of which `paths_mapper` makes them. Each number is a task."""
+"""The input from which `paths_mapper` produces OBJECTS, with one task per number."""
 CONTROLS = "\x1b]2;x\x07\x9b\x08"
 ESCAPED = r"\x1b]2;x\x07\x9b\x08"
 
@@ -61,7 +60,7 @@ def eve(cluster):
         yield hers
 
 
-def ann_types(cluster, *words):
+def run_as_ann(cluster, *words):
     return CliRunner().invoke(main, words, env=environment(cluster), color=True)
 
 
@@ -73,42 +72,44 @@ def paths_mapper():
     return Paths
 
 
-def objects_of(person, name, output_format="pickle", **options):
+def objects_of(user, name, output_format="pickle", **options):
     job = Job(name, mapper=paths_mapper(), reducer=Reducer, output_format=output_format, **options)
-    return person.submit(job, NUMBERS, name=name, output=f"/out/{name}").results()
+    return user.submit(job, NUMBERS, name=name, output=f"/out/{name}").results()
 
 
-def read_in_a_job(person, path, input_format="pickle"):
+def read_in_a_job(user, path, input_format="pickle"):
     job = Job("read", mapper=Mapper, input_format=input_format, split_bytes=900, max_attempts=1)
-    return sorted(person.submit(job, path).results())
+    return sorted(user.submit(job, path).results())
 
 
 @pytest.mark.parametrize(
     ("name", "output_format", "merged"),
     [("parts", "pickle", False), ("one", "pickle", True), ("small", "pickle:compress=gzip", False)],
 )
-def test_a_result_loads_until_it_is_changed(cluster, ann, eve, name, output_format, merged):
+def test_pickled_result_loads_until_another_user_changes_it(
+    cluster, ann, eve, name, output_format, merged
+):
     result = objects_of(ann, name, output_format, reducers=2, merged=merged, total_order=True)
     assert list(result) == read_in_a_job(ann, result.output) == OBJECTS
     put(eve, f"{result.output}/{result.parts[-1]}", encoded(output_format, [(1, "forged")]))
     for changed in result, ann.job(name).results(trust=True):
         with pytest.raises(OutputChanged):
             list(changed)
-    assert "was changed after" in ann_types(cluster, "output", name, "--merged").stderr
+    assert "was changed after" in run_as_ann(cluster, "output", name, "--merged").stderr
     with pytest.raises(JobFailed, match="was changed after"):
         read_in_a_job(ann, result.output)
 
 
-def test_an_added_file_is_not_trusted(cluster, ann, eve):
+def test_pickle_file_added_to_job_output_by_another_user_is_not_trusted(cluster, ann, eve):
     result = objects_of(ann, "added")
     put(eve, "/out/added/part-00007", encoded("pickle", OBJECTS))
     assert sorted(result) == OBJECTS
-    assert "was changed after" in ann_types(cluster, "output", "added", "--merged").stderr
+    assert "was changed after" in run_as_ann(cluster, "output", "added", "--merged").stderr
     with pytest.raises(JobFailed, match="only as plain data"):
         read_in_a_job(ann, result.output)
 
 
-def test_the_keys_of_a_run_are_out_of_reach(ann, eve):
+def test_other_user_cannot_overwrite_the_output_digests_of_a_run(ann, eve):
     objects_of(ann, "reserved")
     run = ann.job("reserved").record()["run"]
     with pytest.raises(DynamoError, match="may not write"):
@@ -117,7 +118,7 @@ def test_the_keys_of_a_run_are_out_of_reach(ann, eve):
         objects_of(eve, run)
 
 
-def test_the_small_result_of_an_action_has_the_same_protection(ann, eve):
+def test_inline_result_of_another_user_is_read_only_and_untrusted_by_default(ann, eve):
     paths = Dataset.range(1).map(lambda number: PurePosixPath(f"/{number}"))
     assert paths.collect(cluster=eve, name="small") == [PurePosixPath("/0")]
     [job] = ann.jobs("small-*")
@@ -129,7 +130,7 @@ def test_the_small_result_of_an_action_has_the_same_protection(ann, eve):
         ann.store.put(store_keys.inline_output(job.record()["run"]), b"")
 
 
-def test_objects_of_another_person_load_only_on_request(cluster, ann, eve):
+def test_pickled_objects_of_another_user_load_only_with_trust(cluster, ann, eve):
     objects_of(eve, "hers")
     with pytest.raises(BadRecord, match="only as plain data"):
         list(ann.job("hers").results())
@@ -138,19 +139,19 @@ def test_objects_of_another_person_load_only_on_request(cluster, ann, eve):
     assert sorted(ann.job("hers").results(trust=True)) == OBJECTS
     assert read_in_a_job(ann, "/out/hers", "pickle:trust=yes") == OBJECTS
     for words in ("output", "hers", "--merged"), ("replay", "hers", "map-00000"):
-        assert "--trust" in ann_types(cluster, *words).stderr
-        assert ann_types(cluster, *words, "--trust").stdout.startswith("0\t/0\n")
-    assert "--trust" in ann_types(cluster, "run_job", "hers", "--update").stderr
+        assert "--trust" in run_as_ann(cluster, *words).stderr
+        assert run_as_ann(cluster, *words, "--trust").stdout.startswith("0\t/0\n")
+    assert "--trust" in run_as_ann(cluster, "run_job", "hers", "--update").stderr
 
 
-def test_plain_data_of_another_person_loads(ann, eve):
+def test_plain_data_of_another_user_loads_without_trust(ann, eve):
     result = eve.submit(Job("plain", mapper=Mapper), "range:3", name="plain").results()
     assert len(list(result)) == 3
     assert list(ann.job("plain").results()) == read_in_a_job(ann, result.output) == list(result)
 
 
-def test_without_digests_even_the_owner_gets_only_plain_data(cluster, ann, eve):
-    """Older releases stored none."""
+def test_output_without_digests_is_untrusted_even_for_its_owner(cluster, ann, eve):
+    """Deleting the output digests imitates an older release, which did not store them."""
     objects_of(ann, "older")
     with cluster.client(cluster.server_key) as store:
         store.multi_delete(store.list(store_keys.output_digests(ann.job("older").record()["run"])))
@@ -160,7 +161,7 @@ def test_without_digests_even_the_owner_gets_only_plain_data(cluster, ann, eve):
 
 
 @pytest.mark.parametrize("change", ["none", "added", "chunks"])
-def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
+def test_job_fails_if_another_user_changes_its_intermediate_data(ann, eve, tmp_path, change):
     class Held(Mapper):
         def setup(self):
             (tmp_path / "waits").touch()
@@ -180,7 +181,8 @@ def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
     if change == "none":
         assert list(handle.results()) == OBJECTS
     else:
-        # The step that reads the changed file is planned, so its version tells the change.
+        # The step that reads the changed file is already planned, so it notices the new file
+        # version.
         says = {"added": "was changed after", "chunks": "step-1/part-00000' was changed or removed"}
         with pytest.raises(JobFailed, match=says[change]):
             handle.results()
@@ -190,7 +192,9 @@ def test_data_between_steps_is_what_the_job_wrote(ann, eve, tmp_path, change):
     ("change", "says"),
     [("none", ""), ("first step", "was changed after"), ("file", "only as plain data")],
 )
-def test_each_input_of_a_join_has_its_own_rules(ann, eve, tmp_path, change, says):
+def test_each_join_input_is_checked_for_tampering_and_trust_separately(
+    ann, eve, tmp_path, change, says
+):
     class Held(Mapper):
         def cleanup(self):
             (tmp_path / "waits").touch()
@@ -214,7 +218,7 @@ def test_each_input_of_a_join_has_its_own_rules(ann, eve, tmp_path, change, says
 
 
 def change_in_place(store, path):
-    """Change a file of one chunk, but not its size, time and keys. Its checksums are right."""
+    """Change a one-chunk file and its checksums, keeping its size, timestamp and chunk keys."""
     manifest = files.stat(store, path)
     content = b"".join(files.read(store, path))[::-1]
     store.put(manifest.chunk_keys[0], content)
@@ -224,7 +228,7 @@ def change_in_place(store, path):
 
 
 @needs_bwrap
-def test_sandboxed_tasks_follow_the_same_rules(tmp_path):
+def test_sandboxed_tasks_reject_untrusted_and_tampered_pickles(tmp_path):
     with (
         started(tmp_path, worker_settings="sandbox = bwrap") as cluster,
         Cluster(cluster.config.path, key=cluster.add("ann", Role.USER)) as ann,
@@ -270,7 +274,7 @@ def read_outside(runner, url, input_format="pickle"):
 
 
 @pytest.mark.usefixtures("as_ann")
-def test_every_runner_checks_its_input(cluster, ann, eve, runner):
+def test_every_runner_rejects_untrusted_and_tampered_pickle_input(cluster, ann, eve, runner):
     result = objects_of(ann, runner, reducers=1)
     url = f"dynamo://{cluster.nodes[0]}{result.output}"
     assert read_outside(runner, url) == OBJECTS
@@ -286,7 +290,7 @@ def test_every_runner_checks_its_input(cluster, ann, eve, runner):
 @pytest.mark.parametrize(
     "url", ["dynamo:///up/{}", "dynamo:///u*/{}", "simplecache::dynamo:///up/{}"]
 )
-def test_uploads_are_plain_data_under_any_url(eve, url):
+def test_uploaded_pickles_are_untrusted_under_every_url_form(eve, url):
     put(eve, "/up/plain", encoded("pickle", [(1, "one")]))
     put(eve, "/up/objects", encoded("pickle", OBJECTS))
     assert read_outside("inline", url.format("plain")) == [(1, "one")]
@@ -296,7 +300,7 @@ def test_uploads_are_plain_data_under_any_url(eve, url):
 
 
 @pytest.mark.parametrize("settings", ["", SETTING], ids=["no keys", "one person"])
-def test_without_other_writers_uploads_may_be_any_objects(tmp_path, monkeypatch, settings):
+def test_uploaded_pickles_are_trusted_on_a_single_user_cluster(tmp_path, monkeypatch, settings):
     with started(tmp_path, settings) as cluster:
         key = cluster.add("ann", Role.USER) if settings else ""
         monkeypatch.setenv("DYNAMO_KEY", key)
@@ -307,7 +311,7 @@ def test_without_other_writers_uploads_may_be_any_objects(tmp_path, monkeypatch,
 
 @pytest.mark.parametrize("merged", [False, True])
 @pytest.mark.usefixtures("as_ann")
-def test_every_runner_checks_its_result(eve, runner, merged):
+def test_every_runner_detects_a_tampered_result(eve, runner, merged):
     last = Step(mapper=Mapper, reducer=Reducer, reducers=2, total_order=True)
     job = Job(
         "steps", steps=[Step(mapper=paths_mapper()), last], output_format="pickle", merged=merged
@@ -322,7 +326,7 @@ def test_every_runner_checks_its_result(eve, runner, merged):
 
 @needs_spark
 @pytest.mark.usefixtures("spark", "as_ann")
-def test_spark_checks_the_data_between_steps(eve, monkeypatch):
+def test_spark_runner_detects_tampered_intermediate_data(eve, monkeypatch):
     finish = Subjob.finish
 
     def change_and_finish(*arguments):
@@ -359,12 +363,12 @@ def test_control_characters_of_a_job_are_shown_as_escapes(cluster, ann, eve, cap
     wait_until(lambda: ann.job("noisy").logs("map"), "the log")
     assert CONTROLS not in capsys.readouterr().err
     commands = ["status", "noisy"], ["logs", "noisy"], ["jobs"]
-    for shown in str(failure.value), *(ann_types(cluster, *words).output for words in commands):
+    for shown in str(failure.value), *(run_as_ann(cluster, *words).output for words in commands):
         assert ESCAPED in shown
         assert not set("\x07\x9b\x08") & set(shown)
 
 
-def test_a_terminal_gets_escaped_keys_and_a_pipe_exact_ones(cluster, ann, eve):
+def test_ls_escapes_control_characters_for_a_terminal_but_not_for_a_pipe(cluster, ann, eve):
     eve.store.put(f"odd{CONTROLS}", b"")
 
     def ls(stdout):
@@ -379,30 +383,30 @@ def test_a_terminal_gets_escaped_keys_and_a_pipe_exact_ones(cluster, ann, eve):
         assert screen.readline().decode().strip() == f"odd{ESCAPED}"
 
 
-def test_each_person_has_a_cache_that_others_can_neither_use_nor_change(cluster, ann, eve):
-    def reused(person):
+def test_reuse_cache_is_private_to_each_user(cluster, ann, eve):
+    def reused(user):
         job = Job("cached", mapper=paths_mapper(), reducer=Reducer, reuse=True)
-        return person.run(job, NUMBERS).summary["steps"][0]["map"]["reused"] > 0
+        return user.run(job, NUMBERS).summary["steps"][0]["map"]["reused"] > 0
 
-    assert [reused(person) for person in (ann, ann, eve, eve)] == [False, True, False, True]
+    assert [reused(user) for user in (ann, ann, eve, eve)] == [False, True, False, True]
     entry = next(eve.store.list("piece:cache:entry:ann:"))
     with pytest.raises(DynamoError, match="may not write keys that begin with piece:"):
         eve.store.put(entry, b"")
-    assert "needs the role admin" in ann_types(cluster, "cache", "clear", "--all-users").stderr
+    assert "needs the role admin" in run_as_ann(cluster, "cache", "clear", "--all-users").stderr
 
     def cleared():
-        assert ann_types(cluster, "cache", "clear", "--cluster").exit_code == 0
+        assert run_as_ann(cluster, "cache", "clear", "--cluster").exit_code == 0
         return not any(ann.store.list("piece:cache:entry:ann:"))
 
     wait_until(cleared, "the end of ann's jobs")
-    assert [reused(person) for person in (eve, ann)] == [True, False]
+    assert [reused(user) for user in (eve, ann)] == [True, False]
 
 
 @needs_bwrap
-def test_sandboxed_reduces_read_the_pieces_of_an_earlier_run(tmp_path):
+def test_sandboxed_reducers_reuse_map_output_of_an_earlier_run(tmp_path):
     class Bulky(Mapper):
         def map(self, key, value):
-            yield value, os.urandom(1 << 14)  # too much to travel with the task's result
+            yield value, os.urandom(1 << 14)  # too large to be sent inline with the task's result
 
     class Last(Reducer):
         def reduce(self, key, values):

@@ -1,4 +1,4 @@
-"""A real Slurm in namespaces of its own, which have no route to the outside."""
+"""Runs a real Slurm cluster in namespaces that have no route to the outside."""
 
 import os
 import shutil
@@ -28,7 +28,7 @@ class Slurm:
         self.shared = folder / "shared"
 
     def run(self, line: str, user: str = "root") -> "subprocess.CompletedProcess[str]":
-        """Run a line of the shell on the login host, in the shared folder."""
+        """Run a shell command on the login host, in the shared folder."""
         enter = ["nsenter", f"--target={self._first.pid}", *NAMESPACES]
         enter += ["setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups"]
         return subprocess.run(
@@ -51,7 +51,7 @@ class Slurm:
         wait_until(lambda: not self.output("squeue -h"), "the end of all jobs", poll_s=0.3)
 
     def leftovers(self) -> list[str]:
-        """Our processes, meeting folders and scratch files."""
+        """Return the processes, rendezvous folders and scratch files that jobs left behind."""
         files = [*self.shared.rglob(".mapreduce-*"), *self._folder.glob("tmp-*/*")]
         return [*map(str, files), *self.run("pgrep -a 'python|mapreduce'").stdout.splitlines()]
 

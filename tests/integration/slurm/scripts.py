@@ -1,4 +1,4 @@
-"""Scripts that know nothing of clusters."""
+"""Sample user scripts for the Slurm tests, which contain no cluster-specific code."""
 
 from pathlib import Path
 
@@ -56,7 +56,10 @@ def work(number):
 
 Dataset.range(6).map(work).write("out", reuse=True, overwrite=True)
 """
-"""Three tasks end; the others wait for a file. Reuse does not see the files that a shell uses."""
+"""A script in which three tasks finish and the other three wait for the file `go`.
+
+The tasks access files through a shell, so that these files don't affect reuse.
+"""
 
 
 def write(folder: Path, files: dict[str, str]) -> None:
@@ -66,7 +69,7 @@ def write(folder: Path, files: dict[str, str]) -> None:
 
 
 def contents(folder: Path) -> dict[str, bytes]:
-    """All that is below a folder. `_SUCCESS` has times, so only its name counts."""
+    """Return each file's content by relative path. `_SUCCESS` contains times, so it is blanked."""
     return {
         str(path.relative_to(folder)): b""
         if path.is_dir() or path.name == "_SUCCESS"

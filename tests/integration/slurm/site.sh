@@ -1,15 +1,15 @@
 #!/bin/bash
-# Debian's Slurm with the hosts login and h1 to h4. It runs as the first process of new namespaces
-# (see conftest.py), in the test's folder, and changes nothing outside of either.
+# Starts Slurm with the hosts login and h1 to h4. This script is the first process of new namespaces
+# (see conftest.py), and changes nothing outside them and the test's folder.
 #
 # All hosts have the folder `shared` as /run/shared, and each has a /var/tmp of its own.
 set -eu
 mount -t tmpfs -o mode=755 run /run
-mount -t tmpfs -o ro hidden /sys/fs/cgroup # a site that enforces nothing
+mount -t tmpfs -o ro hidden /sys/fs/cgroup # without cgroups, Slurm enforces no limits
 mkdir /run/{shared,munge,slurm}
 mount --bind shared /run/shared
 
-# replace FILE: /etc/FILE gets the text on stdin.
+# replace FILE: mount the text from stdin over /etc/FILE.
 replace() {
     cat >"/run/$1"
     mount --bind "/run/$1" "/etc/$1"
@@ -62,4 +62,4 @@ for number in 1 2 3 4; do
         exec slurmd -D 2>$host.log" &
 done
 touch started
-read -r # until the test has ended, in whatever way; the kernel then kills all the rest
+read -r # wait until the test ends; the kernel then kills the namespace's other processes

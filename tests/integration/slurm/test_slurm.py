@@ -1,4 +1,4 @@
-"""`srun mapreduce cluster` under Debian's Slurm."""
+"""Tests `srun mapreduce cluster` on a real Slurm installation."""
 
 import os
 import re
@@ -46,7 +46,7 @@ def calls(slurm):
         pytest.param("-N2 -n3", "h1 h2", marks=pytest.mark.long),
     ],
 )
-def test_a_script_gives_the_files_of_its_local_run(slurm, options, hosts):
+def test_script_writes_the_same_files_under_srun_as_locally(slurm, options, hosts):
     pytest.importorskip("dotenv")
     write(slurm.shared, {**PROJECT, "job.py": PROJECT["job.py"] + ON_ALL_HOSTS})
     local = slurm.output("python job.py local")
@@ -59,7 +59,7 @@ def test_a_script_gives_the_files_of_its_local_run(slurm, options, hosts):
 
 @pytest.mark.long
 @pytest.mark.parametrize("limit", ["--mem=3G", "--mem-per-cpu=3072"])
-def test_a_task_beyond_the_memory_of_a_bare_srun_runs_with_a_warning(slurm, limit):
+def test_task_that_requests_more_memory_than_its_srun_worker_runs_with_a_warning(slurm, limit):
     job = "from mapreduce import Dataset; print(Dataset.range(1).map(str, memory='3GiB').collect())"
     done = slurm.run(f'srun {limit} mapreduce cluster python -c "{job}"')
     assert done.stdout == "['0']\n", done.stderr
@@ -67,7 +67,7 @@ def test_a_task_beyond_the_memory_of_a_bare_srun_runs_with_a_warning(slurm, limi
 
 
 @pytest.mark.long
-def test_the_time_limit_leaves_nothing_in_the_way(slurm):
+def test_job_stopped_by_the_slurm_time_limit_cleans_up_and_can_be_rerun(slurm):
     write(slurm.shared, {"job.py": HELD.replace(", overwrite=True", "")})
     job = slurm.output("sbatch --parsable -N2 --wrap 'srun mapreduce cluster -- python job.py'")
     wait_until(lambda: len(calls(slurm)) > 3, "a task that waits")
@@ -80,7 +80,7 @@ def test_the_time_limit_leaves_nothing_in_the_way(slurm):
 
 
 @pytest.mark.long
-def test_a_requeue_onto_other_hosts_runs_only_the_rest(slurm):
+def test_job_requeued_on_other_hosts_runs_only_unfinished_tasks(slurm):
     write(slurm.shared, {"job.py": HELD})
     shutil.copy(ROOT / "examples/deploy/job.sbatch", slurm.shared)
     job = slurm.output("sbatch --parsable -N2 -c1 job.sbatch job.py")
@@ -93,7 +93,7 @@ def test_a_requeue_onto_other_hosts_runs_only_the_rest(slurm):
     slurm.await_idle()
     assert sorted(number for number, host in calls(slurm) if host in ("h3", "h4")) == [*"345"]
     assert slurm.output("cat out/part-*; ls out | grep _").split() == [*"012345", "_SUCCESS"]
-    for hosts in (1, 4):  # fewer and more than the store has nodes
+    for hosts in (1, 4):  # fewer and more hosts than the saved store has nodes
         slurm.run("scontrol update node=h[1-2] state=resume")
         slurm.output(f"sbatch --wait -N{hosts} -c1 job.sbatch job.py")
     assert (len(calls(slurm)), slurm.leftovers()) == (8, [])
@@ -101,8 +101,8 @@ def test_a_requeue_onto_other_hosts_runs_only_the_rest(slurm):
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["USR1", "INT"])
-def test_a_signal_that_comes_twice_ends_a_script_in_order(slurm, name):
-    """This site signals all processes of a step."""
+def test_script_shuts_down_cleanly_when_scancel_delivers_a_signal_twice(slurm, name):
+    """This Slurm configuration sends the signal to every process of the job step."""
     handler = f"import signal, sys; signal.signal(signal.SIG{name}, lambda *_: sys.exit(5))"
     write(slurm.shared, {"job.py": handler + HELD})
     job = slurm.output("sbatch --parsable -N2 --wrap 'srun mapreduce cluster -- python job.py'")
@@ -128,7 +128,7 @@ os.system(f"sbatch -n1 -c1 -d afterok:{after} --wrap '{start} python next.py >su
 
 
 @pytest.mark.long
-def test_the_jobs_of_an_array_run_together_and_submit_further_jobs(slurm):
+def test_slurm_array_jobs_run_concurrently_and_can_submit_further_jobs(slurm):
     following = "from mapreduce import Dataset; print(Dataset.range(4).sum())"
     write(slurm.shared, {"job.py": IN_ARRAY, "next.py": following})
     shutil.copy(ROOT / "examples/deploy/job.sbatch", slurm.shared)
@@ -151,7 +151,7 @@ for name in ("broadcast", "preserved", "copies/num*", "only-first"):
 
 
 @pytest.mark.long
-def test_copies_of_an_input_that_differ_are_named_with_their_hosts(slurm):
+def test_warning_names_hosts_whose_copy_of_an_input_differs(slurm):
     write(slurm.shared, {"copying.sbatch": COPYING})
     log = slurm.output("sbatch --wait -N2 copying.sbatch && cat slurm-*.out")
     warned = re.findall(r"warning: the input /var/tmp/(\S+) .* time on (\w+), so", log)
@@ -159,7 +159,7 @@ def test_copies_of_an_input_that_differ_are_named_with_their_hosts(slurm):
 
 
 @pytest.mark.long
-def test_two_users_share_hosts_and_nothing_else(slurm, tmp_path):
+def test_two_slurm_users_on_the_same_hosts_are_isolated(slurm, tmp_path):
     python = new_python(slurm.shared / "venv", wheels.SYSTEM_PYTHON)
     run(tmp_path, python, "-m", "pip", "install", "--compile", *wheels.build(tmp_path).iterdir())
     cluster = "srun ../venv/bin/python -m mapreduce cluster --keep kept ../venv/bin/python job.py"

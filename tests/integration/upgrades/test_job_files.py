@@ -38,10 +38,12 @@ names = Dataset.range(40, per_task=40).map(lambda n: ((n, "key"), str(n)))
 matches = names.join(Dataset.range(60, per_task=20).map(pair).join(squares, broadcast=False))
 job = matches.shuffle(reducers=2).map(row).filter("n % 2 = 0 AND square = n * n")
 """
-"""The last map task of the shuffled join waits while the file HOLD exists."""
+"""A job file whose join pauses in its last map task while the file $HOLD exists."""
 
 
-def test_stored_and_half_done_job_files_give_the_same_rows(tmp_path, tmp_path_factory):
+def test_stored_and_half_finished_jobs_give_the_same_rows_after_an_upgrade(
+    tmp_path, tmp_path_factory
+):
     old = releases.earlier(V0_6, tmp_path_factory)
     hold = tmp_path / "hold"
     (tmp_path / "cluster.ini").write_text(CLUSTER.format(*free_ports(2)))

@@ -1,4 +1,4 @@
-"""Release 0.3.0 wrote the parts of all runs directly into `_temporary`."""
+"""Tests resuming a job from release 0.3.0, which wrote part files directly into `_temporary`."""
 
 import pytest
 
@@ -21,7 +21,7 @@ class MyMapper(Mapper):
 
 
 @pytest.mark.long
-def test_a_job_that_0_3_left_half_done_commits(tmp_path, tmp_path_factory):
+def test_job_left_unfinished_by_release_0_3_commits_after_an_upgrade(tmp_path, tmp_path_factory):
     old, out = releases.earlier(releases.V0_3, tmp_path_factory), tmp_path / "out"
     config = write_config(tmp_path, nodes=1, workers=1, slots=1)
     (tmp_path / "job.py").write_text(JOB.format(gate=str(tmp_path / "go")))

@@ -1,5 +1,4 @@
-"""docs/operating/upgrading.md is true: the real release 0.1.0 is upgraded by the page's commands,
-and comes back by them."""
+"""Tests docs/operating/upgrading.md by upgrading and rolling back the real release 0.1.0."""
 
 import re
 import shutil
@@ -24,12 +23,12 @@ pytestmark = pytest.mark.slow
 PAGE = (releases.ROOT / "docs/operating/upgrading.md").read_text()
 SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE))
 REPEATED = (["mapreduce", "status"], ["dynamo", "check"], ["dynamo", "backup"])
-"""An operator repeats these until they succeed."""
+"""Commands that are retried until they succeed, as an operator would do."""
 REFUSAL = "needs a newer release of dynamo-mapreduce"
 
 
 class Site:
-    """A cluster with keys in `folder`, at first of the release `old`, and an operator's shell."""
+    """A cluster with access keys in `folder`, which initially runs the release `old`."""
 
     def __init__(self, folder: Path, old, nodes=1, masters=1, engine=""):
         self.folder, self.old, self.installed = folder, old, old
@@ -71,7 +70,10 @@ class Site:
         self.run(f"mapreduce run_job {name}")
 
     def follow(self, section, block=None):
-        """Run the commands of a section, or of one of its blocks. `pip` only chooses a release."""
+        """Run the commands in a section of the page, or only those in one of its code blocks.
+
+        A `pip` command installs nothing, and only selects the release for later commands.
+        """
         text = SECTIONS[section].replace("/mnt/backups", "backups")
         found = [text for _, text in blocks(text)]
         for words, expected in commands("".join(found) if block is None else found[block]):
@@ -112,7 +114,7 @@ def new_site(tmp_path, tmp_path_factory):
         pytest.param("50c592d7", 3, "", marks=pytest.mark.long),
     ],
 )
-def test_the_upgrade_and_the_way_back_keep_all_data_and_jobs(new_site, commit, nodes, engine):
+def test_upgrade_and_rollback_keep_all_data_and_jobs(new_site, commit, nodes, engine):
     site = new_site(commit, nodes=nodes, masters=3, engine=engine)
     site.fill()
     (hold := site.folder / "hold").touch()
@@ -135,7 +137,7 @@ def test_the_upgrade_and_the_way_back_keep_all_data_and_jobs(new_site, commit, n
     site.do("check check_finished check_unfinished")
 
 
-def test_a_client_gives_no_job_to_a_master_that_compares_no_protocols(new_site):
+def test_client_refuses_to_submit_a_job_to_a_master_of_release_0_1(new_site):
     site = new_site()
     site.run("mapreduce up")
     site.installed = THIS
@@ -160,7 +162,7 @@ disk = disk_class(sys.argv[1])
 write, disk._write = disk._write, write_and_die
 main(["serve", "n1"])
 """
-"""A node that is killed "before" or "after" its first write."""
+"""A program that runs a node and kills it "before" or "after" its first disk write."""
 OPENING = """
 import pathlib, sys
 from dynamo.disk.engines import disk_class, engine_of
@@ -176,11 +178,11 @@ for folder in map(pathlib.Path, sys.argv[1:]):
 
 @pytest.mark.long
 @pytest.mark.parametrize("engine", first(ENGINES, in_ci=1))
-def test_the_last_release_refuses_each_folder_that_this_one_has_written_to(new_site, engine):
+def test_release_0_1_refuses_data_folders_written_by_the_current_release(new_site, engine):
     site = new_site(masters=0, engine=engine)
     other = next(name for name in ENGINES if name != engine)
     for name in ENGINES:
-        engine_named(name)  # skips the test if it is not installed
+        engine_named(name)  # skips the test if the engine is not installed
     var = site.folder / "var"
 
     def opened(*names):
@@ -211,7 +213,7 @@ def test_the_last_release_refuses_each_folder_that_this_one_has_written_to(new_s
 
 
 @pytest.mark.long
-def test_the_way_back_by_the_backup(new_site):
+def test_rollback_from_a_backup_restores_data_and_jobs(new_site):
     site = new_site(nodes=3, masters=3)
     site.fill()
     site.follow("From 0.1.0")
@@ -235,7 +237,7 @@ def test_the_way_back_by_the_backup(new_site):
 
 @pytest.mark.long
 @pytest.mark.parametrize("commit", VERSIONS)
-def test_a_backup_of_an_earlier_release_restores_and_is_continued(new_site, commit):
+def test_backup_of_an_earlier_release_can_be_restored_and_extended(new_site, commit):
     site = new_site(commit)
     site.fill()
     site.run("dynamo backup backups")

@@ -1,4 +1,4 @@
-"""A word count as Hadoop has it, for tests that change something of it."""
+"""A Hadoop-style word count that tests can customize."""
 
 from collections import Counter
 from pathlib import Path

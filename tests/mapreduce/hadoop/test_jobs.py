@@ -1,4 +1,4 @@
-"""Whole jobs in Hadoop's style: keys, contexts, several inputs and jobs, and a job's life."""
+"""Tests complete jobs that use the Hadoop-style API."""
 
 import itertools
 import re
@@ -38,7 +38,7 @@ from tests.support.waiting import wait_until
 
 
 @pytest.mark.slow
-def test_the_word_count_of_the_tutorial(book: Path) -> None:
+def test_hadoop_word_count_example_counts_words(book: Path) -> None:
     job = hadoop_wordcount.word_count(runner="inline")
     job.set_num_reduce_tasks(3)
     job.add_input_path(book)
@@ -54,7 +54,7 @@ def test_the_word_count_of_the_tutorial(book: Path) -> None:
 
 
 @pytest.mark.parametrize("reducers", [1, 3])
-def test_a_secondary_sort_brings_values_in_order_and_moves_the_key(
+def test_secondary_sort_orders_values_and_updates_the_current_key(
     tmp_path: Path, reducers: int
 ) -> None:
     (tmp_path / "r.csv").write_text("city,celsius\nOslo,3\nRome,17\nOslo,4.5\nOslo,-1\nRome,-20\n")
@@ -76,7 +76,7 @@ def test_a_secondary_sort_brings_values_in_order_and_moves_the_key(
 
 
 class Caseless(WritableComparable):
-    """A key class without a dataclass, for which whale and Whale are one."""
+    """A case-insensitive key class that is not a dataclass."""
 
     def __init__(self, text: str) -> None:
         self.text = text
@@ -109,7 +109,7 @@ class Backwards(WritableComparator):
         return -one.compare_to(other)
 
 
-def test_keys_that_compare_as_one_are_one_group_in_one_partition(book: Path) -> None:
+def test_keys_that_compare_equal_share_a_group_and_a_partition(book: Path) -> None:
     book.write_text("Whale sea whale\nSEA whale\n")
 
     class Any_(Mapper):  # noqa: N801
@@ -128,7 +128,7 @@ def test_keys_that_compare_as_one_are_one_group_in_one_partition(book: Path) -> 
 
 
 @pytest.mark.slow
-def test_partitioner_and_sort_comparator(book: Path) -> None:
+def test_custom_partitioner_and_sort_comparator_determine_output_order(book: Path) -> None:
     job = counting(book)
     job.set_partitioner_class(Lengths)
     job.set_sort_comparator_class(Backwards)
@@ -136,8 +136,8 @@ def test_partitioner_and_sort_comparator(book: Path) -> None:
     assert [word for word, _ in output(job)] == ["to", "that", "or", "is", "be", "not"]
 
 
-class LongAndRare(Partitioner):
-    """By key and value: pairs of one key go to different reducers."""
+class ByValue(Partitioner):
+    """Partitions by value, so pairs with the same key can go to different reducers."""
 
     def get_partition(self, key, value, num_partitions):
         assert num_partitions == 3
@@ -151,7 +151,7 @@ class Numbered(Mapper):
 
 
 class AsTheyCome(Reducer):
-    """Also as a combiner, which keeps the partition."""
+    """Writes each value back unchanged, so it keeps a pair's partition when used as a combiner."""
 
     def reduce(self, key, values, context):
         for value in sorted(values, key=IntWritable.get):
@@ -166,7 +166,7 @@ def test_a_partitioner_sees_the_value_of_each_pair(
 ) -> None:
     book.write_text("to be to be to\nbe be\n")
     job = counting(book, mapper=Numbered, reducer=AsTheyCome)
-    job.set_partitioner_class(LongAndRare)
+    job.set_partitioner_class(ByValue)
     job.set_num_reduce_tasks(3)
     if combiner is not None:
         job.set_combiner_class(combiner)
@@ -184,13 +184,13 @@ def test_a_partitioner_sees_the_value_of_each_pair(
 
 
 @pytest.mark.slow
-def test_where_there_is_one_partition_no_partitioner_is_called(book: Path) -> None:
+def test_partitioner_is_not_called_with_a_single_reducer(book: Path) -> None:
     job = counting(book)
-    job.set_partitioner_class(LongAndRare)
+    job.set_partitioner_class(ByValue)
     assert output(job) == COUNTS
 
 
-def test_a_partition_that_there_is_not_is_told_with_the_record(book: Path) -> None:
+def test_out_of_range_partition_error_names_the_input_record(book: Path) -> None:
     class Outside(Partitioner):
         def get_partition(self, key, value, num_partitions):
             return num_partitions
@@ -206,17 +206,17 @@ def test_a_partition_that_there_is_not_is_told_with_the_record(book: Path) -> No
     assert "at the record (0, 'to be or')" in caught.value.__notes__[0]
 
 
-def test_total_order_over_all_partitions(book: Path) -> None:
+def test_total_order_partitioner_sorts_across_all_partitions(book: Path) -> None:
     job = counting(book)
     job.set_partitioner_class(TotalOrderPartitioner)
     job.set_num_reduce_tasks(3)
     assert output(job) == COUNTS
 
 
-# Run, and what is written ------------------------------------------------------------------------
+# Task methods and context.write ------------------------------------------------------------------
 
 
-def test_run_may_be_replaced_on_both_sides(book: Path) -> None:
+def test_mapper_and_reducer_can_override_run(book: Path) -> None:
     class FirstLine(Words):
         def run(self, context):
             assert context.next_key_value()
@@ -235,7 +235,7 @@ class Seen(Enum):
     LINES = 1
 
 
-def test_setup_and_cleanup_write_and_know_the_task(book: Path) -> None:
+def test_mapper_setup_and_cleanup_can_write_pairs_and_use_the_task_context(book: Path) -> None:
     class Around(Mapper):
         def setup(self, context):
             self.least = context.configuration.get_int("least", 0)
@@ -280,11 +280,11 @@ def test_each_file_is_a_task_of_its_own_unless_the_format_combines_them(tmp_path
     assert output(job) == [("a", "3")]
 
 
-class Noting:
-    """Notes its cleanup in a file, and then does what `then` says."""
+class LogsCleanup:
+    """A mixin whose `cleanup` logs to a file, then raises if the property `then` is set."""
 
     def cleanup(self, context):
-        for _ in range(2 * BATCH_PAIRS):  # nobody takes them
+        for _ in range(2 * BATCH_PAIRS):  # more than one batch, which no consumer reads
             context.write(Text("late"), IntWritable(1))
         configuration = context.configuration
         with Path(configuration["notes"]).open("a") as notes:
@@ -293,14 +293,14 @@ class Noting:
             raise OSError(configuration["then"])
 
 
-class FailingWords(Noting, Words):
+class FailingWords(LogsCleanup, Words):
     def map(self, key, value, context):
         super().map(key, value, context)
         if "or" in str(value):
             raise ValueError("no or")
 
 
-class FailingSum(Noting, Sum):
+class FailingSum(LogsCleanup, Sum):
     def reduce(self, key, values, context):
         if str(key) == "or":
             raise ValueError("no or")
@@ -309,7 +309,7 @@ class FailingSum(Noting, Sum):
 @pytest.mark.slow
 @pytest.mark.parametrize("then", ["", "no connection"], ids=["it goes well", "it fails too"])
 @pytest.mark.parametrize(("mapper", "reducer"), [(FailingWords, Sum), (Words, FailingSum)])
-def test_cleanup_runs_when_map_or_reduce_fails_and_the_first_error_is_told(
+def test_cleanup_runs_after_map_or_reduce_fails_and_the_first_error_is_raised(
     book: Path, mapper: type, reducer: type, then: str
 ) -> None:
     notes = book.parent / "notes"
@@ -322,10 +322,10 @@ def test_cleanup_runs_when_map_or_reduce_fails_and_the_first_error_is_told(
     assert ("cleanup" in told and "OSError('no connection')" in told) == bool(then)
 
 
-def test_cleanup_runs_when_nobody_takes_what_a_mapper_writes(tmp_path: Path) -> None:
+def test_mapper_cleanup_runs_when_its_output_iterator_is_closed_early(tmp_path: Path) -> None:
     given = {"notes": str(tmp_path / "notes"), "then": "too late"}
     context = context_over(((n, "be") for n in itertools.count()), given)
-    pairs = context.streamed(type("Ends", (Noting, Words), {})().run)
+    pairs = context.streamed(type("Ends", (LogsCleanup, Words), {})().run)
     next(pairs)
     pairs.close()
     assert (tmp_path / "notes").read_text() == "Ends"
@@ -336,7 +336,7 @@ def context_over(records: Iterator[Any], params: Mapping[str, str] = {}) -> MapC
     return MapContext(Context(reducers=1, params=params), settings, "Test", records)
 
 
-def test_what_run_writes_is_taken_while_it_runs_and_it_ends_with_its_reader() -> None:
+def test_mapper_run_streams_its_output_and_stops_when_the_iterator_is_closed() -> None:
     read = []
     ended = []
 
@@ -356,7 +356,7 @@ def test_what_run_writes_is_taken_while_it_runs_and_it_ends_with_its_reader() ->
     assert ended
 
 
-def test_an_object_may_be_changed_once_it_is_written() -> None:
+def test_mutating_a_writable_after_context_write_does_not_change_the_output() -> None:
     word = Text("to")
     context = context_over(iter(()))
     context.write(word, IntWritable(1))
@@ -384,7 +384,7 @@ WRONG_WRITES: dict[str, tuple[Callable[[Any], None], str]] = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("write", "message"), WRONG_WRITES.values(), ids=WRONG_WRITES.keys())
-def test_a_wrong_class_is_told_with_mapper_and_record(
+def test_writing_a_wrong_type_raises_an_error_that_names_the_input_record(
     book: Path, write: Callable[[Any], None], message: str
 ) -> None:
     class Wrong(Mapper):
@@ -418,7 +418,7 @@ class OtherKey(Reducer):
         ),
     ],
 )
-def test_what_would_be_lost_or_lead_astray_is_told_of_the_user_s_own_method(
+def test_errors_name_a_mapper_that_returns_or_a_combiner_that_changes_the_key(
     book: Path, part: dict[str, type], said: str
 ) -> None:
     job = counting(book, mapper=part.get("mapper", Words))
@@ -428,7 +428,7 @@ def test_what_would_be_lost_or_lead_astray_is_told_of_the_user_s_own_method(
         job.submit()
 
 
-def test_an_error_in_the_reducer_is_its_own_with_the_key(book: Path) -> None:
+def test_reducer_exception_propagates_with_a_note_naming_the_key(book: Path) -> None:
     class Fails(Reducer):
         def reduce(self, key, values, context):
             if key.get() == "not":
@@ -439,7 +439,7 @@ def test_an_error_in_the_reducer_is_its_own_with_the_key(book: Path) -> None:
     assert "at the key 'not'" in caught.value.__notes__[0]
 
 
-def test_map_only_jobs_and_nothing_as_key_or_value(book: Path) -> None:
+def test_map_only_job_with_null_writable_values_writes_only_keys(book: Path) -> None:
     class Plain(Mapper):
         def map(self, key, value, context):
             context.write(value, NullWritable.get())
@@ -455,7 +455,7 @@ def test_map_only_jobs_and_nothing_as_key_or_value(book: Path) -> None:
 
 
 @pytest.mark.slow
-def test_multiple_inputs_and_outputs(book: Path) -> None:
+def test_job_supports_multiple_inputs_and_named_outputs(book: Path) -> None:
     class Pairs(Mapper):
         def map(self, key, value, context):
             context.write(key, IntWritable(int(value.get())))
@@ -497,17 +497,17 @@ def chain(book: Path, **first: Any) -> tuple[ControlledJob, ControlledJob]:
     return one, ControlledJob(ranked, [one])
 
 
-def test_chained_jobs_hand_typed_pairs_on(book: Path) -> None:
+def test_chained_jobs_pass_typed_pairs_through_sequence_files(book: Path) -> None:
     one, two = chain(book)
     control = JobControl("chain")
-    control.add_job(two)  # the order in which they are added is no matter
+    control.add_job(two)  # a job may be added before its dependency
     control.add_job(one)
     assert control.run()
     assert list(two.job.result())[:2] == [("2", "be"), ("2", "to")]
     assert control.get_successful_jobs() == [two, one]
 
 
-def test_a_job_that_needs_what_has_failed_is_not_begun(book: Path) -> None:
+def test_job_is_not_started_if_its_dependency_failed(book: Path) -> None:
     one, two = chain(book.parent / "absent" / "book.txt")
     control = JobControl()
     control.jobs += [one, two]
@@ -527,10 +527,10 @@ def test_jobs_that_wait_for_each_other_are_refused(book: Path) -> None:
     assert one.job.status is None
 
 
-# The life of a job -------------------------------------------------------------------------------
+# Job lifecycle -----------------------------------------------------------------------------------
 
 
-def test_classes_by_name_as_the_pass_api_has_them(book: Path) -> None:
+def test_mapper_class_can_be_set_by_its_import_name(book: Path) -> None:
     job = counting(book)
     job.set_mapper_class("examples.hadoop_wordcount:TokenizerMapper")
     assert output(job) == COUNTS
@@ -543,7 +543,7 @@ class Endless(Mapper):
 
 
 class Waits(Mapper):
-    """Goes on from its third line when there is a file."""
+    """A mapper that waits at the third input line until the file `go` exists."""
 
     def map(self, key, value, context):
         while str(value) == "that is" and not Path(context.configuration["go"]).exists():
@@ -552,7 +552,7 @@ class Waits(Mapper):
 
 
 @pytest.mark.slow
-def test_progress_is_that_of_the_task_which_runs(book: Path) -> None:
+def test_map_progress_includes_the_partial_progress_of_a_running_task(book: Path) -> None:
     go = book.parent / "go"
     job = counting(book, mapper=Waits, runner="local", processes=1, configuration={"go": go})
     job.set_output_key_class(LongWritable)
@@ -572,7 +572,7 @@ class Divides(Mapper):
 
 
 @pytest.mark.slow
-def test_a_job_of_processes_is_killed_and_leaves_no_output(book: Path) -> None:
+def test_killed_local_job_leaves_no_output(book: Path) -> None:
     job = counting(book, mapper=Endless, runner="local", processes=1)
     assert job.status is None
     job.submit()
@@ -587,7 +587,7 @@ def test_a_job_of_processes_is_killed_and_leaves_no_output(book: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_job_of_processes_fails_with_the_users_own_error(book: Path) -> None:
+def test_failed_local_job_reports_the_mapper_exception(book: Path) -> None:
     configuration = {"mapreduce.map.maxattempts": "1"}
     job = counting(book, mapper=Divides, configuration=configuration, runner="local", processes=1)
     job.submit()
@@ -608,7 +608,7 @@ def test_an_output_that_exists_is_refused_by_submit(book: Path) -> None:
         job.kill_job()
 
 
-def test_values_of_other_classes_than_the_output(book: Path) -> None:
+def test_map_output_value_class_can_differ_from_the_job_output_class(book: Path) -> None:
     class Mean(Reducer):
         def reduce(self, key, values, context):
             numbers = [value.get() for value in values]

@@ -1,4 +1,4 @@
-"""Each of Hadoop's properties is honoured, refused, or said to mean nothing."""
+"""Tests that each Hadoop property is honoured, refused, or documented as having no effect."""
 
 import gzip
 import re
@@ -15,10 +15,10 @@ from tests.mapreduce.hadoop.jobs import COUNTS, Words, counting, output
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/reference/hadoop-classes.md").read_text()
-MOST = str(2**63 - 1)
+MAX_LONG = str(2**63 - 1)
 SPLIT = "mapreduce.input.fileinputformat.split"
 
-OF_JOBS = """
+JOB_PROPERTIES = """
 fs.defaultFS
 mapreduce.client.completion.pollinterval
 mapreduce.client.output.filter
@@ -84,7 +84,7 @@ mapreduce.task.profile
 mapreduce.task.timeout
 textinputformat.record.delimiter
 """
-"""What is for a job to say of Hadoop's mapred-default.xml, and what its file formats read."""
+"""The job-level properties in Hadoop's mapred-default.xml, and those of its file formats."""
 
 
 @pytest.mark.parametrize(
@@ -100,16 +100,18 @@ textinputformat.record.delimiter
         ({"mapred.max.split.size": "1000"}, "split_bytes", 1000),
         ({"mapred.min.split.size": str(64 << 20)}, "split_bytes", 64 << 20),
         ({f"{SPLIT}.minsize": 3000, f"{SPLIT}.maxsize": 1000}, "split_bytes", 3000),
-        ({f"{SPLIT}.minsize": "1", f"{SPLIT}.maxsize": MOST}, "split_bytes", 16 << 20),
-        ({f"{SPLIT}.minsize": MOST}, "task_per_file", True),
+        ({f"{SPLIT}.minsize": "1", f"{SPLIT}.maxsize": MAX_LONG}, "split_bytes", 16 << 20),
+        ({f"{SPLIT}.minsize": MAX_LONG}, "task_per_file", True),
     ],
     ids=str,
 )
-def test_what_the_engine_has_is_honoured(given: dict[str, Any], option: str, value: object) -> None:
+def test_hadoop_property_sets_the_equivalent_job_option(
+    given: dict[str, Any], option: str, value: object
+) -> None:
     assert getattr(Job(configuration=given).to_job(), option) == value
 
 
-def test_the_number_of_reduces_is_what_was_said_last(book: Path) -> None:
+def test_last_setting_of_the_reducer_count_wins(book: Path) -> None:
     job = counting(book, configuration={"mapreduce.job.reduces": 5})
     job.configuration.set("mapred.reduce.tasks", 3)
     assert sorted(output(job)) == COUNTS
@@ -124,7 +126,7 @@ class CountedWords(Words):
 
 
 @pytest.mark.slow
-def test_splits_of_a_least_size_above_a_block(tmp_path: Path) -> None:
+def test_minimum_split_size_overrides_a_smaller_maximum(tmp_path: Path) -> None:
     for name in "ab":
         (tmp_path / name).write_text("to be\n" * 100)
     for least, tasks in ((50, 12), (200, 6), (2**62, 2)):
@@ -136,7 +138,7 @@ def test_splits_of_a_least_size_above_a_block(tmp_path: Path) -> None:
         assert job.find_counter("tasks", "run") == tasks
 
 
-def test_output_is_separated_and_compressed_and_can_be_read_again(book: Path) -> None:
+def test_compressed_output_with_a_custom_separator_can_be_read_back(book: Path) -> None:
     given = {
         "mapred.textoutputformat.separator": ":",
         "mapred.output.compress": "true",
@@ -167,7 +169,7 @@ def test_output_is_separated_and_compressed_and_can_be_read_again(book: Path) ->
         ({"type": "BLOCK", "codec": "BZip2Codec"}, "pickle:compress=bzip2"),
     ],
 )
-def test_sequence_files_are_compressed_as_their_type_says(
+def test_sequence_file_compression_follows_the_type_and_codec_properties(
     changes: dict[str, str], name: str
 ) -> None:
     job = Job(configuration={"mapreduce.output.fileoutputformat.compress": "true"})
@@ -194,30 +196,32 @@ WRONG = [
     ),
     ({"mapred.textoutputformat.separator": "::"}, "separator is '::': use one or more characters"),
     ({"textinputformat.record.delimiter": "\n\n"}, r"call set_input_format_class\('whole'\)"),
-    ({"mapred.skip.map.max.skip.records": MOST}, "--skip-bad-records COUNT"),
+    ({"mapred.skip.map.max.skip.records": MAX_LONG}, "--skip-bad-records COUNT"),
 ]
 
 
 @pytest.mark.parametrize(("given", "said"), WRONG, ids=lambda given: str(given)[:40])
-def test_what_can_not_be_honoured_is_refused(given: dict[str, str], said: str) -> None:
+def test_invalid_or_unsupported_hadoop_property_is_refused(
+    given: dict[str, str], said: str
+) -> None:
     with pytest.raises(JobError, match=said):
         Job(configuration=given).to_job()
 
 
-def test_a_value_that_asks_for_what_happens_anyway_is_taken() -> None:
+def test_unsupported_property_is_accepted_if_it_requests_the_default_behaviour() -> None:
     given = {"textinputformat.record.delimiter": "\n", "mapred.job.tracker": "local", "tmpjars": ""}
     assert Job(configuration=given).to_job().params == given
 
 
-def test_every_property_of_a_job_is_settled() -> None:
+def test_every_hadoop_job_property_is_documented_or_refused() -> None:
     named = set(re.findall(r"`([a-z][\w.*-]+)`", PAGE))
-    for name in OF_JOBS.split():
+    for name in JOB_PROPERTIES.split():
         is_told = any(fnmatchcase(name, pattern) for pattern in named)
         assert (name in REFUSED) != is_told or name == "textinputformat.record.delimiter", name
     assert OPTIONS.keys() <= named
 
 
-def test_a_task_knows_its_own_properties_and_those_of_the_user(book: Path) -> None:
+def test_task_configuration_contains_task_and_user_properties(book: Path) -> None:
     class Tells(Words):
         def cleanup(self, context):
             said = context.configuration

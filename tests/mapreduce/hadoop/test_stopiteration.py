@@ -1,4 +1,4 @@
-"""A StopIteration in any class that a job is given fails it; it never ends the data."""
+"""Tests that StopIteration in a user's class fails the job instead of truncating its data."""
 
 import re
 from pathlib import Path
@@ -19,7 +19,7 @@ from tests.mapreduce.hadoop.jobs import counting
 
 
 def stop(*given: Any) -> None:
-    """What `next` raises for lack of a default, once the word "not" comes by."""
+    """Raise StopIteration through `next` if the arguments contain the word "not"."""
     next(iter(() if "not" in repr(given) else (1,)))
 
 
@@ -65,7 +65,7 @@ class Alike(WritableComparator):
 
 
 class StopsCounted(IntWritable):
-    """Fails on its way to the reducer's second value."""
+    """A value class that raises StopIteration when the value 2 is deserialized for the reducer."""
 
     @classmethod
     def read_fields(cls, written):
@@ -79,7 +79,7 @@ class Positions(Mapper):
             context.write(Text("word"), StopsCounted(place))
 
 
-GIVEN: dict[str, dict[str, Any]] = {
+CASES: dict[str, dict[str, Any]] = {
     "mapper": {"mapper": StopsMapping},
     "reducer": {"reducer": StopsReducing},
     "combiner": {"combiner": StopsReducing},
@@ -94,22 +94,25 @@ GIVEN: dict[str, dict[str, Any]] = {
     "map_output_value": {"map_output_value": StopsCounted, "mapper": Positions},
 }
 WITHOUT_CODE = {"output_key", "output_value", "input_format", "output_format"}
-"""Objects of the first two are written only, in `context.write`."""
+"""The class setters that need no StopIteration case.
+
+Output keys and values are only serialized, which happens inside `context.write`.
+"""
 
 
-def test_these_are_all_that_a_job_can_be_given() -> None:
+def test_stopiteration_cases_cover_every_class_setter_of_job() -> None:
     setters = (re.fullmatch("set_(.*)_class", name) for name in dir(Job))
-    assert {found[1] for found in setters if found} == set(GIVEN) | WITHOUT_CODE
+    assert {found[1] for found in setters if found} == set(CASES) | WITHOUT_CODE
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("part", GIVEN)
-def test_it_fails_the_job(part: str, book: Path) -> None:
+@pytest.mark.parametrize("part", CASES)
+def test_stopiteration_in_a_user_class_fails_the_job(part: str, book: Path) -> None:
     job = counting(book)
     job.set_num_reduce_tasks(2)
     job.set_map_output_key_class(Text)
     job.set_map_output_value_class(IntWritable)
-    for name, kind in GIVEN[part].items():
+    for name, kind in CASES[part].items():
         getattr(job, f"set_{name}_class")(kind)
     with pytest.raises(RuntimeError) as caught:
         job.wait_for_completion()

@@ -1,4 +1,4 @@
-"""What can't run is refused before anything is sent, all of it at once."""
+"""Tests that an invalid Hadoop-style job is refused before submission, with all its errors."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -22,10 +22,10 @@ from tests.mapreduce.hadoop.jobs import Sum, Words, counting
 
 
 class AnyCase(Writable):
-    """Can be no key."""
+    """A Writable that is not comparable, and so is invalid as a key class."""
 
 
-def test_all_that_is_wrong_is_told_at_once_before_anything_is_sent() -> None:
+def test_validation_reports_all_errors_together_before_submission() -> None:
     class Cleans(Reducer):
         def cleanup(self, context):
             pass
@@ -153,7 +153,7 @@ WRONG_SETTINGS: dict[str, tuple[Callable[[Job], object], str]] = {
 
 
 @pytest.mark.parametrize(("change", "said"), WRONG_SETTINGS.values(), ids=WRONG_SETTINGS.keys())
-def test_what_could_not_work_is_refused_before_anything_runs(
+def test_invalid_job_setting_is_refused_before_the_job_starts(
     book: Path, change: Callable[[Job], object], said: str
 ) -> None:
     job = counting(book)
@@ -163,7 +163,7 @@ def test_what_could_not_work_is_refused_before_anything_runs(
     assert job.status is None
 
 
-def test_what_the_engine_refuses_is_told_as_well(book: Path) -> None:
+def test_validation_also_reports_invalid_engine_options(book: Path) -> None:
     job = counting(book, configuration={"mapreduce.task.io.sort.mb": "0"})
     with pytest.raises(JobError, match=r"can't run as it is:\n  - memory_bytes must be from"):
         job.validate()

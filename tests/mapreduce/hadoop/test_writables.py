@@ -1,4 +1,4 @@
-"""Typed keys and values: what they hold, how they compare, and what they are on their way."""
+"""Tests the validation, comparison and serialization of Hadoop's Writable types."""
 
 import pickle
 from dataclasses import dataclass
@@ -34,7 +34,9 @@ HELD = {
 
 
 @pytest.mark.parametrize(("box", "held", "text"), HELD.values(), ids=HELD.keys())
-def test_a_box_is_a_plain_value_on_its_way(box: Any, held: object, text: str) -> None:
+def test_writable_round_trips_through_a_plain_python_value(
+    box: Any, held: object, text: str
+) -> None:
     assert box.write() == held
     assert box.get() == (held if held is not None else box)
     assert type(box.write()) is type(held)
@@ -57,7 +59,7 @@ WRONG = {
 
 
 @pytest.mark.parametrize("box", WRONG.values(), ids=WRONG.keys())
-def test_what_a_box_can_not_hold_is_told(box: Writable) -> None:
+def test_writable_rejects_a_value_of_the_wrong_type_or_range(box: Writable) -> None:
     with pytest.raises(JobError, match=rf"{type(box).__name__} holds"):
         box.write()
 
@@ -81,17 +83,17 @@ class Ordered(WritableComparable):
     number: int
 
 
-def test_a_dataclass_is_the_tuple_of_its_fields_in_every_respect() -> None:
+def test_dataclass_writable_serializes_and_compares_as_a_tuple_of_its_fields() -> None:
     line = Line(Text("moby"), 7)
     assert line.write() == ("moby", 7)
     assert Line.read_fields(("moby", 7)) == line
     assert str(line) == "moby\t7"
-    assert rank_of(Line) is None  # tuples have that order by themselves
+    assert rank_of(Line) is None  # tuples already sort correctly, so no sort key is needed
     assert line < Line(Text("moby"), 8)
     assert line.compare_to(Line(Text("moby"), 7)) == 0
 
 
-def test_a_class_that_compares_is_sorted_so() -> None:
+def test_writable_with_a_custom_comparison_sorts_by_that_comparison() -> None:
     falling, ordered = rank_of(Falling), rank_of(Ordered)
     assert sorted([(1,), (3,), (2,)], key=falling) == [(3,), (2,), (1,)]
     assert sorted([(2,), (1,)], key=ordered) == [(1,), (2,)]
@@ -103,7 +105,7 @@ def test_the_partition_of_a_key_is_the_same_on_every_machine() -> None:
     assert partition(Line(Text("whale"), 1), None, 7) == partition_of(("whale", 1), 7)
 
 
-def test_a_class_that_says_not_what_it_holds_is_told_what_to_do() -> None:
+def test_writable_without_fields_raises_an_error_with_a_remedy() -> None:
     class Bare(Writable):
         pass
 
@@ -113,7 +115,7 @@ def test_a_class_that_says_not_what_it_holds_is_told_what_to_do() -> None:
         Bare().write()
 
 
-def test_inherited_read_fields_is_used() -> None:
+def test_writable_subclass_uses_its_inherited_read_fields_method() -> None:
     class Descending(IntWritable):
         def write(self):
             return -self.value

@@ -1,5 +1,7 @@
-"""Every writer against every reader: what another program writes we read with the same values,
-and what we write it reads as it was. The only exceptions are those in the manual's table."""
+"""Checks that tables keep their values when exchanged with other programs in either direction.
+
+The only allowed differences are those listed in docs/reference/other-programs.md.
+"""
 
 import re
 import uuid
@@ -90,7 +92,7 @@ SAMPLE = "v=Zürich", "timestamp[us]", "struct", "v=a/b", "v=None"
 
 
 def exceptions() -> set[tuple[str, str, str]]:
-    """The cases in the manual's table, each with its writer and its reader."""
+    """Return the incompatibilities that the manual lists, as (case, writer, reader) tuples."""
     rows = re.findall(r"^\| (`.*?)\|(.*?)\|(.*?)\|", MANUAL.read_text(), re.MULTILINE)
     found = set()
     for cases, writers, readers in rows:
@@ -101,13 +103,13 @@ def exceptions() -> set[tuple[str, str, str]]:
 
 
 def _programs(cell: str) -> set[str]:
-    """What holds for DuckDB holds for 1.4 too."""
+    """Return the programs named in a table cell. "DuckDB" includes DuckDB 1.4."""
     names = {name.strip() for name in cell.split(",")} - {""}
     return names | {"DuckDB 1.4"} if "DuckDB" in names else names
 
 
 def check(tool: Any, names: Any, folder: Path) -> None:
-    """Both directions between us and a tool, for the cases with these names."""
+    """Check that the named cases keep their values when `tool` writes them or reads them."""
     allowed = exceptions()
     found = {
         (name, writer.name, reader.name): difference
@@ -124,10 +126,10 @@ def check(tool: Any, names: Any, folder: Path) -> None:
 
 
 def _difference(case: Case, writer: Any, reader: Any, folder: Path) -> str:
-    """How the values have changed on their way; "" if they have not."""
+    """Write and read a case, and describe the difference or error. Return "" if there is none."""
     try:
         with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # those of the other programs
+            warnings.simplefilter("ignore")  # the other programs' warnings are irrelevant
             try:
                 writer.write(case.table(), folder, case.form, case.by)
             except NotImplementedError:  # pyarrow writes no JSON
@@ -140,7 +142,7 @@ def _difference(case: Case, writer: Any, reader: Any, folder: Path) -> str:
 
 
 def _plain(value: Any) -> Any:
-    """A value that is equal only to values of its own type, and also if it is NaN."""
+    """Return a form of `value` whose comparison also checks types and treats NaNs as equal."""
     if isinstance(value, dict):
         return {name: _plain(field) for name, field in value.items()}
     if isinstance(value, list | tuple):
@@ -151,7 +153,7 @@ def _plain(value: Any) -> Any:
 
 
 def check_moments_return(spark: Spark, folder: Path) -> None:
-    """Spark's times in INT96 pass through our rows, beside local times and inside other values."""
+    """Check that Spark's INT96, local and nested timestamps survive a copy through a Dataset."""
     moment = "timestamp_micros(1700000000000001 + id)"
     local = "timestamp_ntz '2024-03-31 02:30:00'"
     written = spark.session.sql(

@@ -1,4 +1,4 @@
-"""Delta tables against what deltalake reads, and the folders of Iceberg and Hudi."""
+"""Tests reading Delta tables, and the warnings for Iceberg and Hudi folders."""
 
 import json
 import os
@@ -21,7 +21,7 @@ deltalake = pytest.importorskip("deltalake")
 INLINE = {"runner": "inline"}
 TOWNS = ["Zürich", "a b/c%20", "Rome", None]
 IS_OLD = deltalake.__version__.startswith("1.0.")
-if IS_OLD:  # it would encode these twice
+if IS_OLD:  # deltalake 1.0 would percent-encode these town names twice
     TOWNS[:2] = "Bern", "Oslo"
 ROWS = [{"id": number, "town": TOWNS[number % 4]} for number in range(8)]
 
@@ -32,7 +32,7 @@ def read(path, **options):
 
 @pytest.fixture
 def table(tmp_path):
-    """It has had two commits, each of which has added four rows."""
+    """A Delta table with two commits, each of which added four rows."""
     for rows in ROWS[:4], ROWS[4:]:
         new = pa.Table.from_pylist(rows)
         deltalake.write_deltalake(tmp_path / "lake/t", new, partition_by=["town"], mode="append")
@@ -41,14 +41,14 @@ def table(tmp_path):
 
 @pytest.fixture
 def changed(table):
-    """The rows of the table, after some are deleted and its files are compacted."""
+    """Delete two rows, compact the table, and return the remaining rows."""
     deltalake.DeltaTable(table).delete("id in (1, 2)")
     deltalake.DeltaTable(table).optimize.compact()
     return [row for row in ROWS if row["id"] not in (1, 2)]
 
 
 @pytest.fixture(params=["with the package", "without"])
-def either_way(request, table, monkeypatch):
+def with_or_without_deltalake(request, table, monkeypatch):
     if request.param == "without":
         monkeypatch.setitem(sys.modules, "deltalake", None)
 
@@ -73,7 +73,7 @@ def needing(feature):
     return {"protocol": {**versions, "readerFeatures": [feature], "writerFeatures": [feature]}}
 
 
-def test_a_table_is_its_current_version_however_it_is_named(table, changed, monkeypatch):
+def test_every_path_form_reads_the_current_version_of_a_delta_table(table, changed, monkeypatch):
     for path in table, table.parent, f"{table}/*/*.parquet", f"file://{table}":
         assert read(path) == changed
     in_rome = [row for row in changed if row["town"] == "Rome"]
@@ -83,7 +83,7 @@ def test_a_table_is_its_current_version_however_it_is_named(table, changed, monk
 
 
 @pytest.mark.parametrize("kind", [places.StorePlace, places.MemoryUrlPlace])
-def test_a_table_may_be_in_the_store_or_at_a_url(kind, table, changed):
+def test_delta_table_in_the_store_or_at_a_url_lists_its_current_files(kind, table, changed):
     place = kind()
     for path in filter(lambda path: path.is_file(), table.rglob("*")):
         place.put(str(path.relative_to(table)), path.read_bytes())
@@ -95,14 +95,14 @@ def test_a_table_may_be_in_the_store_or_at_a_url(kind, table, changed):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("scheme", ["", "file://"])
-def test_the_folder_of_a_table_may_look_like_a_partition(table, changed, scheme):
+def test_delta_table_folder_can_be_named_like_a_partition(table, changed, scheme):
     table = table.rename(table.with_name("shop=x"))
     rows = [row | {"shop": "x"} for row in changed]
     assert read(f"{scheme}{table}") == read(f"{scheme}{table.parent}") == rows
     assert read(f"{scheme}{table}/town=Rome") == [row for row in rows if row["town"] == "Rome"]
 
 
-def test_columns_that_the_table_lacks_are_internal(tmp_path, monkeypatch):
+def test_internal_columns_outside_the_delta_schema_are_hidden(tmp_path, monkeypatch):
     rows = [{"id": 1, "_own": "a"}]
     deltalake.write_deltalake(tmp_path, pa.Table.from_pylist(rows))
     [file] = tmp_path.glob("*.parquet")
@@ -116,13 +116,15 @@ def test_columns_that_the_table_lacks_are_internal(tmp_path, monkeypatch):
     assert read(tmp_path) == rows
 
 
-def test_only_current_files_are_uploaded(table, changed):
+def test_only_current_files_of_a_delta_table_are_uploaded(table, changed):
     uploaded = local_inputs.group(str(table)).files.values()
     ids = [number for path in uploaded for number in pq.ParquetFile(path).read()["id"].to_pylist()]
     assert sorted(ids) == [row["id"] for row in changed]
 
 
-def test_a_log_may_begin_with_a_checkpoint(table, changed, monkeypatch):
+def test_delta_log_starting_at_a_checkpoint_is_readable_only_with_deltalake(
+    table, changed, monkeypatch
+):
     deltalake.DeltaTable(table).create_checkpoint()
     for path in sorted(table.glob("_delta_log/*.json"))[:-1]:
         path.unlink()
@@ -133,7 +135,7 @@ def test_a_log_may_begin_with_a_checkpoint(table, changed, monkeypatch):
         read(table)
 
 
-def test_a_table_may_have_no_rows(table):
+def test_delta_table_with_all_rows_deleted_reads_as_empty(table):
     deltalake.DeltaTable(table).delete()
     assert read(table) == []
 
@@ -150,13 +152,13 @@ def empty(request, table):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("options", [{}, {"format": "parquet"}, {"partitions": {"town": "Rome"}}])
-def test_an_empty_table_tells_its_types(empty, options, tmp_path):
+def test_empty_delta_table_keeps_its_column_types(empty, options, tmp_path):
     Dataset.read(empty, **options).sort("id").write(tmp_path / "out", format="parquet", **INLINE)
     assert pq.read_table(tmp_path / "out") == pa.Table.from_pylist(ROWS)[:0]
 
 
 @pytest.mark.slow
-def test_an_empty_table_is_like_an_empty_parquet_file(empty, tmp_path):
+def test_empty_delta_table_behaves_like_an_empty_parquet_file(empty, tmp_path):
     def seen(path):
         whole = Dataset.read(path)
         yield whole.schema(**INLINE), list(whole.to_pandas(**INLINE).columns)
@@ -169,7 +171,7 @@ def test_an_empty_table_is_like_an_empty_parquet_file(empty, tmp_path):
 
 
 @pytest.mark.max_cases(quick=1)
-def test_an_empty_table_has_no_records_in_any_way(empty, monkeypatch):
+def test_empty_delta_table_yields_no_records_with_any_read_option(empty, monkeypatch):
     assert (
         read(f"file://{empty}") == read(empty, format="files") == read(empty, columns=["id"]) == []
     )
@@ -178,7 +180,7 @@ def test_an_empty_table_has_no_records_in_any_way(empty, monkeypatch):
 
 
 @pytest.mark.slow
-def test_a_cluster_reads_an_empty_table_from_here_and_from_its_store(empty, common_cluster):
+def test_cluster_reads_an_empty_delta_table_from_local_disk_and_the_store(empty, common_cluster):
     with Cluster(common_cluster.path) as cluster:
         for path in filter(lambda path: path.is_file(), empty.rglob("*")):
             with path.open("rb") as file:
@@ -189,39 +191,39 @@ def test_a_cluster_reads_an_empty_table_from_here_and_from_its_store(empty, comm
             assert pq.read_table(pa.BufferReader(content)) == pa.Table.from_pylist(ROWS)[:0]
 
 
-def test_a_table_that_has_lost_all_its_files_is_not_empty(table):
+def test_delta_table_with_all_data_files_missing_is_an_error(table):
     for path in list(table.rglob("*.parquet")):
         path.unlink()
     with pytest.raises(JobError):
         read(table)
 
 
-def test_files_that_were_never_committed_are_left_out(table, either_way):
+def test_uncommitted_files_in_a_delta_table_are_ignored(table, with_or_without_deltalake):
     pq.write_table(pa.table({"id": [9]}), table / "town=Rome/failed.parquet")
     assert read(table) == ROWS
     assert read(table / "town=Rome/failed.parquet") == [{"id": 9, "town": "Rome"}]
 
 
-def test_without_the_package_a_table_with_removed_files_is_refused(table, changed, monkeypatch):
+def test_delta_table_with_removed_files_requires_the_deltalake_package(table, changed, monkeypatch):
     monkeypatch.setitem(sys.modules, "deltalake", None)
     with pytest.raises(JobError, match=r"^'.*' is a Delta table.*pip install deltalake"):
         read(table)
 
 
-def test_paths_in_the_log_are_decoded_once(table, either_way):
+def test_paths_in_the_delta_log_are_percent_decoded_once(table, with_or_without_deltalake):
     (table / "town=a%20b").mkdir()
     pq.write_table(pa.table({"id": [9]}), table / "town=a%20b/a.parquet")
     commit(table, adding(table, "town=a%2520b/a.parquet"))
     assert read(table) == [*ROWS, {"id": 9, "town": "a b"}]
 
 
-def test_a_missing_file_is_an_error(table, either_way):
+def test_missing_data_file_of_a_delta_table_is_an_error(table, with_or_without_deltalake):
     next(table.glob("town=Rome/*")).unlink()
     with pytest.raises(JobError, match=r"Delta table has the file .*town=Rome.* missing"):
         read(table)
 
 
-def test_a_damaged_log_is_an_error(table, either_way):
+def test_damaged_delta_log_is_an_error(table, with_or_without_deltalake):
     (table / f"_delta_log/{1:020}.json").write_text('{"add": {"pa')
     with pytest.raises(JobError, match="the log of the Delta table"):
         read(table)
@@ -231,7 +233,9 @@ KNOWS_FEATURES = pytest.mark.skipif(IS_OLD, reason="deltalake 1.0 refuses such a
 
 
 @KNOWS_FEATURES
-def test_deletion_vectors_are_refused_once_a_file_has_one(table, either_way):
+def test_delta_table_is_refused_only_when_a_file_has_a_deletion_vector(
+    table, with_or_without_deltalake
+):
     commit(table, needing("deletionVectors"))
     assert read(table) == ROWS
     vector = {"storageType": "u", "pathOrInlineDv": "a" * 20, "sizeInBytes": 40, "cardinality": 1}
@@ -242,7 +246,7 @@ def test_deletion_vectors_are_refused_once_a_file_has_one(table, either_way):
 
 
 @KNOWS_FEATURES
-def test_mapped_columns_are_refused(table, either_way):
+def test_delta_table_with_column_mapping_is_refused(table, with_or_without_deltalake):
     metadata = first_action(table, "metaData")
     schema = json.loads(metadata["schemaString"])
     for number, field in enumerate(schema["fields"], 1):
@@ -263,13 +267,15 @@ def test_mapped_columns_are_refused(table, either_way):
         ("town=a%252520b/a.parquet", "don't tell their partitions"),
     ],
 )
-def test_files_in_other_places_are_refused(path, reason, table, either_way):
+def test_delta_files_outside_their_partition_folders_are_refused(
+    path, reason, table, with_or_without_deltalake
+):
     commit(table, adding(table, path))
     with pytest.raises(JobError, match=reason):
         read(table)
 
 
-def test_an_unknown_feature_is_refused(table, either_way):
+def test_unknown_delta_reader_feature_is_refused(table, with_or_without_deltalake):
     commit(table, needing("timeTravelForwards"))
     with pytest.raises(JobError, match=r"Delta table.*timeTravelForwards"):
         read(table)
@@ -284,7 +290,7 @@ def test_an_unknown_feature_is_refused(table, either_way):
         ("metadata/notes.json", "data", ""),
     ],
 )
-def test_iceberg_and_hudi_get_a_warning(metadata, named, warning, tmp_path, capsys, caplog):
+def test_reading_iceberg_or_hudi_folders_warns(metadata, named, warning, tmp_path, capsys, caplog):
     for name in metadata, "data/day=1/a.parquet":
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / metadata).write_text("{}")
@@ -298,8 +304,8 @@ def test_iceberg_and_hudi_get_a_warning(metadata, named, warning, tmp_path, caps
 @KNOWS_FEATURES
 @pytest.mark.parametrize("kind", ["json", "parquet"])
 @pytest.mark.parametrize("has_vector", [False, True])
-def test_only_the_sidecars_of_the_last_checkpoint_count(table, kind, has_vector):
-    """Sidecars may have any names, and those of earlier checkpoints stay for a while."""
+def test_only_sidecars_of_the_latest_delta_checkpoint_are_read(table, kind, has_vector):
+    """Sidecar files have arbitrary names, and older checkpoints' sidecars may still exist."""
     commits = sorted(table.glob("_delta_log/*.json"))
     actions = [json.loads(line) for one in commits for line in one.read_text().splitlines()]
     adds = [action["add"] for action in actions if "add" in action]
@@ -330,7 +336,7 @@ def test_only_the_sidecars_of_the_last_checkpoint_count(table, kind, has_vector)
     path = table / f"_delta_log/{2:020}.checkpoint.80a083e8-7026-4e79-81be-64bd76c43a11.{kind}"
     if kind == "json":
         path.write_text("\n".join(map(json.dumps, checkpoint)))
-    else:  # the commit has the protocol and the metadata, whose types pyarrow would not find
+    else:  # pyarrow can't infer the protocol's and metadata's types, so they go in a commit
         commit(table, *checkpoint[1:3])
         rows = pa.array([checkpoint[0], checkpoint[3]])
         pq.write_table(pa.Table.from_struct_array(rows), path)

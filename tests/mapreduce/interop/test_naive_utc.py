@@ -1,4 +1,4 @@
-"""Times in INT96 are naive in rows, and moments in UTC in the files that we write of them."""
+"""Tests that INT96 timestamps are read as naive datetimes and written as UTC timestamps."""
 
 from datetime import UTC, datetime
 
@@ -17,7 +17,7 @@ MOMENT = pa.timestamp("us", "UTC")
 
 @pytest.fixture
 def events(tmp_path):
-    """A file for each row, so that one has only a null."""
+    """A folder with one INT96 Parquet file per row, so one file's `at` column is entirely null."""
     (tmp_path / "events").mkdir()
     for row in ROWS:
         table = pa.Table.from_pylist(ROWS).slice(row["id"], 1)
@@ -45,7 +45,7 @@ PIPELINES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", PIPELINES)
-def test_a_dataset_writes_moments_and_reads_them_naive(name, events, tmp_path):
+def test_dataset_writes_int96_timestamps_as_utc_and_reads_them_as_naive(name, events, tmp_path):
     for source, copy in (events, tmp_path / "once"), (tmp_path / "once", tmp_path / "twice"):
         PIPELINES[name](Dataset.read(source)).write(copy, format="parquet", **INLINE)
         assert types_in(copy) == {kind.value_type for kind in types_in(copy, "all")} == {MOMENT}
@@ -61,7 +61,9 @@ class Tables(Mapper):
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(("mapper", "reducers"), [(None, 0), (None, 5), (Tables, 0), (Tables, 2)])
-def test_so_does_a_job(mapper, reducers, events, tmp_path):
+def test_job_writes_int96_timestamps_as_utc_and_reads_them_as_naive(
+    mapper, reducers, events, tmp_path
+):
     formats = {"input_format": "parquet", "output_format": "parquet:keys=no"}
     job = Job("copy", mapper=mapper, reducers=reducers, task_per_file=True, **formats)
     result = job.run(events, output=tmp_path / "out", **INLINE)
@@ -69,7 +71,7 @@ def test_so_does_a_job(mapper, reducers, events, tmp_path):
     assert sorted((row for _, row in result), key=lambda row: row["id"]) == ROWS
 
 
-def test_parts_that_are_written_again_keep_their_moments(events, tmp_path, monkeypatch):
+def test_parts_rewritten_to_a_wider_schema_keep_utc_timestamps(events, tmp_path, monkeypatch):
     monkeypatch.setattr(writing, "ROW_GROUP_BYTES", 1)
     monkeypatch.setattr(writing, "BLOCK_PAIRS", 1)
     widened = Dataset.read(events).map(lambda row: {**row, "x": [0, 1, 0.5][row["id"]]})
@@ -82,16 +84,16 @@ def test_parts_that_are_written_again_keep_their_moments(events, tmp_path, monke
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize("begins_naive", [False, True])
-def test_a_table_that_grows_keeps_its_type(begins_naive, events, tmp_path):
+def test_appending_keeps_the_timestamp_type_of_the_existing_table(begins_naive, events, tmp_path):
     both = [Dataset.read(events), Dataset.from_items(ROWS)]
     for rows in both[::-1] if begins_naive else both:
         rows.write(tmp_path / "out", format="parquet", append=True, **INLINE)
-        (tmp_path / "out/_SUCCESS").write_text("")  # so the types are those in the files
+        (tmp_path / "out/_SUCCESS").write_text("")  # forces reading the types from the parts
     assert types_in(tmp_path / "out") == {pa.timestamp("us") if begins_naive else MOMENT}
     assert read(tmp_path / "out")[::2] == ROWS
 
 
-def test_nanoseconds_are_not_rounded(tmp_path):
+def test_int96_nanoseconds_are_not_rounded(tmp_path):
     table = pa.table({"at": pa.array([1], pa.timestamp("ns"))})
     pq.write_table(table, tmp_path / "a.parquet", flavor="spark")
     Dataset.read(tmp_path / "a.parquet").write(tmp_path / "out", format="parquet", **INLINE)
@@ -101,7 +103,7 @@ def test_nanoseconds_are_not_rounded(tmp_path):
     ]
 
 
-def test_a_copied_note_changes_no_other_column(events, tmp_path):
+def test_naive_utc_metadata_does_not_affect_a_non_timestamp_column(events, tmp_path):
     Dataset.read(events).write(tmp_path / "out", format="parquet", **INLINE)
     note = pq.read_metadata(next(tmp_path.glob("out/*.parquet"))).metadata[b"mapreduce.naive_utc"]
     table = pa.table({"id": [0], "at": [7]}, metadata={b"mapreduce.naive_utc": note})

@@ -1,4 +1,4 @@
-"""The names of partition folders, as other programs and earlier releases spell them."""
+"""Tests partition folder names as written by other programs and earlier releases."""
 
 import json
 from datetime import UTC, date, datetime
@@ -30,12 +30,12 @@ def table_with(folder, values):
     return folder
 
 
-def test_only_ascii_is_encoded(tmp_path):
+def test_partition_folder_names_percent_encode_only_ascii_characters(tmp_path):
     write(tmp_path, [{"v": "São Paulo/東京", "n": 0}])
     assert [path.name for path in tmp_path.glob("v=*")] == ["v=São%20Paulo%2F東京"]
 
 
-def test_both_spellings_of_a_value_are_one_partition(tmp_path):
+def test_encoded_and_unencoded_folder_names_are_the_same_partition(tmp_path):
     table = table_with(tmp_path, ["Z%C3%BCrich", "K%C3%B6ln"])
     write(table, [{"v": "Zürich", "n": 2}], append=True)
     assert [row["n"] for row in read(table, partitions={"v": "Zürich"})] == [0, 2]
@@ -44,7 +44,7 @@ def test_both_spellings_of_a_value_are_one_partition(tmp_path):
     assert not (table / "v=Z%C3%BCrich").exists()
 
 
-def test_a_partition_with_a_new_spelling_is_not_called_deleted(tmp_path, capsys):
+def test_overwrite_does_not_report_a_reencoded_partition_as_deleted(tmp_path, capsys):
     write(table_with(tmp_path, ["K%C3%B6ln", "Rome"]), [{"v": "Köln", "n": 2}], overwrite=True)
     assert "no rows: v=Rome;" in capsys.readouterr().err
 
@@ -57,7 +57,7 @@ def test_a_partition_with_a_new_spelling_is_not_called_deleted(tmp_path, capsys)
         (["NULL", "__HIVE_DEFAULT_PARTITION__"], ["NULL", None]),
     ],
 )
-def test_null_is_none_only_among_integers(folders, values, tmp_path):
+def test_partition_folder_named_null_is_none_only_in_an_integer_column(folders, values, tmp_path):
     rows = read(table_with(tmp_path, folders))
     assert [row["v"] for row in rows] == values
     assert read(tmp_path, partitions={"v": None}) == [row for row in rows if row["v"] is None]
@@ -84,18 +84,18 @@ MAY = "2024-05-01"
         ("1.0", ["1.0"], ["1", "1.00"]),
     ],
 )
-def test_a_value_finds_its_folders_however_they_are_spelled(value, same, others, tmp_path):
+def test_partition_filter_matches_every_spelling_of_its_value(value, same, others, tmp_path):
     rows = read(table_with(tmp_path, same + others), partitions={"v": value})
     assert [row["n"] for row in rows] == list(range(len(same)))
 
 
 @pytest.mark.parametrize(("folder", "zone"), [(MAY, UTC), (f"{MAY} 00:00:00Z", None)])
-def test_times_with_and_without_a_zone_are_not_compared(folder, zone, tmp_path):
+def test_partition_filter_refuses_to_compare_naive_and_aware_times(folder, zone, tmp_path):
     with pytest.raises(JobError, match="time zone, unlike a value in partitions"):
         read(table_with(tmp_path, [folder]), partitions={"v": datetime(2024, 5, 1, tzinfo=zone)})
 
 
-def test_an_empty_value_keeps_its_folder_and_gets_a_warning(tmp_path, capsys):
+def test_empty_string_partition_round_trips_with_a_warning_about_spark(tmp_path, capsys):
     rows = [{"n": 0, "v": ""}, {"n": 1, "v": None}]
     write(tmp_path / "without", rows[1:])
     assert "Spark" not in capsys.readouterr().err
@@ -105,7 +105,7 @@ def test_an_empty_value_keeps_its_folder_and_gets_a_warning(tmp_path, capsys):
 
 
 @pytest.mark.parametrize("pattern", ["", "/*/*", "/**", "/v=*/*.jsonl"])
-def test_a_value_may_end_like_a_marker_of_hadoop(pattern, tmp_path):
+def test_partition_value_can_end_like_a_hadoop_folder_marker(pattern, tmp_path):
     table = table_with(tmp_path, ["a", "b_$folder$"])
     for marker in "v=a_$folder$", "v=a/in_$folder$":
         (table / marker).write_text("not data")

@@ -1,4 +1,7 @@
-"""The reference with all programs but Spark, whose part is in `conformance/test_spark.py`."""
+"""Tests exchanging tables with pyarrow, Polars and DuckDB.
+
+The same checks for Spark are in `conformance/test_spark.py`.
+"""
 
 import pytest
 
@@ -10,13 +13,13 @@ TOOLS = pytest.mark.parametrize("tool", [tools.PyArrow, tools.Polars, tools.Duck
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @TOOLS
-def test_a_sample_of_tables_keeps_its_values(tool, tmp_path):
+def test_sample_tables_keep_their_values_when_exchanged_with_other_tools(tool, tmp_path):
     reference.check(tool(), reference.SAMPLE, tmp_path)
 
 
 @pytest.mark.long
 @TOOLS
-def test_all_tables_keep_their_values(tool, tmp_path):
+def test_all_tables_keep_their_values_when_exchanged_with_other_tools(tool, tmp_path):
     reference.check(tool(), reference.CASES, tmp_path)
 
 
@@ -26,6 +29,6 @@ def test_all_tables_keep_their_values_with_an_older_duckdb(tmp_path):
         reference.check(duckdb, reference.CASES, tmp_path)
 
 
-def test_the_manual_has_exceptions_only_for_cases_that_are_tried():
+def test_incompatibilities_listed_in_the_manual_refer_to_tested_cases():
     named = {case for case, _, _ in reference.exceptions()}
     assert {"duration", "v="} <= named <= {*reference.CASES, "uuid"}

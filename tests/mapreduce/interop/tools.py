@@ -26,7 +26,7 @@ class We:
     name = "we"
 
     def write(self, table, folder, form, by):
-        """As a user does who filters a table: its rows pass through Python."""
+        """Write `table` through a Dataset filter, so that its rows become Python objects."""
         source = folder.with_name(f"{folder.name}.source.parquet")
         pyarrow.parquet.write_table(table, source)
         self.copy(source, folder, form, by)
@@ -80,7 +80,7 @@ class Polars:
 
 
 class DuckDB:
-    """`call` runs a function in the process that has this version."""
+    """Reads and writes with DuckDB. `call` can run the queries in another version's process."""
 
     def __init__(self, name="DuckDB", call=lambda function, *arguments: function(*arguments)):
         self.name = name
@@ -107,7 +107,7 @@ def _in_duckdb(query, table):
 
 @contextlib.contextmanager
 def older_duckdb(folder: Path) -> Iterator[DuckDB]:
-    """DuckDB 1.4, which is installed into a folder and runs in a process of its own."""
+    """Install DuckDB 1.4 into `folder`, and yield an adapter that runs it in a separate process."""
     command = [sys.executable, "-m", "pip", "install", "--no-deps", "--target", folder]
     installed = subprocess.run([*command, "duckdb==1.4.*"], capture_output=True, text=True)
     if installed.returncode:
@@ -125,7 +125,10 @@ def _import_duckdb(folder):
 
 
 class Spark:
-    """In the running `SparkContext`. Its zone is not UTC, so local times differ from moments."""
+    """Reads and writes tables in the running `SparkContext`.
+
+    The session's time zone is not UTC, which exposes any confusion of local and UTC timestamps.
+    """
 
     name = "Spark"
 
