@@ -1,10 +1,10 @@
-# Two commands for a newcomer:  make demo   and   make test.
-# Each creates .venv with what it needs, and again when pyproject.toml or constraints.txt changed.
+# If you are new here, start with `make demo` and `make test`.
+# Both create .venv, and update it whenever pyproject.toml or constraints.txt has changed.
 
 PYTHON ?= python3
 SEED ?= 1
 SEEDS ?= 1
-# SHORT=1 chooses the short runs of test-python and fuzz-core, which CI has.
+# SHORT=1 selects the short versions of test-python and fuzz-core, which CI runs.
 SHORT :=
 TESTS :=
 EXAMPLES ?= $(if $(SHORT),25,20000)
@@ -26,8 +26,9 @@ step = printf '%s ' '$(1)'; \
 	if [ $$status = 0 ]; then echo ' done'; else printf ' failed:\n%s\n' "$$log" >&2; exit $$status; fi
 
 PIP := $(BIN)/python -m pip --disable-pip-version-check install --constraint constraints.txt --no-compile
-# $(call libraries,EXTRAS) installs the libraries alone: for '.[EXTRAS]' pip would compile the core again.
-# pip would also compile their modules on one core, tests included. Some files are for other Pythons.
+# $(call libraries,EXTRAS) installs only dependencies, because '.[EXTRAS]' would recompile the core.
+# Unlike pip, compileall uses all cores and skips tests. Its errors are ignored, because some files
+# are written for other Python versions.
 libraries = $(BIN)/python -c 'import sys, tomllib; \
 	project = tomllib.load(sys.stdin.buffer)["project"]; extras = project["optional-dependencies"]; \
 	print(*sum((extras[name] for name in sys.argv[1:]), project["dependencies"]), sep="\n")' \
@@ -36,10 +37,10 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 
 .PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
-help:  ## What can be made
+help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-# A first installation that has failed begins anew, as PYTHON may be another now.
+# A failed first installation starts from scratch, because PYTHON may have changed.
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is %s; try: make PYTHON=python3.11" % sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
 	@if [ -e $(VENV)/unfinished ]; then rm -rf $(VENV); fi
@@ -48,7 +49,7 @@ $(READY): pyproject.toml constraints.txt
 	@rm -f $(VENV)/unfinished
 	@touch $@
 
-# "compat" is a plain line in a .pth file; the finder of other editable installs costs each process 14 ms.
+# "compat" mode only adds a line to a .pth file. The default mode's import hook costs each process 14 ms.
 $(CORE): $(CORE_SOURCES) $(READY)
 	@$(call step,Installing dynamo-mapreduce and compiling its core,\
 		$(PIP) --no-deps --config-settings editable_mode=compat --editable .)
@@ -62,35 +63,35 @@ $(SPHINX): $(READY)
 	@$(call step,Installing Sphinx,$(call libraries,docs))
 	@touch $@
 
-# After Sphinx, so that `make --jobs` never runs two pips in one environment.
+# This target waits for Sphinx, so that `make --jobs` never runs two pips in one environment.
 $(LARGE): $(DEVELOPERS) | $(SPHINX)
 	@$(call step,Installing PySpark and ONNX Runtime,$(call libraries,spark embeddings))
 	@touch $@
 
-install: $(DEVELOPERS)  ## Only create .venv, with the tools for tests and checks
+install: $(DEVELOPERS)  ## Create .venv with the tools for tests and checks
 
-install-large: $(LARGE)  ## The same, with Sphinx, PySpark and ONNX Runtime
+install-large: $(LARGE)  ## Create .venv with the test tools, Sphinx, PySpark and ONNX Runtime
 
-core: $(CORE)  ## Compile the core of the shuffle again if its sources changed, and say whether it is used
+core: $(CORE)  ## Recompile the shuffle's core if its sources changed, and report whether it is used
 	@$(BIN)/mapreduce --version
 
-demo: $(CORE)  ## On five nodes: put a key, hand off a hint, run a job, kill another, and check it all
+demo: $(CORE)  ## Run a self-checking demo on five nodes: put a key, hand off a hint, run a job, kill a job
 	$(BIN)/python -m examples.demo
 
-docs: $(SPHINX)  ## The manual as a site with search, in build/site; a warning or a dead link fails
+docs: $(SPHINX)  ## Build the manual as a website in build/site; fail on any warning or dead link
 	$(BIN)/python -m docs._website
 
-# Tests start hundreds of processes, which should find their modules compiled.
+# Allow bytecode caching, because tests start hundreds of processes.
 PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/python -m pytest -n $(PROCESSES) --dist loadfile
 QUICK := not slow and not faults and not systems and not long
 
-test: $(DEVELOPERS)  ## The quick tests, in about 3.5 minutes on two cores (PROCESSES=n)
+test: $(DEVELOPERS)  ## Run the quick tests, in about 3.5 minutes on two cores (PROCESSES=n)
 	$(PYTEST) -m '$(QUICK)'
 
-test-spawn: $(DEVELOPERS)  ## The quick tests, with servers and commands started as new processes instead of forks
+test-spawn: $(DEVELOPERS)  ## Run the quick tests, with servers and commands started as new processes instead of forks
 	$(PYTEST) -m '$(QUICK)' --spawn
 
-test-python: $(DEVELOPERS)  ## The shuffle's tests and the conformance tests in one process, without the compiled core (SHORT=1)
+test-python: $(DEVELOPERS)  ## Run the shuffle and in-process conformance tests without the compiled core (SHORT=1)
 	MAPREDUCE_CORE=python $(PYTEST) \
 		-m '$(if $(SHORT),$(QUICK),not faults and not systems and not long) and not core_only' \
 		tests/mapreduce/engine/shuffle \
@@ -99,32 +100,32 @@ test-python: $(DEVELOPERS)  ## The shuffle's tests and the conformance tests in 
 		--ignore tests/mapreduce/conformance/test_spark.py --ignore tests/mapreduce/conformance/test_parquet_reference.py \
 		--ignore tests/mapreduce/engine/shuffle/pairs/test_core.py
 
-# Never with CI's --strict-skips: a test may need a newer library.
-test-lowest: $(DEVELOPERS)  ## The quick tests with the lowest versions that pyproject.toml allows
+# CI's --strict-skips is turned off here, because a test may need a newer library.
+test-lowest: $(DEVELOPERS)  ## Run the quick tests with the lowest library versions that pyproject.toml allows
 	rm -rf build/lowest && $(BIN)/python -m venv build/lowest
 	$(BIN)/uv pip install --quiet --python build/lowest/bin/python --resolution lowest-direct \
 		--config-settings editable_mode=compat --editable '.[dev,ui]'
 	PYTEST_ADDOPTS= $(subst $(BIN),build/lowest/bin,$(PYTEST)) -m '$(QUICK)'
 
-# Like many newcomers' machines. Python 3.13 and later get no LevelDB.
+# test-newest imitates a typical new user's machine. LevelDB is not installed on Python 3.13 and later.
 NEWEST = python$(shell grep -o ':: 3\.[0-9]*' pyproject.toml | tail -n 1 | cut -c 4-)
 IN_NEWEST = --no-print-directory VENV=build/newest PYTHON=$(NEWEST)
-test-newest:  ## The quick tests on the newest Python, without a compiler, with 16 pretended cores
+test-newest:  ## Run the quick tests on the newest Python, without a compiler, with 16 simulated cores
 	CC=false $(MAKE) $(IN_NEWEST) install
 	cp tests/support/many_cores.py build/newest/lib/$(NEWEST)/site-packages/sitecustomize.py
 	PRETEND_CORES=16 PYTEST_ADDOPTS="$$PYTEST_ADDOPTS --may-lack-compiled" $(MAKE) $(IN_NEWEST) test
 
-test-rest: $(LARGE)  ## The tests that CI runs and `make test` leaves out (TESTS=folder)
+test-rest: $(LARGE)  ## Run the CI tests that `make test` skips (TESTS=folder)
 	$(PYTEST) -m '(slow or faults or systems) and not long' $(TESTS)
 
-test-all: $(LARGE)  ## Both in one run
+test-all: $(LARGE)  ## Run the tests of `make test` and `make test-rest` together
 	$(PYTEST) -m 'not long'
 
-test-more: $(LARGE)  ## The tests marked long, and more examples of all property tests
+test-more: $(LARGE)  ## Run the tests marked long, and all property tests with more examples
 	$(PYTEST) -m 'long or hypothesis' --hypothesis-profile=thorough --timeout 3600
 
-# The tests have the simulation's first 50 seeds.
-test-long: $(LARGE)  ## All that CI leaves out; it goes on after a part has failed
+# The simulation starts at seed 51, because the tests already cover the first 50 seeds.
+test-long: $(LARGE)  ## Run all tests that CI skips, and continue after failures
 	$(MAKE) --no-print-directory --keep-going test-more test-spawn test-python test-lowest fuzz-core simulate \
 		EXAMPLES=300 SEED=51 SEEDS=500
 
@@ -137,33 +138,33 @@ coverage: $(DEVELOPERS)  ## Report the lines and branches that the quick tests m
 	$(BIN)/coverage combine --quiet
 	$(BIN)/coverage report
 
-lint: $(DEVELOPERS)  ## ruff: rules and layout
+lint: $(DEVELOPERS)  ## Check lint rules and formatting with ruff
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 
-types: $(DEVELOPERS)  ## mypy --strict over dynamo, mapreduce and cli, for Linux and for macOS
+types: $(DEVELOPERS)  ## Run mypy --strict on dynamo, mapreduce and cli, for Linux and for macOS
 	$(BIN)/mypy --platform linux
 	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
-check: lint types test-all  ## Lint, types and `make test-all`
+check: lint types test-all  ## Run `make lint`, `make types` and `make test-all`
 
-simulate: $(READY)  ## One simulated run with its ladder (SEED=n), or many on all cores (SEED=n SEEDS=1000)
+simulate: $(READY)  ## Simulate the store once with a ladder diagram (SEED=n), or many times on all cores (SEED=n SEEDS=1000)
 	$(BIN)/python -m dynamo.simulation --seed $(SEED) --seeds $(SEEDS)
 
-simulate-jobs: $(READY)  ## The same for the scheduler of jobs (SEED=n, or SEEDS=10000 for some minutes)
+simulate-jobs: $(READY)  ## Simulate the job scheduler (SEED=n; SEEDS=10000 takes a few minutes)
 	$(BIN)/python -m tests.simulation.jobs --seed $(SEED) --seeds $(SEEDS)
 
-faults: $(DEVELOPERS)  ## All that may be killed while jobs run or the ring changes, and some minutes of random faults (SEED=n)
+faults: $(DEVELOPERS)  ## Kill processes during jobs and ring changes, and inject random faults for a few minutes (SEED=n)
 	FAULTS_SEED=$(SEED) $(BIN)/python -m pytest -m faults -raP --timeout 1200
 
 FUZZ := -m pytest --hypothesis-seed $(SEED) --timeout 3600
 
-fuzz: fuzz-core  ## Random messages to the parsers of all that arrives over the network (SEED=n EXAMPLES=n)
+fuzz: fuzz-core  ## Fuzz the compiled core and the parsers of all network messages (SEED=n EXAMPLES=n)
 	FUZZ_EXAMPLES=$(EXAMPLES) $(BIN)/python $(FUZZ) tests/fuzz --ignore tests/fuzz/test_core.py
 
-# In a copy, because a core with the sanitizers runs only in a process that has loaded them.
+# The core is built in a copy, because a sanitized core only runs with the sanitizers preloaded.
 SANITIZERS := -fsanitize=address,undefined -fno-sanitize-recover=all
-fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSanitizer (needs gcc; SHORT=1)
+fuzz-core: $(DEVELOPERS)  ## Fuzz the compiled core under AddressSanitizer (needs gcc; SHORT=1)
 	rm -rf build/fuzz && mkdir -p build/fuzz && cp -RP cli dynamo mapreduce tests setup.py build/fuzz
 	find build/fuzz -name '*.so' -delete
 	cd build/fuzz && CC=gcc CFLAGS='$(if $(SHORT),-O0,-O1) $(SANITIZERS)' LDFLAGS='$(SANITIZERS)' \
@@ -174,16 +175,16 @@ fuzz-core: $(DEVELOPERS)  ## Its first part: the compiled core under AddressSani
 		tests/mapreduce/engine/shuffle/pairs/test_core.py tests/mapreduce/data/test_row_loops.py \
 		-m '$(if $(SHORT),hypothesis and not long,not no_sanitizers)'
 
-soak: $(CORE)  ## A cluster under load and faults that must not grow: memory, files, logs (MINUTES=60 SEED=n)
+soak: $(CORE)  ## Check that a cluster's memory, files and logs stay bounded under load and faults (MINUTES=60 SEED=n)
 	$(BIN)/python -m tests.soak --minutes $(MINUTES) --seed $(SEED)
 
-systems: $(DEVELOPERS)  ## What the systems we come from promise, at full length: their suites, ssh, sandboxes (some minutes)
+systems: $(DEVELOPERS)  ## Run the full scenarios of the systems that this project is modelled on, with ssh and sandboxes (a few minutes)
 	$(PYTEST) -m systems
 
-bench: $(DEVELOPERS)  ## Every benchmark, side by side in one run (hours; python -m benchmarks NAME runs one)
+bench: $(DEVELOPERS)  ## Run all benchmarks (takes hours; `python -m benchmarks NAME` runs a single benchmark)
 	$(BIN)/python -m benchmarks
 
-picture: $(DEVELOPERS)  ## The picture of the dashboard in README.md (needs chromium)
+picture: $(DEVELOPERS)  ## Update the dashboard screenshot in README.md (needs chromium)
 	$(BIN)/python -m docs._website.screenshot
 
 clean:  ## Remove the environment and caches

@@ -1,11 +1,11 @@
-"""This release beside another one on a cluster: jobs, and requests to the store.
+"""Compares cluster jobs and store requests between this release and another release.
 
     python -m benchmarks.releases PYTHON [--scale 0.1] [--rounds 2] [--only ROW...]
 
-PYTHON is the interpreter of an environment with the other release. The two take turns, and each
-turn has a fresh cluster: three nodes with keys and fsync, three masters, a worker with two slots.
-The sort's CPU time is that of the servers, the tasks and the client, until its pieces are
-deleted. The sorted outputs are compared. The row `deletion` is that of
+PYTHON is the interpreter of an environment with the other release. The releases take turns, each
+time on a new cluster: three nodes with encryption and fsync, three masters, and a worker with two
+slots. The sort's CPU time covers the servers, the tasks and the client, until the sort's pieces are
+deleted. The sorted outputs are compared. The row `deletion` comes from
 `benchmarks.cluster_jobs.pieces`.
 """
 
@@ -58,8 +58,8 @@ AIM = "aim: nothing takes more than 1.05 times as long as in the last release"
 
 def main(arguments: Sequence[str] = ()) -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("python", help="the interpreter that has the other release")
-    parser.add_argument("--scale", type=float, default=1.0, help="1 sorts 200 MB")
+    parser.add_argument("python", help="a Python interpreter with the other release installed")
+    parser.add_argument("--scale", type=float, default=1.0, help="size factor; 1 sorts 200 MB")
     parser.add_argument("--rounds", type=int, default=2)
     parser.add_argument("--only", nargs="+", choices=ROWS, default=list(ROWS))
     options = parser.parse_args(arguments)
@@ -72,7 +72,7 @@ def main(arguments: Sequence[str] = ()) -> None:
         for python, found in turns:
             found.append(take_turn(python, source, options.scale, options.only))
             print(f"  {python}: {found[-1]}", file=sys.stderr)
-        turns.reverse()  # a machine that becomes slower or faster then favors neither
+        turns.reverse()  # so that a drift in the machine's speed favors neither release
     report(ours, theirs)
 
 
@@ -90,8 +90,11 @@ def report(ours: Sequence[Figures], theirs: Sequence[Figures]) -> None:
 
 
 def take_turn(python: Path, source: Path, scale: float, names: Sequence[str]) -> Figures:
-    """Let `python` run `measure`. It gets a copy of the benchmarks: in this checkout it would
-    import this release."""
+    """Run `measure` in the interpreter `python`, and return its figures.
+
+    The interpreter runs a copy of the benchmarks, because inside this checkout it would import this
+    release.
+    """
     call = f"releases.measure({str(source.absolute())!r}, {scale}, {names})"
     program = f"import json; from benchmarks import releases; print(json.dumps({call}))"
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
@@ -101,10 +104,10 @@ def take_turn(python: Path, source: Path, scale: float, names: Sequence[str]) ->
 
 
 def measure(source: str, scale: float, names: Sequence[str]) -> Figures:
-    """The figures of the rows `names`, for the release that this process has imported."""
+    """Measure the table rows `names` for the release that this process has imported."""
     found: Figures = {}
     with cluster(masters=3, workers=1, slots=tasks.SLOTS, settings="keys = keys") as running:
-        tasks.run(running.config, running.processes, 10)  # warm
+        tasks.run(running.config, running.processes, 10)  # warm up
         if "action" in names:
             files.write(running.client, "/tiny.txt", io.BytesIO("\n".join(warm.LINES).encode()))
             seconds = tiny.actions(running.config.path, max(int(ACTIONS * scale), 3))
@@ -122,7 +125,7 @@ def measure(source: str, scale: float, names: Sequence[str]) -> Figures:
 
 
 def measure_store(running: Running, source: Path, scale: float, names: Sequence[str]) -> Figures:
-    """The callers come last: bulk work would yield to them."""
+    """Measure the store. Concurrent puts come last, because they would throttle the bulk work."""
     found: Figures = {}
     if "upload" in names:
         with source.open("rb") as file:
@@ -136,14 +139,14 @@ def measure_store(running: Running, source: Path, scale: float, names: Sequence[
 
 
 def measure_sort(running: Running, source: Path) -> Figures:
-    """CPU seconds in all and by kind of process, and the checksum of the output."""
+    """Run a sort. Return its CPU seconds, in total and by kind of process, and its checksum."""
     with source.open("rb") as file:
         files.write(running.client, "/records", file)
     with Cluster(running.config.path) as ours:
-        before = _processor_seconds(running)
+        before = _cpu_seconds(running)
         output = ours.run(our_jobs.sort("/records"), output="/sorted").output
         _wait_for_deletion(running)
-        used = {kind: now - before[kind] for kind, now in _processor_seconds(running).items()}
+        used = {kind: now - before[kind] for kind, now in _cpu_seconds(running).items()}
     checksum = 0
     for path in sorted(files.paths_under(running.client, output)):
         if Path(path).name.startswith("part-"):
@@ -152,8 +155,8 @@ def measure_sort(running: Running, source: Path) -> Figures:
     return {"sort": sum(used.values()), **used, "checksum": checksum}
 
 
-def _processor_seconds(running: Running) -> Figures:
-    servers = tasks.processor_seconds(running.config, running.processes)
+def _cpu_seconds(running: Running) -> Figures:
+    servers = tasks.cpu_seconds(running.config, running.processes)
     return servers | {"client": time.process_time()}
 
 

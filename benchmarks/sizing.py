@@ -1,9 +1,9 @@
-"""How fast a cluster can be, and what limits it. This is a calculation: it runs no job.
+"""Calculates a cluster's throughput and its bottleneck, without running a job.
 
     python -m benchmarks.sizing [--machines 10] [--cores 8] [--disk-mb-s 1000] [--map-ms 50]
 
-Each MB of input takes some time of four resources, and the busiest one sets the rate. All work
-overlaps perfectly and nothing waits for fsync, so the rates are upper bounds.
+Each MB of input uses four resources, and the busiest resource sets the rate. The model assumes that
+all work overlaps perfectly and nothing waits for fsync, so the rates are upper bounds.
 """
 
 import argparse
@@ -11,16 +11,16 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple
 
-# Measured: processor milliseconds for a MB, in release 0.2.0 with keys, on one slow core.
+# CPU milliseconds per MB, measured for release 0.2.0 with encryption on one slow core.
 STORE_MS, STORE_OTHER_THREADS_MS = 4.5, 5.4
 SERVE_MS, SERVE_OTHER_THREADS_MS = 3.5, 2.4
 TASK_READ_MS, TASK_WRITE_MS = 8.5, 11.0
 TASK_PIECES_MS = 15.3
-"""To write a MB of pieces, and to read it again."""
+"""A task's CPU time to write a MB of pieces and to read it back."""
 PIECE_KEYS_MS = 4.2
-"""The nodes' work for the keys of pieces, scaled to the 5.7 million of a terabyte's sort."""
+"""The nodes' CPU time for the keys of pieces, scaled to a terabyte sort's 5.7 million pieces."""
 
-# Assumed.
+# The following values are assumed, not measured.
 COPIES = 3
 SKEW = 1.16
 """The data of the busiest machine, divided by the mean."""
@@ -28,16 +28,16 @@ MB_S_OF_A_GBIT = 117
 
 
 class Work(NamedTuple):
-    """A job, for each MB of its input."""
+    """A job's costs per MB of input."""
 
     own_ms: float
-    """The CPU time that it takes with the local runner too."""
+    """The CPU time of the job itself, which the local runner also needs."""
     pieces_mb: float
     output_mb: float
 
 
 class Machines(NamedTuple):
-    """Equal machines; all but `number` is what each one has."""
+    """A set of identical machines. All fields except `number` describe a single machine."""
 
     number: int
     cores: int
@@ -47,7 +47,7 @@ class Machines(NamedTuple):
 
 
 JOBS = {
-    "sort": Work(68, 0.755, 1),  # measured; the maps are assumed
+    "sort": Work(68, 0.755, 1),  # measured, whereas the two map jobs are assumed
     "light map": Work(20, 0, 1),
     "heavy map": Work(200, 0, 1),
 }
@@ -55,9 +55,9 @@ COLUMNS = {"1 Gbit/s": (1, 1), "10 Gbit/s": (10, 1), "10 Gbit/s, 3 nodes a machi
 
 
 def rates_mb_s(work: Work, machines: Machines) -> dict[str, float]:
-    """For each resource, the input that the cluster could process if all others were unlimited."""
+    """Return the input rate that each resource allows if all other resources are unlimited."""
     stored_mb, served_mb = COPIES * (work.pieces_mb + work.output_mb), 1 + work.pieces_mb
-    # A machine has this share of all data. Reducers run where their pieces are.
+    # Each machine stores this share of all data. Reducers run where their pieces are stored.
     local_share = COPIES / machines.number
     sent_mb = (1 - local_share) + stored_mb * (1 - 1 / machines.number)
     node_ms = stored_mb * STORE_MS + served_mb * SERVE_MS + bool(work.pieces_mb) * PIECE_KEYS_MS
@@ -73,7 +73,7 @@ def rates_mb_s(work: Work, machines: Machines) -> dict[str, float]:
 
 
 def local_mb_s(work: Work, machine: Machines) -> float:
-    """The rate of the local runner on one of the machines, which writes each byte only once."""
+    """Return the input rate of the local runner, which writes each byte once, on one machine."""
     disk_mb = 1 + 2 * work.pieces_mb + work.output_mb
     return min(machine.cores * 1000 / work.own_ms, machine.disk_mb_s / disk_mb)
 
@@ -81,9 +81,9 @@ def local_mb_s(work: Work, machine: Machines) -> float:
 def main(arguments: Sequence[str] = ()) -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--machines", type=int, default=10)
-    parser.add_argument("--cores", type=int, default=8, help="of each machine")
-    parser.add_argument("--disk-mb-s", type=float, default=1000, help="of each machine")
-    parser.add_argument("--map-ms", type=float, help="CPU time of your map for a MB")
+    parser.add_argument("--cores", type=int, default=8, help="cores per machine")
+    parser.add_argument("--disk-mb-s", type=float, default=1000, help="disk speed per machine")
+    parser.add_argument("--map-ms", type=float, help="your mapper's CPU time per MB of input")
     options = parser.parse_args(arguments)
     if options.machines < COPIES:
         parser.error(f"{COPIES} copies need at least {COPIES} machines")

@@ -1,4 +1,4 @@
-"""A bare zerorpc echo: what zerorpc alone can do, one call for each operation, nothing stored."""
+"""A zerorpc echo server, which measures the cost of one RPC per operation without storage."""
 
 import multiprocessing
 import time
@@ -13,7 +13,7 @@ from mapreduce.cluster.launch.ports import free_ports
 
 
 class EchoServer:
-    """A zerorpc server in a process of its own that sends back what it gets."""
+    """A zerorpc server in a separate process that returns each value it receives."""
 
     def __enter__(self) -> "EchoServer":
         self.address = f"tcp://127.0.0.1:{free_ports(1)[0]}"
@@ -29,7 +29,7 @@ class EchoServer:
         self._process.join()
 
     def calls(self, callers: int, seconds: float, value: bytes) -> Latencies:
-        """The latency of every call that `callers` greenlets finish."""
+        """Call the server from `callers` greenlets, and return the latency of each call."""
         latencies: Latencies = []
         rpc = zerorpc.Client(self.address, heartbeat=None)
         stop_at = time.perf_counter() + seconds

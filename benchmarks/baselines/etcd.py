@@ -1,7 +1,7 @@
-"""A three-node etcd on loopback with callers, where Debian's etcd-server is installed.
+"""A three-node etcd cluster on loopback, and a load generator. Needs Debian's etcd-server.
 
-Callers speak to the leader's own JSON gateway (`/v3/kv/put`), each over one connection that is kept
-open. They are one loop that does as little as it can: about 20 µs of this process for an operation.
+Each caller keeps one connection open to the leader's JSON gateway (`/v3/kv/put`). A single minimal
+event loop drives all callers, and uses about 20 µs of CPU time per operation.
 """
 
 import base64
@@ -22,10 +22,10 @@ from benchmarks.support.cluster import Latencies
 from mapreduce.cluster.launch.ports import free_ports
 
 READY_S = 30.0
-GOOD = b"HTTP/1.1 200"
+OK_STATUS = b"HTTP/1.1 200"
 
 Body = Callable[[int, int], dict[str, str]]
-"""What a caller asks for in a turn."""
+"""A function that builds a request body from the numbers of the caller and the request."""
 
 
 def installed() -> bool:
@@ -33,7 +33,7 @@ def installed() -> bool:
 
 
 class Etcd:
-    """Three members with fresh data below `folder`; ended, by their ids, with the block."""
+    """A context manager that runs three new etcd members, with their data in `folder`."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -42,10 +42,10 @@ class Etcd:
     def __enter__(self) -> "Etcd":
         ports = free_ports(6)
         self._ports, peers = ports[:3], ports[3:]
-        together = ",".join(f"e{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
+        initial_cluster = ",".join(f"e{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
         try:
             for number in range(3):
-                self._start(f"e{number}", self._ports[number], peers[number], together)
+                self._start(f"e{number}", self._ports[number], peers[number], initial_cluster)
             self._leader = self._await_leader()
         except BaseException:
             self._stop()
@@ -62,25 +62,25 @@ class Etcd:
         )
 
     def gets(self, callers: int, seconds: float, written: int) -> Latencies:
-        """Linearizable reads, which are etcd's default, of keys that `puts` has written."""
+        """Time linearizable reads, which are etcd's default, of keys that `puts` has written."""
         return self._run(
             callers, seconds, "range", lambda caller, turn: {"key": _key(caller, turn % written)}
         )
 
     def check_perf(self) -> int | None:
-        """The writes a second that etcd's own check counts in a minute; None without `etcdctl`."""
+        """Return the writes per second in etcd's own one-minute test; None without `etcdctl`."""
         if shutil.which("etcdctl") is None:
             return None
         endpoints = ",".join(f"http://127.0.0.1:{port}" for port in self._ports)
         command = ["etcdctl", f"--endpoints={endpoints}", "check", "perf", "--load=l"]
         environment = {**os.environ, "ETCDCTL_API": "3"}
-        said = subprocess.run(command, capture_output=True, text=True, env=environment)
-        found = re.search(r"(\d+) writes/s", said.stdout + said.stderr)
+        result = subprocess.run(command, capture_output=True, text=True, env=environment)
+        found = re.search(r"(\d+) writes/s", result.stdout + result.stderr)
         if found is None:
-            raise SystemExit(f"etcdctl check perf said {said.stdout + said.stderr!r}")
+            raise SystemExit(f"etcdctl check perf said {result.stdout + result.stderr!r}")
         return int(found[1])
 
-    def _start(self, name: str, port: int, peer_port: int, together: str) -> None:
+    def _start(self, name: str, port: int, peer_port: int, initial_cluster: str) -> None:
         address, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peer_port}"
         options = {
             "name": name,
@@ -89,7 +89,7 @@ class Etcd:
             "advertise-client-urls": address,
             "listen-peer-urls": peer,
             "initial-advertise-peer-urls": peer,
-            "initial-cluster": together,
+            "initial-cluster": initial_cluster,
             "logger": "zap",
             "log-level": "error",
         }
@@ -98,7 +98,7 @@ class Etcd:
             self._members.append(subprocess.Popen(command, stdout=log, stderr=log))
 
     def _await_leader(self) -> int:
-        """The port of the member that leads, once there is one."""
+        """Wait until a leader is elected, and return its port."""
         deadline = time.monotonic() + READY_S
         while time.monotonic() < deadline:
             for port in self._ports:
@@ -110,7 +110,7 @@ class Etcd:
 
     def _stop(self) -> None:
         for member in self._members:
-            member.kill()  # its data goes with the folder
+            member.kill()  # no clean shutdown is needed, because the data is discarded
         for member in self._members:
             member.wait()
 
@@ -146,7 +146,7 @@ def _loop(connections: list[socket.socket], seconds: float, what: str, body: Bod
         for key, _ in answered.select():
             caller = key.data
             answer = connections[caller].recv(65536)
-            if not answer.startswith(GOOD):
+            if not answer.startswith(OK_STATUS):
                 raise SystemExit(f"etcd answered {what} with {answer[:200]!r}")
             now = time.perf_counter()
             latencies.append(now - began[caller])
@@ -165,7 +165,7 @@ def _request(what: str, body: dict[str, str]) -> bytes:
 
 
 def _status(port: int) -> dict[str, Any] | None:
-    """What a member says of itself; None until it answers."""
+    """Return a member's status, or None if the member does not answer yet."""
     try:
         with urlopen(f"http://127.0.0.1:{port}/v3/maintenance/status", data=b"{}") as answer:
             found: dict[str, Any] = json.load(answer)

@@ -1,6 +1,7 @@
-"""Three nodes of Garage on loopback, where it is installed (conda-forge has it).
+"""A three-node Garage cluster on loopback. Garage is available from conda-forge.
 
-Each has a copy of everything, and waits for fsync as our nodes do. The rest are its defaults.
+Like our nodes, each node stores a replica of all data and waits for fsync. All other settings are
+Garage's defaults.
 """
 
 import os
@@ -39,7 +40,7 @@ def installed() -> bool:
 
 @contextmanager
 def running(folder: Path) -> Iterator[Endpoint]:
-    """The S3 port of the first node. The nodes have fresh data, and end with the block."""
+    """Run a new Garage cluster during the `with` block, and yield its first node's endpoint."""
     ports, secret = free_ports(2 * NODES), secrets.token_hex(32)
     homes = [folder / f"garage{number}" for number in range(NODES)]
     with ExitStack() as stack:

@@ -1,5 +1,6 @@
-"""Others that are warm: each in a process of its own, which starts what it needs, and then says how
-long each of several jobs has taken.
+"""Times small jobs on other frameworks, excluding their startup.
+
+Each framework runs in a separate program, which warms up and then prints each job's duration.
 
     python -m benchmarks.programs.warm_dask tiny 100      a tiny job, a hundred times
     python -m benchmarks.programs.warm_dask tasks 1000    a thousand empty tasks, twice
@@ -15,11 +16,11 @@ from benchmarks.support.measured import measure
 
 PROCESSES = 2
 LINES = ["to be or not to be"] * 10
-"""What a tiny job counts the words of."""
+"""The input of the tiny word count job."""
 NUMBERS = 4
-"""What a trivial action maps, each in its own task."""
+"""The number of items that a trivial action maps, each in its own task."""
 WARM = 5
-"""So many tiny jobs before those that count."""
+"""The number of warm-up jobs that run before the measured jobs."""
 OTHERS = (
     on_ray("Ray", "warm_ray"),
     Contestant("Dask, distributed", python("warm_dask"), ("dask", "distributed")),
@@ -28,23 +29,23 @@ OTHERS = (
 
 
 class Tail(NamedTuple):
-    """Milliseconds: the median, and what 99 of 100 stay below."""
+    """The median and the 99th percentile of a set of durations."""
 
     median_ms: float
     tail_ms: float
 
 
-def said_seconds(program: Contestant, what: str, number: int) -> list[float]:
-    """Run one of the others; how long it says that its jobs took."""
-    said = measure([*program.command, what, str(number)]).said
-    seconds: list[float] = json.loads(said.splitlines()[-1])
+def reported_seconds(program: Contestant, what: str, number: int) -> list[float]:
+    """Run a framework's program, and return the job durations that it prints."""
+    stdout = measure([*program.command, what, str(number)]).stdout
+    seconds: list[float] = json.loads(stdout.splitlines()[-1])
     return seconds
 
 
-def say_seconds(
+def report_seconds(
     tiny: Callable[[], None], tasks: Callable[[int], None], what: str, number: str
 ) -> None:
-    """The other end of `said_seconds`."""
+    """Time the workload named `what`, and print the durations for `reported_seconds` to read."""
     if what == "tiny":
         seconds = timed(tiny, int(number) + WARM)[WARM:]
     else:
@@ -54,7 +55,7 @@ def say_seconds(
 
 
 def timed(job: Callable[[], object], number: int) -> list[float]:
-    """The seconds that a job takes, each time."""
+    """Run `job` `number` times, and return the duration of each run in seconds."""
     seconds = []
     for _ in range(number):
         began = time.perf_counter()
@@ -64,7 +65,8 @@ def timed(job: Callable[[], object], number: int) -> list[float]:
 
 
 def tail(seconds: list[float]) -> Tail:
-    """
+    """Return the median and the 99th percentile, in milliseconds.
+
     >>> tail([0.002] * 98 + [0.001, 0.5])
     Tail(median_ms=2.0, tail_ms=500.0)
     """
@@ -74,6 +76,6 @@ def tail(seconds: list[float]) -> Tail:
 
 
 def not_installed(program: Contestant, columns: int) -> str:
-    """The row of one of the others that is not there."""
+    """Return the table row for a framework that is not installed."""
     lacks = f"not installed: {' and '.join(program.missing)}"
     return f"| {program.name} | {lacks} |" + " |" * (columns - 2)

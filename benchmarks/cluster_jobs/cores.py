@@ -1,13 +1,14 @@
-"""How many of 64 slots a slow function gets with `per_task`, and what a portion costs.
+"""Measures how many of 64 slots a slow function uses with `per_task`, and a portion's cost.
 
     python -m benchmarks.cluster_jobs.cores --work-s 2560 --portions 10000 --shuffle-mb 500
         [--only PROGRAM...]
 
-The calls sleep, so any machine can pretend to have 64 cores. The figure is the time of all calls,
-divided by that of the action. The aims: 50 slots locally and 45 under `mapreduce cluster`, and at
-most 15 ms of CPU time for a portion, in all processes.
+The function only sleeps, so any machine can simulate 64 cores. The number of slots used is the
+total time of all calls divided by the action's time. The aims are 50 slots locally, 45 slots under
+`mapreduce cluster`, and at most 15 ms of CPU time per portion across all processes.
 
-Also how many cores the nodes of `mapreduce cluster` can serve in a shuffle: see `busiest_server`.
+The benchmark also estimates how many cores the nodes of `mapreduce cluster` can serve in a shuffle.
+See `busiest_server`.
 """
 
 import argparse
@@ -20,10 +21,10 @@ from pathlib import Path
 
 from benchmarks.cluster_jobs.tasks import processor_s
 from benchmarks.programs import busiest_server, slow_functions
-from benchmarks.support.measured import ROOT, family
+from benchmarks.support.measured import ROOT, process_tree
 from mapreduce import Dataset
 
-PRETENCE = """import os
+FAKE_CPU_COUNT = """import os
 os.cpu_count = lambda: {slots}
 os.sched_getaffinity = lambda pid: set(range({slots}))
 """
@@ -35,7 +36,7 @@ import mapreduce.__main__
 
 
 def figures(folder: Path, launcher: Sequence[str], *program: str) -> list[float]:
-    """Run a module with its arguments in a `prepared` folder, and return what it prints."""
+    """Run a module in a folder that `prepared` has set up, and return the numbers it prints."""
     env = {**os.environ, "PYTHONPATH": f"{folder / 'site'}{os.pathsep}{ROOT}"}
     command = *launcher, sys.executable, "-m", *program
     return list(map(float, subprocess.check_output(command, cwd=folder, env=env).split()))
@@ -62,15 +63,15 @@ def print_cores_served(size_mb: int, slots: int, jobs: int) -> None:
 def prepared(folder: Path, slots: int) -> Path:
     slow_functions.write_inputs(folder)
     (folder / "site").mkdir()
-    (folder / "site/sitecustomize.py").write_text(PRETENCE.format(slots=slots))
+    (folder / "site/sitecustomize.py").write_text(FAKE_CPU_COUNT.format(slots=slots))
     return folder
 
 
 def portion_ms(count: int) -> float:
-    """The CPU time for each of so many portions whose function does nothing."""
+    """Run `count` portions of a trivial function, and return the CPU time per portion."""
 
     def used_s() -> float:
-        return sum(map(processor_s, family(os.getpid())))
+        return sum(map(processor_s, process_tree(os.getpid())))
 
     before_s = used_s()
     if Dataset.range(count).map(abs, per_task=1).collect(progress=False) != list(range(count)):
@@ -80,26 +81,26 @@ def portion_ms(count: int) -> float:
 
 def main(arguments: Sequence[str] = ()) -> None:
     programs = list(slow_functions.PROGRAMS)
-    parser = argparse.ArgumentParser(description="A size of 0 leaves its part out.")
-    parser.add_argument("--work-s", type=float, default=2560, help="of all calls of a program")
+    parser = argparse.ArgumentParser(description="Set a size to 0 to skip that measurement.")
+    parser.add_argument("--work-s", type=float, default=2560, help="total sleep time per program")
     parser.add_argument("--portions", type=int, default=10_000)
     parser.add_argument("--shuffle-mb", type=int, default=500)
-    parser.add_argument("--jobs", type=int, default=busiest_server.JOBS, help="of each shuffle")
+    parser.add_argument("--jobs", type=int, default=busiest_server.JOBS, help="jobs per shuffle")
     parser.add_argument("--slots", type=int, default=64)
     parser.add_argument("--only", nargs="+", choices=programs, default=programs)
     parser.add_argument("--runners", nargs="+", choices=LAUNCHERS, default=list(LAUNCHERS))
-    given = parser.parse_args(arguments)
-    if count := given.portions:
+    options = parser.parse_args(arguments)
+    if count := options.portions:
         print(f"{count:,} portions: {portion_ms(count):.1f} ms of CPU time each\n")
-    if given.shuffle_mb:
-        print_cores_served(given.shuffle_mb, given.slots, given.jobs)
-    if not given.work_s:
+    if options.shuffle_mb:
+        print_cores_served(options.shuffle_mb, options.slots, options.jobs)
+    if not options.work_s:
         return
     with tempfile.TemporaryDirectory(prefix="bench-cores-") as name:
-        folder = prepared(Path(name), given.slots)
-        columns = [slots_used(folder, one, given.work_s, given.only) for one in given.runners]
-    print(f"| the items are | {' | '.join(given.runners)} |\n|---|{'---:|' * len(columns)}")
-    for program, *slots in zip(given.only, *columns, strict=True):
+        folder = prepared(Path(name), options.slots)
+        columns = [slots_used(folder, one, options.work_s, options.only) for one in options.runners]
+    print(f"| the items are | {' | '.join(options.runners)} |\n|---|{'---:|' * len(columns)}")
+    for program, *slots in zip(options.only, *columns, strict=True):
         cells = " | ".join(f"{one:.0f}" for one in slots)
         print(f"| {slow_functions.PROGRAMS[program].about} | {cells} |")
 

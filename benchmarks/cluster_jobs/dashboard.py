@@ -1,13 +1,13 @@
-"""The dashboard of a large cluster: how long its pages take, and what they cost the master.
+"""Measures the dashboard's page load times on a large cluster, and their cost to the master.
 
-A real master runs a job of 100,000 map tasks, of which the first half is done, on 100 model workers
-that report as real ones do. Three real nodes store its data. The page Cluster is that of a second
-dashboard, whose cluster.ini has the same master and 100 model nodes. A client loads each page again
-and again, as `static/live.js` does. Then it kills the job, and loads the pages of its ended run.
+A real master runs a half-finished job of 100,000 map tasks on 100 model workers, which report like
+real workers. Three real nodes store the job's data. The Cluster page comes from a second dashboard,
+whose cluster.ini lists the same master and 100 model nodes. A client reloads each page repeatedly,
+as `static/live.js` does. Then the client kills the job, and loads the pages of the ended run.
 
-CPU times are those of a whole process (proc(5)): the dashboard's for each page include its
-questions to the servers. The master's are taken in turns, while nobody looks and while a browser
-shows the job.
+CPU times cover a whole process (proc(5)), so the dashboard's time per page includes its queries to
+the servers. The master's CPU time is measured alternately with and without a browser that shows the
+job.
 """
 
 import contextlib
@@ -35,20 +35,20 @@ from mapreduce.runners.cluster.handle import JobHandle
 
 TASKS = 100_000
 SERVERS = 100
-"""So many nodes, and so many workers."""
+"""The number of model nodes, and also of model workers."""
 TASK_S = 20.0
 LOADS = 6
 """How often each page is loaded."""
 TURNS = 4
 TURN_S = 8.0
 PAUSE_S = 1.0
-"""Between two loads of a page, as in `data-refresh-s` of the templates."""
+"""The pause between two loads of a page. It matches `data-refresh-s` in the templates."""
 MASTER_AIM = 1.0
 COLUMNS = "{:34} {:>9} {:>9} {:>12} {:>9}"
 
 
 class Loaded(NamedTuple):
-    """The loads of one page: how long each took, and the dashboard's CPU time for each."""
+    """The latency of each load of a page, the dashboard's CPU time per load, and the page size."""
 
     latencies_ms: list[float]
     processor_ms: float
@@ -70,8 +70,10 @@ class Dashboard:
             return len(response.read())
 
     def load(self, path: str, times: int) -> Loaded:
-        """Load a page as a browser that shows it; the first loads, which wait for the servers'
-        first answers, don't count."""
+        """Reload a page periodically as a browser does, and measure the loads.
+
+        The first loads are not measured, because they wait for the servers' first answers.
+        """
         for _ in range(3):
             self.get(path)
             time.sleep(PAUSE_S)
@@ -105,7 +107,7 @@ def measure(tasks: int, size: int, loads: int, turns: int, turn_s: float) -> Non
             report(f"{size} nodes and workers", theirs.load("/cluster", loads))
         shares = master_shares(running, ours, turns, turn_s)
         job.kill()
-        while not history.runs(running.client, "many"):  # the master stores it after its cleanup
+        while not history.runs(running.client, "many"):  # the run is stored after its cleanup
             time.sleep(PAUSE_S)
         report("the killed job", ours.load("/jobs/many", loads))
         report("its past runs", ours.load("/jobs/many/runs", loads))
@@ -113,7 +115,7 @@ def measure(tasks: int, size: int, loads: int, turns: int, turn_s: float) -> Non
 
 
 def start_job(config: ClusterConfig, tasks: int) -> JobHandle:
-    """A job of so many map tasks, half of which are done."""
+    """Submit a job with `tasks` map tasks, and wait until half of them are done."""
     job = Job("many", mapper=Nothing, reducer=Reducer, slow_start=1.0)
     running = Cluster(config.path).submit(job, f"range:{tasks}", output="/out", name="many")
     while running.status().map.done < tasks // 2:
@@ -124,8 +126,7 @@ def start_job(config: ClusterConfig, tasks: int) -> JobHandle:
 def master_shares(
     running: Running, pages: Dashboard, turns: int, turn_s: float
 ) -> list[tuple[float, float]]:
-    """The master's CPU time in percent, in each turn while nobody looks and while a browser
-    shows the job."""
+    """Return the master's CPU use in percent for each turn, without and with a browser."""
     [master] = [server for server in servers(running.config) if server.kind == "master"]
     process = running.processes.process(master)
     assert process
@@ -165,7 +166,7 @@ def report_master(shares: Sequence[tuple[float, float]]) -> None:
 
 @contextlib.contextmanager
 def model_workers(config: ClusterConfig, number: int, quick_tasks: int) -> Iterator[None]:
-    """Model workers for the master, until the end of the block."""
+    """Run model workers for the duration of the `with` block."""
     [master] = config.master_addresses.values()
     with program("model_workers", master, str(number), str(quick_tasks), str(TASK_S)):
         yield
@@ -173,7 +174,7 @@ def model_workers(config: ClusterConfig, number: int, quick_tasks: int) -> Itera
 
 @contextlib.contextmanager
 def model_cluster(running: Running, nodes: int) -> Iterator[ClusterConfig]:
-    """A cluster.ini with model nodes and the real master."""
+    """Start model nodes, and yield a configuration that lists them and the real master."""
     folder = running.folder / "model"
     folder.mkdir()
     settings = f"partitions = {PARTITIONS}"
@@ -189,7 +190,7 @@ def model_cluster(running: Running, nodes: int) -> Iterator[ClusterConfig]:
 
 @contextlib.contextmanager
 def dashboard(config: ClusterConfig) -> Iterator[Dashboard]:
-    """`mapreduce ui` for a cluster, until the end of the block."""
+    """Run `mapreduce ui` for the duration of the `with` block."""
     address = f"127.0.0.1:{free_ports(1)[0]}"
     options = ("ui", address, "--config", str(config.path))
     with started("dynamo.cli.mapreduce", *options) as process:
@@ -204,7 +205,7 @@ def program(name: str, *arguments: str) -> AbstractContextManager["subprocess.Po
 
 @contextlib.contextmanager
 def started(module: str, *arguments: str) -> Iterator["subprocess.Popen[str]"]:
-    """A process that runs until the end of the block."""
+    """Run a module in a subprocess for the duration of the `with` block."""
     command = [sys.executable, "-m", module, *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
         try:

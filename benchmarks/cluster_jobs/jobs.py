@@ -1,9 +1,9 @@
-"""Word count and sort on a cluster of three nodes, beside the `local` runner.
+"""Compares word count and sort on a three-node cluster with the `local` runner.
 
-The input of the cluster's jobs is in its store, three copies of it, and so is their output; the
-local runner reads and writes files. Both use two processes for tasks: on the cluster two workers
-with a slot each. Three rounds in which all take turns; the outputs are compared. CPU time is
-that of all processes that took part, the client apart: on the cluster by kind.
+The cluster keeps three replicas of the input and the output in its store, while the local runner
+uses plain files. Both run tasks in two processes: the cluster has two workers with one slot each.
+The runners take turns for three rounds, and their outputs are compared. The cluster's CPU time
+covers all processes except the client, and is reported by kind of process.
 """
 
 import resource
@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.cluster_jobs.tasks import processor_seconds
+from benchmarks.cluster_jobs.tasks import cpu_seconds
 from benchmarks.data import tables, zipf
 from benchmarks.local_jobs.sort import RECORDS
 from benchmarks.local_jobs.words import SIZE_BYTES
@@ -32,14 +32,14 @@ KINDS = ("child", "worker", "master", "node")
 
 
 class Workload(NamedTuple):
-    """A job of `our_jobs`, and what it reads."""
+    """A job in `our_jobs`, with functions that generate its input and check its output."""
 
     job: str
     make: Callable[[], Path]
     check: Callable[[Path], Answer]
 
 
-class Took(NamedTuple):
+class Timing(NamedTuple):
     """Wall time, and CPU seconds by kind of process."""
 
     seconds: float
@@ -62,7 +62,7 @@ def main() -> None:
     report(held)
 
 
-def report(held: list[tuple[Workload, list[Took], list[Took]]]) -> None:
+def report(held: list[tuple[Workload, list[Timing], list[Timing]]]) -> None:
     print("| | local, s | cluster, s | ratio | local, CPU s | cluster, CPU s | ratio |")
     print("|---|---:|---:|---:|---:|---:|---:|")
     for load, here, there in held:
@@ -78,7 +78,7 @@ def report(held: list[tuple[Workload, list[Took], list[Took]]]) -> None:
         print(f"{load.job}: {times:.2f} times the `local` runner (aim: at most {AIM})")
 
 
-def _row(name: str, here: list[Took], there: list[Took]) -> str:
+def _row(name: str, here: list[Timing], there: list[Timing]) -> str:
     cells = []
     for measure in (lambda took: took.seconds, lambda took: took.all_s):
         ones, others = list(map(measure, here)), list(map(measure, there))
@@ -88,8 +88,8 @@ def _row(name: str, here: list[Took], there: list[Took]) -> str:
     return f"| {name} | {' | '.join(cells)} |"
 
 
-def rounds(running: Running, load: Workload) -> tuple[list[Took], list[Took]]:
-    """What each round took, here and there."""
+def rounds(running: Running, load: Workload) -> tuple[list[Timing], list[Timing]]:
+    """Return the timings of each round on the local runner and on the cluster."""
     source = load.make()
     with source.open("rb") as file:
         files.write(running.client, f"/{source.name}", file)
@@ -110,33 +110,33 @@ def rounds(running: Running, load: Workload) -> tuple[list[Took], list[Took]]:
     return here, there
 
 
-def locally(load: Workload, source: Path, output: Path) -> Took:
-    before, began = own_processor_s(), time.perf_counter()
+def locally(load: Workload, source: Path, output: Path) -> Timing:
+    before, began = own_cpu_s(), time.perf_counter()
     our_jobs.run(load.job, output, source, processes=PROCESSES)
-    end_processes()  # only then does their time count
-    return Took(time.perf_counter() - began, {"all": own_processor_s() - before})
+    end_processes()  # a child's CPU time is only reported after it exits
+    return Timing(time.perf_counter() - began, {"all": own_cpu_s() - before})
 
 
-def own_processor_s() -> float:
-    """What this process and its children that have ended have used."""
+def own_cpu_s() -> float:
+    """Return the CPU time of this process and its terminated children."""
     of_all = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
     return sum(used.ru_utime + used.ru_stime for used in of_all)
 
 
 def on_the_cluster(
     running: Running, ours: Cluster, load: Workload, source: Path, output: Path
-) -> Took:
-    """The same job on the cluster; its output is downloaded when it's over, and removed."""
-    before = processor_seconds(running.config, running.processes)
+) -> Timing:
+    """Time a job on the cluster, and then move its output from the store to `output`."""
+    before = cpu_seconds(running.config, running.processes)
     began = time.perf_counter()
     result = ours.run(our_jobs.JOBS[load.job](f"/{source.name}"), output=f"/out/{load.job}")
     seconds = time.perf_counter() - began
-    after = processor_seconds(running.config, running.processes)
+    after = cpu_seconds(running.config, running.processes)
     output.mkdir()
     for path in files.paths_under(ours.store, result.output):
         (output / Path(path).name).write_bytes(b"".join(files.read(ours.store, path)))
         files.remove(ours.store, path, purge=True)
-    return Took(seconds, {kind: after[kind] - before[kind] for kind in KINDS})
+    return Timing(seconds, {kind: after[kind] - before[kind] for kind in KINDS})
 
 
 if __name__ == "__main__":

@@ -1,5 +1,7 @@
-"""The plan of a large sort on a real cluster, with tiny splits: as many tasks and pieces as the
-default sizes give, and hardly any bytes. Tiny jobs run meanwhile.
+"""Runs the plan of a large sort on a real cluster, but with tiny splits.
+
+The sort has as many tasks and pieces as the default sizes would produce, but almost no data. Tiny
+jobs run concurrently.
 
 A real split of 256 MiB spills about three runs, and so has three times as many pieces.
 """
@@ -10,7 +12,7 @@ import time
 from collections import Counter
 
 from benchmarks.support.cluster import Running
-from benchmarks.support.measured import family, peak_bytes
+from benchmarks.support.measured import peak_bytes, process_tree
 from dynamo import files
 from mapreduce import Cluster, Job, Reducer
 from mapreduce.cluster import records
@@ -22,13 +24,13 @@ MASTER_AIM_MIB, TASK_AIM_MIB = 500, 150
 LINE_BYTES = 16
 SWEEP_S = 600.0
 PAUSE_S = 2.0
-"""Between two of the other jobs."""
+"""The pause between the tiny jobs that run during the sort."""
 
 
 def report(running: Running, size_bytes: int) -> None:
     maps = -(-size_bytes // split_sizes.max_split_bytes(size_bytes))
     reducers = min(auto_reducers.for_size(size_bytes), auto_reducers.max_for_size(size_bytes))
-    lines = 2 * reducers  # of a split: so it has a key for each partition
+    lines = 2 * reducers  # per split, so that each split has a key for every partition
     text = "".join(f"{line:06}{index:06}\tab\n" for index in range(maps) for line in range(lines))
     files.write(running.client, "/plan/in", io.BytesIO(text.encode()))
     files.write(running.client, "/plan/tiny", io.BytesIO(b"a\tb\n"))
@@ -45,7 +47,7 @@ def report(running: Running, size_bytes: int) -> None:
             others_s.append(_tiny_job_s(ours, len(others_s)))
             peaks |= _peaks(running)
             time.sleep(PAUSE_S)
-        # It does not wait for a node that has been silent, whose sweep may still go on.
+        # The cleanup does not wait for an unresponsive node, which may still be deleting pieces.
         pieces, replicas = store_keys.pieces(record.run), running.config.replicas
         deadline = time.perf_counter() + SWEEP_S
         while any(running.client.list(pieces, limit=1, r=replicas)):
@@ -71,11 +73,11 @@ def _tiny_job_s(ours: Cluster, number: int) -> float:
 
 
 def _peaks(running: Running) -> Counter[str]:
-    """The most memory that a living process of each kind has had."""
+    """Return the highest peak memory among the running processes of each kind."""
     peaks = Counter[str]()
     for server in servers(running.config):
         if process := running.processes.process(server):
-            own, *children = map(peak_bytes, family(process.pid))
+            own, *children = map(peak_bytes, process_tree(process.pid))
             peaks |= Counter({server.kind: own})
             if server.kind == "worker":
                 peaks |= Counter(task=max(children, default=0))

@@ -1,16 +1,16 @@
-"""What it costs to delete small pieces, beside putting them: CPU time of nodes and client.
+"""Compares the CPU time that nodes and client need to delete small pieces and to store them.
 
     python -m benchmarks.cluster_jobs.pieces [MAPS]
 
-The deletion is the master's cleanup of a run, with all its repetitions. For another release, use
-`python -m benchmarks.releases PYTHON --only deletion`.
+The deletion is the master's cleanup of a run, including all retries. To compare with another
+release, use `python -m benchmarks.releases PYTHON --only deletion`.
 """
 
 import os
 import sys
 import time
 
-# By their old names, because `releases` also runs this file on 0.2.0.
+# These modules are imported by their old names, because `releases` also runs this file on 0.2.0.
 from mapreduce.data.pieces import PIECE_TTL_S
 from mapreduce.jobs import store_keys
 from mapreduce.runs import piece_deletion
@@ -26,7 +26,7 @@ TITLE, AIM = "deleting pieces ÷ putting them, CPU time", 0.35
 
 
 def measure(running: Running, maps: int) -> tuple[float, float]:
-    """The processor microseconds to put one piece, and to delete it."""
+    """Return the CPU microseconds needed to store one piece, and to delete it."""
     store, subjob = running.client, store_keys.subjob(RUN, 0)
 
     def used_us() -> float:

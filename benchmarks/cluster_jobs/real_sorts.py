@@ -1,7 +1,7 @@
-"""Sorts of gigabytes with the default sizes of splits and partitions, locally and on a cluster.
+"""Sorts gigabytes with the default split and partition sizes, locally and on a cluster.
 
-Both have two processes for tasks. The cluster has keys, and three nodes with three replicas of the
-input, the pieces and the output. Each output is checked for its order and its number of lines.
+Both runners use two task processes. The cluster uses encryption, and its three nodes store three
+replicas of the input, the pieces and the output. Each output's order and line count are checked.
 """
 
 import random
@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from benchmarks.cluster_jobs.jobs import KINDS, Took, own_processor_s
-from benchmarks.cluster_jobs.tasks import processor_seconds
+from benchmarks.cluster_jobs.jobs import KINDS, Timing, own_cpu_s
+from benchmarks.cluster_jobs.tasks import cpu_seconds
 from benchmarks.data import tables
 from benchmarks.support import cache
 from benchmarks.support.cluster import Running
@@ -29,7 +29,7 @@ _SYMBOLS = ((string.digits + string.ascii_letters) * 5).encode()[:256]
 
 
 def unsorted(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
-    """Like `tables.records`, but all characters are random, so LZ4 can't compress them."""
+    """Generate a file like `tables.records`, but fully random so that LZ4 can't compress it."""
 
     def write(path: Path) -> None:
         generator, length = random.Random(1), tables.RECORD_BYTES
@@ -45,35 +45,35 @@ def unsorted(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
     return cache.made(f"unsorted-{count}.txt", write, folder)
 
 
-def locally(source: Path) -> Took:
+def locally(source: Path) -> Timing:
     with tempfile.TemporaryDirectory(prefix="benchmark-") as name:
-        before_s, began = own_processor_s(), time.perf_counter()
+        before_s, began = own_cpu_s(), time.perf_counter()
         SORT.run(source, output=f"{name}/out", processes=PROCESSES)
-        end_processes()  # only then does their time count
-        took = Took(time.perf_counter() - began, {"all": own_processor_s() - before_s})
+        end_processes()  # a child's CPU time is only reported after it exits
+        took = Timing(time.perf_counter() - began, {"all": own_cpu_s() - before_s})
         _check(source, map(Path.read_bytes, sorted(Path(name).glob("out/part-*"))))
     return took
 
 
-def on_the_cluster(running: Running, source: Path) -> Took:
-    """The upload and the cleanup are not measured."""
+def on_the_cluster(running: Running, source: Path) -> Timing:
+    """Time a sort on the cluster, excluding the upload and the cleanup."""
     store, path = running.client, f"/{source.name}"
     if not files.paths_under(store, path):
         with source.open("rb") as file:
             files.write(store, path, file)
     with Cluster(running.config.path) as ours:
-        before, began = processor_seconds(running.config, running.processes), time.perf_counter()
+        before, began = cpu_seconds(running.config, running.processes), time.perf_counter()
         job = ours.submit(SORT, path, output="/sorted")
         job.wait()
         seconds = time.perf_counter() - began
-        after = processor_seconds(running.config, running.processes)
+        after = cpu_seconds(running.config, running.processes)
     paths = files.paths_under(store, "/sorted")
     _check(source, (b"".join(files.read(store, one)) for one in paths if "part-" in one))
     for one in paths:
         files.remove(store, one, purge=True)
     while not ((record := records.read(store, job.name)) and record.state.ended):
         time.sleep(0.2)
-    return Took(seconds, {kind: after[kind] - before[kind] for kind in KINDS})
+    return Timing(seconds, {kind: after[kind] - before[kind] for kind in KINDS})
 
 
 def _check(source: Path, parts: Iterable[bytes]) -> None:
@@ -87,7 +87,7 @@ def _check(source: Path, parts: Iterable[bytes]) -> None:
         raise SystemExit(f"the sort of {source.name} has {count:,} lines")
 
 
-def report_growth(where: str, sort: Callable[[Path], Took], small: Path, large: Path) -> None:
+def report_growth(where: str, sort: Callable[[Path], Timing], small: Path, large: Path) -> None:
     for_each_gb = []
     for source in small, large:
         seconds, size_gb = sort(source).seconds, source.stat().st_size / 1e9

@@ -1,8 +1,9 @@
-"""The memory of one task for each operation and format, with rows of four shapes.
+"""Measures a task's memory for each operation and format, with rows of four shapes.
 
-Each cell is a local job with one map task, one reduce task and the default `memory_bytes`. As
-Python objects, its rows would take twice `memory_bytes` or more. The figure is the peak of the
-largest task, minus the peak for ten small rows. For `iter_batches` it is that of the program.
+Each table cell is a local job with one map task, one reduce task and the default `memory_bytes`. As
+Python objects, the job's rows would take at least twice `memory_bytes`. The cell shows the largest
+task's peak memory, minus the peak for ten small rows. For `iter_batches`, the calling program is
+measured instead of a task.
 """
 
 import csv
@@ -30,7 +31,7 @@ Row = dict[str, Any]
 
 
 class Shape(NamedTuple):
-    """Rows with a text of `text_bytes`, and `columns` further numbers."""
+    """A table whose rows contain a string of `text_bytes` bytes and `columns` extra numbers."""
 
     name: str
     rows: int
@@ -59,7 +60,7 @@ def _names(count: int) -> list[str]:
     return [f"column{number}" for number in range(count)]
 
 
-def _same(batch: Any) -> Any:
+def _identity(batch: Any) -> Any:
     return batch
 
 
@@ -76,8 +77,8 @@ def _one_match() -> Dataset[tuple[int, str]]:
 
 
 OPERATIONS: dict[str, Callable[[Dataset[Row]], Dataset[Any]]] = {
-    "map_batches, lists": lambda rows: rows.map_batches(_same),
-    "map_batches, Arrow": lambda rows: rows.map_batches(_same, format="arrow"),
+    "map_batches, lists": lambda rows: rows.map_batches(_identity),
+    "map_batches, Arrow": lambda rows: rows.map_batches(_identity, format="arrow"),
     "sort": lambda rows: rows.sort("id", reverse=True, reducers=1),
     "distinct": lambda rows: rows.distinct("id", reducers=1),
     "group_by": lambda rows: rows.group_by(lambda row: row["id"], reducers=1),
@@ -99,23 +100,23 @@ def main(shapes: Sequence[Shape] = SHAPES) -> None:
 
 
 def _peaks(shape: Shape, folder: Path) -> Iterator[tuple[str, int]]:
-    """The name and the peak of each cell."""
+    """Yield the name and the peak memory of each operation on rows of this shape."""
     rows, output = shape.dataset(), folder / "output"
     for name in FORMATS:
-        written = _written(rows, folder / "file", format=name)
+        written = _peak_of_write(rows, folder / "file", format=name)
         yield f"write {name}", written
         read = Dataset.read(folder / "file", format=name)
-        yield f"read {name}", _written(_dropped(read), output)
+        yield f"read {name}", _peak_of_write(_dropped(read), output)
         shutil.rmtree(folder)
     partitioned = rows.map(lambda row: {**row, "part": row["id"] % 3})
-    yield "partition_by", _written(partitioned, output, partition_by="part")
+    yield "partition_by", _peak_of_write(partitioned, output, partition_by="part")
     shutil.rmtree(folder)
     for name, operation in OPERATIONS.items():
-        yield name, _written(_dropped(operation(rows)), output)
+        yield name, _peak_of_write(_dropped(operation(rows)), output)
         shutil.rmtree(folder)
     for name in ("list", "arrow"):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as program:
-            peak = program.submit(_iterated, shape, name).result()
+            peak = program.submit(_peak_of_iteration, shape, name).result()
         yield f"iter_batches, {name}", peak
 
 
@@ -123,8 +124,8 @@ def _dropped(items: Dataset[Any]) -> Dataset[Any]:
     return items.filter(lambda _: False)
 
 
-def _written(items: Dataset[Any], output: Path, **options: Any) -> int:
-    """The peak of the largest task."""
+def _peak_of_write(items: Dataset[Any], output: Path, **options: Any) -> int:
+    """Write the dataset, and return the peak memory of the largest task."""
     end_processes()
     steps = items.write(output, **ONE_TASK, **options).summary["steps"]
     usages = (step[stage].get("usage", {}) for step in steps for stage in ("map", "reduce"))
@@ -132,8 +133,8 @@ def _written(items: Dataset[Any], output: Path, **options: Any) -> int:
     return peak
 
 
-def _iterated(shape: Shape, batch_format: Any) -> int:
-    """The peak of this process, which reads shuffled batches of about 1 MB, or of eight rows."""
+def _peak_of_iteration(shape: Shape, batch_format: Any) -> int:
+    """Read shuffled batches of about 1 MB (at least 8 rows); return this process's peak memory."""
     size = max(8, 10**6 // (shape.text_bytes + 8 * shape.columns))
     batches = shape.dataset().iter_batches(size, format=batch_format, shuffle_seed=0, **ONE_TASK)
     assert sum(map(len, batches)) == shape.rows

@@ -1,11 +1,13 @@
-"""What limits and a sandbox cost a task, and whether a share of the processors holds.
+"""Measures the overhead of worker limits and sandboxes, and the accuracy of CPU limits.
 
-The first table has an executor with one slot: the time from its start to the end of its first task
-(the median of some, each sandbox in turn), an empty task in a process that is warm, and the
-CPU time of the warden that measures a task which loops. The second has three processes of one
-task that loop for some seconds: the part that they got of all processors, beside the share that
-they were allowed; they give way to whatever else this machine does. The last line has gets from a
-store node by the relay that sandboxes use, beside TCP.
+The first table uses an executor with one slot. For each kind of sandbox, it shows the median time
+from the executor's start to the end of its first task, the time of an empty task in a warm process,
+and the CPU time that the executor needs to monitor a busy task.
+
+The second table uses a task with three busy processes. It compares the share of all CPUs that they
+used with the share that they were allowed. These processes yield to other work on the machine.
+
+The last line compares gets through the sandboxes' relay with gets over TCP.
 """
 
 import os
@@ -51,7 +53,7 @@ for _ in range(2): os.wait()
 used = sum(sum(resource.getrusage(who)[:2]) for who in (0, -1))
 print(used / (time.time() - began) / os.cpu_count())
 """
-"""The first child forks once more: three loop."""
+"""Task code that keeps three processes busy, and prints the share of all CPUs that they used."""
 
 
 class Bench:
@@ -61,13 +63,13 @@ class Bench:
         store = folder / "store"
         self._store = FolderStore(store)
         self._done: SimpleQueue[Outcome] = SimpleQueue()
-        doors = (BindMount(str(store), str(store), writable=True),)
+        mounts = (BindMount(str(store), str(store), writable=True),)
         self.executor = Executor(
             1,
             partial(FolderStore, store),
             self._done.put,
             files="local",
-            allowance=WorkerLimits(worker="w1", binds=doors, **allowed),
+            allowance=WorkerLimits(worker="w1", binds=mounts, **allowed),
         )
 
     def run(self, statements: str, number: int = 1) -> Outcome:
@@ -127,7 +129,7 @@ def main() -> None:
     print("\n| allowed | " + " | ".join(f"{share:.0%}" for share in SHARES) + " |")
     print("|---|" + "---:|" * len(SHARES))
     for name in [name for name in modes if name in ("limits", "bwrap")]:
-        taken = [f"{part_taken(name, share):.1%}" for share in SHARES]
+        taken = [f"{cpu_share_used(name, share):.1%}" for share in SHARES]
         print(f"| taken in {LOOP_S:g} s, {name} | " + " | ".join(taken) + " |", flush=True)
     print(f"\n{through_relay()}")
 
@@ -153,14 +155,14 @@ def warm(allowed: dict[str, Any]) -> str:
     return f"{statistics.median(took) * 1000:.2f} | {watching:.1%}"
 
 
-def part_taken(name: str, share: float) -> float:
+def cpu_share_used(name: str, share: float) -> float:
     with bench(sandbox=name, cpu_share=share) as made:
         made.run(EMPTY)
         return float(made.run(LOOP).output)
 
 
 def through_relay() -> str:
-    """Rates of gets over TCP and by a relay, one after the other, in turn."""
+    """Measure gets alternately over TCP and through a relay, and return a line with both rates."""
     with cluster(nodes=1) as running, tempfile.TemporaryDirectory() as folder:
         addresses = list(running.config.node_addresses.values())
         keys = [f"value {number}" for number in range(VALUES)]

@@ -1,6 +1,6 @@
-"""A job over many keys of 100 bytes: scan:PREFIX beside keys:PREFIX, and over ever more keys.
+"""Compares the inputs scan:PREFIX and keys:PREFIX on many keys with 100-byte values.
 
-    python -m benchmarks.cluster_jobs.scans [KEYS...]     only scans, of so many keys
+    python -m benchmarks.cluster_jobs.scans [KEYS...]     measure only scans, of this many keys
 
 Aims: at 200,000 keys a scan takes a tenth of the time of keys:, and ten times the keys take 11
 times as long, with the same memory in the master and in tasks. On five nodes 90% of the maps run at
@@ -37,11 +37,11 @@ def processor_s(ids: Sequence[int]) -> float:
 
 
 def row(running: Running, form: str, keys: int) -> str:
-    """Count the keys by the length of their values."""
+    """Run a job that counts the keys by value length, and return its measurements as a row."""
     nodes, masters = processes(running, "node"), processes(running, "master")
     lengths = Dataset.read(f"{form}user:", format="whole").count_by(lambda pair: len(pair[1]))
     with Cluster(running.config.path) as ours:
-        Dataset.range(32).count(cluster=ours)  # the workers start their processes
+        Dataset.range(32).count(cluster=ours)  # warm up the task processes
         nodes_s, master_s, began = processor_s(nodes), processor_s(masters), time.perf_counter()
         result = lengths.write("/lengths", format="pickle", overwrite=True, cluster=ours)
         seconds = time.perf_counter() - began
@@ -61,7 +61,7 @@ def on_five_nodes() -> None:
         for first in range(0, KEYS, BATCH_KEYS):
             batch = map(filled.key_of, range(first, min(first + BATCH_KEYS, KEYS)))
             running.client.multi_put(dict.fromkeys(batch, filled.VALUE), w=3)
-        for form in ("scan:", "keys:"):  # in this order, as the master's memory is a peak
+        for form in ("scan:", "keys:"):  # scan: is first, because peak memory never falls
             print(row(running, form, KEYS), flush=True)
 
 

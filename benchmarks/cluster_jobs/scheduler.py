@@ -1,12 +1,12 @@
-"""The scheduler alone: events a second, its slowest events, and its memory.
+"""Measures the scheduler in isolation: events per second, the slowest events, and memory.
 
-A virtual cluster with a store node beside each worker and three replicas of each task's data. Tasks
-end in the order in which they were given out, in turns of half a virtual second; in between each
-worker reports twice and time passes. Three loads for each size: one job of maps and reduces, the
-same with a failure for each hundred attempts, and ten jobs at once.
+The simulated cluster has a store node next to each worker, and three replicas of each task's data.
+Tasks finish in the order in which they were assigned, in turns of half a virtual second. Each
+worker reports twice per turn. Each cluster size runs three workloads: one job, one job in which 1%
+of the attempts fail, and ten concurrent jobs.
 
-Memory is what the process has more than before, with all tasks done and their results kept (of 50
-bytes, as if they were numbers and names).
+The memory figure is the growth of the process once all tasks are done. It includes the retained
+task results, which are small byte strings that stand in for numbers and names.
 """
 
 import gc
@@ -35,10 +35,10 @@ from mapreduce.engine.scheduling.events import (
 from mapreduce.engine.scheduling.scheduler import Scheduler
 
 SIZES = ((1_000, 10), (10_000, 100), (100_000, 1_000))
-"""Tasks, and workers."""
+"""The (tasks, workers) pairs to measure."""
 SLOTS = 4
 REDUCES = 0.1
-"""The part of the tasks that are reduces."""
+"""The fraction of tasks that are reduce tasks."""
 FAILURES = 100
 TURN_S = 0.5
 COLUMNS = "{:38} {:>9} {:>10} {:>12} {:>12} {:>8}"
@@ -46,7 +46,7 @@ COLUMNS = "{:38} {:>9} {:>10} {:>12} {:>12} {:>8}"
 
 @dataclass
 class Cluster:
-    """Drives one scheduler, and takes the CPU time of each event."""
+    """A simulated cluster that drives a scheduler and measures the CPU time of each event."""
 
     workers: int
     jobs_left: int
@@ -74,7 +74,7 @@ class Cluster:
             self.jobs_left -= 1
 
     def report(self) -> None:
-        """Each worker tells what it runs, twice, and the clock goes on."""
+        """Advance the clock by one turn, in which each worker reports its attempts twice."""
         working: dict[str, list[AttemptId]] = {}
         for attempt, worker in self.running:
             working.setdefault(worker, []).append(attempt)
@@ -87,7 +87,7 @@ class Cluster:
             self.tell(Tick())
 
     def work(self) -> None:
-        """Run what there is to its end."""
+        """Run all submitted jobs to completion."""
         while self.jobs_left:
             self.report()
             for _ in range(len(self.running)):
@@ -102,7 +102,7 @@ class Cluster:
 
 
 def job(name: str, tasks: int, workers: int) -> JobStarted:
-    """A job whose map `i` has its data on the nodes i, i + 1 and i + 2."""
+    """Return the start event of a job whose task `i` has its data on nodes i, i + 1 and i + 2."""
     reduces = int(tasks * REDUCES)
     return JobStarted(
         name, tuple(_replicas(tasks - reduces, workers)), tuple(_replicas(reduces, workers)), 100
@@ -115,7 +115,7 @@ def _replicas(tasks: int, workers: int) -> Iterator[tuple[str, ...]]:
 
 
 def run(tasks: int, workers: int, jobs: int = 1, every_nth_fails: int = 0) -> Cluster:
-    """All tasks, in `jobs` jobs, to their end."""
+    """Divide the tasks among `jobs` jobs, and run the jobs to completion."""
     cluster = Cluster(workers, jobs, every_nth_fails)
     cluster.report()
     for number in range(jobs):

@@ -1,6 +1,7 @@
-"""Work in the shape of a terabyte: many tasks and pieces, large rows, and real gigabytes.
+"""Measures aspects of terabyte-scale jobs: many tasks and pieces, large rows, and large sorts.
 
-`python -m benchmarks.cluster_jobs.shapes` runs all rows, which takes hours. Arguments select one:
+`python -m benchmarks.cluster_jobs.shapes` runs all parts, which takes hours. Arguments select a
+single part:
 
     plan [GB]          the plan of a sort of 1,000 GB, with tiny splits
     rows [N...]        the memory of tasks, with the Nth of four shapes
@@ -71,5 +72,5 @@ def main(name: str = "", *numbers: str) -> None:
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(1))  # nothing is left running
+    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(1))  # clean up on SIGTERM too
     main(*sys.argv[1:])

@@ -1,8 +1,7 @@
-"""Empty tasks on a warm cluster: what a task costs that does nothing, in time and in CPU time
-of each kind of process; beside the same by others that are warm.
+"""Measures the cost of empty tasks on a warm cluster, and compares it with other frameworks.
 
-Three nodes, a master, a worker with two slots, all on this machine. A task is one number of
-`range:10000`, and its mapper gives nothing. PySpark gets fewer tasks: it takes long for each.
+Three nodes, a master and a worker with two slots run on this machine. Each task maps one number of
+`range:10000` and emits nothing. PySpark runs fewer tasks, because each of its tasks is slow.
 """
 
 import tempfile
@@ -13,7 +12,7 @@ import psutil
 
 from benchmarks.baselines import warm
 from benchmarks.baselines.warm import OTHERS
-from benchmarks.support.measured import family
+from benchmarks.support.measured import process_tree
 from dynamo.config import ClusterConfig
 from mapreduce import Job, Mapper, Reducer
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
@@ -29,8 +28,8 @@ class Nothing(Mapper):
         pass
 
 
-class Took(NamedTuple):
-    """The map tasks of one job: wall time, and CPU seconds by kind of process."""
+class Timing(NamedTuple):
+    """The wall time of a job's map stage, and the job's CPU seconds by kind of process."""
 
     seconds: float
     processor_s: dict[str, float]
@@ -42,7 +41,7 @@ def main() -> None:
         processes = ClusterProcesses(config)
         processes.up(say=lambda line: None)
         try:
-            run(config, processes, 100)  # warm
+            run(config, processes, 100)  # warm up
             took = run(config, processes, TASKS)
         finally:
             processes.down(say=lambda line: None)
@@ -51,7 +50,7 @@ def main() -> None:
 
 
 def compare(seconds: float, tasks: int) -> None:
-    """The table: ours, which took so long for `tasks`, and the others."""
+    """Measure the other frameworks, and print their task rates next to ours."""
     ours = tasks / seconds
     print("| | tasks | tasks a second | our time ÷ theirs |")
     print("|---|---:|---:|---:|")
@@ -61,24 +60,24 @@ def compare(seconds: float, tasks: int) -> None:
         if other.missing:
             print(warm.not_installed(other, 4))
         else:
-            rate = number / min(warm.said_seconds(other, "tasks", number))
+            rate = number / min(warm.reported_seconds(other, "tasks", number))
             print(f"| {other.name} | {number:,} | {rate:,.0f} | {rate / ours:.2f} |")
     print()
 
 
-def run(config: ClusterConfig, processes: ClusterProcesses, tasks: int) -> Took:
-    """One job of so many empty tasks."""
-    before = processor_seconds(config, processes)
+def run(config: ClusterConfig, processes: ClusterProcesses, tasks: int) -> Timing:
+    """Run and time a job with `tasks` empty tasks."""
+    before = cpu_seconds(config, processes)
     job = Job("empty", mapper=Nothing, reducer=Reducer)
     result = job.run(f"range:{tasks}", runner="cluster", cluster=config.path)
-    after = processor_seconds(config, processes)
+    after = cpu_seconds(config, processes)
     [step] = result.summary["steps"]
-    return Took(
+    return Timing(
         step["map"]["seconds"], {kind: after[kind] - before.get(kind, 0.0) for kind in after}
     )
 
 
-def report(took: Took, tasks: int) -> None:
+def report(took: Timing, tasks: int) -> None:
     print(f"{tasks:,} empty tasks in {took.seconds:.1f} s: {tasks / took.seconds:,.0f} a second")
     print("CPU time for each task, in microseconds:")
     for kind, seconds in took.processor_s.items():
@@ -86,20 +85,20 @@ def report(took: Took, tasks: int) -> None:
     print(f"  {'all':8} {sum(took.processor_s.values()) / tasks * 1e6:7.0f}")
 
 
-def processor_seconds(config: ClusterConfig, processes: ClusterProcesses) -> dict[str, float]:
-    """What the cluster's processes have used so far, by kind; a worker's children apart."""
+def cpu_seconds(config: ClusterConfig, processes: ClusterProcesses) -> dict[str, float]:
+    """Return the cluster's CPU time so far by kind of process. Task processes are "child"."""
     used = {"node": 0.0, "master": 0.0, "worker": 0.0, "child": 0.0}
     for server in servers(config):
         if process := processes.process(server):
             used[server.kind] += processor_s(process.pid)
             if server.kind == "worker":
-                used["child"] += sum(processor_s(pid) for pid in family(process.pid))
+                used["child"] += sum(processor_s(pid) for pid in process_tree(process.pid))
                 used["child"] -= processor_s(process.pid)
     return used
 
 
 def processor_s(pid: int) -> float:
-    """User and system time of a process and of its ended children; 0 once it has ended."""
+    """Return the CPU time of a process and its terminated children, or 0 if it has ended."""
     try:
         used = psutil.Process(pid).cpu_times()
     except psutil.Error:

@@ -1,15 +1,14 @@
-"""A tiny job on a warm cluster: the time from `submit` to its results in the client.
+"""Measures a tiny job on a warm cluster, from `submit` until the client has the results.
 
-Three nodes with fsync, N=3, three masters, a worker with two slots, all on this machine. The job
-counts the words of a file of ten lines in the store: one map task, one reduce task, an output that
-is committed to the store, and read from there. It's submitted, awaited and read by
-`mapreduce.runners.cluster.client.Cluster`, one job after the other. What clears up after a job goes
-on while the next one runs.
+Three nodes (N=3, fsync on), three masters and a worker with two slots run on this machine. The job
+counts the words of a ten-line file in the store, with one map task and one reduce task. Its output
+is committed to the store and read from there. Jobs run one at a time through
+`mapreduce.runners.cluster.client.Cluster`, and each job's cleanup overlaps with the next job.
 
-The action is `Dataset.read(path).collect(cluster=...)` of the same file, with the path of the
-cluster.ini: one task, whose result comes with the master's answer.
+The measured action is `Dataset.read(path).collect(cluster=...)` on the same file, with the path of
+cluster.ini. It runs one task, whose result is included in the master's reply.
 
-The others count the same ten lines, which they have in memory, and keep nothing.
+The other frameworks count the same ten lines in memory, and store nothing.
 """
 
 import io
@@ -59,7 +58,7 @@ def main() -> None:
         if other.missing:
             print(warm.not_installed(other, 4))
         else:
-            print(row(other.name, warm.tail(warm.said_seconds(other, "tiny", JOBS)), ours))
+            print(row(other.name, warm.tail(warm.reported_seconds(other, "tiny", JOBS)), ours))
     print()
     for number, step in enumerate(STEPS):
         part = warm.tail([steps[number] for steps in took])
@@ -74,15 +73,15 @@ def row(name: str, found: Tail, ours: Tail) -> str:
 
 
 def run(path: Path, jobs: int) -> list[list[float]]:
-    """The seconds of each step of each job, some to warm up left out."""
+    """Run tiny jobs after a warm-up, and return the seconds of each step of each job."""
     with Cluster(path) as ours:
         text = "".join(line + "\n" for line in LINES).encode()
         files.write(ours.store, "/tiny.txt", io.BytesIO(text))
-        return [one(ours) for _ in range(jobs + warm.WARM)][warm.WARM :]
+        return [time_job(ours) for _ in range(jobs + warm.WARM)][warm.WARM :]
 
 
 def actions(path: Path, count: int) -> list[float]:
-    """The seconds of each action over the file that `run` has stored."""
+    """Collect the file that `run` has stored `count` times, and return each duration."""
     seconds = []
     for _ in range(count + warm.WARM):
         began = time.perf_counter()
@@ -92,8 +91,8 @@ def actions(path: Path, count: int) -> list[float]:
     return seconds[warm.WARM :]
 
 
-def one(ours: Cluster) -> list[float]:
-    """Run one job; the seconds of each of its steps."""
+def time_job(ours: Cluster) -> list[float]:
+    """Run one job, and return the duration of each of the `STEPS` in seconds."""
     job = Job("tiny", mapper=Words, reducer=Sum)
     times = [time.perf_counter()]
     handle = ours.submit(job, "/tiny.txt")

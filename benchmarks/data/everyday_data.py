@@ -1,4 +1,4 @@
-"""The inputs of the benchmark `everyday`, made from a seed and the text of Python's library."""
+"""Generates the `everyday` benchmark's inputs from a seed and the standard library's source."""
 
 import functools
 import json
@@ -13,7 +13,7 @@ from benchmarks.support import cache
 FILES = 8
 LINKS_OF_A_PAGE = 8
 REPEATED = 0.2
-"""The share of documents whose text an earlier one has."""
+"""The fraction of documents that repeat the text of an earlier document."""
 VOCABULARY = 160_000
 KINDS = ("cab", "bus", "van")
 
@@ -22,7 +22,7 @@ Write = Callable[[Path, random.Random], None]
 
 @functools.cache
 def library_text() -> str:
-    """The modules of Python's library that have only printable ASCII, without their indentation."""
+    """Return the unindented source of the standard library's modules that are plain ASCII."""
     library = Path(sysconfig.get_path("stdlib"))
     paths = sorted([*library.glob("*.py"), *library.glob("*/*.py")])
     modules = (path.read_bytes() for path in paths if path.parent.name != "site-packages")
@@ -32,8 +32,10 @@ def library_text() -> str:
 
 
 def links(count: int, folder: Path = cache.FOLDER) -> Path:
-    """Lines of a page, a tab and a page that it links to. Each page has a link to it and one from
-    it, and a few have very many to them."""
+    """Generate a file of links, each a source page and a target page separated by a tab.
+
+    Every page has an incoming and an outgoing link, and a few pages have very many incoming links.
+    """
     pages = count // LINKS_OF_A_PAGE
 
     def write(path: Path) -> None:
@@ -46,7 +48,7 @@ def links(count: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def trips(count: int, folder: Path = cache.FOLDER) -> Path:
-    """Parquet files with eight columns."""
+    """Generate Parquet files of taxi trips with eight columns."""
     import numpy
     import pyarrow.parquet
 
@@ -69,7 +71,7 @@ def trips(count: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def documents(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
-    """JSON lines with texts of 200 to 2,000 characters, some of which occur several times."""
+    """Generate JSON Lines files with documents of 200 to 2,000 characters, some duplicated."""
     places: list[slice] = []
 
     def lines(generator: random.Random) -> Iterator[str]:
@@ -86,7 +88,7 @@ def documents(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def texts(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
-    """Text files, each a stretch of the library."""
+    """Generate text files that each contain a part of the standard library's source."""
 
     def lines(generator: random.Random) -> Iterator[str]:
         whole = library_text().splitlines(keepends=True)
@@ -98,12 +100,12 @@ def texts(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def many_words(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
-    """Text files of generated words. In a small text most are rare, so tasks combine few."""
+    """Generate text files with a large vocabulary, so that tasks can combine only a few words."""
     return zipf.texts(size_bytes, FILES, VOCABULARY, folder)
 
 
 def sales(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
-    """CSV files with a header, and 1,000 different shops."""
+    """Generate CSV files with a header and the sales of 1,000 different shops."""
 
     def lines(generator: random.Random) -> Iterator[str]:
         yield "id,shop,day,kind,count,cents\n"
@@ -116,7 +118,7 @@ def sales(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def requests(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
-    """JSON lines of a web server's log. Four of five have the status 200."""
+    """Generate a web server's log as JSON Lines. Four in five requests have status 200."""
 
     def lines(generator: random.Random) -> Iterator[str]:
         while True:
@@ -131,7 +133,7 @@ def requests(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def _filled(size_bytes: int, lines: Callable[[random.Random], Iterator[str]]) -> Write:
-    """Writes one file's share of `size_bytes`."""
+    """Return a function that writes one file's share of `size_bytes`."""
 
     def write(path: Path, generator: random.Random) -> None:
         left = size_bytes // FILES

@@ -1,7 +1,8 @@
-"""Stores with millions of keys, for which puts would take an hour.
+"""Builds stores with millions of keys, which would take an hour to fill with puts.
 
-`fill` writes one database directly, as a node leaves it after a `multi_put` of all keys, a
-compaction and a stop. It belongs to no node yet, so each of three nodes can start on a `copy`.
+`fill` writes a database directly, in the state that a node leaves after a `multi_put` of all keys,
+a compaction and a clean stop. The database belongs to no node yet, so each of three nodes can start
+on a `copy` of it.
 """
 
 import contextlib
@@ -30,7 +31,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 
 PARTITIONS = 64
-"""The default of cluster.ini."""
+"""The default number of partitions in cluster.ini."""
 VALUE = b"x" * 100
 BATCH = 10_000
 
@@ -40,8 +41,10 @@ def key_of(number: int) -> str:
 
 
 def fill(parent: Path, keys: int, engine: str = "") -> Path:
-    """The folder of a database with `VALUE` under so many keys. It is made in `parent`, unless an
-    earlier call has left it there. Never open it: take a `copy`."""
+    """Return the folder of a database that stores `VALUE` under `keys` different keys.
+
+    The database is created in `parent` unless it already exists. Only ever open a `copy` of it.
+    """
     engine = engine or default_engine()
     folder = parent / f"{engine}-{keys}"
     if not folder.exists():
@@ -58,7 +61,7 @@ def write(
 ) -> None:
     """Fill an empty database with a key and a small value for each number below `count`.
 
-    The keys are written in the order of the disk, so that the engine has little to merge.
+    The keys are written in their on-disk order, so that the engine has little to merge.
     """
     now = time.time()
 

@@ -1,4 +1,4 @@
-"""The tables of `questions`: visits as in H2O's db-benchmark, an export of sales, and TPC-H."""
+"""Generates the `questions` tables: visits as in H2O's db-benchmark, sales, and TPC-H."""
 
 import gzip
 import shutil
@@ -19,15 +19,17 @@ OPTIONAL = ("person", "aisle", "items", "stars", "price")
 
 
 def write_visits(folder: Path, rows: int, gaps: float = 0) -> None:
-    """`visits` with nine columns, a `payment` for each, and their `shops`. The share `gaps` of
-    the `OPTIONAL` fields is null."""
+    """Write the tables `visits` (nine columns), `payments` (one per visit) and `shops`.
+
+    `gaps` is the fraction of missing values in the `OPTIONAL` columns.
+    """
     random = numpy.random.default_rng(1)
     for name in ("visits", "payments", "shops"):
         (folder / name).mkdir(parents=True, exist_ok=True)
     ids, paid = (numpy.array_split(random.permutation(rows), FILES) for _ in range(2))
     for number in range(FILES):
         visits = _visits(random, ids[number], users=max(1, rows // VISITS_OF_A_USER))
-        visits = with_gaps(visits, OPTIONAL, gaps)
+        visits = with_nulls(visits, OPTIONAL, gaps)
         pyarrow.parquet.write_table(visits, folder / f"visits/{number}.parquet")
         size = len(paid[number])
         cards = _names("card", random.integers(0, 20, size))
@@ -38,8 +40,8 @@ def write_visits(folder: Path, rows: int, gaps: float = 0) -> None:
     pyarrow.parquet.write_table(table, folder / "shops/0.parquet")
 
 
-def with_gaps(table: pyarrow.Table, names: Iterable[str], share: float) -> pyarrow.Table:
-    """The table with nulls at random places of these columns."""
+def with_nulls(table: pyarrow.Table, names: Iterable[str], share: float) -> pyarrow.Table:
+    """Return the table with a random `share` of the values in the named columns set to null."""
     random = numpy.random.default_rng(2)
     for name in names if share else ():
         places = pyarrow.array(numpy.arange(len(table)), mask=random.random(len(table)) < share)
@@ -65,8 +67,11 @@ def _visits(random: numpy.random.Generator, ids: numpy.ndarray, users: int) -> p
 
 
 def write_sales(folder: Path, rows: int) -> None:
-    """An export with quotes, gaps, dates and times: `sales.csv`, also compressed and as Parquet,
-    and `wide.csv` with a tenth of the rows and 100 columns."""
+    """Write a sales export that contains quotes, missing values, dates and times.
+
+    The export is written as `sales.csv`, as a gzip file and as Parquet. `wide.csv` has a tenth of
+    the rows and 100 columns.
+    """
     random = numpy.random.default_rng(1)
     (folder / "sales").mkdir(parents=True, exist_ok=True)
     with (folder / "sales.csv").open("w") as narrow, (folder / "wide.csv").open("w") as wide:
@@ -108,7 +113,10 @@ def _names(word: str, numbers: numpy.ndarray) -> pyarrow.Array:
 
 
 def write_tpch(folder: Path, scale: float, *, for_pandas: bool = True) -> None:
-    """`for_pandas`: without decimals, for which it is slow, and string views, which it refuses."""
+    """Write the TPC-H tables as Parquet files.
+
+    `for_pandas` converts decimals, which are slow in pandas, and string views, which it rejects.
+    """
     program = shutil.which("tpchgen-cli") or Path(sysconfig.get_path("scripts"), "tpchgen-cli")
     options = f"--scale-factor={scale}", f"--parts={FILES}", f"--output-dir={folder}"
     command = program, "parquet", *options

@@ -1,4 +1,4 @@
-"""Records to sort and tables to join, the same bytes on every machine, made from a seed."""
+"""Generates records to sort and tables to join. A seed gives the same bytes on every machine."""
 
 import random
 import string
@@ -21,9 +21,12 @@ Lines = Callable[[random.Random], Iterator[str]]
 
 
 def records(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
-    """The path of a file of records of 100 bytes, in no order: a key of ten random letters and
-    digits, a tab, 88 characters (the record's number and a filling), and a newline. It is the sort
-    benchmark's record (sortbenchmark.org, gensort -a) with a tab behind the key."""
+    """Generate a file of unsorted 100-byte records, and return its path.
+
+    A record consists of a key of ten random letters and digits, a tab, 88 characters (the record's
+    number and padding), and a newline. This is the Sort Benchmark's format (sortbenchmark.org,
+    gensort -a), with a tab after the key.
+    """
 
     def lines(generator: random.Random) -> Iterator[str]:
         filling = RECORD_BYTES - KEY_CHARACTERS - len("\t" + "  " + "\n") - 16
@@ -35,7 +38,7 @@ def records(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
 
 
 def customers(orders: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
-    """The path of the table of those who gave `orders` orders: a number, a tab and a name."""
+    """Generate the customer table for `orders` orders. A line is a number, a tab and a name."""
 
     def lines(generator: random.Random) -> Iterator[str]:
         numbers = list(range(orders // ORDERS_OF_A_CUSTOMER))
@@ -48,9 +51,11 @@ def customers(orders: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
 
 
 def orders(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
-    """The path of a table of orders: the customer's number, a tab, the order's number and a sum.
+    """Generate a table of orders, and return its path.
 
-    A tenth of them are of customers who are not in the table of customers."""
+    A line contains the customer's number, a tab, the order's number and an amount. A tenth of the
+    orders refer to customers that are missing from the customer table.
+    """
 
     def lines(generator: random.Random) -> Iterator[str]:
         customer_numbers = int(count / ORDERS_OF_A_CUSTOMER / KNOWN_CUSTOMERS)
@@ -62,7 +67,7 @@ def orders(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
 
 
 def events(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
-    """The path of a log in no order: a user, a tab, a unique time, a tab and a page."""
+    """Generate an unsorted log with three tab-separated fields: user, unique time and page."""
 
     def lines(generator: random.Random) -> Iterator[str]:
         for time in generator.sample(range(1_700_000_000, 1_800_000_000), count):

@@ -1,7 +1,6 @@
-"""Text to count and to index: words of a made-up language whose frequencies follow Zipf's law.
+"""Generates text from made-up words whose frequencies follow Zipf's law.
 
-The same bytes on every machine: made from a seed by Python's own generator, whose streams don't
-change.
+The bytes are the same on every machine, because Python's seeded random generator is reproducible.
 """
 
 import itertools
@@ -16,14 +15,16 @@ WORDS_IN_LINE = 12
 WORDS_IN_DOCUMENT = 60
 _PAGE_LINES = 4096
 _SCATTER = 2_654_435_761
-"""Odd, so that its multiples by 0 to 2**32 - 1 differ modulo 2**32, and lie in no order."""
+"""A multiplier that scrambles 32-bit numbers. It is odd, so distinct numbers remain distinct."""
 
 
 def text(
     size_bytes: int, seed: int = 1, folder: Path = cache.FOLDER, vocabulary: int = VOCABULARY
 ) -> Path:
-    """The path of a file of at least `size_bytes`: lines of twelve words, of which `vocabulary` are
-    different."""
+    """Generate a text file of at least `size_bytes`, and return its path.
+
+    Each line contains twelve words, drawn from `vocabulary` distinct words.
+    """
 
     def write(path: Path) -> None:
         _write(path, size_bytes, _lines(random.Random(seed), WORDS_IN_LINE, vocabulary))
@@ -33,7 +34,7 @@ def text(
 
 
 def texts(size_bytes: int, files: int, vocabulary: int, folder: Path = cache.FOLDER) -> Path:
-    """The path of a folder with such a text, in several files."""
+    """Generate the same kind of text as `text` in several files, and return their folder."""
 
     def write(path: Path) -> None:
         path.mkdir(exist_ok=True)
@@ -45,8 +46,10 @@ def texts(size_bytes: int, files: int, vocabulary: int, folder: Path = cache.FOL
 
 
 def documents(size_bytes: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
-    """The path of a file of at least `size_bytes`: a document in each line, which is the
-    document's name (eight hexadecimal digits, in no order), a tab, and sixty words."""
+    """Generate a file of at least `size_bytes` with one document per line, and return its path.
+
+    A line contains the document's name (eight hexadecimal digits, unsorted), a tab and sixty words.
+    """
 
     def write(path: Path) -> None:
         texts = enumerate(_lines(random.Random(seed), WORDS_IN_DOCUMENT))
@@ -67,7 +70,7 @@ def _write(path: Path, size_bytes: int, lines: Iterator[str]) -> None:
 def _lines(
     generator: random.Random, words_in_line: int, vocabulary: int = VOCABULARY
 ) -> Iterator[str]:
-    """Lines of drawn words, without end."""
+    """Yield lines of random words forever."""
     words = _words(generator, vocabulary)
     weights = list(itertools.accumulate(1 / rank for rank in range(1, len(words) + 1)))
     while True:
@@ -77,7 +80,7 @@ def _lines(
 
 
 def _words(generator: random.Random, count: int) -> list[str]:
-    """Distinct words, the most frequent ones short, as in a natural language."""
+    """Return distinct words. As in a natural language, the most frequent words are short."""
     syllables = [c + v for c in "bdfghklmnprstvwz" for v in "aeiou"]
     words: dict[str, None] = {}
     while len(words) < count:

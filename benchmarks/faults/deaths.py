@@ -1,8 +1,7 @@
-"""What a death costs: a word count in whose middle a worker, a store node or the leading master is
-killed (SIGKILL), beside the same job undisturbed.
+"""Measures how much a word count slows down when a worker, a node or the leader is killed.
 
-Three nodes, N=3, three masters, two workers with a slot each. The victim is killed when half of the
-map tasks are done, and started again only when the job has ended.
+The cluster has three nodes (N=3), three masters and two workers with one slot each. The victim
+receives SIGKILL when half of the map tasks are done, and is restarted after the job has ended.
 """
 
 import signal
@@ -23,10 +22,10 @@ from mapreduce.runners.cluster.handle import JobHandle
 SIZE_BYTES = 128 << 20
 SPLIT_BYTES = 4 << 20
 ROUNDS = 3
-LOOK_S = 0.02
+POLL_S = 0.02
 
 Victim = Callable[[Running], Server]
-"""Who is to die, looked up at the last moment."""
+"""A function that chooses the server to kill. It is called just before the kill."""
 
 
 def main() -> None:
@@ -34,7 +33,7 @@ def main() -> None:
         source = zipf.text(SIZE_BYTES)
         with source.open("rb") as file:
             files.write(running.client, "/text", file)
-        run(running, None)  # warm
+        run(running, None)  # warm up
         report(rounds(running))
 
 
@@ -47,7 +46,7 @@ VICTIMS: dict[str, Victim | None] = {
 
 
 def rounds(running: Running) -> dict[str, list[float]]:
-    """The seconds of each case in each round."""
+    """Return the job's duration in each round, for each kind of victim."""
     took: dict[str, list[float]] = {name: [] for name in VICTIMS}
     for _ in range(ROUNDS):
         for name, victim in VICTIMS.items():
@@ -66,7 +65,7 @@ def report(took: dict[str, list[float]]) -> None:
 
 
 def run(running: Running, victim: Victim | None) -> float:
-    """The seconds of one word count. Afterwards the victim is started again."""
+    """Time a word count during which the victim is killed, and then restart the victim."""
     with Cluster(running.config.path) as ours:
         job = our_jobs.JOBS["words"]("/text")
         job.split_bytes = SPLIT_BYTES
@@ -84,13 +83,13 @@ def run(running: Running, victim: Victim | None) -> float:
 
 
 def _await_half(handle: JobHandle) -> None:
-    """Return when half of the map tasks are done."""
+    """Wait until half of the map tasks are done."""
     while (status := handle.status()).map.done * 2 < status.map.total and not status.state.ended:
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
 
 
 def leader(running: Running) -> str:
-    """The name of the master that leads and answers, "" if there is none."""
+    """Return the name of the leading master, or "" if no leader answers."""
     masters = Connection(running.config.master_addresses.values())
     try:
         answers = masters.leader_infos().values()

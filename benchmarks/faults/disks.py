@@ -1,9 +1,9 @@
-"""One of three disks is slow or hangs, while its node still answers.
+"""Measures requests while one of three disks is slow or hangs, but its node still answers.
 
-Three nodes, N=3, W=2, R=2, fsync on, values of 100 bytes. Three clients, of which each prefers
-another node, have ten callers each. A caller puts a key, gets it, and puts it again on the
-condition that it is unchanged. The aim: no request fails, and from five seconds after the fault the
-99th percentile is within twice that of the sound cluster.
+The cluster has three nodes (N=3, W=2, R=2, fsync on), and values are 100 bytes. Each of three
+clients prefers a different node and has ten callers. A caller puts a key, gets it, and puts it
+again on the condition that it is unchanged. The aim is that no request fails, and that from five
+seconds after the fault the 99th percentile is at most twice that of a healthy cluster.
 """
 
 import math
@@ -24,12 +24,12 @@ SETTLING_S = 5.0
 MEASURED_S = 4.0
 VALUE = b"x" * 100
 FAULTS = {"sound": 0.0, "0.2 s for an fsync": 0.2, "1 s for an fsync": 1.0, "hung": math.inf}
-"""The delay of each fsync of the first node."""
+"""The seconds by which each fault delays the first node's fsync calls."""
 
 
 class Request(NamedTuple):
     began_s: float
-    """Since the fault began."""
+    """The request's start time, relative to the start of the fault."""
     took_s: float
     has_failed: bool
 
@@ -53,7 +53,7 @@ def main() -> None:
 
 
 def measure(running: Running, fsync_s: float) -> list[Request]:
-    """The requests of all callers. The fault begins when they have worked for half a second."""
+    """Run the callers, inject the fault after half a second, and return all their requests."""
     config = running.config
     addresses, key = config.node_addresses.values(), keyfiles.of_cluster(config.keys)
     with ExitStack() as stack:

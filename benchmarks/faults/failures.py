@@ -1,13 +1,13 @@
-"""Latency while a node is down and while it catches up, and the time until it agrees again.
+"""Measures latency while a node is down or catching up, and the time it needs to catch up.
 
-Four nodes, N=3, W=2, R=2, fsync on, values of 100 bytes, 100 callers that put and get in turn: with
-a fourth node there is somebody to keep copies for one that is down, and deliver them. One node is
-killed (SIGKILL) under this load, is away for some seconds, and is started again: what it
-has missed is delivered to it while the callers go on. Then, without callers, it is killed again,
-misses 100,000 keys of a batch put, and comes back: the time until nobody keeps a copy for it.
+The first cluster has four nodes (N=3, W=2, R=2, fsync on), so that a fallback node can keep hints.
+100 callers alternately put and get 100-byte values. Under this load one node receives SIGKILL, is
+restarted a few seconds later, and receives its hints. Then the callers stop, and the node is killed
+again and misses 100,000 keys of a batch put. The benchmark measures the time from its restart until
+all hints are delivered.
 
-Last, three nodes: a node that is down misses 100,000 keys, and there is nobody to keep them for it.
-It comes back and has all by comparing hash trees alone, with no hint and no read.
+The second cluster has three nodes, so there is no fallback node. One node misses 100,000 keys, and
+recovers them by comparing hash trees alone, without hints or read repair.
 """
 
 import signal
@@ -28,7 +28,7 @@ SECONDS = 5.0
 VALUE = b"x" * 100
 VICTIM = "n3"
 MISSED_KEYS = 134_000
-"""Three quarters of them are its own: it holds three of four keys."""
+"""The number of keys written while the victim is down. It is a replica for three in four."""
 COMPARED_KEYS = 100_000
 SAMPLED_EVERY = 299
 PATIENCE_S = 120.0
@@ -46,7 +46,7 @@ def main() -> None:
         back.start()
         _row("back after 0.5 s, catching up", load(running, "back"))
         back.join()
-        print(f"copies still kept for it then: {_kept(running):,}")
+        print(f"copies still kept for it then: {_hint_count(running):,}")
         _await_agreement(running)
         _measure_catching_up(running)
     with cluster(nodes=3) as running:
@@ -54,7 +54,7 @@ def main() -> None:
 
 
 def load(running: Running, phase: str) -> Latencies:
-    """The latency of every operation of the callers, for some seconds."""
+    """Run the callers for `SECONDS`, and return the latency of each operation."""
     client = running.client
 
     def begin(caller: int, turn: int) -> "Future[Any]":
@@ -70,7 +70,7 @@ def _measure_catching_up(running: Running) -> None:
     began = time.perf_counter()
     running.client.multi_put(items)
     put_s = time.perf_counter() - began
-    missed = _kept(running)
+    missed = _hint_count(running)
     began = time.perf_counter()
     _start(running)
     started_s = time.perf_counter() - began
@@ -86,7 +86,7 @@ def _measure_catching_up(running: Running) -> None:
 
 
 def miss_keys(running: Running, count: int) -> list[str]:
-    """Kill a node, and put so many keys."""
+    """Kill the victim node, put `count` keys that it misses, and return the keys."""
     keys = [f"missed/{number:06d}" for number in range(count)]
     kill(running)
     for start in range(0, count, 10_000):
@@ -95,11 +95,11 @@ def miss_keys(running: Running, count: int) -> list[str]:
 
 
 def catch_up(running: Running, keys: list[str]) -> float:
-    """Start that node again; returns the seconds until it has the keys."""
+    """Restart the victim node, and return the seconds until it stores the missed keys."""
     began = time.perf_counter()
     _start(running)
     lacking = keys[::SAMPLED_EVERY]
-    while lacking := list(dropwhile(partial(_has, running), lacking)):
+    while lacking := list(dropwhile(partial(_victim_has, running), lacking)):
         if time.perf_counter() - began > COMPARING_PATIENCE_S:
             raise SystemExit(f"{VICTIM} differs {COMPARING_PATIENCE_S:.0f} s after its start")
         time.sleep(0.1)
@@ -108,7 +108,7 @@ def catch_up(running: Running, keys: list[str]) -> float:
 
 def _measure_anti_entropy(running: Running) -> None:
     keys = miss_keys(running, COMPARED_KEYS)
-    kept = _kept(running)
+    kept = _hint_count(running)
     agreed_s = catch_up(running, keys)
     rate = COMPARED_KEYS / agreed_s
     print(
@@ -117,8 +117,8 @@ def _measure_anti_entropy(running: Running) -> None:
     )
 
 
-def _has(running: Running, key: str) -> bool:
-    """Whether the node that was down has the key itself."""
+def _victim_has(running: Running, key: str) -> bool:
+    """Return whether the victim node stores its own replica of the key."""
     address = {VICTIM: running.config.node_addresses[VICTIM]}
     copy = inspect.copies(key, address)[VICTIM]
     return not isinstance(copy, DynamoError) and copy.values == (VALUE,)
@@ -140,21 +140,21 @@ def _victim(running: Running) -> Any:
     return next(server for server in servers(running.config) if server.name == VICTIM)
 
 
-def _kept(running: Running) -> int:
-    """Copies that other nodes keep for the one that was down."""
+def _hint_count(running: Running) -> int:
+    """Return the number of hints that other nodes keep for the victim node."""
     kept = 0
-    for said in running.client.status().values():
-        if isinstance(said, str):
+    for status in running.client.status().values():
+        if isinstance(status, str):
             continue
-        kept += said["hints"].get(VICTIM, {}).get("copies", 0)
+        kept += status["hints"].get(VICTIM, {}).get("copies", 0)
     return kept
 
 
 def _await_agreement(running: Running) -> None:
     deadline = time.monotonic() + PATIENCE_S
-    while _kept(running):
+    while _hint_count(running):
         if time.monotonic() > deadline:
-            raise SystemExit(f"{_kept(running):,} copies still wait after {PATIENCE_S:.0f} s")
+            raise SystemExit(f"{_hint_count(running):,} copies still wait after {PATIENCE_S:.0f} s")
         time.sleep(0.05)
 
 

@@ -1,7 +1,8 @@
-"""What it costs if a job loses all its pieces, as it may in a power failure.
+"""Measures the recovery of a job that loses all its pieces, as it may in a power failure.
 
-Three nodes, N=3, two workers with a slot each. When all maps are done, the pieces are deleted
-before any reducer has read them. Recovery lasts until the job ends, without the usual reduce stage.
+The cluster has three nodes (N=3) and two workers with one slot each. When all maps are done, the
+pieces are deleted before any reducer reads them. The recovery time is the time from then until the
+job ends, minus the duration of a normal reduce stage.
 """
 
 import random
@@ -18,7 +19,7 @@ REDUCERS = 4
 MAP_S = 0.04
 PIECE_BYTES = 20 << 10
 ROUNDS = 3
-LOOK_S = 0.02
+POLL_S = 0.02
 
 
 def noise(number: int) -> Iterator[tuple[int, bytes]]:
@@ -29,14 +30,14 @@ def noise(number: int) -> Iterator[tuple[int, bytes]]:
 class Sizes(Reducer):
     def setup(self) -> None:
         while not Path(self.context.params["gate"]).exists():
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
     def reduce(self, key: int, values: Iterable[bytes]) -> Iterator[tuple[int, int]]:
         yield key, sum(map(len, values))
 
 
 def run(running: Running, *, loses: bool) -> tuple[float, float]:
-    """The seconds of the maps, and of the rest."""
+    """Run the job, and return the seconds of its map stage and of the rest of the job."""
     gate = running.folder / "gate"
     gate.unlink(missing_ok=True)
     job = Job(
@@ -53,7 +54,7 @@ def run(running: Running, *, loses: bool) -> tuple[float, float]:
         handle = ours.submit(job, f"range:{MAPS}", output="/out")
         began = time.perf_counter()
         while (status := handle.status()).map.done < MAPS and not status.state.ended:
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         maps_s = time.perf_counter() - began
         if loses:
             ours.store.multi_delete(list(ours.store.list("piece:{")))

@@ -1,7 +1,8 @@
-"""The promises about time, with real processes: a new leader, and the end of a killed job.
+"""Checks the promised time limits for electing a new leader and for stopping a killed job.
 
-Three nodes, three masters, a worker with two slots. A job runs whose reducers ignore SIGTERM and
-loop. The leading master is killed, then the next one is paused, and then the job is killed.
+The cluster has three nodes, three masters and a worker with two slots, all real processes. It runs
+a job whose reducers ignore SIGTERM and loop forever. The leading master is killed, then its
+successor is paused, and finally the job is killed.
 """
 
 import os
@@ -71,7 +72,7 @@ def report(rounds: list[dict[Promise, float]]) -> None:
 
 
 def one_round(running: Running) -> dict[Promise, float]:
-    """The seconds that each promise took."""
+    """Cause each fault once, and return the measured seconds for each promise."""
     with Cluster(running.config.path) as ours, tempfile.TemporaryDirectory() as pids:
         job = Job("endless", mapper=Noise, reducer=Endless, reducers=SLOTS, params={"pids": pids})
         handle = ours.submit(job, "range:20")
@@ -84,7 +85,10 @@ def one_round(running: Running) -> dict[Promise, float]:
 
 
 def replace_leader(running: Running, signal_number: int) -> float:
-    """Seconds from the signal until another master leads. Afterwards all masters run again."""
+    """Signal the leader, and return the seconds until another master leads.
+
+    The old leader is resumed or restarted afterwards.
+    """
     addresses = running.config.master_addresses
     leader = _agreed_leader(running)
     [process] = [
@@ -104,7 +108,7 @@ def replace_leader(running: Running, signal_number: int) -> float:
 
 
 def kill_job(running: Running, handle: JobHandle, pids: Path) -> float:
-    """Seconds from the call until the job's processes and its intermediate data are gone."""
+    """Kill the job, and return the seconds until its processes and intermediate data are gone."""
     _agreed_leader(running)
     _wait(lambda: handle.status().reduce.running == len(_alive(pids)) == SLOTS, "the reducers")
     pieces = store_keys.pieces(handle.record()["run"])
@@ -128,12 +132,12 @@ def _agreed_leader(running: Running) -> str:
 
 
 def _alive(pids: Path) -> list[Path]:
-    """The files of the reducers whose processes run."""
+    """Return the PID files of the reducers that are still running."""
     return [file for file in pids.iterdir() if processes.start_time(int(file.name))]
 
 
 def _wait(find: Callable[[], T], what: str) -> T:
-    """The first true result of `find`."""
+    """Poll `find` until it returns a true value, and return that value."""
     deadline = time.monotonic() + DEADLINE_S
     while not (found := find()):
         if time.monotonic() > deadline:

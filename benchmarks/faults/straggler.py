@@ -1,10 +1,12 @@
-"""What copies of slow tasks are worth: a job on eight workers of which one is ten times slower than
-the others, with backups and without, beside the same job on equals.
+"""Measures the benefit of backup tasks when one of eight workers is ten times slower.
 
-Its tasks do nothing but take their time, two seconds each, so that eight workers are eight on two
-cores too. Those of the slow worker take ten times as long, as if their disk were bad. The scheduler
-is told nothing of it. In the paper a sort on 1,746 workers took 44% longer without backups
-(Dean & Ghemawat, "MapReduce", OSDI 2004, section 5.4).
+The job runs on eight equal workers, and then on a cluster with a slow worker, with and without
+backup tasks. Each task only sleeps for two seconds, so eight workers can run in parallel on two
+cores. The slow worker's tasks take ten times as long, as if its disk were bad. The scheduler is not
+told which worker is slow.
+
+In the paper, a sort on 1,746 workers took 44% longer without backup tasks (Dean & Ghemawat,
+"MapReduce", OSDI 2004, section 5.4).
 """
 
 import io
@@ -24,18 +26,18 @@ from mapreduce.runners.cluster.client import Cluster
 WORKERS, SLOTS = 8, 2
 MAPS, REDUCES = 48, 16
 RECORDS = 20
-"""In each task, be it lines or keys."""
+"""The number of lines per map task, and of keys per reduce task."""
 LINES = "".join(f"line {number}\n" for number in range(RECORDS)).encode()
 TASK_S = 2.0
 SLOWER = 10.0
 SLOW = "w8"
 ROUNDS = 2
-OF_THE_PAPER = 0.44
+PAPER_SLOWDOWN = 0.44
 
 
 class Paced:
     def setup(self):
-        """A task is slow if its process descends from the slow worker."""
+        """Slow this task down if its process descends from the slow worker."""
         ancestors = [str(one.pid) for one in psutil.Process().parents()]
         is_slow = self.context.params["slow"] in ancestors
         self.record_s = float(self.context.params["record_s"]) * (SLOWER if is_slow else 1.0)
@@ -70,8 +72,8 @@ CASES = {
 }
 
 
-class Took(NamedTuple):
-    """The seconds of a job, and how many copies of tasks were run."""
+class Timing(NamedTuple):
+    """A job's duration, and the number of backup tasks that it ran."""
 
     seconds: float
     copies: int
@@ -84,13 +86,13 @@ def main() -> None:
 
 def rounds(
     running: Running, maps: int = MAPS, reduces: int = REDUCES, task_s: float = TASK_S
-) -> dict[str, list[Took]]:
-    """What each case took in each round."""
-    took: dict[str, list[Took]] = {name: [] for name in CASES}
+) -> dict[str, list[Timing]]:
+    """Run each of the `CASES` once per round, and return the timings."""
+    took: dict[str, list[Timing]] = {name: [] for name in CASES}
     with Cluster(running.config.path) as ours:
         for number in range(maps):
             files.write(ours.store, f"/lines/{number}", io.BytesIO(LINES))
-        run(ours, Case(slow=False, backups=True), reduces, 0.0, "")  # warm
+        run(ours, Case(slow=False, backups=True), reduces, 0.0, "")  # warm up
         for _ in range(ROUNDS):
             for name, case in CASES.items():
                 took[name].append(run(ours, case, reduces, task_s, worker_id(running)))
@@ -98,8 +100,8 @@ def rounds(
     return took
 
 
-def run(ours: Cluster, case: Case, reduces: int, task_s: float, slow: str) -> Took:
-    """One job; stops the benchmark if its output is wrong, or the slow worker was not slow."""
+def run(ours: Cluster, case: Case, reduces: int, task_s: float, slow: str) -> Timing:
+    """Run and time one job. Exit if its output is wrong or the slow worker was not slow."""
     job = Job(
         "straggler",
         mapper=Lines,
@@ -118,18 +120,18 @@ def run(ours: Cluster, case: Case, reduces: int, task_s: float, slow: str) -> To
         raise SystemExit(f"the output is wrong: {counts}")
     if case.slow and not case.backups and not handle.counters.get("slow_tasks"):
         raise SystemExit("no task was slow")
-    return Took(seconds, int(handle.record()["backups"]))
+    return Timing(seconds, int(handle.record()["backups"]))
 
 
 def worker_id(running: Running) -> str:
-    """The process id of the worker that is slow."""
+    """Return the process ID of the slow worker."""
     known = {server.name: server for server in servers(running.config) if server.kind == "worker"}
     process = running.processes.process(known.get(SLOW) or list(known.values())[-1])
     assert process
     return str(process.pid)
 
 
-def report(took: dict[str, list[Took]]) -> None:
+def report(took: dict[str, list[Timing]]) -> None:
     equals, copied, alone = took.values()
     print("| | seconds | lost, s | ratio | copies |")
     print("|---|---:|---:|---:|---:|")
@@ -139,11 +141,11 @@ def report(took: dict[str, list[Took]]) -> None:
         copies = ", ".join(str(each.copies) for each in some)
         print(f"| {name} | {seconds:.1f} | {lost:.1f} | {ratio(some, equals):.2f} | {copies} |")
     gain = ratio(alone, copied) - 1
-    print(f"\nwithout backups it takes {gain:.0%} longer (the paper: {OF_THE_PAPER:.0%})")
+    print(f"\nwithout backups it takes {gain:.0%} longer (the paper: {PAPER_SLOWDOWN:.0%})")
 
 
-def ratio(some: list[Took], others: list[Took]) -> float:
-    """How many times as long some took as others in the same round, the median."""
+def ratio(some: list[Timing], others: list[Timing]) -> float:
+    """Return the median ratio of the times in `some` to those in `others`, round by round."""
     return statistics.median(a.seconds / b.seconds for a, b in zip(some, others))
 
 

@@ -1,9 +1,10 @@
-"""What a large file costs, beside three plain copies with fsync.
+"""Compares storing a large file with making three plain copies with fsync.
 
     python -m benchmarks.files.files [MB]
 
-Three nodes with keys, N=3, W=2, fsync on. The file has records of 100 random characters, which LZ4
-can't compress. Written bytes are those that the kernel counts for the servers and their tasks.
+The cluster has three nodes (N=3, W=2, fsync on) and uses encryption. The file contains records of
+100 random characters, which LZ4 can't compress. Written bytes are taken from the kernel's counters
+for the servers and their tasks.
 """
 
 import base64
@@ -37,9 +38,9 @@ IDLE_S = 2.0
 class Cost(NamedTuple):
     seconds: float
     processor_s: float
-    """Of this process and the servers."""
+    """The CPU time of this process and the servers."""
     written_bytes: int
-    """By the servers."""
+    """The bytes that the servers wrote to disk."""
 
 
 def main(size_mb: int = SIZE_MB, rounds: int = ROUNDS) -> None:
@@ -98,7 +99,7 @@ def _upload(running: Running, source: Path, path: str) -> None:
 
 
 def _put_tail_s(running: Running, action: Callable[[], object]) -> float:
-    """The 99th percentile of another client's small puts, one at a time, during `action`."""
+    """Return the 99th percentile of another client's sequential small puts during `action`."""
     config, latencies = running.config, []
     client = Client(config.node_addresses.values(), key=keyfiles.of_cluster(config.keys))
     with client, ThreadPoolExecutor(1) as thread:

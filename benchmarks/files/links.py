@@ -1,6 +1,6 @@
-"""Files over slow links, beside plain TCP on the same link: `python -m benchmarks links`.
+"""Compares file transfers over slow links with plain TCP: `python -m benchmarks links`.
 
-Three nodes with keys, each on a host of its own (a network namespace), so it needs root.
+The three nodes use encryption. Each runs in its own network namespace, so the benchmark needs root.
 """
 
 import io
@@ -21,9 +21,9 @@ from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
 
 NODES = ["n1", "n2", "n3"]
 LINKS = [(10, 0.002, 16), (100, 0.05, 200)]
-"""Mbit/s, the round trip in seconds, and the MB of the file."""
+"""Each link's speed in Mbit/s, its round-trip time in seconds, and the file size in MB."""
 CATCH_UP = (20, 0.05, 48)
-"""The same for the node that catches up."""
+"""The link and file size for the node that catches up, in the format of `LINKS`."""
 
 
 def main() -> None:
@@ -64,7 +64,10 @@ def _client(config: ClusterConfig) -> Client:
 
 
 def _ratios(network: Network, config: ClusterConfig, data: bytes) -> tuple[float, float]:
-    """Each way has a new client, as a command has."""
+    """Return the times of an upload and a download, relative to plain TCP.
+
+    Each transfer uses a new client, as a command would.
+    """
     plain_s = _seconds(lambda: _send_plainly(network, data))
     with _client(config) as store:
         up_s = _seconds(lambda: files.write(store, "/file", io.BytesIO(data)))
@@ -98,7 +101,7 @@ def _catch_up(network: Network, store: Client) -> float:
     with network.slow("n3", mbit_per_s, round_trip_s):
         network.heal()
         sent, sent_before = 0, 0
-        for _ in range(60):  # until all has arrived, and the line is quiet
+        for _ in range(60):  # wait until all data has arrived and the link is idle
             time.sleep(3.0)
             sent_before, sent = sent, network.sent_to("n3") - before
             if sent >= size_mb * 10**6 and sent - sent_before < 200_000:

@@ -1,8 +1,10 @@
-"""What small requests of S3 cost, here and in Garage: `python -m benchmarks.files.objects [FILES]`.
+"""Compares the CPU time of small S3 requests with Garage.
 
-The CPU time is that of all servers: our three nodes and a gateway, or three nodes of Garage.
-Both have three copies, and fsync. Only one of the two runs at a time. Without Garage, its columns
-stay empty. A round trip is a call of the gateway to the nodes, with any number of keys.
+    python -m benchmarks.files.objects [FILES]
+
+The CPU time covers all servers: our three nodes and a gateway, or three Garage nodes. Both systems
+store three replicas with fsync, and they run one after the other. If Garage is not installed, its
+columns are empty. A round trip is one call from the gateway to the nodes, with any number of keys.
 """
 
 import os
@@ -30,7 +32,7 @@ PAGE = "/small?list-type=2&encoding-type=url"
 
 
 class Load(NamedTuple):
-    """`aim` is for our CPU time ÷ Garage's."""
+    """A set of requests to measure. `aim` is the target for our CPU time divided by Garage's."""
 
     name: str
     aim: float
@@ -74,7 +76,7 @@ def _loads(endpoint: Endpoint, files: int, folder: str) -> list[Load]:
 
 
 def _costs_ms(endpoint: Endpoint, files: int) -> list[list[float]]:
-    """For each load, the CPU time that a request takes in each server."""
+    """Return each server's CPU time per request, for each load."""
     endpoint.send([endpoint.signed("PUT", "/small"), endpoint.signed("PUT", "/small/warm", b"up")])
     costs = [_cost_ms(endpoint, load) for load in _loads(endpoint, files, "/small/files")]
     names = endpoint.send([endpoint.signed("GET", PAGE)]).count(b"<Key>")
@@ -102,8 +104,10 @@ class _CountingClient(Client):
 
 
 def _round_trips(running: Running, signed: Signed) -> int:
-    """Of the gateway's code, in this process. Another file comes first: a new client reads the
-    ring, and the rules of folders."""
+    """Serve a request with the gateway's code in this process, and count its round trips.
+
+    A warm-up request comes first, because a new client also reads the ring and the folder rules.
+    """
     path, _, query = signed.target.encode().partition(b"?")
     key = keyfiles.of_cluster(running.config.keys)
     with _CountingClient(running.config.node_addresses.values(), key=key) as client:

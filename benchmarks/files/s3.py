@@ -1,7 +1,10 @@
-"""What the S3 gateway costs: `python -m benchmarks.files.s3 [MB [LARGE_MB [FILES [WAITING]]]]`.
+"""Measures the S3 gateway's transfer speed, memory use and listing time.
 
-Three nodes with keys, N=3, W=2, fsync on. The client sends presigned requests over HTTP, so that
-its own work counts little. The other side is the code of `dynamo put` and `get`, in this process.
+    python -m benchmarks.files.s3 [MB [LARGE_MB [FILES [WAITING]]]]
+
+The cluster has three nodes (N=3, W=2, fsync on) and uses encryption. The client sends presigned
+HTTP requests to keep its own overhead low. The baseline is the code of `dynamo put` and `get`,
+called in this process.
 """
 
 import os
@@ -32,7 +35,7 @@ ROUNDS = 3
 
 
 class Gateway:
-    """Starts one in the cluster, whose end stops it."""
+    """An S3 gateway that is added to a running cluster, and stops with the cluster."""
 
     def __init__(self, running: Running) -> None:
         self.endpoint = endpoint = start_gateway(running)
@@ -42,7 +45,7 @@ class Gateway:
         )
 
     def call(self, name: str, body: Iterable[bytes] | None = None, size: int = 0, **at: str) -> int:
-        """Returns the size of the reply."""
+        """Send the S3 operation `name`, and return the size of the response body."""
         target = self._signer.generate_presigned_url(name, at).partition(self._address)[2]
         method = "PUT" if name in ("put_object", "create_bucket") else "GET"
         with closing(HTTPConnection(self._address)) as connection:
@@ -106,8 +109,11 @@ def _memory(gateway: Gateway, size_mb: int, large_mb: int) -> Iterator[tuple[str
 
 
 def _waiting(gateway: Gateway, count: int) -> Iterator[tuple[str, float]]:
-    """Half of the clients read no more of a download, and half send no more of an upload. The
-    gateway ends them after a minute, so a slow machine never has all of them at once."""
+    """Measure the gateway while `count` clients stall, half in downloads and half in uploads.
+
+    The gateway closes stalled transfers after a minute, so on a slow machine they are never all
+    open at once.
+    """
     endpoint, process = gateway.endpoint, psutil.Process(gateway.endpoint.pids[0])
     head, download = endpoint.signed("HEAD", "/large/a"), endpoint.signed("GET", "/large/a")
     upload = endpoint.signed("PUT", "/large/unfinished", os.urandom(MB // 4))

@@ -1,6 +1,6 @@
-"""A trivial action of a program that has run some before: four tasks add one to a number each.
+"""Measures a repeated trivial action, in which four tasks each increment a number.
 
-Each contestant is a program of its own. Dask's is a bag on its distributed scheduler.
+Each contestant runs as a separate program. Dask uses a bag on its distributed scheduler.
 """
 
 import sys
@@ -25,7 +25,7 @@ def main(actions: int = ACTIONS) -> None:
         if one.missing:
             print(warm.not_installed(one, 4))
         else:
-            found = warm.tail(warm.said_seconds(one, "action", actions))
+            found = warm.tail(warm.reported_seconds(one, "action", actions))
             ours = ours or found
             print(row(one.name, found, ours), flush=True)
 

@@ -1,10 +1,10 @@
-"""The format "files": a folder is converted, and again after one new file.
+"""Measures converting a folder with the "files" format, and a rerun after adding one file.
 
     python -m benchmarks.local_jobs.convert --slow 400 --many 20000 --on-cluster 20000
         --large-mb 2000
 
-The aims: with a converter of 50 ms a file, a fresh local run takes at most 1.3 of joblib's time,
-and the rerun a tenth of the fresh run. Memory does not grow with the size of a file.
+With a converter that takes 50 ms per file, a fresh local run should take at most 1.3 times as long
+as joblib, and the rerun a tenth of the fresh run. Memory should not grow with the file size.
 """
 
 import argparse
@@ -26,10 +26,10 @@ def converted(folder: str, count: int, side: str, milliseconds: int, config: str
     source = os.path.relpath(f"{folder}/in", ROOT)  # a cluster uploads relative paths
     arguments = side, source, f"{folder}/out", str(milliseconds), config
     with mock.patch.dict(os.environ, XDG_CACHE_HOME=f"{folder}/cache"):
-        found = measure([sys.executable, "-m", "benchmarks.programs.converting", *arguments])
-    if int(found.said) != count:
-        raise SystemExit(f"{side} has written {int(found.said):,} of {count:,} files")
-    return found
+        result = measure([sys.executable, "-m", "benchmarks.programs.converting", *arguments])
+    if int(result.stdout) != count:
+        raise SystemExit(f"{side} has written {int(result.stdout):,} of {count:,} files")
+    return result
 
 
 def add_file(folder: str, number: int, size_bytes: int = FILE_BYTES) -> None:
@@ -52,7 +52,7 @@ def print_row(count: int, side: str, milliseconds: int, config: str = "") -> Non
 
 
 def _cell(run: Measure) -> str:
-    """The CPU time leaves out the servers of a cluster."""
+    """Format a run's wall time and CPU time. The CPU time excludes a cluster's servers."""
     return f"{run.seconds:.1f} s (processor {run.cpu_s:.1f} s)"
 
 
@@ -64,23 +64,23 @@ def print_memory(size_mb: int) -> None:
 
 
 def main(arguments: Sequence[str] = ()) -> None:
-    parser = argparse.ArgumentParser(description="A size of 0 leaves its part out.")
-    parser.add_argument("--slow", type=int, default=400, help="files for a converter of 50 ms")
-    parser.add_argument("--many", type=int, default=20_000, help="files that are only copied")
-    parser.add_argument("--on-cluster", type=int, default=20_000, help="the same on a cluster")
+    parser = argparse.ArgumentParser(description="Set a size to 0 to skip that measurement.")
+    parser.add_argument("--slow", type=int, default=400, help="files to convert at 50 ms each")
+    parser.add_argument("--many", type=int, default=20_000, help="files to copy locally")
+    parser.add_argument("--on-cluster", type=int, default=20_000, help="files to copy on a cluster")
     parser.add_argument("--large-mb", type=int, default=2000, help="the size of one large file")
     parser.add_argument("--per-file", action="store_true", help="copy with task_per_file")
-    given = parser.parse_args(arguments)
-    copying = "per_file" if given.per_file else "combined"
+    options = parser.parse_args(arguments)
+    copying = "per_file" if options.per_file else "combined"
     print("| files | converter | run by | fresh | one new file |\n|---:|---:|---|---:|---:|")
-    for side in ("joblib", "per_file") if given.slow else ():
-        print_row(given.slow, side, SLOW_MS)
-    if given.many:
-        print_row(given.many, copying, 0)
-    if given.on_cluster:
+    for side in ("joblib", "per_file") if options.slow else ():
+        print_row(options.slow, side, SLOW_MS)
+    if options.many:
+        print_row(options.many, copying, 0)
+    if options.on_cluster:
         with cluster(1, masters=1, workers=1, slots=2) as running:
-            print_row(given.on_cluster, copying, 0, str(running.config.path))
-    for size_mb in (given.large_mb // 10, given.large_mb) if given.large_mb else ():
+            print_row(options.on_cluster, copying, 0, str(running.config.path))
+    for size_mb in (options.large_mb // 10, options.large_mb) if options.large_mb else ():
         print_memory(size_mb)
 
 

@@ -1,11 +1,14 @@
-"""Embeddings of 1,024 paragraphs with all-MiniLM-L6-v2 into Parquet: examples/embeddings,
-beside a process pool by hand that calls the same functions. It needs the extra `embeddings`."""
+"""Compares examples/embeddings with a handwritten process pool that calls the same functions.
+
+Both embed 1,024 paragraphs with all-MiniLM-L6-v2 and write Parquet. The benchmark needs the
+`embeddings` extra.
+"""
 
 from pathlib import Path
 
 from benchmarks.data import zipf
 from benchmarks.support import cache
-from benchmarks.support.contest import Aim, Answer, Contestant, hold, python
+from benchmarks.support.contest import Aim, Answer, Contestant, python, run_contest
 
 FILES = 32
 PARAGRAPHS = 1024
@@ -15,7 +18,7 @@ OURS = Contestant("`local` runner, Dataset", python("embeddings", "ours"), NEEDS
 
 
 def books() -> Path:
-    """A folder of files with paragraphs of sixty words."""
+    """Generate a folder of text files with sixty-word paragraphs."""
 
     def write(folder: Path) -> None:
         folder.mkdir(exist_ok=True)
@@ -27,7 +30,10 @@ def books() -> Path:
 
 
 def same_vectors(folder: Path) -> Answer:
-    """The last digits of a vector depend on its batch, so only its largest element is compared."""
+    """Count the rows, and hash each paragraph with the index of its vector's largest element.
+
+    Whole vectors can't be compared, because their last digits depend on the batch.
+    """
     import pyarrow.parquet
 
     rows = pyarrow.parquet.read_table(sorted(folder.glob("part-*"))).to_pylist()
@@ -44,7 +50,9 @@ def main() -> None:
     model = [
         Path(embed.file_of(embed.MODEL, name)) for name in ("tokenizer.json", "onnx/model.onnx")
     ]
-    hold((BY_HAND, OURS), [books(), *model], [Aim(OURS.name, BY_HAND.name, 1.1)], same_vectors)
+    run_contest(
+        (BY_HAND, OURS), [books(), *model], [Aim(OURS.name, BY_HAND.name, 1.1)], same_vectors
+    )
 
 
 if __name__ == "__main__":

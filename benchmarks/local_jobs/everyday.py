@@ -1,6 +1,6 @@
-"""Everyday work with rows: pipelines beside the program by hand, Polars and Ray Data.
+"""Compares everyday pipelines with handwritten programs, Polars and Ray Data.
 
-`python -m benchmarks.local_jobs.everyday --help` has the options.
+`python -m benchmarks.local_jobs.everyday --help` lists the options.
 """
 
 import argparse
@@ -23,12 +23,12 @@ from benchmarks.support.contest import (
     any_order,
     on_ray,
     pipeline,
-    play,
     python,
     ratio,
-    read_once,
+    run_rounds,
     same_bytes,
-    since_ready,
+    seconds_since_ready,
+    warm_page_cache,
 )
 from benchmarks.support.measured import Measure
 
@@ -37,14 +37,14 @@ PEERS = {"polars": "Polars", "ray": "Ray Data"}
 
 
 def same_json(folder: Path) -> Answer:
-    """What the JSON lines in a folder hold, however they are spaced and escaped."""
+    """Count and hash the JSON lines in a folder, ignoring differences in spacing and escaping."""
     lines = (line for part in folder.glob("part-*") for line in part.read_bytes().splitlines())
     hashes = [hash(msgspec.json.encode(msgspec.json.decode(line))) for line in lines]
     return len(hashes), sum(hashes)
 
 
 def same_rows(folder: Path) -> Answer:
-    """What the Parquet files in a folder hold, in any order of rows and any unit of time."""
+    """Count and hash the Parquet rows in a folder, ignoring row order and timestamp units."""
     import pandas
 
     parts = map(pandas.read_parquet, folder.glob("part-*"))
@@ -54,7 +54,11 @@ def same_rows(folder: Path) -> Answer:
 
 
 class Work(NamedTuple):
-    """`make` returns the input of a size. `aim` is the most for ours ÷ the program by hand."""
+    """An everyday workload.
+
+    `make` generates an input of a given size. `aim` is the upper target for our time divided by the
+    handwritten program's time.
+    """
 
     title: str
     make: Callable[..., Path]
@@ -62,9 +66,9 @@ class Work(NamedTuple):
     aim: float
     check: Check = any_order
     by_hand: tuple[str, ...] = ()
-    """The command, if it is not in `handwritten_everyday`."""
+    """The handwritten program's command, if that program is not in `handwritten_everyday`."""
     program: str = ""
-    """The name of the programs that do the work, if it is not the work's own."""
+    """The name of the function that each contestant runs, if it differs from the workload's."""
 
 
 GNU_SORT = pipeline(f'sort -S 512M --parallel={PROCESSES} "$2" > "$1/part-0"')
@@ -84,7 +88,7 @@ WORKS = {
 
 
 def contestants(name: str) -> dict[str, Contestant]:
-    """The program by hand, ours, and the peers."""
+    """Return the handwritten program, our pipeline and the other tools for a workload."""
     work = WORKS[name]
     program = work.program or name
     return {
@@ -111,9 +115,9 @@ def _row(name: str, scale: float, peers: Sequence[str], rounds: int) -> str:
     work, known = WORKS[name], contestants(name)
     size = round(work.size * scale)
     inputs = [work.make(size)]
-    read_once(inputs)
+    warm_page_cache(inputs)
     chosen = [known[one] for one in ("hand", "ours", *peers)]
-    results = play([one for one in chosen if not one.missing], inputs, work.check, rounds)
+    results = run_rounds([one for one in chosen if not one.missing], inputs, work.check, rounds)
     by_hand, ours, *others = (results.get(one, []) for one in chosen)
     cpu_ratio = statistics.median(one.cpu_s / other.cpu_s for one, other in zip(ours, by_hand))
     cells = [
@@ -130,7 +134,7 @@ def _row(name: str, scale: float, peers: Sequence[str], rounds: int) -> str:
 def _peer_cell(measures: Sequence[Measure], by_hand: Sequence[Measure]) -> str:
     if not measures:
         return "not installed"
-    ready_s = since_ready(measures[0].said)
+    ready_s = seconds_since_ready(measures[0].stdout)
     without = f" ({ready_s / by_hand[0].seconds:.1f} without its start)" if ready_s else ""
     return f"{ratio(measures, by_hand):.2f}{without}"
 
@@ -140,14 +144,18 @@ def _arguments() -> argparse.Namespace:
         prog="python -m benchmarks.local_jobs.everyday", description=__doc__
     )
     parser.add_argument("--only", dest="names", nargs="+", choices=WORKS, default=())
-    parser.add_argument("--scale", type=float, default=1.0, help="the share of the full sizes")
+    parser.add_argument("--scale", type=float, default=1.0, help="factor for the input sizes")
     parser.add_argument(
-        "--peers", nargs="*", choices=PEERS, default=tuple(PEERS), help="without names: none"
+        "--peers",
+        nargs="*",
+        choices=PEERS,
+        default=tuple(PEERS),
+        help="tools to compare with, if any",
     )
-    parser.add_argument("--rounds", type=int, default=ROUNDS, help="Ray Data has only one")
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="Ray Data always runs only once")
     return parser.parse_args()
 
 
 if __name__ == "__main__":
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as in `benchmarks.__main__`
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # cache bytecode, like installed packages
     main(**vars(_arguments()))

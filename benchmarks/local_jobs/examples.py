@@ -1,4 +1,4 @@
-"""Two pipelines of examples/, beside the same work with Dask's bags: time, and lines of code."""
+"""Compares the time and code size of two pipelines in examples/ with Dask bags."""
 
 import ast
 import random
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from benchmarks.support import cache
-from benchmarks.support.contest import Aim, Contestant, hold, python
+from benchmarks.support.contest import Aim, Contestant, python, run_contest
 from benchmarks.support.measured import ROOT
 
 REQUESTS = 2_000_000
@@ -14,11 +14,11 @@ REQUESTS_OF_A_USER = 50
 TEXTS = 100_000
 WORDS_IN_TEXT = 60
 COPIES = 0.2
-"""The share of texts that are an earlier one with one word changed."""
+"""The fraction of documents that copy an earlier document with one word changed."""
 
 
 def log(count: int, folder: Path = cache.FOLDER) -> Path:
-    """Requests in the order of time: a user, a time and a page. A visit has five on average."""
+    """Generate a time-ordered log of (user, time, page), with about five requests per visit."""
     chance, requests = random.Random(1), list[tuple[int, int]]()
 
     def lines() -> Iterator[str]:
@@ -35,14 +35,17 @@ def log(count: int, folder: Path = cache.FOLDER) -> Path:
 
 
 def users(requests: int, folder: Path = cache.FOLDER) -> Path:
-    """Nine of ten users of the log, each with a country."""
+    """Generate a table with the country of nine in ten users of the log."""
     numbers = (number for number in range(requests // REQUESTS_OF_A_USER) if number % 10)
     lines = (f"user{number:06d}\tcountry{number % 97}\n" for number in numbers)
     return _made(f"users-{requests}.tsv", lines, folder)
 
 
 def texts(count: int, folder: Path = cache.FOLDER) -> Path:
-    """A name and a text in each line. Copies of copies make groups that need several rounds."""
+    """Generate a file with a document's name and text on each line.
+
+    Some documents are copies of copies, so grouping them takes several rounds.
+    """
     chance, made = random.Random(1), list[list[int]]()
 
     def lines() -> Iterator[str]:
@@ -63,7 +66,7 @@ def _made(name: str, lines: Iterator[str], folder: Path) -> Path:
 
 
 def lines_of_code(path: Path) -> int:
-    """Without docstrings, comments and empty lines."""
+    """Count a file's lines, excluding docstrings, comments and blank lines."""
     text = path.read_text()
     texts = (node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Expr))
     docstrings = (node for node in texts if isinstance(node.value, ast.Constant))
@@ -79,7 +82,7 @@ def main() -> None:
     ):
         ours = Contestant(f"examples/{name}.py", python("our_examples", name), ("numpy",))
         dask = Contestant("Dask, bag", python(f"dask_{name}"), ("dask", "numpy"))
-        hold((ours, dask), inputs, [Aim(ours.name, dask.name, 0.5)])
+        run_contest((ours, dask), inputs, [Aim(ours.name, dask.name, 0.5)])
         paths = ROOT / ours.name, ROOT / "benchmarks" / "programs" / f"dask_{name}.py"
         print("lines of code: {}, with Dask {}\n".format(*map(lines_of_code, paths)))
 

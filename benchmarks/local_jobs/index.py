@@ -1,15 +1,15 @@
-"""An inverted index of 32 MB of documents: for each word the names of its documents, in order."""
+"""Measures an inverted index of 32 MB, which maps each word to its sorted document names."""
 
 from benchmarks.data import zipf
 from benchmarks.support.contest import (
     PROCESSES,
     Aim,
     Contestant,
-    hold,
     mrjob,
     ours,
     pipeline,
     python,
+    run_contest,
 )
 
 SIZE_BYTES = 32 << 20
@@ -33,7 +33,7 @@ OTHERS = (
 
 def main() -> None:
     aims = (Aim(OURS.name, BY_HAND.name, 1.0),)
-    hold((BY_HAND, OURS, *OTHERS), [zipf.documents(SIZE_BYTES)], aims)
+    run_contest((BY_HAND, OURS, *OTHERS), [zipf.documents(SIZE_BYTES)], aims)
 
 
 if __name__ == "__main__":

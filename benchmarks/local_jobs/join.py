@@ -1,7 +1,7 @@
-"""A join: a million orders, each with the name of its customer; a tenth of them has none."""
+"""Measures joining a million orders with their customers. A tenth of the orders have no match."""
 
 from benchmarks.data import tables
-from benchmarks.support.contest import Aim, Contestant, hold, mrjob, ours, pipeline, python
+from benchmarks.support.contest import Aim, Contestant, mrjob, ours, pipeline, python, run_contest
 
 ORDERS = 1_000_000
 UNIX = """sort "$2" > "$1/customers"; sort "$3" > "$1/orders"
@@ -20,7 +20,7 @@ OTHERS = (
 
 def main() -> None:
     aims = (Aim(OURS.name, BY_HAND.name, 1.6),)
-    hold((BY_HAND, OURS, *OTHERS), [tables.customers(ORDERS), tables.orders(ORDERS)], aims)
+    run_contest((BY_HAND, OURS, *OTHERS), [tables.customers(ORDERS), tables.orders(ORDERS)], aims)
 
 
 if __name__ == "__main__":

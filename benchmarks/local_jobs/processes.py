@@ -1,12 +1,12 @@
-"""What new processes cost: the CPU time of a cold command, and of first and later actions.
+"""Measures process startup: the CPU time of a cold command, and of first and later actions.
 
     python -m benchmarks.local_jobs.processes [PYTHON]
 
-PYTHON is the interpreter of an environment with another version, which then runs in turns.
+PYTHON is the interpreter of an environment with another version. The two versions take turns.
 
-The aims, as ratios to a version whose actions shared their processes (8ca54fd): 0.7 for a command,
-1.6 for a later trivial action, 0.5 and 1.0 for the first and a later one with scikit-learn, and 0.4
-for a later one with DuckDB.
+The aims are ratios to a version whose actions shared their processes (8ca54fd): 0.7 for a command,
+1.6 for a later trivial action, 0.5 and 1.0 for the first and a later action with scikit-learn, and
+0.4 for a later action with DuckDB.
 """
 
 import importlib.util
@@ -23,13 +23,13 @@ from benchmarks.support.measured import ROOT
 
 ROUNDS = 3
 ACTIONS = {"trivial": 40, "with_sklearn": 20, "with_duckdb": 5}
-"""How many follow the first."""
+"""How often each kind of action is repeated after its first run."""
 _PROGRAM = ROOT / "benchmarks" / "programs" / "notebook_actions.py"
 _WORD_COUNT = ROOT / "examples" / "wordcount.py"
 
 
 def one_round(python: str) -> Iterator[tuple[str, float]]:
-    """The name and the CPU seconds of each row."""
+    """Yield the title and the CPU seconds of each table row."""
     with tempfile.TemporaryDirectory() as folder:
 
         def run(*words: object) -> str:

@@ -1,8 +1,8 @@
-"""What reuse costs and saves, in a job of two steps over 100 files whose maps dominate; and how the
-time before the first task grows with the number of files.
+"""Measures the overhead and savings of reuse, and how planning time grows with the file count.
 
-The aims: a first run with reuse takes at most 1.05 of one without, a run after one new file at most
-0.1, and planning grows linearly up to 100,000 files.
+The job has two steps, reads 100 files, and spends most of its time in the maps. Relative to a run
+without reuse, the aims are at most 1.05 for a first run with reuse, and 0.1 for a run after adding
+one file. Planning time should grow linearly up to 100,000 files.
 """
 
 import itertools
@@ -17,7 +17,7 @@ from unittest import mock
 from benchmarks.support.measured import measure
 
 FILES, LINES = 100, 14_000
-"""Each file has about 1 MB."""
+"""The number of input files, and the lines per file. Each file is about 1 MB."""
 ROUNDS = 1
 PLANNED_FILES = 1_000, 10_000, 100_000
 JOB = """
@@ -50,7 +50,7 @@ class Runs:
         os.environ["XDG_CACHE_HOME"] = str(self._folder / f"cache-{next(self._numbers)}")
 
     def seconds(self, inputs: Path, *flags: str) -> float:
-        """Of the whole command."""
+        """Run the job with `mapreduce run`, and return the duration of the whole command."""
         output = self._folder / f"out-{next(self._numbers)}"
         arguments = "run", self._folder / "words.py", inputs, "-o", output, *flags
         return measure([sys.executable, "-m", "mapreduce", *map(str, arguments)]).seconds
@@ -62,7 +62,7 @@ def write_book(path: Path) -> None:
     path.write_text("\n".join(lines))
 
 
-def saved(runs: Runs, books: Path) -> None:
+def report_savings(runs: Runs, books: Path) -> None:
     books.mkdir()
     for number in range(FILES):
         write_book(books / f"{number:03}.txt")
@@ -82,8 +82,8 @@ def saved(runs: Runs, books: Path) -> None:
         print(f"| {splits} | {plain:.2f} s | {cells} |", flush=True)
 
 
-def planning(runs: Runs, folder: Path) -> None:
-    """A dry run lists the files, plans a task for each, and looks all tasks up."""
+def report_planning(runs: Runs, folder: Path) -> None:
+    """Time dry runs, which list the files, plan a task per file, and look up cached results."""
     folder.mkdir()
     runs.new_cache()
     print("\n| files and map tasks | dry run | for each further file |\n|---|---|---|")
@@ -100,8 +100,8 @@ def planning(runs: Runs, folder: Path) -> None:
 def main() -> None:
     with tempfile.TemporaryDirectory(prefix="bench-reuse-") as name, mock.patch.dict(os.environ):
         runs = Runs(Path(name))
-        saved(runs, Path(name, "books"))
-        planning(runs, Path(name, "many"))
+        report_savings(runs, Path(name, "books"))
+        report_planning(runs, Path(name, "many"))
 
 
 if __name__ == "__main__":

@@ -1,16 +1,16 @@
-"""A million records of 100 bytes, sorted over all parts: one part behind the other is in order."""
+"""Measures sorting a million 100-byte records into a total order across all part files."""
 
 from benchmarks.data import tables
 from benchmarks.support.contest import (
     PROCESSES,
     Aim,
     Contestant,
-    hold,
     in_order,
     mrjob,
     ours,
     pipeline,
     python,
+    run_contest,
 )
 
 RECORDS = 1_000_000
@@ -24,7 +24,7 @@ OTHERS = (
     Contestant("DuckDB", python("with_duckdb", "sort"), ("duckdb",)),
     FRAME,
     RDD,
-    # One reducer: mrjob has no order over all of them.
+    # Use one reducer, because mrjob can't sort across reducers.
     Contestant("mrjob", mrjob("mrjob_sort", "--jobconf", "mapreduce.job.reduces=1"), ("mrjob",)),
 )
 
@@ -32,7 +32,7 @@ OTHERS = (
 def main() -> None:
     aims = [Aim(OURS.name, BY_HAND.name, 1.8)]
     aims += [Aim(OURS.name, each.name, 0.25) for each in (RDD, FRAME)]
-    hold((BY_HAND, OURS, *OTHERS), [tables.records(RECORDS)], aims, in_order)
+    run_contest((BY_HAND, OURS, *OTHERS), [tables.records(RECORDS)], aims, in_order)
 
 
 if __name__ == "__main__":

@@ -1,13 +1,13 @@
-"""Executables beside a shell: a job of a map and a reduce task, and `cat | map | sort | reduce`.
+"""Compares a streaming job of one map and one reduce task with `cat | map | sort | reduce`.
 
-words    the map writes each word with a 1, the reduce adds up: 17 million short lines, few keys
-python   the same with a map in Python, a program that costs more than what is around it
-pages    the map takes three fields of each line of a log, the reduce counts: as many lines, hardly
-         two of which are the same. Here nothing can be counted, and all has to be sorted.
+    words    a word count, with 17 million short intermediate lines and few keys
+    python   the same word count with a Python mapper, whose own cost dominates
+    pages    a count of page views in a log, whose lines are nearly all distinct and must be sorted
 
-The programs are awk's (mawk) but for the map of "python"; `sort` is GNU's, with LC_ALL=C and as
-many threads as it likes. Three rounds in which they take turns; the outputs are compared. Then the
-word count with splits of 8 MiB, in one slot and in all.
+All programs except the Python mapper are written in awk (mawk). The shell uses GNU sort with
+LC_ALL=C and its default number of threads. The job and the shell take turns for three rounds, and
+their outputs are compared. Finally, the word count runs with 8 MiB splits, in one slot and in all
+slots.
 """
 
 import random
@@ -36,7 +36,7 @@ _COUNT = r"""awk -F'\t' 'function finish(k) { for (k in n) { print k "\t" n[k]; 
 
 
 class Load(NamedTuple):
-    """Two programs, and what they read."""
+    """An input file, with the mapper and reducer commands that process it."""
 
     name: str
     text: Path
@@ -44,8 +44,8 @@ class Load(NamedTuple):
     reducer: str
 
 
-class Took(NamedTuple):
-    """Seconds on the wall, and of processors."""
+class Timing(NamedTuple):
+    """The wall time and the CPU time of a command."""
 
     wall_s: float
     processor_s: float
@@ -68,7 +68,7 @@ def main() -> None:
 
 
 def log_of(size_bytes: int) -> Path:
-    """A log of requests, hardly two lines of which are alike."""
+    """Generate a request log in which almost all lines are distinct."""
 
     def write(path: Path) -> None:
         draw, written = random.Random(3), 0
@@ -81,7 +81,7 @@ def log_of(size_bytes: int) -> Path:
     return cache.made(f"log-{size_bytes}.txt", write)
 
 
-def _round(load: Load) -> tuple[Took, Took]:
+def _round(load: Load) -> tuple[Timing, Timing]:
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
         by_shell, by_job = Path(folder, "shell"), Path(folder, "job")
         programs = f"cat {load.text} | {load.mapper} | LC_ALL=C sort | {load.reducer} > {by_shell}"
@@ -106,7 +106,7 @@ def _job(load: Load, output: Path, split_mib: int) -> list[str]:
     return [*command, *programs, "--split-mib", str(split_mib), "--processes", str(PROCESSES)]
 
 
-def _timed(command: list[str]) -> Took:
+def _timed(command: list[str]) -> Timing:
     before, began = resource.getrusage(resource.RUSAGE_CHILDREN), time.perf_counter()
     done = subprocess.run(command, capture_output=True, text=True)
     wall_s = time.perf_counter() - began
@@ -114,12 +114,12 @@ def _timed(command: list[str]) -> Took:
         sys.exit(f"{shlex.join(command)} failed:\n{done.stderr}")
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     spent = after.ru_utime - before.ru_utime + after.ru_stime - before.ru_stime
-    return Took(wall_s, spent)
+    return Timing(wall_s, spent)
 
 
-def _report(load: Load, rounds: list[tuple[Took, Took]]) -> None:
+def _report(load: Load, rounds: list[tuple[Timing, Timing]]) -> None:
     columns = []
-    for field in Took._fields:
+    for field in Timing._fields:
         shell = [getattr(took, field) for took, _ in rounds]
         job = [getattr(took, field) for _, took in rounds]
         ratio = statistics.median(ours / theirs for theirs, ours in zip(shell, job))
@@ -130,7 +130,7 @@ def _report(load: Load, rounds: list[tuple[Took, Took]]) -> None:
 
 
 def _report_slots(load: Load) -> None:
-    """The same job in one process and in all: with all slots in use it takes as much less time."""
+    """Print a job's time in one slot and in all slots. The speedup should be proportional."""
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
         one = [*_job(load, Path(folder, "one"), 8), "--processes", "1"]
         every = [*_job(load, Path(folder, "all"), 8), "--reducers", str(PROCESSES)]

@@ -1,4 +1,4 @@
-"""Word count over 128 MB of Zipf-distributed text, our four styles beside what others write.
+"""Compares four styles of word count with other tools, on 128 MB of Zipf-distributed text.
 
 natural      `yield word, 1`, and a reducer that adds up, also as the combiner
 folding      the same mapper, with `operator.add` as the combiner
@@ -7,12 +7,14 @@ map_table    a mapper that divides a table of lines into words with pyarrow
 """
 
 from benchmarks.data import zipf
-from benchmarks.support.contest import Aim, Contestant, hold, mrjob, ours, pipeline, python
+from benchmarks.support.contest import Aim, Contestant, mrjob, ours, pipeline, python, run_contest
 
 SIZE_BYTES = 128 << 20
 MANY_WORDS = 200_000
-"""The different words of a second text, half as large and in eight files. Only our first three
-styles and the program by hand count it."""
+"""The vocabulary size of a second input, which is half as large and consists of eight files.
+
+Only our first three styles and the handwritten program run on that input.
+"""
 COUNT = """tr -s ' ' '\\n' < "$2" | sort | uniq -c | awk '{print $2 "\\t" $1}' > "$1/part-0" """
 BY_HAND = Contestant("by hand, multiprocessing", python("handwritten_words"))
 NATURAL = Contestant("`local` runner, natural", ours("words"))
@@ -38,9 +40,13 @@ AIMS = (
 
 
 def main() -> None:
-    hold((BY_HAND, NATURAL, FOLDING, BATCHES, COLUMNS, *OTHERS), [zipf.text(SIZE_BYTES)], AIMS)
+    run_contest(
+        (BY_HAND, NATURAL, FOLDING, BATCHES, COLUMNS, *OTHERS), [zipf.text(SIZE_BYTES)], AIMS
+    )
     print(f"\nWith {MANY_WORDS:,} different words:\n")
-    hold((BY_HAND, NATURAL, FOLDING, BATCHES), [zipf.texts(SIZE_BYTES // 2, 8, MANY_WORDS)], AIMS)
+    run_contest(
+        (BY_HAND, NATURAL, FOLDING, BATCHES), [zipf.texts(SIZE_BYTES // 2, 8, MANY_WORDS)], AIMS
+    )
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
-"""The programs that the benchmarks of jobs run, each in a process of its own.
+"""Programs that the benchmarks run as separate processes.
 
-Called with the name of a workload (those for one workload have it in their own name), an output
-folder that is not there yet, and the input files.
+The usual arguments are a workload name, an output folder that does not exist yet, and the input
+files. A program that implements only one workload takes no workload name.
 """

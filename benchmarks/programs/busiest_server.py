@@ -1,11 +1,13 @@
-"""How many cores the servers of `mapreduce cluster` can keep busy in a shuffle.
+"""Estimates how many cores the servers of `mapreduce cluster` can keep busy in a shuffle.
 
     mapreduce cluster -- python -m benchmarks.programs.busiest_server
 
-A server answers in one thread. So a job can use at most its tasks' CPU time, divided by that
-of the busiest thread of any server. Prints the number of nodes, and two medians for each shuffle:
-that figure, and the bytes that the busiest node has written to files, divided by the nodes' mean.
-The optional argument is the number of jobs for each median.
+A server handles requests in one thread. So the number of cores that a job can use is at most its
+tasks' CPU time divided by the CPU time of the busiest server thread.
+
+The program prints the number of nodes, and two medians for each shuffle: the number of cores, and
+the bytes that the busiest node wrote, divided by the nodes' mean. The optional argument is the
+number of jobs per median.
 """
 
 import base64
@@ -57,7 +59,7 @@ def write_inputs(folder: Path, size_mb: int) -> None:
 
 
 def threads_s(servers: list[psutil.Process]) -> Counter[int]:
-    """The CPU time of each thread."""
+    """Return the CPU time of each server thread, by thread ID."""
     threads = (thread for server in servers for thread in server.threads())
     return Counter({thread.id: thread.user_time + thread.system_time for thread in threads})
 
@@ -92,9 +94,9 @@ def measure(
 
 
 def main(jobs: int = JOBS) -> None:
-    servers = psutil.Process().parent().children()  # and this program, which may be the limit too
+    servers = psutil.Process().parent().children()  # includes this program, a possible bottleneck
     print(len(nodes_among(servers)))
-    # A job takes longer on few cores than on many, so the cost of mere waiting must not count.
+    # Measure the idle CPU use in order to subtract it, because a job runs longer on few cores.
     Dataset.range(4).collect()
     before_s = threads_s(servers)
     Dataset.from_items([IDLE_S]).map(time.sleep).collect()

@@ -1,6 +1,6 @@
 """Converts each file of a folder: `converting.py SIDE SOURCE TARGET MILLISECONDS [CLUSTER]`.
 
-The side is "joblib", "per_file" for a task for each file, or "combined" for the default splits.
+SIDE is "joblib", "per_file" for one task per file, or "combined" for the default splits.
 """
 
 import shutil
@@ -13,7 +13,7 @@ PROCESSES = 2
 
 
 def copied(source: Path, target: Path, milliseconds: int) -> Path:
-    """Copy a file, and use this much CPU time."""
+    """Use `milliseconds` of CPU time, and then copy a file."""
     end = time.thread_time() + milliseconds / 1000
     while time.thread_time() < end:
         sum(range(1000))
@@ -27,7 +27,7 @@ def of_item(item: tuple[str, Path], milliseconds: int) -> tuple[str, Path]:
 
 
 def main(side: str, source: str, target: str, milliseconds: str, cluster: str = "") -> int:
-    """Returns the number of files in the output."""
+    """Convert the folder, and return the number of output files."""
     if side == "joblib":
         import joblib
 

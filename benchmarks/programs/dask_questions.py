@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.tables.questions` for Dask's DataFrame: QUESTION OUTPUT FOLDER."""
+"""Runs a query of `benchmarks.tables.questions` with Dask. Arguments: QUESTION OUTPUT FOLDER."""
 
 import sys
 from datetime import date
@@ -46,7 +46,7 @@ def of_sales(name, folder):
 
 
 def with_dates(folder, table="visits"):
-    """By default dates would be Python objects, and then strings."""
+    """Read a table with Arrow types, so that dates don't become Python objects and then strings."""
     return dd.read_parquet(f"{folder}/{table}", dtype_backend="pyarrow")
 
 

@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.tables.questions` for DuckDB: QUESTION OUTPUT FOLDER."""
+"""Runs a query of `benchmarks.tables.questions` with DuckDB. Arguments: QUESTION OUTPUT FOLDER."""
 
 import sys
 from pathlib import Path

@@ -1,5 +1,4 @@
-"""The embeddings example as a job, and its functions in a process pool that loads the model once in
-each process."""
+"""Runs the embeddings example as a job, or in a pool that loads the model once per process."""
 
 import functools
 import multiprocessing
@@ -36,6 +35,6 @@ def ours(output: str, books: str, model: str) -> None:
 
 
 if __name__ == "__main__":
-    os.environ |= {"OMP_NUM_THREADS": "1", "RAYON_NUM_THREADS": "1"}  # on any number of cores
+    os.environ |= {"OMP_NUM_THREADS": "1", "RAYON_NUM_THREADS": "1"}  # one thread per process
     name, output, books, tokenizer, _ = sys.argv[1:]
     {"by-hand": by_hand, "ours": ours}[name](output, books, str(Path(tokenizer).parent))

@@ -1,4 +1,4 @@
-"""The user's functions in the benchmark `everyday`, for all programs that call Python for a row."""
+"""The per-row Python functions that the programs of the `everyday` benchmark share."""
 
 import hashlib
 

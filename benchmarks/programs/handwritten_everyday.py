@@ -1,5 +1,7 @@
-"""What one writes by hand for everyday work: a pool of processes with a task for each file.
-PageRank is one plain process."""
+"""Handwritten versions of the everyday workloads, using a process pool with one task per file.
+
+PageRank runs in a single process.
+"""
 
 import csv
 import json
@@ -66,7 +68,7 @@ def _copy_lines(path: Path, part: Path, are_kept: list[bool]) -> None:
 
 
 def distinct(output: Path, folder: Path) -> None:
-    """Two passes: the first finds the lines to keep, the second copies them."""
+    """Remove duplicates in two passes: find the lines to keep, and then copy them."""
     seen, are_kept = set(), []
     for digests in _for_each_file(_digests, folder):
         are_kept.append([not (one in seen or seen.add(one)) for one in digests])

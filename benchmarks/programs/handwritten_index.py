@@ -1,7 +1,7 @@
-"""What one writes by hand to index documents on all cores: two rounds of a multiprocessing.Pool.
+"""A handwritten parallel inverted index, built in two passes with a multiprocessing.Pool.
 
-In the first each process gathers the documents of each word in its slices, and keeps them in a
-file for each partition of the words; in the second each reads the files of its partitions.
+In the first pass, each process collects the documents of each word in its slices, and writes one
+file per partition of the words. In the second pass, each process merges its partitions' files.
 """
 
 import marshal
@@ -19,7 +19,7 @@ PARTITIONS = 4
 
 
 def index_slice(folder: Path, job: tuple[int, Slice]) -> None:
-    """Write what a slice holds: for each partition a dict from word to names of documents."""
+    """Index a slice, and write a dict from word to document names for each partition."""
     number, part = job
     found: defaultdict[str, list[str]] = defaultdict(list)
     for line in text_of(part).split("\n"):

@@ -1,6 +1,6 @@
-"""What one writes by hand to join a large table with a small one on all cores: no shuffle.
+"""A handwritten parallel join of a large table with a small table, without a shuffle.
 
-Every process keeps the small table, the customers, as a dict, and looks up its slices of orders.
+Every process loads the customers into a dict, and uses the dict to join its slices of the orders.
 """
 
 import multiprocessing

@@ -1,8 +1,8 @@
-"""What one writes by hand to sort a file on all cores: a range of the keys for each process.
+"""A handwritten parallel sort, in which each process sorts one key range.
 
-A sample of the records gives the borders. Every process reads the file, keeps what lies between
-its borders, sorts it and writes it, so that no record travels from one process to another. The
-file has to fit in the memory of each.
+The range boundaries come from a sample of the records. Every process reads the whole file, and
+sorts and writes the records in its range, so no records are sent between processes. The file must
+fit in each process's memory.
 """
 
 import multiprocessing
@@ -11,12 +11,12 @@ from pathlib import Path
 
 SAMPLES = 1000
 SAMPLE_BYTES = 1000
-"""More than a record has."""
+"""The bytes to read per sample, which must be more than the length of a record."""
 Range = tuple[Path, Path, bytes, bytes | None]
 
 
-def borders(path: Path, ranges: int) -> list[bytes]:
-    """Where one range ends and the next begins, so that all hold about as many records."""
+def boundaries(path: Path, ranges: int) -> list[bytes]:
+    """Return the boundaries that divide the records into ranges of about equal size."""
     size = path.stat().st_size
     sample = []
     with path.open("rb") as file:
@@ -29,7 +29,7 @@ def borders(path: Path, ranges: int) -> list[bytes]:
 
 
 def sort_range(job: Range) -> None:
-    """Write the records from `low` on and before `high`, sorted."""
+    """Sort and write the records from `low` (inclusive) to `high` (exclusive)."""
     path, part, low, high = job
     lines = path.read_bytes().splitlines(keepends=True)
     if high is None:
@@ -45,7 +45,7 @@ def sort_range(job: Range) -> None:
 def run(output: Path, path: Path, processes: int = 2) -> None:
     """Sort the lines of `path` into files in the folder `output`, one for each process."""
     output.mkdir()
-    lows = [b"", *borders(path, processes)]
+    lows = [b"", *boundaries(path, processes)]
     highs = [*lows[1:], None]
     jobs = [
         (path, output / f"part-{number:05d}", low, high)

@@ -1,7 +1,7 @@
-"""What one writes by hand to count words on all cores: multiprocessing.Pool and Counter.
+"""A handwritten parallel word count with multiprocessing.Pool and Counter.
 
-Each process reads its own slices of the file, counts lines into a Counter, and sends it back; the
-counters are added up, split by a hash into sorted files.
+Each process counts the words in its slices of the file. The parent adds up the counters, and
+partitions the words by hash into sorted files.
 """
 
 import multiprocessing
@@ -18,7 +18,7 @@ PARTITIONS = 4
 def count_slice(part: Slice) -> Counter[str]:
     """Count the words of a slice."""
     counts: Counter[str] = Counter()
-    # Line by line is faster than all at once: a list of all words is more than the caches hold.
+    # Counting line by line is faster, because a list of all words would not fit in the CPU caches.
     for line in text_of(part).split("\n"):
         counts.update(line.split())
     return counts

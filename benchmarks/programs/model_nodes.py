@@ -1,9 +1,9 @@
-"""The nodes of a large cluster.ini, all in one process, as far as the dashboard asks them.
+"""Imitates all nodes of a large cluster in one process, to answer the dashboard's requests.
 
     python -m benchmarks.programs.model_nodes CLUSTER_INI REAL_NODE
 
-What they say of themselves and of the ring comes from nodes in the simulation, which stands still,
-and their metrics from the node at the address REAL_NODE.
+The nodes' status and ring come from a paused simulation. Their metrics are copied from the node at
+the address REAL_NODE.
 """
 
 import math
@@ -35,13 +35,13 @@ from dynamo.values.cluster import ClusterState, Member
 PARTITIONS = 1024
 CALL_BYTES = 1 << 20
 CLOCKS_S = 1000.0
-"""The clocks of simulated machines differ by up to this."""
+"""The maximum difference between the clocks of simulated machines."""
 LAST_HOUR = [[600, 400, 5 + math.sin(number)] for number in range(360)]
 SETTINGS = Settings()
 
 
 class ModelNode:
-    """The calls of one node. zerorpc publishes its public methods."""
+    """The RPC interface of one model node. zerorpc publishes its public methods."""
 
     def __init__(self, machine: Machine, cluster: ClusterState, metrics: dict[str, Any]) -> None:
         assert machine.node

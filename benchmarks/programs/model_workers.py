@@ -1,8 +1,8 @@
-"""Workers that run nothing: they report to a master as real ones do, and say that tasks are done.
+"""Imitates workers that report to a master and claim to finish tasks, but run nothing.
 
     python -m benchmarks.programs.model_workers MASTER WORKERS QUICK_TASKS TASK_S
 
-The first QUICK_TASKS tasks take no time, each further one TASK_S seconds.
+The first QUICK_TASKS tasks finish immediately, and each later task takes TASK_S seconds.
 """
 
 import itertools
@@ -22,12 +22,12 @@ from mapreduce.features.outcomes import FullResult, Outcome
 
 SLOTS = 4
 TIMEOUT_S = 60.0
-"""The master is busy for some seconds when a job of 100,000 tasks begins."""
+"""The RPC timeout. It is long because starting 100,000 tasks keeps the master busy for seconds."""
 COUNTERS = {"map_input_records": 100, "map_input_bytes": 4096, "map_output_records": 0}
 
 
 class ModelWorker:
-    """One worker. `durations_s` yields how long each task takes."""
+    """A worker that only pretends to run tasks. `durations_s` yields how long each task takes."""
 
     def __init__(self, number: int, master: str, durations_s: Iterator[float]) -> None:
         self._number = number
@@ -70,7 +70,7 @@ class ModelWorker:
 
 
 def _result(seconds: float) -> FullResult:
-    """That of a small map task without output."""
+    """Return the result of a small map task that has no output."""
     return FullResult(counters=COUNTERS, seconds=seconds, records=100)
 
 

@@ -12,7 +12,7 @@ class Join(MRJob):
     SORT_VALUES = True
 
     def mapper(self, customer, rest):
-        # The table by the file's name, as in Hadoop; "customers" sorts before "orders".
+        # As in Hadoop, the file name identifies the table. "customers" sorts before "orders".
         table = Path(jobconf_from_env("mapreduce.map.input.file")).name
         yield customer, f"{table[0]}{rest}"
 

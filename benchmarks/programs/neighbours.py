@@ -15,7 +15,7 @@ from mapreduce import Cluster, Dataset, Job
 CONFIG = "cluster.ini"
 SPARE = "n4"
 LINES = "lines.txt"
-"""A local file that does not compress."""
+"""The name of a local input file with incompressible content."""
 
 
 def dynamo(*arguments: str) -> None:

@@ -1,5 +1,6 @@
-"""Runs one kind of action again and again, and prints the CPU seconds of the first and of
-each later one. It uses only public names, so older versions run it too. See
+"""Repeats an action, and prints the CPU seconds of the first run and the mean of later runs.
+
+This program uses only public names, so it also runs on older versions. See
 `benchmarks.local_jobs.processes`.
 """
 
@@ -31,7 +32,7 @@ def with_duckdb() -> Callable[[int], object]:
 
 
 def cpu_s() -> float:
-    """Of this process and all its descendants, also those that have ended."""
+    """Return the CPU time of this process and all its descendants, running or terminated."""
     total = sum(os.times()[:4])
     for process in psutil.Process().children(recursive=True):
         with contextlib.suppress(psutil.Error):

@@ -1,4 +1,4 @@
-"""Sums and counts by a field, as users write them."""
+"""Computes sums and counts by a field with `Dataset.aggregate`."""
 
 import sys
 

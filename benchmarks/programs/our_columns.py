@@ -1,4 +1,4 @@
-"""Workloads by columns, on the `local` runner. They need pyarrow, which `our_jobs` do not."""
+"""Columnar workloads on the `local` runner. Unlike `our_jobs`, they need pyarrow."""
 
 import sys
 from pathlib import Path

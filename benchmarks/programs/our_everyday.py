@@ -1,4 +1,4 @@
-"""Everyday work as pipelines, on the `local` runner."""
+"""The everyday workloads as `Dataset` pipelines, on the `local` runner."""
 
 import sys
 
@@ -20,7 +20,7 @@ def link(line: str) -> tuple[int, int]:
 
 
 def pagerank(output: str, path: str, **options) -> None:
-    """Each round is an action, as in a loop that looks at the ranks to decide when to stop."""
+    """Compute PageRank with one action per round, like a loop that checks for convergence."""
     links = Dataset.read(path).map(link).group_by_key().persist(**options)
     ranks = links.map_values(lambda _: 1.0)
     for _ in range(user.ROUNDS):

@@ -1,4 +1,4 @@
-"""The workloads as jobs of ours, on the `local` runner."""
+"""The benchmark workloads as class-based jobs, on the `local` runner."""
 
 import operator
 import sys

@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.tables.questions` as datasets: QUESTION OUTPUT FOLDER."""
+"""Runs a query of `benchmarks.tables.questions` as a dataset. Arguments: QUESTION OUTPUT FOLDER."""
 
 import sys
 from datetime import date, datetime

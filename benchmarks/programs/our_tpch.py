@@ -1,4 +1,7 @@
-"""The queries of tpch.sql as datasets. `select` only shapes answers: the engine prunes columns."""
+"""The queries of tpch.sql as datasets.
+
+`select` is only used to choose the result columns, because the engine prunes unused columns itself.
+"""
 
 from mapreduce import Dataset
 
@@ -8,7 +11,7 @@ TO_PART, TO_SUPPLIER = {"l_partkey": "p_partkey"}, {"l_suppkey": "s_suppkey"}
 
 
 class Tables:
-    """Each attribute is a table in `folder`. `options` are for the actions of scalar subqueries."""
+    """The tables in `folder`, as attributes. `options` are used to run scalar subqueries."""
 
     def __init__(self, folder, **options):
         self.folder, self.options = folder, options
@@ -38,7 +41,7 @@ def sums(rows, key, **terms):
 
 
 def ranked(rows, first, *ties):
-    """With the largest `first` on top."""
+    """Sort by the column `first` in descending order, and then by `ties` in ascending order."""
     return rows.sort([first, *ties], reverse=[True] + [False] * len(ties))
 
 

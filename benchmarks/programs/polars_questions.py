@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.tables.questions` for Polars: QUESTION OUTPUT FOLDER."""
+"""Runs a query of `benchmarks.tables.questions` with Polars. Arguments: QUESTION OUTPUT FOLDER."""
 
 import functools
 import os

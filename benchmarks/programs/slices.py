@@ -1,4 +1,4 @@
-"""What the programs by hand share: files in slices, each read at line ends."""
+"""Divides files into slices of whole lines, for the handwritten programs."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -8,8 +8,10 @@ Slice = tuple[Path, int, int]
 
 
 def slices(path: Path, at_least: int = 1) -> Sequence[Slice]:
-    """A file in `at_least` slices, of 16 MiB at most: its path, and where they start and stop.
-    Of a folder, the slices of each file."""
+    """Divide a file into `at_least` or more (path, start, stop) slices of at most 16 MiB.
+
+    If `path` is a folder, return the slices of all its files.
+    """
     if path.is_dir():
         return [part for file in sorted(path.iterdir()) for part in slices(file)]
     size = path.stat().st_size
@@ -18,7 +20,7 @@ def slices(path: Path, at_least: int = 1) -> Sequence[Slice]:
 
 
 def text_of(part: Slice) -> str:
-    """The lines that begin in a slice, without the last one's end."""
+    """Return the lines that begin in a slice, without the final newline."""
     path, start, stop = part
     with path.open("rb") as file:
         if start:

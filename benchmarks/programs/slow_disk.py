@@ -1,9 +1,9 @@
-"""A server whose disk can be made slow.
+"""Runs a server whose disk can be slowed down.
 
     python -m benchmarks.programs.slow_disk MODULE ARGUMENTS...    # for `python -m MODULE ...`
 
-While there is a file FOLDER.fsync beside a node's folder, each commit with fsync takes as many
-seconds longer as the file says. With `inf` it hangs until the file changes.
+If a file FOLDER.fsync exists next to a node's folder, each commit with fsync is delayed by the
+number of seconds in that file. With `inf`, the commit hangs until the file changes.
 """
 
 import runpy
@@ -16,7 +16,7 @@ from dynamo.disk.contract import Write
 from dynamo.disk.local import LocalDisk
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server
 
-LOOK_S = 0.01
+POLL_S = 0.01
 
 
 class SlowDiskProcesses(ClusterProcesses):
@@ -29,7 +29,7 @@ class SlowDiskProcesses(ClusterProcesses):
 
 
 def delay_fsync(folder: Path, fsync_s: float) -> None:
-    """Slow down the disk of the node with this folder; 0.0 ends that."""
+    """Delay each fsync of the node that uses `folder`. Pass 0.0 to remove the delay."""
     new = folder.with_suffix(".new")
     new.write_text(str(fsync_s))
     new.replace(folder.with_suffix(".fsync"))
@@ -50,7 +50,7 @@ def main(module: str) -> None:
     ) -> None:
         began_at = time.monotonic()
         while sync and time.monotonic() < began_at + _delay_s(self._folder):
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         commit(self, writes, sync=sync, use_reserve=use_reserve)
 
     LocalDisk.commit = late  # type: ignore[method-assign]

@@ -1,6 +1,7 @@
-"""Twelve programs whose function is slow: `slow_functions.py WORK_S NAME...`.
+"""Twelve pipelines that call a slow function: `slow_functions.py WORK_S NAME...`.
 
-The calls of each sleep for WORK_S seconds together. It prints the seconds of each action.
+Each pipeline's calls sleep for WORK_S seconds in total. The program prints each pipeline's
+duration.
 """
 
 import random
@@ -9,12 +10,12 @@ import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import pandas  # tasks find it imported: on pretended cores, 64 imports would wait for each other
+import pandas  # preloaded for the tasks, because 64 imports on a few real cores would be slow
 
 from mapreduce import Dataset
 
 PORTIONS = 250
-"""With the default work, each has ten seconds of it."""
+"""The number of portions per pipeline. By default, each portion takes about ten seconds."""
 
 
 class Program(NamedTuple):

@@ -1,4 +1,4 @@
-"""The questions of `benchmarks.tables.questions` in SQL, for DuckDB and Polars."""
+"""The queries of `benchmarks.tables.questions` in SQL, for DuckDB and Polars."""
 
 from itertools import pairwise
 from pathlib import Path
@@ -33,7 +33,7 @@ SQL = {
 
 
 def tables_of(name, folder):
-    """The name and the files of each table in a question."""
+    """Return the file pattern of each table that a query reads, by table name."""
     if name in CSV_FILES:
         return {"sales": f"{folder}/{CSV_FILES[name]}"}
     words = SQL[name].split()

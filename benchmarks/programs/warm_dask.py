@@ -1,12 +1,14 @@
-"""Dask's distributed scheduler on this machine, warm: tiny jobs and empty tasks. See
-`benchmarks.baselines.warm`."""
+"""Times tiny jobs and empty tasks on Dask's distributed scheduler, after a warm-up.
+
+See `benchmarks.baselines.warm`.
+"""
 
 import sys
 
 from dask import bag
 from distributed import Client
 
-from benchmarks.baselines.warm import LINES, NUMBERS, PROCESSES, say_seconds
+from benchmarks.baselines.warm import LINES, NUMBERS, PROCESSES, report_seconds
 
 
 def nothing(number: int) -> None:
@@ -29,9 +31,9 @@ def main(*arguments: str) -> None:
 
         what, number = arguments
         if what == "action":
-            say_seconds(action, tasks, "tiny", number)
+            report_seconds(action, tasks, "tiny", number)
         else:
-            say_seconds(tiny, tasks, what, number)
+            report_seconds(tiny, tasks, what, number)
 
 
 if __name__ == "__main__":

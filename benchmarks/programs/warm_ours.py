@@ -1,4 +1,4 @@
-"""Trivial actions with one of our runners. See `benchmarks.local_jobs.actions`."""
+"""Times trivial actions with one of our runners. See `benchmarks.local_jobs.actions`."""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""PySpark on this machine, local[2], warm: tiny jobs and empty tasks.
+"""Times tiny jobs and empty tasks on PySpark (local[2]), after a warm-up.
 
 See `benchmarks.baselines.warm`.
 """
@@ -6,7 +6,7 @@ See `benchmarks.baselines.warm`.
 import sys
 from operator import add
 
-from benchmarks.baselines.warm import LINES, say_seconds
+from benchmarks.baselines.warm import LINES, report_seconds
 from benchmarks.programs.with_pyspark import session
 
 
@@ -22,7 +22,7 @@ def main(*arguments: str) -> None:
     def tasks(number: int) -> None:
         context.parallelize(range(number), number).foreachPartition(lambda part: None)
 
-    say_seconds(tiny, tasks, *arguments)
+    report_seconds(tiny, tasks, *arguments)
     spark.stop()
 
 

@@ -1,4 +1,4 @@
-"""Ray on this machine, warm: tiny jobs and empty tasks. See `benchmarks.baselines.warm`."""
+"""Times tiny jobs and empty tasks on Ray, after a warm-up. See `benchmarks.baselines.warm`."""
 
 import logging
 import sys
@@ -6,7 +6,7 @@ from collections import Counter
 
 import ray
 
-from benchmarks.baselines.warm import LINES, PROCESSES, say_seconds
+from benchmarks.baselines.warm import LINES, PROCESSES, report_seconds
 
 
 @ray.remote
@@ -34,5 +34,5 @@ def tasks(number: int) -> None:
 
 if __name__ == "__main__":
     ray.init(num_cpus=PROCESSES, logging_level=logging.ERROR, include_dashboard=False)
-    say_seconds(tiny, tasks, *sys.argv[1:])
+    report_seconds(tiny, tasks, *sys.argv[1:])
     ray.shutdown()

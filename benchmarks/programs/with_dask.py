@@ -1,4 +1,4 @@
-"""The workloads by Dask's bags, in two processes. Bags have no sort.
+"""The benchmark workloads as Dask bags in two processes, except the sort, which bags lack.
 
 `python -m benchmarks.programs.with_dask words OUTPUT INPUT`
 """
@@ -24,9 +24,9 @@ def index(documents: str) -> bag.Bag:
 
 
 def join(customers: str, orders: str) -> bag.Bag:
-    """Bags join with what fits in memory: a bag of one partition, which each task is given."""
+    """Join orders with customers, which Dask needs as one partition that it sends to each task."""
     joined = _table(orders).join(_table(customers, block=None), 0, 0)
-    # A pair of rows, the customer's first.
+    # Each joined item is a (customer row, order row) pair.
     return joined.map(lambda rows: (*rows[0], rows[1][1]))
 
 
@@ -46,7 +46,7 @@ def _pages(group: tuple[str, list[tuple[str, int, str]]]) -> Fields:
 
 
 def _table(path: str, block: str | None = BLOCK) -> bag.Bag:
-    """A file's lines, each in two at its tab."""
+    """Read a file as (key, rest) pairs, splitting each line at its first tab."""
     return bag.read_text(path, blocksize=block).map(_fields)
 
 

@@ -1,4 +1,4 @@
-"""The workloads in SQL, by DuckDB.
+"""The benchmark workloads as SQL queries for DuckDB.
 
 `python -m benchmarks.programs.with_duckdb words OUTPUT INPUT`
 """

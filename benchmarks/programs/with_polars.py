@@ -1,4 +1,4 @@
-"""Everyday work by Polars, in its own expressions: no Python runs for a row."""
+"""The everyday workloads as native Polars expressions, which run no Python code per row."""
 
 import os
 import sys
@@ -6,7 +6,7 @@ from pathlib import Path
 
 from benchmarks.programs import everyday_functions as user
 
-os.environ["POLARS_MAX_THREADS"] = "2"  # it is read on import
+os.environ["POLARS_MAX_THREADS"] = "2"  # Polars reads this variable on import
 
 import polars
 from polars import col

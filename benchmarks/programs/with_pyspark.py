@@ -1,4 +1,4 @@
-"""The workloads by PySpark, local[2]: with Python functions (RDD) and with Spark's own (DataFrame).
+"""The benchmark workloads on PySpark (local[2]), both as RDDs and as native DataFrames.
 
 `python -m benchmarks.programs.with_pyspark words OUTPUT INPUT`
 """
@@ -20,7 +20,7 @@ MEMORY = "4g"
 
 
 def session() -> SparkSession:
-    """A session whose Python processes have started, like the JVM."""
+    """Return a Spark session whose JVM and Python processes have already started."""
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
     spark = (
         SparkSession.builder.master(MASTER)
@@ -87,7 +87,7 @@ def join_frame(spark: SparkSession, output: str, customers: str, orders: str) ->
 
 
 def _table(spark: SparkSession, path: str) -> RDD:
-    """A file's lines, each in two at its tab."""
+    """Read a file as (key, rest) pairs, splitting each line at its first tab."""
     return spark.sparkContext.textFile(path).map(lambda line: tuple(line.split("\t", 1)))
 
 

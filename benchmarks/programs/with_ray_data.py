@@ -1,6 +1,6 @@
-"""Everyday work by Ray Data, with the same functions for rows as ours.
+"""The everyday workloads on Ray Data, with the same per-row functions as our pipelines.
 
-Groups are made by Ray's sort: its shuffle by hashes wants more than two processors for its actors.
+Grouping uses Ray's sort, because the actors of its hash shuffle need more than two CPUs.
 """
 
 import logging
@@ -33,13 +33,13 @@ def _summed(table: pyarrow.Table) -> pyarrow.Table:
 
 
 def _totals(pairs: ray.data.Dataset) -> ray.data.Dataset:
-    """The sum for each key, by Arrow. `groupby().sum()` would run Python for each key."""
+    """Sum the values by key with Arrow, because `groupby().sum()` would run Python per key."""
     partial = pairs.map_batches(_summed, batch_format="pyarrow", batch_size=None).repartition(1)
     return partial.map_batches(_summed, batch_format="pyarrow", batch_size=None)
 
 
 def pagerank(output: Path, path: str) -> None:
-    """The ranks are sent to the tasks, as Ray's join needs its shuffle by hashes."""
+    """Compute PageRank by broadcasting the ranks, because Ray's join needs its hash shuffle."""
 
     def shares(row: dict, ranks: dict[int, float]) -> dict:
         return {"key": row["target"], "value": ranks[row["page"]] / counts[row["page"]]}
@@ -62,7 +62,7 @@ def parquet(output: Path, folder: str) -> None:
 
 
 def distinct(output: Path, folder: str) -> None:
-    """A sort keeps equal keys in one block."""
+    """Remove duplicates within each block, after a sort has put equal keys in the same block."""
 
     def firsts(table: pyarrow.Table) -> pyarrow.Table:
         ids = table.group_by("digest").aggregate([("id", "min")])["id_min"]

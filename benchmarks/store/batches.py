@@ -1,8 +1,9 @@
-"""Batch puts and gets of tens of thousands of keys, beside what LevelDB alone takes for them.
+"""Compares batch puts and gets of tens of thousands of keys with using LevelDB directly.
 
-Three nodes, N=3, W=2, R=2, fsync on, values of 100 bytes, new keys. Beside it LevelDB writes the
-same keys and values to three databases in turn, 1,000 keys and one fsync at a time, and reads each
-from two of them: the work of the disks without versions, network and other processes.
+The cluster has three nodes (N=3, W=2, R=2, fsync on). All keys are new, and values are 100 bytes.
+The baseline writes the same data to three LevelDB databases in turn, with one fsync per 1,000 keys,
+and reads each key from two databases. This is the same disk work, without versioning, networking or
+other processes.
 """
 
 import tempfile
@@ -43,7 +44,7 @@ def main() -> None:
 
 
 def _rate(action: Callable[[], object]) -> float:
-    """Thousands of keys a second."""
+    """Time `action`, and return its rate in thousands of keys per second."""
     began = time.perf_counter()
     action()
     return KEYS / (time.perf_counter() - began) / 1000

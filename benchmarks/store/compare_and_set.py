@@ -1,7 +1,8 @@
-"""What a compare-and-set costs beside a put, and what becomes of 16 contenders for one key.
+"""Compares compare-and-set with put, and measures 16 clients that contend for one key.
 
-Three nodes on this machine, N=3, W=2, fsync on, values of 100 bytes. One caller puts a new key and
-creates another, in turns. Each contender has its own client, and adds to one counter.
+Three nodes run on this machine (N=3, W=2, fsync on), and values are 100 bytes. First, one caller
+creates keys alternately with put and with compare-and-set. Then all contenders increment a shared
+counter, each with its own client.
 """
 
 import time
@@ -43,7 +44,7 @@ def main() -> None:
 
 
 def _without_contention(store: Client) -> tuple[float, float]:
-    """The medians of a put and of a compare-and-set, in milliseconds."""
+    """Return the median latencies of a put and of a compare-and-set, in milliseconds."""
     puts, sets = [], []
     for turn in range(TURNS):
         puts.append(_milliseconds(partial(store.put, f"put/{turn}", VALUE)))
@@ -58,7 +59,7 @@ def _milliseconds(call: Callable[[], object]) -> float:
 
 
 def _contend(running: Running) -> int:
-    """Returns the number of tries. After a conflict the next one follows without a pause."""
+    """Increment the counter, retrying conflicts immediately, and return the number of tries."""
     done = tries = 0
     with Client(running.config.node_addresses.values()) as store:
         while done < INCREMENTS:

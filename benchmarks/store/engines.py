@@ -1,7 +1,7 @@
-"""The store on LevelDB and on RocksDB, in turns.
+"""Compares the store's speed on LevelDB and on RocksDB.
 
-Two clusters of three nodes on one disk, N=3, W=2, R=2, fsync on, one for each engine. Each row is
-measured on one and then on the other, and the ratio is RocksDB's time divided by LevelDB's.
+Each engine has its own three-node cluster (N=3, W=2, R=2, fsync on) on the same disk. Each row is
+measured alternately on both clusters. The ratio is RocksDB's time divided by LevelDB's.
 """
 
 import io
@@ -38,7 +38,7 @@ def main() -> None:
 
 
 def _row(what: str, level: Running, rocks: Running, rate: Callable[[Running, int], float]) -> None:
-    """Medians of all rounds; `rate` is given the number of the round."""
+    """Print both engines' median rates. `rate` receives a cluster and the round number."""
     pairs = [(rate(level, number), rate(rocks, number)) for number in range(ROUNDS)]
     ratios = sorted(ours / theirs for ours, theirs in pairs)
     ours, theirs = (median(rates) for rates in zip(*pairs))

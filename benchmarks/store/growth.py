@@ -1,8 +1,8 @@
-"""What ten times as much takes: keys in one call, one large file, a folder of small files.
+"""Measures the cost of ten times the data in a batch put, a large file and many small files.
 
-Three nodes, N=3, W=2, fsync on; each measurement has a cluster of its own. Beside the time stand
-the CPU seconds of the nodes, which other programs on the machine change less, and the most memory
-that one of the nodes has at the end, without mapped files.
+Each measurement uses a new three-node cluster (N=3, W=2, fsync on). The table shows the wall time
+and the nodes' CPU time, which is less affected by other programs. It also shows the largest node's
+memory at the end, excluding mapped files.
 """
 
 import os
@@ -23,7 +23,7 @@ TIMEOUT_S = 60.0
 
 
 class Cost(NamedTuple):
-    """What one piece of work took of the time, and of the nodes."""
+    """A workload's wall time, the nodes' CPU time, and the largest node's memory."""
 
     seconds: float
     cpu_s: float
@@ -61,7 +61,7 @@ def processor_s(client: Client) -> float:
     return sum(process["processor_s"] for process in processes(client))
 
 
-# Each returns the seconds that its own part took -------------------------------------------------
+# Workloads, which each return their duration without setup ---------------------------------------
 
 
 def put_keys(client: Client, size: int) -> float:
@@ -72,7 +72,7 @@ def put_keys(client: Client, size: int) -> float:
 
 
 def write_file(client: Client, size: int) -> float:
-    """A file of `size` MiB that can't be compressed, and takes no memory here."""
+    """Stream an incompressible file of `size` MiB to the store."""
     began = time.perf_counter()
     with files.Writer(client) as writer:
         for _ in range(size):
@@ -82,7 +82,7 @@ def write_file(client: Client, size: int) -> float:
 
 
 def put_folder(client: Client, size: int) -> float:
-    """What `dynamo put -r` does, with one local file in place of `size` that are alike."""
+    """Upload `size` small files as `dynamo put -r` does, reading one local file repeatedly."""
     with tempfile.NamedTemporaryFile() as file:
         file.write(os.urandom(SMALL_FILE_BYTES))
         file.flush()

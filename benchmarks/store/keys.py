@@ -1,7 +1,7 @@
-"""What keys cost: the store and a job with encrypted connections, and without, in turns.
+"""Measures the cost of encrypted connections for store requests and for a job.
 
-Two clusters of three nodes, N=3, W=2, fsync on, and a worker. What counts is the CPU time of
-all servers and of the client, and its ratio; a round of one cluster follows that of the other.
+An encrypted and an unencrypted cluster take turns. Each has three nodes (N=3, W=2, fsync on) and a
+worker. Requests are compared by the CPU time of the nodes and the client, and the job by wall time.
 """
 
 import io
@@ -52,7 +52,7 @@ def main() -> None:
 
 
 def _row(what: str, plain: Running, keyed: Running, cost: Callable[[Running, int], float]) -> None:
-    """Medians of all rounds, in microseconds; the first round only warms up."""
+    """Print both clusters' median costs in microseconds, ignoring a warm-up round."""
     pairs = [(cost(keyed, number), cost(plain, number)) for number in range(ROUNDS + 1)][1:]
     ratios = sorted(with_keys / without for with_keys, without in pairs)
     with_keys, without = (median(costs) * 1e6 for costs in zip(*pairs))
@@ -61,7 +61,7 @@ def _row(what: str, plain: Running, keyed: Running, cost: Callable[[Running, int
 
 
 def _processor_s(running: Running, work: Callable[[], object]) -> float:
-    """CPU time of the nodes and of this process."""
+    """Return the CPU time that the nodes and this process use during `work`."""
     before = processor_s(running.client) + time.process_time()
     work()
     return processor_s(running.client) + time.process_time() - before

@@ -1,18 +1,19 @@
-"""Does the same work cost more in a store with ten times the keys?
+"""Measures whether the same work costs more in a store with ten times as many keys.
 
     python -m benchmarks.store.many_keys [--keys 1000000 10000000] [--join 2000000]
         [--folder FOLDER]
 
-Three nodes with fsync start on filled disks (`benchmarks.data.filled`). All the time an application
-sends 100 requests a second, half gets and half puts of random stored keys. In this order:
+Three nodes with fsync start on prefilled databases (`benchmarks.data.filled`). An application
+continuously sends 100 requests a second, half gets and half puts of random stored keys. The phases
+run in this order:
 
-    steady     its 99th percentile, and the CPU time, writes and memory of a node
-    repair     one node lacks 100 keys that no client reads: the mean time until it has them
-    merge      `steady` after all nodes have written out their buffers, as they do every 16 MiB
-    restart    `repair` from the node's start, after it has missed the keys in an orderly stop
-    crash      the same after SIGKILL, so that it must hash all its keys
+    steady     the application's 99th percentile, and a node's CPU time, writes and memory
+    repair     the mean time until a node recovers 100 missing keys that no client reads
+    merge      like `steady`, after all nodes have flushed their buffers, as they do every 16 MiB
+    restart    like `repair`, timed from the node's start after a clean stop
+    crash      like `restart`, but after SIGKILL, so that the node must hash all its keys
 
-Last, a fourth node joins a store of a size of its own.
+Finally, a fourth node joins a separate store, whose size is set by --join.
 """
 
 import argparse
@@ -54,7 +55,7 @@ PATIENCE_S = 3600.0
 AIM = "aim: with ten times the keys, 99%, CPU time and repair grow at most 1.5 times"
 
 Figures = dict[str, float]
-"""By the title of their row."""
+"""Measured values, keyed by the title of their table row."""
 
 
 def main(arguments: Sequence[str] = ()) -> None:
@@ -70,12 +71,12 @@ def main(arguments: Sequence[str] = ()) -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--keys", type=int, nargs="*", default=[1_000_000, 10_000_000])
-    parser.add_argument("--join", type=int, default=2_000_000, help="keys; 0 for no join")
+    parser.add_argument("--join", type=int, default=2_000_000, help="keys at the join; 0 skips it")
     parser.add_argument("--only", nargs="+", choices=PHASES, default=list(PHASES))
-    parser.add_argument("--seconds", type=float, default=60.0, help="for `steady` and `merge`")
-    parser.add_argument("--rounds", type=int, default=10, help="for `repair`")
+    parser.add_argument("--seconds", type=float, default=60.0, help="length of `steady`, `merge`")
+    parser.add_argument("--rounds", type=int, default=10, help="number of `repair` rounds")
     parser.add_argument("--engine", choices=("leveldb", "rocksdb"))
-    parser.add_argument("--folder", type=Path, help="keeps the filled databases for the next run")
+    parser.add_argument("--folder", type=Path, help="where to keep the databases for later runs")
     return parser
 
 
@@ -93,7 +94,7 @@ def measure(database: Path, keys: int, options: argparse.Namespace) -> Figures:
     figures = {"disk of a node, bytes a key": stored_bytes(database) / keys}
     with filled.cluster(database) as running:
         for name in options.only:
-            if name == "merge":  # a start writes out the buffer
+            if name == "merge":  # a restart flushes the engine's write buffer
                 running.processes.down(say=lambda line: None)
                 running.processes.up(say=lambda line: None)
             _seconds_until(partial(have_compared, running.client))
@@ -108,7 +109,7 @@ def measure(database: Path, keys: int, options: argparse.Namespace) -> Figures:
 def _beside_application(
     running: Running, keys: int, name: str, work: Callable[[], Figures]
 ) -> Figures:
-    """The figures of `work`, and the application's latency meanwhile."""
+    """Run `work` under the application's load, and add the request latency to its figures."""
 
     def request(number: int) -> "Future[Any]":
         key = filled.key_of(random.randrange(keys))
@@ -144,8 +145,11 @@ def _written_bytes(running: Running) -> int:
 
 
 def repair(running: Running, options: argparse.Namespace) -> Figures:
-    """Most of a repair is the wait for the next exchange, so the rounds begin at even distances
-    within that interval."""
+    """Measure the mean time that anti-entropy needs to restore a node's missing keys.
+
+    Most of that time is spent waiting for the next exchange, so the rounds start at evenly spaced
+    offsets within the anti-entropy interval.
+    """
     interval_s, began, took_s = Settings.anti_entropy_s, time.monotonic(), []
     for number in range(options.rounds):
         time.sleep((began + interval_s * number / options.rounds - time.monotonic()) % interval_s)
@@ -190,7 +194,7 @@ def join(database: Path, keys: int) -> None:
             print(f"{keys:,} keys, {row}: {figure:,.1f}")
 
 
-# Single replicas ---------------------------------------------------------------------------------
+# Access to individual replicas -------------------------------------------------------------------
 
 
 def put_only_on(config: ClusterConfig, *names: str) -> list[str]:
@@ -206,7 +210,7 @@ def put_only_on(config: ClusterConfig, *names: str) -> list[str]:
 
 
 def has(config: ClusterConfig, name: str, keys: Sequence[str]) -> bool:
-    """True if the node `name` itself has all `keys`. Unlike a get, this repairs nothing."""
+    """Return whether the node `name` stores all `keys`. Unlike a get, this repairs nothing."""
     request = FetchCopies(inspect.REQUEST_ID, tuple(keys))
     reply = inspect.ask_each({name: config.node_addresses[name]}, request, TIMEOUT_S)[name]
     copies = reply.siblings if isinstance(reply, FetchCopiesReply) else ()
@@ -214,7 +218,7 @@ def has(config: ClusterConfig, name: str, keys: Sequence[str]) -> bool:
 
 
 def have_compared(client: Client) -> bool:
-    """True if each node has finished an exchange with each other one since its start."""
+    """Return whether every node has finished an anti-entropy exchange with all its peers."""
     return all(
         not isinstance(status, str)
         and all(peer["age_s"] is not None for peer in status["anti_entropy"]["peers"].values())

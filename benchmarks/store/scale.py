@@ -1,13 +1,13 @@
-"""What a cluster of 10, 100 and 1,000 nodes says to itself, and how long it takes to agree.
+"""Measures the internal traffic and convergence time of 10, 100 and 1,000 nodes.
 
-Whole nodes, the ones that serve, over the network and the clock of the simulation: times are
-virtual seconds (an envelope takes 0.5 to 4.5 ms, a commit up to 10 ms, now and then 300), and the
-bytes those of the wire's encoding. No keys are stored: this is the price of the cluster itself.
+The real node code runs on the simulation's network and clock. Times are virtual seconds: an
+envelope takes 0.5 to 4.5 ms, and a commit up to 10 ms, or occasionally 300 ms. Sizes are those of
+the wire encoding. No keys are stored, so the figures show only the cluster's own overhead.
 
-    founding   all start at once; until every node answers requests, and until all know the same
-    at rest    what nodes say when nothing happens: gossip, and the comparing of empty partitions
-    a join     from the commit until all go by each phase, and by the new table at the end
-    a death    until all who share a partition with a node take it to be down
+    founding   from a simultaneous start until all nodes answer requests, and until they agree
+    at rest    an idle cluster's traffic: gossip, and comparisons of empty partitions
+    a join     from the commit until all nodes reach each phase, and finally use the new ring
+    a death    until all nodes that share a partition with a dead node consider it down
 """
 
 import resource
@@ -23,10 +23,10 @@ from dynamo.values.cluster import Phase, RingState
 from dynamo.values.moves import moves
 
 SIZES = ((10, 64), (100, 1024), (1000, 8192))
-"""Nodes, and partitions."""
+"""The (nodes, partitions) pairs to measure."""
 REST_S = 20.0
 CALM_S = 5.0
-"""For what is left of a change to pass."""
+"""The pause that lets the traffic of a membership change subside."""
 KILLED, CUT_OFF = "n5", "n7"
 COLUMNS = "{:44} {:>9} {:>12} {:>14}"
 
@@ -40,56 +40,58 @@ def main() -> None:
         _print_cost(time.perf_counter() - began, time.process_time() - cpu)
 
 
-def measure(crowd: LargeCluster) -> None:
-    """One cluster from its founding to the death of a node; prints a line for each."""
-    found_it(crowd)
-    crowd.traffic.clear()
-    crowd.rest(REST_S)
-    _row("at rest, each second", REST_S, crowd, REST_S)
-    before = crowd.table
-    join(crowd)
-    _print_ownership(before, crowd.table)
-    crowd.rest(CALM_S)
-    lose(crowd, "killed, connections refused", KILLED, crowd.kill)
-    crowd.rest(CALM_S)
-    lose(crowd, "cut off, nothing arrives", CUT_OFF, crowd.cut_off)
+def measure(cluster: LargeCluster) -> None:
+    """Measure and print a cluster's founding, its idle traffic, a join and two node failures."""
+    measure_founding(cluster)
+    cluster.traffic.clear()
+    cluster.rest(REST_S)
+    _row("at rest, each second", REST_S, cluster, REST_S)
+    before = cluster.table
+    join(cluster)
+    _print_ownership(before, cluster.table)
+    cluster.rest(CALM_S)
+    measure_failure(cluster, "killed, connections refused", KILLED, cluster.kill)
+    cluster.rest(CALM_S)
+    measure_failure(cluster, "cut off, nothing arrives", CUT_OFF, cluster.cut_off)
 
 
-def found_it(crowd: LargeCluster) -> None:
-    settled_s = crowd.until(crowd.has_settled)
-    _row("founding: all answer requests", settled_s, crowd)
-    _row("  and know the same", settled_s + crowd.until(crowd.agrees), crowd)
-    crowd.rest(CALM_S)
+def measure_founding(cluster: LargeCluster) -> None:
+    settled_s = cluster.until(cluster.has_settled)
+    _row("founding: all answer requests", settled_s, cluster)
+    _row("  and know the same", settled_s + cluster.until(cluster.agrees), cluster)
+    cluster.rest(CALM_S)
 
 
-def join(crowd: LargeCluster) -> None:
-    crowd.stage_join()
-    crowd.rest(CALM_S)
-    crowd.traffic.clear()
+def join(cluster: LargeCluster) -> None:
+    cluster.stage_join()
+    cluster.rest(CALM_S)
+    cluster.traffic.clear()
     phases, total_s = (Phase.BOOTSTRAPPING, Phase.SWITCHING, Phase.STABLE), 0.0
-    first = crowd.table.ring_version.epoch + 1
-    crowd.commit()
+    first = cluster.table.ring_version.epoch + 1
+    cluster.commit()
     for epoch, phase in enumerate(phases, start=first):
-        total_s += crowd.until(partial(crowd.has_come_to, phase, epoch))
+        total_s += cluster.until(partial(cluster.has_come_to, phase, epoch))
         print(f"  all are in phase {phase:28} {total_s:8.2f}", flush=True)
-    _row("a join, until all go by the new table", total_s, crowd)
-    _row("  and know the same", total_s + crowd.until(crowd.agrees), crowd)
+    _row("a join, until all go by the new table", total_s, cluster)
+    _row("  and know the same", total_s + cluster.until(cluster.agrees), cluster)
 
 
-def lose(crowd: LargeCluster, how: str, victim: str, strike: Callable[[str], None]) -> None:
-    running = {machine.name for machine in crowd.members}
-    sharers = set(crowd.sharers(victim)) & running
-    strike(victim)
-    crowd.traffic.clear()
-    took_s = crowd.until(lambda: sharers <= crowd.mark_down(victim))
-    _row(how, took_s, crowd)
-    knowing = crowd.mark_down(victim) - sharers
+def measure_failure(
+    cluster: LargeCluster, how: str, victim: str, cause_failure: Callable[[str], None]
+) -> None:
+    running = {machine.name for machine in cluster.members}
+    sharers = set(cluster.sharers(victim)) & running
+    cause_failure(victim)
+    cluster.traffic.clear()
+    took_s = cluster.until(lambda: sharers <= cluster.mark_down(victim))
+    _row(how, took_s, cluster)
+    knowing = cluster.mark_down(victim) - sharers
     others = len(running) - len(sharers) - 1
     print(f"  all {len(sharers)} who share a partition know, and {len(knowing)} of {others} others")
 
 
 class _Sizes:
-    """How many bytes an envelope takes on the wire; four rumours of the same news are one look."""
+    """Computes the wire size of envelopes, encoding consecutive identical rumours only once."""
 
     def __init__(self) -> None:
         self._news: object = None
@@ -105,9 +107,9 @@ class _Sizes:
         return size_bytes
 
 
-def _row(what: str, virtual_s: float, crowd: LargeCluster, over_s: float = 1.0) -> None:
-    """Time, and what each node sent meanwhile on average, in each of `over_s`."""
-    traffic, nodes = crowd.traffic, len(crowd.members)
+def _row(what: str, virtual_s: float, cluster: LargeCluster, over_s: float = 1.0) -> None:
+    """Print the elapsed time, and the mean traffic per node divided by `over_s`."""
+    traffic, nodes = cluster.traffic, len(cluster.members)
     messages = traffic.messages.total() / nodes / over_s
     size_bytes = traffic.size_bytes.total() / nodes / over_s
     print(COLUMNS.format(what, f"{virtual_s:.2f}", f"{messages:,.1f}", f"{size_bytes:,.0f}"))

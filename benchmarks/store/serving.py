@@ -1,11 +1,12 @@
-"""An application's latency on a filled store, alone and beside bulk work.
+"""Measures an application's latency on a filled store, alone and during bulk work.
 
     python -m benchmarks.store.serving [--only load sort] [--scale 0.4] [--seconds 10] [--rounds 1]
 
 As in the Dynamo paper, the figure is a high percentile at a fixed rate. The application sends 100
-requests a second, half gets and half puts, for as long as its neighbour works. Each is timed from
-when it was due. All processes share this machine, so the fair control is `spin`: a busy process for
-each core, which does not touch the store. Three nodes with fsync, a master and a worker.
+requests a second, half gets and half puts, while a bulk workload (its "neighbour") runs. Each
+request is timed from when it was due. All processes share this machine, so the fair control is
+`spin`, which keeps each core busy without using the store. The cluster has three nodes with fsync,
+a master and a worker.
 
 Each neighbour runs three times: alone, beside the application, and the same with yielding off. The
 store is filled once, and each run begins with a copy of it. Each row of latencies also reports the
@@ -44,9 +45,9 @@ from mapreduce.cluster.launch.ports import free_ports
 
 RATE = 100
 KEYS, LINES_BYTES, MISSED_KEYS = 500_000, 280_000_000, 100_000
-"""At scale 1."""
+"""The default data sizes, at --scale 1."""
 LEAD_S = 1.0
-"""The application runs so long before its neighbour begins."""
+"""How long the application runs before the bulk work starts."""
 CONTROLS = {"alone": "nothing", "spin": "busy CPUs"}
 NEIGHBOURS = {
     **CONTROLS,
@@ -68,7 +69,7 @@ class Figures(NamedTuple):
     p99_ms: float
     p99_9_ms: float
     beside_s: float
-    """The neighbour's time beside the application."""
+    """The duration of the bulk work while the application runs."""
     busy_cores: float
     fsync_p99_ms: float
     get_median_ms: float
@@ -78,7 +79,7 @@ class Figures(NamedTuple):
     """Like `put_median_ms`, this is 0 if the application only reads."""
     alone_s: float = 0.0
     unyielding_p99_ms: float = 0.0
-    """With `latency_target_ms = 0`. Like `alone_s`, it is 0 if it was not measured."""
+    """The 99th percentile with `latency_target_ms = 0`. Like `alone_s`, it is 0 if not measured."""
 
 
 def main(arguments: Sequence[str] = ()) -> None:
@@ -98,13 +99,13 @@ def main(arguments: Sequence[str] = ()) -> None:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--only", nargs="+", choices=NEIGHBOURS, default=list(NEIGHBOURS))
-    parser.add_argument("--scale", type=float, default=1.0, help=f"1 stores {KEYS:,} keys")
-    parser.add_argument("--missed", type=int, default=MISSED_KEYS, help="keys, for `return`")
-    parser.add_argument("--seconds", type=float, default=20.0, help="for `alone` and `spin`")
+    parser.add_argument("--scale", type=float, default=1.0, help=f"size factor; 1 is {KEYS:,} keys")
+    parser.add_argument("--missed", type=int, default=MISSED_KEYS, help="keys missed in `return`")
+    parser.add_argument("--seconds", type=float, default=20.0, help="length of `alone` and `spin`")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--reads-only", action="store_true", help="the application sends no puts")
-    parser.add_argument("--target-ms", help="latency_target_ms of cluster.ini")
-    parser.add_argument("--folder", type=Path, help="keeps the filled store for the next run")
+    parser.add_argument("--target-ms", help="value for latency_target_ms in cluster.ini")
+    parser.add_argument("--folder", type=Path, help="where to keep the filled store for later runs")
     parser.add_argument(
         "--latency-only", action="store_true", help="skip the runs alone and with yielding off"
     )
@@ -181,7 +182,7 @@ def timed(work: Callable[[], object], after_s: float = 0.0) -> float:
 def serve(
     client: Client, keys: int, work: Callable[[], object], reads_only: bool
 ) -> tuple[Latencies, Latencies, float]:
-    """Get stored keys and put new keys beside `work`.
+    """Get stored keys and put new keys while `work` runs.
 
     Returns the latencies of the gets, those of the puts, and the seconds that `work` took.
     """
@@ -203,7 +204,7 @@ def serve(
 def at_rate(
     begin: Callable[[int], "Future[Any]"], work: Callable[[], object]
 ) -> tuple[Latencies, float]:
-    """Return the sorted latencies of requests beside `work`, and the seconds that `work` took.
+    """Return the sorted latencies of requests during `work`, and the seconds that `work` took.
 
     `begin` starts the request with the given number. Raises if a request fails.
     """
@@ -267,7 +268,7 @@ def _started(folder: Path) -> Iterator[Running]:
 def neighbour(
     folder: Path, name: str, options: argparse.Namespace, target_ms: str | None
 ) -> Iterator[tuple[Client, Callable[[], object]]]:
-    """A client of a copy of the filled cluster, and the work of a neighbour, ready to begin."""
+    """Start a copy of the filled cluster. Yield a client and a function that does the bulk work."""
     shutil.rmtree(folder / "cluster", ignore_errors=True)
     copy = shutil.copytree(folder / "filled", folder / "cluster")
     text = (copy / CONFIG).read_text()
@@ -276,7 +277,7 @@ def neighbour(
     if name == "join":
         text += f"[node {SPARE}]\naddress = 127.0.0.1:{free_ports(1)[0]}\n"
     (copy / CONFIG).write_text(text)
-    os.sync()  # or the first commits would wait for the copy
+    os.sync()  # otherwise the first commits would wait for the copied files to be flushed
     with _started(copy) as running:
         while not _has_hashed(running.client):
             time.sleep(0.5)
@@ -290,7 +291,7 @@ def neighbour(
 
 
 def _has_hashed(client: Client) -> bool:
-    """A node without saved trees hashes its keys, which is bulk work too. True after that."""
+    """Return whether all nodes have their hash trees. Building the trees is bulk work too."""
     return all(
         not isinstance(status, str)
         and any(peer["age_s"] is not None for peer in status["anti_entropy"]["peers"].values())

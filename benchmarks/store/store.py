@@ -1,9 +1,9 @@
-"""Puts and gets a second and their latency, beside a zerorpc echo and a three-node etcd.
+"""Compares the throughput and latency of puts and gets with a zerorpc echo and with etcd.
 
-Three nodes on this machine, N=3, W=2, R=2, fsync on, values of 100 bytes; the etcd has three nodes,
-the same disk, as many callers and values of the same size, and syncs its log too. A caller is a
-closed loop: it begins its next operation when its last one has ended. For each number of callers
-all take their turn within seconds, so what counts are the ratios.
+Three nodes run on this machine (N=3, W=2, R=2, fsync on), and values are 100 bytes. etcd also has
+three nodes and syncs its log, with the same disk, number of callers and value size. Each caller
+starts its next operation when the previous operation ends. The systems are measured within seconds
+of each other, so the ratios are more reliable than the absolute figures.
 """
 
 import contextlib
@@ -18,7 +18,7 @@ CALLERS = (1, 20, 100, 500)
 SECONDS = 3.0
 VALUE = b"x" * 100
 KEYS = 8
-"""How many of its keys each caller reads."""
+"""The number of distinct keys that each caller reads."""
 
 
 def main() -> None:
@@ -35,7 +35,7 @@ def main() -> None:
             ours = gets(running, callers)
             theirs = etcd.gets(callers, SECONDS, KEYS) if etcd else []
             _row(callers, ours, echo.calls(callers, SECONDS, VALUE), theirs)
-        # Last: etcd is slow for a while after it.
+        # etcd's own benchmark runs last, because etcd is slow for a while afterwards.
         if etcd and (counted := etcd.check_perf()):
             print(f"etcd by its own `etcdctl check perf --load=l`: {counted:,} writes a second\n")
 
@@ -49,7 +49,7 @@ def puts(running: Running, callers: int) -> Latencies:
 
 
 def gets(running: Running, callers: int) -> Latencies:
-    """Reads of what `puts` has written."""
+    """Read the keys that `puts` has written, and return the latencies."""
     return closed_loops(
         callers,
         SECONDS,

@@ -1,4 +1,4 @@
-"""Where data for benchmarks is kept: made once, from a seed, in a folder that git ignores."""
+"""The cache of benchmark inputs, which are generated once into a folder that git ignores."""
 
 from collections.abc import Callable
 from pathlib import Path
@@ -7,7 +7,7 @@ FOLDER = Path(__file__).parents[1] / ".cache"
 
 
 def made(name: str, write: Callable[[Path], None], folder: Path = FOLDER) -> Path:
-    """The path of the file `name` in the cache; `write` makes it if it is not there yet."""
+    """Return the path of `name` in the cache, calling `write` to create it if it is missing."""
     path = folder / name
     if not path.exists():
         folder.mkdir(exist_ok=True)

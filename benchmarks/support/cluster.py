@@ -1,4 +1,4 @@
-"""What the benchmarks on a cluster have in common: its processes, and closed loops."""
+"""Helpers that start a cluster for a benchmark and send requests to it in closed loops."""
 
 import contextlib
 import tempfile
@@ -17,12 +17,12 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 
 Latencies = list[float]
-"""Seconds, one for each operation that ended."""
+"""The duration of each completed operation, in seconds."""
 
 
 @dataclass
 class Running:
-    """A cluster at work: N=3, W=2, R=2, fsync on, all on this machine and one disk."""
+    """A running cluster on this machine and one disk, with N=3, W=2, R=2 and fsync on."""
 
     folder: Path
     config: ClusterConfig
@@ -40,8 +40,10 @@ def cluster(
     settings: str = "",
     processes: type[ClusterProcesses] = ClusterProcesses,
 ) -> Iterator[Running]:
-    """Fresh nodes, masters and workers, and a client; all gone with the block. `settings` are lines
-    of [cluster] in cluster.ini."""
+    """Run a new cluster and a client for the duration of the `with` block.
+
+    `settings` contains extra lines for the [cluster] section of cluster.ini.
+    """
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         config = write_config(
@@ -66,9 +68,10 @@ def cluster(
 def closed_loops(
     callers: int, seconds: float, begin: Callable[[int, int], "Future[Any]"]
 ) -> Latencies:
-    """The latency of each operation of `callers` that begin their next when their last has ended.
+    """Run concurrent callers for `seconds`, and return the latency of each operation.
 
-    `begin` starts the operation of a caller and its turn.
+    A caller starts its next operation as soon as the previous operation ends. `begin` receives the
+    numbers of the caller and of the operation, and starts the operation.
     """
     latencies: Latencies = []
     errors: list[BaseException] = []
@@ -99,7 +102,7 @@ def closed_loops(
 
 
 def median_and_tail(latencies: Latencies) -> tuple[float, float]:
-    """Median and 99.9th percentile, in milliseconds."""
+    """Return the median and the 99.9th percentile, in milliseconds."""
     ordered = sorted(latencies)
     middle, tail = (ordered[int(len(ordered) * share)] * 1000 for share in (0.5, 0.999))
     return middle, tail

@@ -1,8 +1,8 @@
-"""The same work by several programs, in turn, until each has had its rounds; a table of the result.
+"""Runs several programs on the same workload, in turns, and prints a table of their times.
 
-A program is given the path of a folder that is not there yet and its inputs, and leaves text files
-`part-*` in that folder. All must have written the same lines as the first of them, or the benchmark
-stops. All inputs are in the page cache before the first program runs.
+Each program receives an output folder that does not exist yet, followed by its inputs. It writes
+text files named `part-*` to that folder. The benchmark stops if a program writes different lines
+than the first program. All inputs are loaded into the page cache beforehand.
 """
 
 import importlib.util
@@ -19,23 +19,26 @@ from typing import NamedTuple
 from benchmarks.support.measured import ROOT, Measure, measure
 
 PROCESSES = 2
-"""What each program may use, so that tables of different machines can be compared."""
+"""The number of processes per program. It is fixed so that machines can be compared."""
 ROUNDS = 3
 QUICK_S = 20.0
-"""A program that takes longer has one round."""
+"""A program that takes longer than this runs only once."""
 SINCE_READY = "seconds since ready:"
-"""How a program says what it took without its own start."""
+"""The prefix of the output line in which a program reports its time without startup."""
 
 
 class Contestant(NamedTuple):
-    """A program: `command` is run with the output folder and the inputs behind it. It is left out
-    where a Python module or an executable that it `needs` is not installed."""
+    """A program to benchmark.
+
+    The output folder and the inputs are appended to `command`. The program is skipped if a Python
+    module or an executable in `needs` is not installed.
+    """
 
     name: str
     command: tuple[str, ...]
     needs: tuple[str, ...] = ()
     rounds: int | None = None
-    """The most that it has, if that is fewer than the others."""
+    """The maximum number of rounds, if this program should run less often than the rest."""
 
     @property
     def missing(self) -> list[str]:
@@ -43,7 +46,7 @@ class Contestant(NamedTuple):
 
 
 class Aim(NamedTuple):
-    """`one` takes at most `ratio` times what `other` takes."""
+    """A target: the program `one` takes at most `ratio` times as long as the program `other`."""
 
     one: str
     other: str
@@ -51,26 +54,26 @@ class Aim(NamedTuple):
 
 
 Answer = tuple[int, int]
-"""How many lines there are, and the sum of their hashes, which is the same for any order."""
+"""A summary of a program's output: the number of lines, and a hash of the lines."""
 Check = Callable[[Path], Answer]
 Results = dict[Contestant, list[Measure]]
 
 
 def ours(job: str) -> tuple[str, ...]:
-    """The command of one of our jobs on the `local` runner."""
+    """Return the command that runs one of our jobs on the `local` runner."""
     return python("our_jobs", job)
 
 
 def python(program: str, *arguments: str) -> tuple[str, ...]:
-    """The command of one of `benchmarks/programs`, as a module."""
+    """Return the command that runs a module in `benchmarks/programs`."""
     return sys.executable, "-m", f"benchmarks.programs.{program}", *arguments
 
 
 def on_ray(name: str, program: str, *arguments: str) -> Contestant:
-    """Ray listens on all addresses, so it gets a network namespace of its own."""
+    """Return a Ray program in its own network namespace, because Ray listens on all addresses."""
     alone = "unshare", "-rn", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh", "env"
     variables = (
-        "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0",  # on Linux too: it takes the loopback address
+        "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER=0",  # makes Ray use loopback, also on Linux
         "RAY_USAGE_STATS_ENABLED=0",
         "RAY_worker_niceness=0",
     )
@@ -79,7 +82,7 @@ def on_ray(name: str, program: str, *arguments: str) -> Contestant:
 
 
 def mrjob(program: str, *options: str) -> tuple[str, ...]:
-    """The command of an mrjob script on its `local` runner, which is given files, not modules."""
+    """Return the command that runs an mrjob script locally. mrjob needs a file, not a module."""
     path = ROOT / "benchmarks" / "programs" / f"{program}.py"
     cores = str(PROCESSES)
     return (
@@ -89,12 +92,12 @@ def mrjob(program: str, *options: str) -> tuple[str, ...]:
 
 
 def pipeline(script: str) -> tuple[str, ...]:
-    """The command of a shell script in which $1 is the output folder and $2... are the inputs."""
+    """Return a command for a shell script, where $1 is the output folder and $2... are inputs."""
     return "sh", "-ec", f'mkdir "$1"; export LC_ALL=C; {script}', "sh"
 
 
 def any_order(folder: Path) -> Answer:
-    """What the parts in a folder hold."""
+    """Count and hash the lines of a folder's part files, ignoring their order."""
     count = total = 0
     for part in sorted(folder.glob("part-*")):
         hashes = list(map(hash, part.read_bytes().splitlines()))
@@ -104,8 +107,7 @@ def any_order(folder: Path) -> Answer:
 
 
 def in_order(folder: Path) -> Answer:
-    """What the parts in a folder hold; stops the benchmark where lines, in the order of the parts'
-    names, are not in order."""
+    """Count and hash the output lines, and exit unless they are sorted across all part files."""
     last = b""
     for part in sorted(folder.glob("part-*")):
         lines = [last, *part.read_bytes().splitlines()]
@@ -116,7 +118,7 @@ def in_order(folder: Path) -> Answer:
 
 
 def same_bytes(folder: Path) -> Answer:
-    """The lines and the checksum of all parts, one behind the other; for outputs of any size."""
+    """Return the line count and checksum of the concatenated part files, in constant memory."""
     return _checksum(sorted(folder.glob("part-*")))
 
 
@@ -130,15 +132,15 @@ def _checksum(paths: Sequence[Path]) -> Answer:
     return count, checksum
 
 
-def hold(
+def run_contest(
     contestants: Sequence[Contestant],
     inputs: Sequence[Path],
     aims: Sequence[Aim] = (),
     check: Check = any_order,
 ) -> Results:
-    """Let all contestants that are installed run, and print the table. Ratios are to the first."""
-    read_once(inputs)
-    results = play([each for each in contestants if not each.missing], inputs, check)
+    """Run the installed contestants, and print a table of their times relative to the first."""
+    warm_page_cache(inputs)
+    results = run_rounds([each for each in contestants if not each.missing], inputs, check)
     print("| | seconds | ratio | CPU seconds | without its start | largest process |")
     print("|---|---:|---:|---:|---:|---:|")
     for each in contestants:
@@ -149,16 +151,19 @@ def hold(
     return results
 
 
-def read_once(inputs: Sequence[Path]) -> None:
-    """Bring files, and those in folders, into the page cache."""
+def warm_page_cache(inputs: Sequence[Path]) -> None:
+    """Load the input files and the contents of input folders into the page cache."""
     for path in inputs:
         _checksum(sorted(path.iterdir()) if path.is_dir() else [path])
 
 
-def play(
+def run_rounds(
     contestants: Sequence[Contestant], inputs: Sequence[Path], check: Check, rounds: int = 0
 ) -> Results:
-    """All rounds, in turn; the quick contestants have more of them."""
+    """Run the contestants in turns, and check that their outputs match.
+
+    Slow contestants run only once.
+    """
     results: Results = {each: [] for each in contestants}
     expected = None
     for number in range(rounds or ROUNDS):
@@ -178,7 +183,7 @@ def play(
 
 
 def one_round(program: Contestant, inputs: Sequence[Path], check: Check) -> tuple[Measure, Answer]:
-    """Run a program once, and look at what it has written."""
+    """Run a program once, and return the measurement and a summary of its output."""
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
         output = Path(folder, "output")
         found = measure([*program.command, str(output), *map(str, inputs)])
@@ -186,8 +191,10 @@ def one_round(program: Contestant, inputs: Sequence[Path], check: Check) -> tupl
 
 
 def ratio(ones: Sequence[Measure], others: Sequence[Measure]) -> float:
-    """How many times longer one program takes than another: the median over the rounds that both
-    had, because what else the machine does is much the same within a round."""
+    """Return the median ratio of two programs' times, over the rounds in which both ran.
+
+    Times are compared within a round, because the machine's background load is similar there.
+    """
     return statistics.median(one.seconds / other.seconds for one, other in zip(ones, others))
 
 
@@ -198,7 +205,7 @@ def _row(contestant: Contestant, measures: Sequence[Measure], by_hand: Sequence[
         return f"| {contestant.name} | not installed: {lacks} ({how}) | | | | |"
     seconds = statistics.median(each.seconds for each in measures)
     times = ratio(measures, by_hand)
-    ready = [since for each in measures if (since := since_ready(each.said)) is not None]
+    ready = [since for each in measures if (since := seconds_since_ready(each.stdout)) is not None]
     without = f"{statistics.median(ready):.1f}" if ready else ""
     peak = max(each.peak_bytes for each in measures) >> 20
     memory = f"{peak} MiB" if peak else ""
@@ -208,9 +215,9 @@ def _row(contestant: Contestant, measures: Sequence[Measure], by_hand: Sequence[
     )
 
 
-def since_ready(said: str) -> float | None:
-    """What a program says that it took without its start, if it does."""
-    _, found, rest = said.rpartition(SINCE_READY)
+def seconds_since_ready(stdout: str) -> float | None:
+    """Return the time without startup that a program printed, or None if it printed none."""
+    _, found, rest = stdout.rpartition(SINCE_READY)
     return float(rest.split()[0]) if found else None
 
 

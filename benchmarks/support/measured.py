@@ -1,8 +1,9 @@
-"""One program under measurement: how long it takes, and how much memory its largest process has.
+"""Measures a program's run time and the peak memory of its largest process.
 
-Memory is the high-water mark of a process' resident set (VmHWM in /proc/PID/status, proc(5)), read
-twenty times a second of the program and all its descendants. Linux only: elsewhere it is 0. psutil
-has no such mark, and finds descendants by reading all processes, which would disturb the program.
+Peak memory is the maximum resident set size (VmHWM in /proc/PID/status, see proc(5)). It is read
+twenty times a second for the program and all its descendants, and is 0 on systems other than Linux.
+psutil is not used because it lacks this figure, and because it finds descendants by scanning all
+processes, which would disturb the program.
 """
 
 import resource
@@ -18,17 +19,17 @@ SAMPLE_S = 0.05
 
 
 class Measure(NamedTuple):
-    """What one run of a program took, and what it said on its standard output."""
+    """The time, peak memory and standard output of one run of a program."""
 
     seconds: float
     peak_bytes: int
-    said: str
+    stdout: str
     cpu_s: float = 0.0
-    """The CPU time of all its processes."""
+    """The total CPU time of the program's processes."""
 
 
 def measure(command: Sequence[str]) -> Measure:
-    """Run a program in the repository's folder to its end; stops the benchmark if it fails."""
+    """Run and measure a program in the repository's root. Exit if the program fails."""
     ended = threading.Event()
     peak = [0]
     began, cpu_before_s = time.perf_counter(), _children_cpu_s()
@@ -37,13 +38,13 @@ def measure(command: Sequence[str]) -> Measure:
     ) as process:
         sampler = threading.Thread(target=_sample, args=(process.pid, peak, ended))
         sampler.start()
-        said, complained = process.communicate()
+        stdout, stderr = process.communicate()
         seconds = time.perf_counter() - began
         ended.set()
         sampler.join()
     if process.returncode:
-        raise SystemExit(f"{' '.join(command)} failed:\n{complained[-4000:]}")
-    return Measure(seconds, peak[0], said, _children_cpu_s() - cpu_before_s)
+        raise SystemExit(f"{' '.join(command)} failed:\n{stderr[-4000:]}")
+    return Measure(seconds, peak[0], stdout, _children_cpu_s() - cpu_before_s)
 
 
 def _children_cpu_s() -> float:
@@ -52,21 +53,21 @@ def _children_cpu_s() -> float:
 
 
 def _sample(program: int, peak: list[int], ended: threading.Event) -> None:
-    """Raise `peak[0]` to the largest process seen, until the program has ended."""
+    """Record the peak memory of the program's largest process in `peak[0]` until it ends."""
     while not ended.wait(SAMPLE_S):
-        peak[0] = max(peak[0], *map(peak_bytes, family(program)))
+        peak[0] = max(peak[0], *map(peak_bytes, process_tree(program)))
 
 
-def family(process: int) -> Iterator[int]:
-    """The ids of a process and of all its descendants."""
+def process_tree(process: int) -> Iterator[int]:
+    """Yield the IDs of a process and of all its descendants."""
     yield process
     for children in Path(f"/proc/{process}/task").glob("*/children"):
         for child in _text(children).split():
-            yield from family(int(child))
+            yield from process_tree(int(child))
 
 
 def peak_bytes(process: int) -> int:
-    """The most memory that a process has had; 0 once it has ended."""
+    """Return a process's peak memory, or 0 if the process has ended."""
     for line in _text(Path(f"/proc/{process}/status")).splitlines():
         if line.startswith("VmHWM:"):
             return int(line.split()[1]) << 10
@@ -74,7 +75,7 @@ def peak_bytes(process: int) -> int:
 
 
 def _text(path: Path) -> str:
-    """What a file of /proc says, or "" where its process has ended meanwhile."""
+    """Read a file in /proc, or return "" if its process has ended."""
     try:
         return path.read_text()
     except OSError:

@@ -1,4 +1,4 @@
-"""What the benchmarks of S3 have in common: our gateway, and a client that costs little."""
+"""Helpers for the S3 benchmarks: a launcher for our gateway, and a lightweight client."""
 
 from collections.abc import Sequence
 from contextlib import closing
@@ -24,7 +24,7 @@ REGION = "us-east-1"
 
 
 class Signed(NamedTuple):
-    """A request, as `HTTPConnection.request` takes it."""
+    """A signed request, as the arguments of `HTTPConnection.request`."""
 
     method: str
     target: str
@@ -33,7 +33,7 @@ class Signed(NamedTuple):
 
 
 class Endpoint(NamedTuple):
-    """`pids` are those of all its servers; the first is the one at `address`."""
+    """An S3 service. `pids` lists all its server processes, starting with that at `address`."""
 
     address: str
     access_key: str
@@ -46,7 +46,7 @@ class Endpoint(NamedTuple):
         return Signed(method, target, body, dict(request.headers))
 
     def send(self, requests: Sequence[Signed]) -> bytes:
-        """One after the other, on one connection. Returns the last body."""
+        """Send the requests in order on one connection, and return the last response body."""
         body = b""
         with closing(HTTPConnection(self.address)) as connection:
             for request in requests:
@@ -59,7 +59,7 @@ class Endpoint(NamedTuple):
 
 
 def start_gateway(running: Running) -> Endpoint:
-    """In a cluster with keys, whose end stops it."""
+    """Add an S3 gateway to a cluster that uses keys. The gateway stops with the cluster."""
     path, address = running.config.path, f"127.0.0.1:{free_ports(1)[0]}"
     path.write_text(f"{path.read_text()}[s3 g1]\naddress = {address}\n")
     servers = keyfiles.read(keyfiles.of_cluster(running.config.keys))

@@ -1,6 +1,6 @@
-"""What these cost in a `Dataset`: leaving out `select`, a function for each group, gaps and width.
+"""Measures the cost of omitting `select`, of `map_groups`, of missing values and of wide tables.
 
-Figures are CPU seconds of the runner "inline": medians of rounds in turns.
+The figures are CPU seconds on the "inline" runner, as medians of alternating rounds.
 """
 
 import functools
@@ -29,11 +29,11 @@ SCALE = 0.3
 GROUPED_ROWS = 500_000
 VISITS, SURVEY_ROWS, WIDE_FIELDS = 1_000_000, 10_000, 1_500_000
 GAPS = 0.03
-"""The share of nulls in a column that has any."""
+"""The fraction of missing values in the columns that contain any."""
 
 
 def shipping_priority(folder: Path, *, selects: bool) -> Any:
-    """Query 3 of TPC-H."""
+    """Run TPC-H query 3, with or without explicit `select` calls."""
 
     def read(table: str, condition: str, names: str) -> Dataset[Any]:
         rows = Dataset.read(folder / table).filter(condition)
@@ -67,7 +67,7 @@ def compare_groups(count: int, function: Callable[[Any], Any], gaps: float) -> N
         shops, sold = (draw.integers(most, size=GROUPED_ROWS) for most in (count, 100))
         columns = {"shop": shops, "day": draw.permutation(GROUPED_ROWS), "sold": sold}
         folder.mkdir(exist_ok=True)
-        table = questions_data.with_gaps(pyarrow.table(columns), ["sold"], gaps)
+        table = questions_data.with_nulls(pyarrow.table(columns), ["sold"], gaps)
         pyarrow.parquet.write_table(table, folder / "sales.parquet")
 
     def ours() -> Any:
@@ -86,7 +86,10 @@ def compare_groups(count: int, function: Callable[[Any], Any], gaps: float) -> N
 
 
 def compare_question(name: str, scratch: Path) -> None:
-    """The answers differ, and `tests/benchmarks/test_questions.py` checks them."""
+    """Compare a query's time with and without missing values.
+
+    The two results differ, so `tests/benchmarks/test_questions.py` checks them instead.
+    """
 
     def answer(folder: Path) -> None:
         our_questions.answer(name, scratch / name, folder, runner="inline", overwrite=True)
@@ -100,7 +103,7 @@ def compare_question(name: str, scratch: Path) -> None:
 
 
 def compare_survey(scratch: Path) -> None:
-    """A score over twenty answers, of which a quarter are null, or else 0."""
+    """Compare summing twenty survey answers when a quarter are null and when they are 0."""
     names = [f"q{number}" for number in range(20)]
     answers = numpy.random.default_rng(1).integers(4, size=(SURVEY_ROWS, len(names))).tolist()
     score = " + ".join(f"coalesce({name}, 0)" for name in names)
@@ -116,7 +119,7 @@ def compare_survey(scratch: Path) -> None:
 def compare_width(width: int, scratch: Path) -> None:
     names, path = [f"gene{at}" for at in range(width)], scratch / "wide.csv"
     counts = numpy.random.default_rng(1).integers(1000, size=(width, WIDE_FIELDS // width))
-    table = questions_data.with_gaps(pyarrow.table(list(counts), names), names, GAPS)
+    table = questions_data.with_nulls(pyarrow.table(list(counts), names), names, GAPS)
     pyarrow.csv.write_csv(table, path)
 
     def copy(rows: Dataset[Any]) -> bytes:

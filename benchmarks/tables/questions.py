@@ -1,6 +1,6 @@
-"""Questions to tables in Parquet and CSV: `Dataset` beside Dask's DataFrame, Polars and DuckDB.
+"""Compares `Dataset` with Dask DataFrame, Polars and DuckDB on Parquet and CSV queries.
 
-`python -m benchmarks.tables.questions --help` has the options.
+`python -m benchmarks.tables.questions --help` lists the options.
 """
 
 import argparse
@@ -11,7 +11,15 @@ from pathlib import Path
 
 from benchmarks.data import questions_data
 from benchmarks.support import cache
-from benchmarks.support.contest import ROUNDS, Answer, Contestant, play, python, ratio, read_once
+from benchmarks.support.contest import (
+    ROUNDS,
+    Answer,
+    Contestant,
+    python,
+    ratio,
+    run_rounds,
+    warm_page_cache,
+)
 
 ROWS = 4_000_000
 SALES_ROWS = 2_000_000
@@ -41,13 +49,18 @@ OF_CSV = {
 QUESTIONS = OF_PARQUET | OF_CSV
 PEERS = {"dask": "Dask", "polars": "Polars", "duckdb": "DuckDB"}
 AIM = 0.7
-"""For the geometric mean of ours ÷ Dask, without CSV. No question should take longer than Dask,
-and those that write CSV 0.3 of its time."""
+"""The target for the geometric mean of our time divided by Dask's, over the Parquet queries.
+
+No query should take longer than in Dask, and queries that write CSV should take 0.3 of Dask's time.
+"""
 
 
 def same_table(folder: Path) -> Answer:
-    """What the files below a folder hold, in any order. The others round while they add,
-    so numbers are compared as floats of 32 bits."""
+    """Count and hash the rows of the files in a folder, ignoring their order.
+
+    Numbers are compared as 32-bit floats, because the other tools accumulate rounding errors in
+    sums.
+    """
     import duckdb
 
     with duckdb.connect() as database:
@@ -86,9 +99,9 @@ def main(
     of_parquet = []
     for name in names or QUESTIONS:
         folder = data_for(name, scale)
-        read_once(list(folder.iterdir()))
+        warm_page_cache(list(folder.iterdir()))
         chosen = [Contestant(one, python(f"{one}_questions", name)) for one in ("our", *peers)]
-        ours, *others = play(chosen, [folder], same_table, rounds).values()
+        ours, *others = run_rounds(chosen, [folder], same_table, rounds).values()
         ratios = [ratio(ours, other) for other in others]
         seconds = statistics.median(one.seconds for one in ours)
         peak_mib = max(one.peak_bytes for one in ours) >> 20
@@ -108,12 +121,12 @@ def _arguments() -> argparse.Namespace:
         prog="python -m benchmarks.tables.questions", description=__doc__
     )
     parser.add_argument("--only", dest="names", nargs="+", choices=QUESTIONS, default=())
-    parser.add_argument("--scale", type=float, default=1.0, help="times the usual size")
+    parser.add_argument("--scale", type=float, default=1.0, help="factor for the input sizes")
     parser.add_argument("--peers", nargs="*", choices=PEERS, default=tuple(PEERS))
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     return parser.parse_args()
 
 
 if __name__ == "__main__":
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as in `benchmarks.__main__`
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # cache bytecode, like installed packages
     main(**vars(_arguments()))

@@ -1,7 +1,7 @@
 """`SELECT key, sum(value)` over a Parquet file of 100 million rows with a million different keys.
 
 The mapper returns its table unchanged, and "sum" is the combiner and the reducer. A third column is
-not read. The file has 1.5 GB, and is deleted at the end.
+not read. The file takes 1.5 GB, and is deleted at the end.
 """
 
 import tempfile
@@ -11,7 +11,7 @@ import pyarrow
 import pyarrow.compute as pc
 import pyarrow.parquet
 
-from benchmarks.support.contest import Aim, Contestant, hold, python
+from benchmarks.support.contest import Aim, Contestant, python, run_contest
 
 ROWS = 100_000_000
 KEYS = 1_000_000
@@ -21,7 +21,7 @@ COLUMNS = Contestant("`local` runner, map_table", python("our_columns", "sums"),
 
 
 def write(path: Path, rows: int = ROWS, keys: int = KEYS) -> None:
-    """Write the same rows on every machine."""
+    """Write a Parquet file of seeded random rows, which are the same on every machine."""
     kinds = {"key": pyarrow.int64(), "value": pyarrow.int64(), "other": pyarrow.float64()}
     with pyarrow.parquet.ParquetWriter(path, pyarrow.schema(kinds)) as writer:
         for seed in range(0, 3 * rows // GROUP_ROWS, 3):
@@ -41,7 +41,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
         path = Path(folder, "sums.parquet")
         write(path)
-        hold((DUCKDB, COLUMNS), [path], (Aim(COLUMNS.name, DUCKDB.name, 2.0),))
+        run_contest((DUCKDB, COLUMNS), [path], (Aim(COLUMNS.name, DUCKDB.name, 2.0),))
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
-"""The 22 queries of TPC-H on Parquet with decimals: `Dataset` beside DuckDB, in one program.
+"""Compares `Dataset` with DuckDB on the 22 TPC-H queries, on Parquet files with decimals.
 
-`python -m benchmarks.tables.tpch --help` has the options.
+Both run in one program. `python -m benchmarks.tables.tpch --help` lists the options.
 """
 
 import argparse
@@ -19,7 +19,7 @@ from benchmarks.data import questions_data
 from benchmarks.programs import our_tpch
 from benchmarks.programs.sql_questions import TPCH
 from benchmarks.support import cache
-from benchmarks.support.contest import read_once
+from benchmarks.support.contest import warm_page_cache
 from benchmarks.support.measured import ROOT, measure
 
 Answer = list[tuple[Any, ...]]
@@ -35,11 +35,14 @@ def duckdb_answer(number: int, folder: Path) -> Answer:
         for table in folder.iterdir():
             database.execute(f"CREATE VIEW {table.name} AS FROM '{table}/*.parquet'")
         rows = database.sql(TPCH[number]).fetchall()
-    return [] if rows == [(None,)] else rows  # a `Dataset` has no row for the sum of nothing
+    return [] if rows == [(None,)] else rows  # a `Dataset` returns no row for an empty sum
 
 
 def agree(ours: Answer, theirs: Answer) -> bool:
-    """Decimals and the order of rows are exact. DuckDB's means and quotients are floats."""
+    """Return whether two results match exactly, except for rounding in DuckDB's floats.
+
+    DuckDB returns means and quotients as floats. The row order must be the same.
+    """
     return len(ours) == len(theirs) and all(
         math.isclose(one, other, rel_tol=1e-12) if isinstance(other, float) else one == other
         for rows in zip(ours, theirs)
@@ -54,7 +57,7 @@ def main(
         questions_data.write_tpch(path, scale, for_pandas=False)
 
     folder = cache.made(f"tpch-decimals-{scale}", write)
-    read_once(list(folder.iterdir()))
+    warm_page_cache(list(folder.iterdir()))
     if cpu is None:
         _compare_queries(numbers, folder)
     else:
@@ -105,10 +108,10 @@ def _print_row(name: object, ours_s: float, theirs_s: float) -> None:
 
 
 if __name__ == "__main__":
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # as in `benchmarks.__main__`
+    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # cache bytecode, like installed packages
     parser = argparse.ArgumentParser(prog="python -m benchmarks.tables.tpch", description=__doc__)
     parser.add_argument("--only", dest="numbers", nargs="+", type=int, choices=TPCH, default=TPCH)
-    parser.add_argument("--scale", type=float, default=1.0, help="1 has six million line items")
+    parser.add_argument("--scale", type=float, default=1.0, help="1 means six million line items")
     parser.add_argument(
         "--cpu",
         nargs="*",

@@ -1,7 +1,7 @@
-"""A page for each public module and each large class, with exactly the public names.
+"""Generates an API reference page for each public module and each large class.
 
-`tests.public.names` decides which names and members are public, so the site shows what its record
-promises. autodoc then fetches the signature and the docstring of each.
+`tests.public.names` decides which names and members are public, so the site shows exactly the
+recorded public API. autodoc then fetches each name's signature and docstring.
 """
 
 import functools
@@ -18,9 +18,9 @@ from tests.public import names
 
 PAGE = "docs/reference/api.md"
 MODULES = sorted(names.MODULES, key=lambda module: not module.startswith("mapreduce"))
-"""Those for jobs come first."""
+"""The public modules, with the `mapreduce` modules first."""
 MANY_MEMBERS = 10
-"""A class with so many public members has a page of its own."""
+"""A class with at least this many public members is documented on a separate page."""
 
 _exported = functools.cache(names.exported)
 _members = functools.cache(names.members)
@@ -28,30 +28,33 @@ _members = functools.cache(names.members)
 
 @functools.cache
 def public_names() -> dict[str, str]:
-    """The full names of all public objects and their members, each with its public parameters."""
+    """Map the full name of each public object and member to its public parameters."""
     return {
         one.name: one.parameters
         for one in names.present()
-        if not one.is_internal and re.fullmatch(r"[\w.]+", one.name)  # not commands or settings
+        if not one.is_internal and re.fullmatch(r"[\w.]+", one.name)  # skip commands and settings
     }
 
 
 def full_name(name: str) -> str:
-    """The name with its module, if exactly one public module has it."""
+    """Prefix a name with its module, if exactly one public module exports the name."""
     paths = [f"{module}.{name}" for module in MODULES if f"{module}.{name}" in public_names()]
     return paths[0] if len(paths) == 1 else name
 
 
 def is_undocumented_member(path: str) -> bool:
-    """If so, autodoc may have found the docstring of a library's base class, which is not ours to
-    publish, nor Markdown."""
+    """Return whether `path` names a class member that has no docstring in our code.
+
+    autodoc may then find a docstring in a library's base class, which is not Markdown and not ours
+    to publish.
+    """
     parent, _, name = path.rpartition(".")
     cls = _exported().get(parent)
     return inspect.isclass(cls) and not _members(cls).get(name)
 
 
 def overview() -> str:
-    """What the site appends to `PAGE`."""
+    """Return the table of modules that is appended to `PAGE`."""
     rows = [f"| [`{one}`](api/{one}.md) | {_links(_inside(one))} |" for one in MODULES]
     table = "\n".join(["", "| module | names |", "|---|---|", *rows, ""])
     return table + toctree(f"api/{module}" for module in MODULES)
@@ -80,9 +83,9 @@ def subpages() -> dict[str, str]:
 
 @functools.cache
 def source_of(path: str) -> tuple[str, int] | None:
-    """The file and the line of a public class, function or property.
+    """Return the file and line that define a public class, function or property.
 
-    None for a variable, and for what a class inherits from a library.
+    Return None for a variable, or for a member that is inherited from a library.
     """
     parent, _, name = path.rpartition(".")
     value = _exported().get(path) or inspect.getattr_static(_exported().get(parent), name, None)
@@ -97,12 +100,12 @@ def source_of(path: str) -> tuple[str, int] | None:
 
 
 def source_files() -> set[str]:
-    """The files that the reference links to."""
+    """Return the source files that the API reference links to."""
     return {source[0] for source in map(source_of, public_names()) if source}
 
 
 def link_to_source(domain: str, signature: dict[str, str]) -> str | None:
-    """Where "[source]" leads from a page of the reference. Sphinx's linkcode calls this."""
+    """Return the target of a "[source]" link. Sphinx's linkcode extension calls this function."""
     source = source_of(f"{signature['module']}.{signature['fullname']}")
     return source and f"../../../{source[0]}.html#line-{source[1]}"
 
@@ -116,12 +119,12 @@ def _as_block(restructured_text: str) -> str:
 
 
 def _inside(parent: str) -> list[str]:
-    """The public names of a module, or the public members of a class."""
+    """Return the public names of a module, or the public members of a class."""
     return [path for path in public_names() if path.rpartition(".")[0] == parent]
 
 
 def _directive(path: str) -> str:
-    """The reStructuredText for one name of a module."""
+    """Return the reStructuredText that documents a module-level name."""
     module, _, name = path.rpartition(".")
     value = _exported()[path]
     if not callable(value):
@@ -138,7 +141,7 @@ def _directive(path: str) -> str:
 
 
 def _signature_without_internals(cls: type, public_parameters: str) -> str:
-    """Empty if autodoc may show the constructor as it is, with types and defaults."""
+    """Return the constructor's public signature, or "" if autodoc may show the full signature."""
     if not public_parameters:
         return "()"
     parameters = set(inspect.signature(cls).parameters)
@@ -146,7 +149,7 @@ def _signature_without_internals(cls: type, public_parameters: str) -> str:
 
 
 def _bases(cls: type) -> list[str]:
-    """A sentence with the nearest public base classes, if there are any."""
+    """Return a sentence that names the nearest public base classes, if there are any."""
     paths = {value: path for path, value in _exported().items() if inspect.isclass(value)}
     bases = [one for one in cls.__mro__[1:] if one in paths or issubclass(one, Exception)]
     bases = [one for one in bases if one in paths or one.__module__ == "builtins"]
@@ -164,16 +167,16 @@ def _member(cls: type, path: str) -> str:
         return f".. automethod:: {name}"
     if hasattr(cls, name) or any(name in inspect.get_annotations(one) for one in cls.__mro__):
         return f".. autoattribute:: {name}"
-    return _by_hand("attribute", name, _members(cls)[name])  # only `__init__` assigns it
+    return _by_hand("attribute", name, _members(cls)[name])  # an attribute set only in `__init__`
 
 
 def _by_hand(kind: str, name: str, docstring: str) -> str:
-    """For variables whose docstrings autodoc misses, as they are not in the exporting module."""
+    """Document a variable whose docstring autodoc misses, as it is not in the exporting module."""
     return f".. py:{kind}:: {name}\n\n{textwrap.indent(as_directive(docstring), '   ')}"
 
 
 def _docstring_of_constant(module: str, name: str) -> str:
-    """The string after its assignment, in the public module or in that of its class."""
+    """Return a constant's docstring, from the public module or the module of its class."""
     for home in (module, type(_exported()[f"{module}.{name}"]).__module__):
         source = inspect.getsource(sys.modules[home]) if home != "builtins" else ""
         if found := re.search(rf'(?m)^{name}\b.*\n"""((?s:.*?))"""', source):

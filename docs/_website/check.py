@@ -1,4 +1,4 @@
-"""What must be true of the finished site. This reads the HTML, and so also checks the theme."""
+"""Checks the links and reference pages of the built site. Reading the HTML covers the theme too."""
 
 import json
 import posixpath
@@ -12,7 +12,7 @@ from docs._website import api, commands
 
 
 class Page(HTMLParser):
-    """The anchors of a page, where its links lead, and what a browser loads for it."""
+    """An HTML page's anchors, link targets and the resources that a browser loads for it."""
 
     def __init__(self, html: str) -> None:
         super().__init__()
@@ -38,7 +38,10 @@ def problems(site: Path) -> list[str]:
 
 
 def bad_addresses(site: Path, pages: Mapping[str, Page]) -> Iterator[str]:
-    """Only links may lead to other hosts. All else is relative, so the site works in any folder."""
+    """Yield a message for each dead link, and for each resource loaded from another host.
+
+    Internal addresses must be relative, so that the site works in any folder.
+    """
     files = {path.relative_to(site).as_posix() for path in site.rglob("*")}
     for name, page in pages.items():
         for address in sorted(page.links | page.loads):
@@ -57,7 +60,10 @@ def bad_addresses(site: Path, pages: Mapping[str, Page]) -> Iterator[str]:
 
 
 def wrong_in_references(site: Path, pages: Mapping[str, Page]) -> Iterator[str]:
-    """The references have each command and exactly the public names, and the search finds them."""
+    """Report commands and public names missing from the reference or the search index.
+
+    Private names that appear in the reference are reported too.
+    """
     anchors = {name: name for name in api.public_names()} | {
         name: name.replace(" ", "-")
         for program in commands.PROGRAMS
@@ -81,7 +87,7 @@ def wrong_in_references(site: Path, pages: Mapping[str, Page]) -> Iterator[str]:
 
 
 def _searchable(script: Path) -> set[str]:
-    """The headings and Python names in Sphinx's index."""
+    """Return the headings and Python names in Sphinx's search index."""
     call = script.exists() and re.fullmatch(r"Search\.setIndex\((.*)\)", script.read_text("utf-8"))
     if not call:
         return set()

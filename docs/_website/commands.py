@@ -1,4 +1,4 @@
-"""A page for each program, with the help of all its commands as click writes it."""
+"""Generates a reference page for each program from the click help of its commands."""
 
 import inspect
 import re
@@ -16,7 +16,7 @@ PROGRAMS = {"mapreduce": mapreduce.main, "dynamo": dynamo.main}
 
 
 def overview() -> str:
-    """What the site appends to `PAGE`."""
+    """Return the links to the programs' pages, which are appended to `PAGE`."""
     items = [f"- [All commands of `{name}`](commands/{name}.md)\n" for name in PROGRAMS]
     return "".join(["\n", *items, toctree(f"commands/{name}" for name in PROGRAMS)])
 
@@ -29,7 +29,7 @@ def subpages() -> dict[str, str]:
 
 
 def contexts(program: str) -> Iterator[click.Context]:
-    """The context of a program and of each of its commands, in the order of the help."""
+    """Yield the click contexts of a program and its commands, in the order of the help."""
     return _with_subcommands(PROGRAMS[program], program, None)
 
 
@@ -47,12 +47,12 @@ def _with_subcommands(
 
 
 def name_of(context: click.Context) -> str:
-    """Such as "mapreduce keys add"."""
+    """Return a command's full name, such as "mapreduce keys add"."""
     return f"{name_of(context.parent) if context.parent else ''} {context.info_name}".strip()
 
 
 def section(context: click.Context) -> str:
-    """The help of one command, with a heading."""
+    """Return a command's help as a Markdown section."""
     name = name_of(context)
     formatter = _MarkdownFormatter(name, isinstance(context.command, click.Group))
     context.command.format_help(context, formatter)
@@ -77,7 +77,7 @@ class _MarkdownFormatter(click.HelpFormatter):
 
     def write_text(self, text: str) -> None:
         for paragraph in inspect.cleandoc(text).split("\n\n"):
-            if paragraph.startswith("\b\n"):  # click's mark for lines that must not be wrapped
+            if paragraph.startswith("\b\n"):  # click's marker for lines that must not be wrapped
                 self._write_verbatim(paragraph.removeprefix("\b\n"))
             else:
                 self._write_block(_prose(paragraph))
@@ -106,7 +106,7 @@ class _MarkdownFormatter(click.HelpFormatter):
 
 
 def _prose(text: str) -> str:
-    """Help is plain text, except for code in backticks. Options become code too."""
+    """Escape help text for Markdown, keeping code in backticks and formatting options as code."""
 
     def replacement(found: re.Match[str]) -> str:
         return found["code"] or (f"`{found[0]}`" if found["option"] else f"\\{found[0]}")

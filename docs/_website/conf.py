@@ -7,12 +7,12 @@ project = "dynamo-mapreduce"
 release = VERSION
 extensions = ["myst_parser", "sphinx.ext.autodoc", "sphinx.ext.linkcode", "docs._website.extension"]
 
-# Pages look as they do on a forge.
+# Render Markdown the way code hosts such as GitHub do.
 myst_heading_anchors = 6
 myst_disable_syntax = ["myst_block_break", "myst_line_comment", "myst_target"]
 smartquotes = False
 highlight_language = "text"
-# For the lists of options in generated pages.
+# The option lists in generated pages need these extensions.
 myst_enable_extensions = ["attrs_block", "deflist"]
 
 add_module_names = False

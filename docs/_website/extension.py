@@ -1,4 +1,4 @@
-"""An extension of Sphinx: docstrings are Markdown, and links can lead to a line of code.
+"""A Sphinx extension that parses docstrings as Markdown and adds anchors to source lines.
 
 autodoc finds the members, signatures and docstrings, and writes reStructuredText. Each docstring is
 wrapped in the directive `markdown`, which hands it to the parser of the other pages.
@@ -19,7 +19,7 @@ from docs._website import api
 from docs._website.docstrings import as_directive
 
 _CLASS_OR_DOTTED_NAME = re.compile(r"[A-Z]\w+|\w+(\.\w+)+")
-"""A single lower-case word is usually a parameter, even if a method has the same name."""
+"""Matches the names to turn into links. A single lower-case word is usually a parameter instead."""
 
 
 class Markdown(SphinxDirective):
@@ -52,14 +52,14 @@ def _wrap_docstring(
 
 
 def _trim_code(app: Sphinx, document: nodes.document) -> None:
-    """A doctest in a page has an empty line before the closing fence, to end its output."""
+    """Strip trailing blank lines from code blocks. Doctests need them to end their output."""
     for block in document.findall(nodes.literal_block):
         block.rawsource = block.astext().rstrip()
         block[:] = [nodes.Text(block.rawsource)]
 
 
 def _number_lines(app: Sphinx, document: nodes.document) -> None:
-    """On the page of a Python file, each line gets its number and an anchor such as #line-7."""
+    """Add line numbers and anchors such as #line-7 to the page of a Python file."""
     if app.env.docname.endswith(".py"):
         for block in document.findall(nodes.literal_block):
             block["linenos"] = True

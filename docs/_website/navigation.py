@@ -1,7 +1,8 @@
-"""The sidebar. Its only source is the manual's index, docs/README.md.
+"""Builds the sidebar from the manual's index, docs/README.md.
 
-Each section of the index is a group, and each item of its list an entry. A page that the index
-leaves out goes below the first entry of its own folder that links to it. Sphinx warns of any other.
+Each section of the index becomes a group, and each list item an entry. A page that the index omits
+is placed below the first entry in the same folder that links to it. Sphinx warns about any page
+that is left over.
 """
 
 import posixpath
@@ -15,7 +16,7 @@ INDEX = "docs/README.md"
 
 
 def groups(index: str) -> dict[str, dict[str, str]]:
-    """For each section of the index, its pages with their titles."""
+    """Return the pages and their titles for each section of the index."""
     found = {}
     for heading, section in re.findall(r"(?ms)^## (.*?)$(.*?)(?=^## |\Z)", index):
         items = re.findall(r"(?m)^- (\[(.*?)\]\(.*?\))", section)
@@ -24,7 +25,7 @@ def groups(index: str) -> dict[str, dict[str, str]]:
 
 
 def toctrees(pages: Mapping[str, str]) -> dict[str, str]:
-    """What to append to pages so that Sphinx builds the sidebar."""
+    """Return the toctree directives to append to each page, so that Sphinx builds the sidebar."""
     appended = {FRONT_PAGE: toctree([f"Contents <{_document(INDEX)}>"])}
     entries: list[str] = []
     for heading, titles in groups(pages[INDEX]).items():
@@ -46,7 +47,7 @@ def toctrees(pages: Mapping[str, str]) -> dict[str, str]:
 
 
 def toctree(entries: Iterable[str], caption: str = "") -> str:
-    """Entries for the sidebar, which the page itself does not show."""
+    """Return a hidden toctree directive, whose entries appear only in the sidebar."""
     options = [":hidden:", f":caption: {caption}"] if caption else [":hidden:"]
     return "\n".join(["", "```{toctree}", *options, "", *entries, "```", ""])
 

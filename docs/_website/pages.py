@@ -1,7 +1,8 @@
-"""Which files the site has, and the links between them.
+"""Collects the site's files, and rewrites the links between them.
 
-A forge shows a folder's README.md, and any source file that a page links to. So that the same links
-work on the site, README.md becomes index.md, and each linked file or folder gets a page.
+A code host such as GitHub shows a folder's README.md, and any source file that a page links to. To
+make the same links work on the site, README.md becomes index.md, and a page is generated for each
+linked file or folder.
 """
 
 import posixpath
@@ -20,13 +21,13 @@ _CODE_OR_LINK = re.compile(
 
 
 def read(root: Path) -> dict[str, str]:
-    """The text of each page of a checkout."""
+    """Return the text of each Markdown page in a checkout, by relative path."""
     paths = sorted(path for pattern in PATTERNS for path in root.glob(pattern))
     return {path.relative_to(root).as_posix(): path.read_text("utf-8") for path in paths}
 
 
 def linked_from(page: str, text: str) -> list[str]:
-    """The files and folders that a page links to, in its order."""
+    """Return the files and folders that a page links to, in order of appearance."""
     targets = [found["target"] for found in _CODE_OR_LINK.finditer(text) if found["target"]]
     return [_resolved(page, target) for target in targets]
 
@@ -38,9 +39,9 @@ def name_on_site(page: str) -> str:
 def for_sphinx(
     root: Path, pages: Mapping[str, str], sources: Iterable[str] = ()
 ) -> dict[str, bytes]:
-    """The pages, all that they link to and the files `sources`, by their names on the site.
+    """Return the contents of the pages, their link targets and `sources`, by name on the site.
 
-    A dead link stays as it is, for Sphinx to report with its line.
+    A dead link is left unchanged, so that Sphinx reports it with its line number.
     """
     files: dict[str, bytes] = {}
     names = {page: name_on_site(page) for page in pages}
@@ -71,7 +72,7 @@ def _relinked(page: str, text: str, names: Mapping[str, str]) -> str:
 
 
 def _listing(root: Path, name: str) -> str:
-    """A page that shows a file, or the files of a folder. Only links lead to it."""
+    """Return a page that shows a file or a folder's files, hidden from the sidebar and search."""
     path = root / name
     parts = ["---\norphan: true\nnosearch: true\n---", f"# `{name}`"]
     if path.is_file():

@@ -19,7 +19,7 @@ MARGIN = 8
 JOB, VICTIM = "wordcount", "w2"
 DEADLINE_S = 120.0
 HIDDEN = "section:has(> h2 a[href^='/data/item'])"
-"""The preview of the result, which names the temporary folder."""
+"""The CSS selector of the result preview, which is hidden because it shows a temporary path."""
 
 
 def main() -> None:
@@ -43,7 +43,7 @@ def main() -> None:
 
 
 def photograph(url: str, chromium: str) -> None:
-    """Save the page from its top to the end of the time line."""
+    """Save a screenshot of the page, from the top to the end of the timeline."""
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=chromium)
         page = browser.new_page(

@@ -1,4 +1,4 @@
-"""The benchmarks of jobs on a cluster run whole, on a small cluster and little data."""
+"""Tests that the cluster benchmarks run to completion on a small cluster with little data."""
 
 import sys
 
@@ -28,8 +28,10 @@ from tests.dynamo.disk.engines import ENGINES, engine_named
 
 pytestmark = pytest.mark.slow
 
-TELLS = "import sys; print('ready'); print([0.2, 0.1] if sys.argv[1] == 'tasks' else [0.002] * 3)"
-INSTALLED = Contestant("installed", (sys.executable, "-c", TELLS))
+PRINT_TIMES = (
+    "import sys; print('ready'); print([0.2, 0.1] if sys.argv[1] == 'tasks' else [0.002] * 3)"
+)
+INSTALLED = Contestant("installed", (sys.executable, "-c", PRINT_TIMES))
 ABSENT = Contestant("absent", ("nothing",), ("no_such_program",))
 
 
@@ -39,7 +41,7 @@ def running():
         yield running
 
 
-def test_both_inputs_of_keys_are_measured(running):
+def test_scans_benchmark_measures_scan_and_keys_inputs(running):
     running.client.multi_put(dict.fromkeys(map(filled.key_of, range(50)), filled.VALUE))
     assert scans.row(running, "scan:", 50).endswith("| 100% |")
     assert scans.row(running, "keys:", 50).startswith("| `keys:` | 50 | 3 |")
@@ -55,7 +57,7 @@ def test_maps_whose_pieces_are_lost_run_again_together(running, monkeypatch):
 
 
 @pytest.mark.long
-def test_tiny_jobs_give_what_they_should_and_each_step_is_timed(running, monkeypatch):
+def test_tiny_benchmark_times_each_step_of_a_job(running, monkeypatch):
     monkeypatch.setattr(warm, "WARM", 0)
     [steps] = tiny.run(running.config.path, 1)
     assert len(steps) == len(tiny.STEPS)
@@ -64,7 +66,7 @@ def test_tiny_jobs_give_what_they_should_and_each_step_is_timed(running, monkeyp
 
 
 @pytest.mark.long
-def test_jobs_on_the_cluster_give_what_they_do_here(running, monkeypatch, tmp_path, capsys):
+def test_jobs_benchmark_reports_word_count_and_sort(running, monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(jobs, "ROUNDS", 1)
     loads = (
         jobs.Workload("words", lambda: zipf.text(50_000, folder=tmp_path), any_order),
@@ -77,16 +79,16 @@ def test_jobs_on_the_cluster_give_what_they_do_here(running, monkeypatch, tmp_pa
 
 
 @pytest.mark.long
-def test_the_shapes_of_large_sorts_run_with_few_bytes(running, monkeypatch, tmp_path, capsys):
+def test_large_sort_benchmarks_run_on_small_inputs(running, monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(large_plan, "PAUSE_S", 0.3)
     large_plan.report(running, 40 << 20)
     real_sorts.report_ratio(running, real_sorts.unsorted(50_000, tmp_path), rounds=1)
-    told = capsys.readouterr().out
-    assert "3 x 8 tasks" in told
-    assert "cluster / local: " in told
+    printed = capsys.readouterr().out
+    assert "3 x 8 tasks" in printed
+    assert "cluster / local: " in printed
 
 
-def test_pieces_are_measured_until_none_is_left(running, monkeypatch):
+def test_pieces_benchmark_fails_unless_all_pieces_are_deleted(running, monkeypatch):
     assert min(pieces.measure(running, maps=1)) > 0
     with monkeypatch.context() as patch, pytest.raises(SystemExit, match="pieces are left"):
         patch.setattr(pieces.records, "clean_up", lambda store, run: None)
@@ -94,7 +96,7 @@ def test_pieces_are_measured_until_none_is_left(running, monkeypatch):
     pieces.records.clean_up(running.client, pieces.RUN)
 
 
-def test_an_output_that_differs_stops_the_benchmark(running, monkeypatch, tmp_path):
+def test_jobs_benchmark_stops_if_local_and_cluster_outputs_differ(running, monkeypatch, tmp_path):
     monkeypatch.setattr(jobs, "ROUNDS", 1)
     differs = iter([(1, 1), (2, 2)])
     load = jobs.Workload(
@@ -104,25 +106,25 @@ def test_an_output_that_differs_stops_the_benchmark(running, monkeypatch, tmp_pa
         jobs.rounds(running, load)
 
 
-def test_the_cost_of_a_death_is_the_ratio_of_the_seconds_in_the_table(capsys):
+def test_deaths_benchmark_reports_the_ratio_of_median_times(capsys):
     deaths.report({"undisturbed": [4.0, 3.0, 8.0], "a worker dies": [5.0, 7.0, 9.0]})
     rows = capsys.readouterr().out.splitlines()[2:]
     assert rows == ["| undisturbed | 4.0 | 1.00 |", "| a worker dies | 7.0 | 1.75 |"]
 
 
 @pytest.mark.long
-def test_a_slow_worker_changes_no_output_and_its_cost_is_told(running, monkeypatch, capsys):
+def test_straggler_benchmark_reports_the_cost_of_a_slow_worker(running, monkeypatch, capsys):
     monkeypatch.setattr(straggler, "ROUNDS", 1)
     took = straggler.rounds(running, maps=2, reduces=2, task_s=0.01)
     assert took.keys() == straggler.CASES.keys()
     seconds = dict(zip(straggler.CASES, (10.0, 20.0, 30.0)))
-    straggler.report({name: [straggler.Took(seconds[name], 2)] for name in took})
+    straggler.report({name: [straggler.Timing(seconds[name], 2)] for name in took})
     lines = capsys.readouterr().out.splitlines()
     assert lines[3] == "| one is ten times slower | 20.0 | 10.0 | 2.00 | 2 |"
     assert lines[-1] == "without backups it takes 50% longer (the paper: 44%)"
 
 
-def test_others_tell_what_their_jobs_took_and_absent_ones_are_named(monkeypatch, capsys):
+def test_tasks_benchmark_lists_installed_and_missing_frameworks(monkeypatch, capsys):
     monkeypatch.setattr(tasks, "OTHERS", (INSTALLED, ABSENT))
     tasks.compare(seconds=1.0, tasks=100)
     lines = capsys.readouterr().out.splitlines()
@@ -131,11 +133,11 @@ def test_others_tell_what_their_jobs_took_and_absent_ones_are_named(monkeypatch,
         "| installed | 100 | 1,000 | 10.00 |",
         "| absent | not installed: no_such_program | | |",
     ]
-    assert warm.tail(warm.said_seconds(INSTALLED, "tiny", 3)) == (2.0, 2.0)
+    assert warm.tail(warm.reported_seconds(INSTALLED, "tiny", 3)) == (2.0, 2.0)
 
 
 @pytest.mark.long
-def test_each_page_of_the_dashboard_is_loaded_and_its_cost_is_told(monkeypatch, capsys):
+def test_dashboard_benchmark_reports_each_page_and_master_cpu_time(monkeypatch, capsys):
     monkeypatch.setattr(dashboard, "PAUSE_S", 0.1)
     dashboard.measure(tasks=200, size=4, loads=1, turns=1, turn_s=0.5)
     lines = capsys.readouterr().out.splitlines()
@@ -146,14 +148,14 @@ def test_each_page_of_the_dashboard_is_loaded_and_its_cost_is_told(monkeypatch, 
 
 
 @pytest.mark.long
-def test_two_installations_take_turns(monkeypatch, tmp_path, capsys):
+def test_releases_benchmark_reports_a_ratio_for_every_row(monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(cache, "FOLDER", tmp_path)
     releases.main([sys.executable, "--scale", "0.001", "--rounds", "1"])
     rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:-2]]
     assert [float(row[3].rstrip("|")) > 0 for row in rows] == [True] * len(releases.ROWS)
 
 
-def test_a_lower_rate_than_the_other_release_is_a_ratio_above_one(capsys):
+def test_releases_benchmark_reports_lower_throughput_as_a_ratio_above_one(capsys):
     releases.report([{"tasks": 80.0}], [{"tasks": 100.0}])
     assert "| 80.0 | 100.0 | 1.25 |" in capsys.readouterr().out
 
@@ -167,7 +169,7 @@ def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
 
 
 @pytest.mark.long
-def test_an_application_is_timed_beside_its_neighbours(capsys):
+def test_serving_benchmark_reports_latency_during_bulk_work(capsys):
     small = ["--scale", "0.002", "--missed", "300", "--seconds", "0.5", "--rounds", "1"]
     serving.main([*small, "--only", "spin", "loaders", "return"])
     latencies, by_kind, yielding, _ = map(figures_in, capsys.readouterr().out.split("\n\n"))
@@ -192,7 +194,7 @@ def figures_in(table):
 
 @pytest.mark.long
 @pytest.mark.parametrize("engine", ENGINES)
-def test_many_keys_are_repaired_in_each_phase_and_a_node_joins(engine, capsys):
+def test_many_keys_benchmark_reports_latency_for_every_phase(engine, capsys):
     engine_named(engine)
     many_keys.main(f"--keys 2000 --join 2000 --seconds 1 --rounds 1 --engine {engine}".split())
     printed = capsys.readouterr().out
@@ -200,6 +202,6 @@ def test_many_keys_are_repaired_in_each_phase_and_a_node_joins(engine, capsys):
 
 
 @pytest.mark.long
-def test_many_jobs_are_measured_after_a_takeover(capsys):
+def test_many_jobs_benchmark_reports_the_time_to_list_jobs(capsys):
     many_jobs.compare(10, 300, rounds=1)
     assert "jobs --limit 5" in capsys.readouterr().out

@@ -1,4 +1,4 @@
-"""A benchmark stands on equal outputs: what differs stops it, what is not installed is named."""
+"""Tests for the harness that measures competing programs and compares their outputs."""
 
 import sys
 from subprocess import PIPE, Popen
@@ -6,8 +6,16 @@ from subprocess import PIPE, Popen
 import pytest
 
 from benchmarks.support import contest
-from benchmarks.support.contest import Aim, Contestant, any_order, hold, in_order, pipeline, ratio
-from benchmarks.support.measured import Measure, family, measure, peak_bytes
+from benchmarks.support.contest import (
+    Aim,
+    Contestant,
+    any_order,
+    in_order,
+    pipeline,
+    ratio,
+    run_contest,
+)
+from benchmarks.support.measured import Measure, measure, peak_bytes, process_tree
 
 SORT = Contestant("sort", pipeline('sort "$2" > "$1/part-0"'))
 REVERSED = Contestant("reversed", pipeline('sort -r "$2" > "$1/part-0"'))
@@ -26,32 +34,32 @@ def letters(tmp_path):
     return path
 
 
-def test_the_table_has_a_row_for_each_program_and_a_line_for_each_aim(letters, capsys):
-    hold([SORT, REVERSED], [letters], [Aim("reversed", "sort", 1.5)])
+def test_result_table_has_a_row_per_program_and_a_line_per_aim(letters, capsys):
+    run_contest([SORT, REVERSED], [letters], [Aim("reversed", "sort", 1.5)])
     lines = capsys.readouterr().out.splitlines()
     assert [line.split("|")[1].strip() for line in lines[2:4]] == ["sort", "reversed"]
     assert lines[-1].endswith("times sort (aim: at most 1.5)")
 
 
-def test_a_program_that_is_not_installed_is_left_out_and_named(letters, capsys):
+def test_missing_program_is_skipped_and_reported_as_not_installed(letters, capsys):
     absent = Contestant("absent", ("nothing",), ("no_such_program",))
-    hold([SORT, absent], [letters], [Aim("absent", "sort", 1.0)])
+    run_contest([SORT, absent], [letters], [Aim("absent", "sort", 1.0)])
     printed = capsys.readouterr().out
     assert "| absent | not installed: no_such_program" in printed
     assert "aim" not in printed
 
 
-def test_different_lines_stop_the_benchmark(letters):
+def test_benchmark_stops_if_programs_write_different_lines(letters):
     with pytest.raises(SystemExit, match="twice wrote 6 lines, sort 3"):
-        hold([SORT, TWICE], [letters])
+        run_contest([SORT, TWICE], [letters])
 
 
-def test_lines_out_of_order_stop_a_benchmark_of_order(letters):
+def test_sort_benchmark_stops_if_output_is_unsorted(letters):
     with pytest.raises(SystemExit, match="part-0 is not in order"):
-        hold([SORT, REVERSED], [letters], check=in_order)
+        run_contest([SORT, REVERSED], [letters], check=in_order)
 
 
-def test_order_holds_from_one_part_to_the_next(tmp_path):
+def test_in_order_checks_the_order_across_part_files(tmp_path):
     (tmp_path / "part-0").write_text("a\nb\n")
     (tmp_path / "part-1").write_text("b\nc\n")
     assert in_order(tmp_path) == any_order(tmp_path)
@@ -60,25 +68,25 @@ def test_order_holds_from_one_part_to_the_next(tmp_path):
         in_order(tmp_path)
 
 
-def test_a_program_that_fails_stops_the_benchmark_with_what_it_complained_of():
+def test_failing_program_stops_the_benchmark_with_its_stderr():
     with pytest.raises(SystemExit, match="no such thing"):
         measure(["sh", "-c", "echo no such thing >&2; exit 3"])
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="memory is read of /proc")
-def test_memory_is_that_of_the_largest_process_below_the_program():
+def test_peak_memory_is_measured_for_each_process_in_a_tree():
     child = 'text = b"x" * (40 << 20); del text; print("had it", flush=True); input()'
     command = ["sh", "-c", '"$@"; true', "sh", sys.executable, "-S", "-c", child]
     with Popen(command, stdin=PIPE, stdout=PIPE) as process:
         process.stdout.readline()
-        peaks = sorted(map(peak_bytes, family(process.pid)))
+        peaks = sorted(map(peak_bytes, process_tree(process.pid)))
         process.communicate(b"\n")
     assert len(peaks) == 2
     assert peaks[0] < 20 << 20
     assert 40 << 20 <= peaks[1] < 80 << 20
 
 
-def test_a_ratio_is_the_median_of_those_within_the_rounds_that_both_had():
+def test_time_ratio_is_the_median_over_rounds_that_both_programs_ran():
     def rounds(*seconds):
         return [Measure(each, 0, "") for each in seconds]
 

@@ -1,4 +1,4 @@
-"""The benchmark `cores` runs. Its programs check their own results."""
+"""Smoke tests for the `cores` benchmark, whose programs check their own results."""
 
 import re
 
@@ -8,7 +8,7 @@ from benchmarks.cluster_jobs import cores
 
 
 @pytest.mark.long
-def test_it_prints_the_cost_of_a_portion_and_a_row_for_a_program(capsys):
+def test_cores_benchmark_prints_portion_cost_and_slots_used(capsys):
     sizes = "--work-s", "1", "--portions", "20", "--shuffle-mb", "0"
     cores.main([*sizes, "--slots", "2", "--only", "paths"])
     printed = capsys.readouterr().out
@@ -17,7 +17,7 @@ def test_it_prints_the_cost_of_a_portion_and_a_row_for_a_program(capsys):
 
 
 @pytest.mark.long
-def test_it_prints_the_cores_that_one_node_and_the_default_nodes_serve(capsys):
+def test_cores_benchmark_measures_shuffles_with_one_and_default_node_count(capsys):
     cores.main(["--work-s", "0", "--portions", "0", "--shuffle-mb", "2", "--slots", "16"])
     rows = re.findall(r"\| ([12]) \| (\w+) of .* \| \d+ \| ([\d.]+) \|", capsys.readouterr().out)
     assert rows[:2] == [("1", "sort", "1.00"), ("1", "join", "1.00")]

@@ -1,4 +1,4 @@
-"""On a small input, each everyday pipeline writes what the program by hand writes."""
+"""Tests that each everyday pipeline matches its handwritten program on a small input."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from benchmarks.support.contest import one_round
 @pytest.mark.max_cases(slow=1)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", everyday.WORKS)
-def test_our_pipeline_writes_what_the_program_by_hand_writes(name, tmp_path):
+def test_everyday_pipeline_output_matches_the_handwritten_program(name, tmp_path):
     work = everyday.WORKS[name]
     source = work.make(work.size // 1000, folder=tmp_path)
     _, expected = one_round(everyday.contestants(name)["hand"], [source], work.check)

@@ -1,4 +1,4 @@
-"""The benchmark of the promises about time runs, and shows a promise that was broken."""
+"""Tests for the benchmark that checks the time limits for failover and for killing a job."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from benchmarks.faults import promises
 
 
 @pytest.mark.long
-def test_each_promise_is_measured(monkeypatch, capsys):
+def test_promises_benchmark_measures_failovers_and_job_kill(monkeypatch, capsys):
     monkeypatch.setattr(promises, "ROUNDS", 1)
     promises.main()
     rows = capsys.readouterr().out.splitlines()[2:]
@@ -17,6 +17,6 @@ def test_each_promise_is_measured(monkeypatch, capsys):
     ]
 
 
-def test_a_good_median_does_not_hide_a_slow_round(capsys):
+def test_promises_report_shows_a_slow_round_despite_a_good_median(capsys):
     promises.report([{promises.JOB_KILLED: seconds} for seconds in (0.5, 2.5, 0.25)])
     assert "| a killed job is gone | 0.50 | 2.50 | 2 | 2 of 3 |" in capsys.readouterr().out

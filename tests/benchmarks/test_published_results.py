@@ -17,11 +17,11 @@ def rows():
     return chart.comparisons(chart.README.read_text("utf-8"), "Speed")
 
 
-def test_the_chart_is_up_to_date(rows):
+def test_speed_chart_matches_the_readme_table(rows):
     assert chart.CHART.read_text("utf-8") == chart.draw(rows), "run python -m benchmarks.chart"
 
 
-def test_the_published_figures_can_be_read_off_the_axis(rows):
+def test_chart_positions_match_the_published_ratios(rows):
     svg = ElementTree.parse(chart.CHART)
     ticks = {t.text: float(t.get("x")) for t in svg.findall("{*}text[@text-anchor='middle']")}
     decade = ticks["10"] - ticks["1"]
@@ -33,18 +33,18 @@ def test_the_published_figures_can_be_read_off_the_axis(rows):
         assert ratios == sorted(ratios)
 
 
-def test_a_ratio_outside_the_axis_is_an_error():
+def test_chart_rejects_a_ratio_outside_its_axis():
     with pytest.raises(ValueError, match="outside the axis"):
         chart.draw([chart.Comparison("a sort", "GNU sort", 2, 1, 1000)])
 
 
-def test_the_readme_repeats_rows_of_the_summary(rows):
+def test_readme_speed_rows_match_the_benchmark_summary(rows):
     summary = chart.comparisons(SUMMARY.read_text("utf-8"), "Compared with other tools")
     assert set(rows) <= set(summary)
 
 
 @pytest.mark.parametrize("page", TOPICS, ids=lambda page: page.name)
-def test_each_section_with_a_table_names_its_release(page):
+def test_each_results_table_names_the_measured_release(page):
     for section in page.read_text("utf-8").split("\n## "):
         if "\n|---" in section:
             assert re.search(r"Measured for \d+\.\d+\.\d+", section), section.splitlines()[0]

@@ -1,4 +1,7 @@
-"""The questions to tables have DuckDB's answers, on every runner and without a row."""
+"""Tests that the `questions` benchmark's queries match DuckDB's results on every runner.
+
+The queries must run on columns, without falling back to row-by-row processing.
+"""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -37,7 +40,7 @@ def contents(result):
 
 @pytest.mark.max_cases(slow=4)
 @pytest.mark.parametrize("name", OF_PARQUET)
-def test_our_answer_is_that_of_duckdb(name, folder, tmp_path, monkeypatch):
+def test_parquet_query_result_matches_duckdb(name, folder, tmp_path, monkeypatch):
     monkeypatch.delattr(ReadParquet, "_records")
     monkeypatch.delattr(ParquetEncoder, "add")
     assert contents(our_questions.answer(name, tmp_path / "ours", folder, runner="inline"))
@@ -47,8 +50,8 @@ def test_our_answer_is_that_of_duckdb(name, folder, tmp_path, monkeypatch):
 @pytest.mark.long
 @pytest.mark.parametrize("peer", [dask_questions, polars_questions])
 @pytest.mark.parametrize("name", questions.QUESTIONS)
-def test_the_peers_give_that_answer_too(peer, name, tmp_path, monkeypatch):
-    monkeypatch.setenv("POLARS_MAX_THREADS", "2")  # so that it is restored
+def test_dask_and_polars_query_results_match_duckdb(peer, name, tmp_path, monkeypatch):
+    monkeypatch.setenv("POLARS_MAX_THREADS", "2")  # undoes polars_questions' change afterwards
     questions_data.write_visits(folder := tmp_path / "in", 2000)
     if name in questions.OF_CSV:
         questions_data.write_sales(folder, 10_000)
@@ -61,7 +64,7 @@ def test_the_peers_give_that_answer_too(peer, name, tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     "runner", ["local", pytest.param("spark", marks=[pytest.mark.long, needs_spark])]
 )
-def test_runners_write_the_same_bytes(runner, folder, tmp_path, request):
+def test_large_join_writes_the_same_bytes_as_the_inline_runner(runner, folder, tmp_path, request):
     if runner == "spark":
         request.addfinalizer(stop_java)
     inline, other = (
@@ -76,7 +79,7 @@ def test_runners_write_the_same_bytes(runner, folder, tmp_path, request):
 @pytest.mark.parametrize(
     "names", [["tpch6", "tpch1", "tpch3"], pytest.param(OF_PARQUET, marks=pytest.mark.long)]
 )
-def test_a_cluster_that_loses_a_worker_writes_the_same_bytes(names, folder, tmp_path):
+def test_query_output_is_unchanged_when_the_cluster_loses_a_worker(names, folder, tmp_path):
     with (
         JobCluster(tmp_path, masters=1) as servers,
         Cluster(servers.config.path) as cluster,

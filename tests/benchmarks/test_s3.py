@@ -1,4 +1,4 @@
-"""The benchmarks of the gateway run whole, with little data."""
+"""Tests that the S3 gateway's benchmarks run to completion with little data."""
 
 import pytest
 
@@ -11,7 +11,7 @@ def rows_in(text):
     return [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines()[2:]]
 
 
-def test_small_requests_are_measured_without_garage(monkeypatch, capsys):
+def test_objects_benchmark_runs_when_garage_is_not_installed(monkeypatch, capsys):
     monkeypatch.setattr(objects.garage, "installed", lambda: False)
     objects.main(16)
     rows = {row[0]: row[1:] for row in rows_in(capsys.readouterr().out)}
@@ -19,6 +19,6 @@ def test_small_requests_are_measured_without_garage(monkeypatch, capsys):
     assert rows["HEAD, 16 clients"][2:5] == ["1", "", ""]
 
 
-def test_large_and_waiting_transfers_are_measured(capsys):
+def test_s3_benchmark_measures_large_and_stalled_transfers(capsys):
     s3.main(size_mb=2, large_mb=2, many=1, waiting=4)
     assert all(float(row[1]) > 0 for row in rows_in(capsys.readouterr().out))

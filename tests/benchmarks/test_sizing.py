@@ -1,4 +1,4 @@
-"""The model of a cluster's speed, and its table in the manual."""
+"""Tests for the sizing model, which calculates a cluster's speed, and its table in the manual."""
 
 import pytest
 
@@ -6,19 +6,19 @@ from benchmarks import sizing
 from benchmarks.support.measured import ROOT
 
 
-def test_the_manual_has_the_table_of_the_model(capsys):
+def test_sizing_table_in_the_manual_matches_the_model(capsys):
     sizing.main()
     assert f"\n\n{capsys.readouterr().out}\n" in (ROOT / "docs/operating/sizing.md").read_text()
 
 
-def test_three_machines_read_locally_and_send_two_of_three_copies(monkeypatch):
+def test_sizing_model_computes_network_and_disk_rates_for_three_machines(monkeypatch):
     monkeypatch.setattr(sizing, "SKEW", 1)
     machines = sizing.Machines(number=3, cores=8, disk_mb_s=100, gbit_s=1, nodes=1)
     rates = sizing.rates_mb_s(sizing.Work(own_ms=1, pieces_mb=0, output_mb=1), machines)
     assert (rates["network"], rates["disks"]) == pytest.approx((3 * 117 / 2, 3 * 100 / 4))
 
 
-def test_a_slow_disk_limits_one_machine_too():
+def test_sizing_model_limits_the_local_runner_by_disk_speed():
     machine = sizing.Machines(number=3, cores=16, disk_mb_s=200, gbit_s=1, nodes=1)
     assert sizing.local_mb_s(sizing.JOBS["light map"], machine) == 100
 
@@ -26,7 +26,7 @@ def test_a_slow_disk_limits_one_machine_too():
 @pytest.mark.parametrize(
     ("argument", "says"), [("--machines=2", "at least 3 machines"), ("--map-ms=0", "positive")]
 )
-def test_impossible_numbers_are_refused(capsys, argument, says):
+def test_sizing_command_rejects_out_of_range_arguments(capsys, argument, says):
     with pytest.raises(SystemExit):
         sizing.main([argument])
     assert says in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""All queries of TPC-H have DuckDB's answers, locally and on a cluster."""
+"""Tests that all TPC-H queries match DuckDB's results, locally and on a cluster."""
 
 from decimal import Decimal
 
@@ -11,7 +11,7 @@ from mapreduce.dataset.plan import filtered_joins, sizes
 
 SCALE = 0.02
 IN_CI = (1, 13, 21)
-"""Sums of decimals; an outer join; and count_distinct with several joins."""
+"""The queries that CI runs. They cover decimal sums, an outer join, and count_distinct."""
 QUERIES = [
     pytest.param(number, marks=pytest.mark.slow if number in IN_CI else pytest.mark.long)
     for number in range(1, 23)
@@ -26,7 +26,9 @@ def folder(tmp_path_factory):
 
 
 @pytest.mark.parametrize("number", QUERIES)
-def test_our_answer_is_that_of_duckdb(number, folder, common_cluster, capsys, monkeypatch):
+def test_tpch_result_matches_duckdb_locally_and_on_a_cluster(
+    number, folder, common_cluster, capsys, monkeypatch
+):
     # Scale the thresholds with the data, so that the joins use the same methods as at full size.
     monkeypatch.setattr(sizes, "SMALL_BYTES", int(sizes.SMALL_BYTES * SCALE))
     monkeypatch.setattr(filtered_joins, "MIN_LARGE_BYTES", filtered_joins.MIN_LARGE_BYTES * SCALE)
@@ -38,7 +40,7 @@ def test_our_answer_is_that_of_duckdb(number, folder, common_cluster, capsys, mo
     assert "warning" not in capsys.readouterr().err
 
 
-def test_only_floats_may_differ():
+def test_tpch_result_comparison_tolerates_only_float_rounding():
     assert tpch.agree([(0.1 + 0.2,)], [(0.3,)])
     assert not tpch.agree([(0.3,)], [(Decimal("0.3"),)])
     assert not tpch.agree([(1,), (2,)], [(2,), (1,)])

@@ -1,4 +1,4 @@
-"""On a small part of each benchmark's data our job and the program by hand write the same lines."""
+"""Tests that our benchmark jobs match the handwritten programs on small inputs."""
 
 import pytest
 
@@ -47,7 +47,7 @@ def by_hand(data, tmp_path_factory):
 @pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in our_jobs.JOBS if name != "events"])
-def test_our_job_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp_path):
+def test_job_output_matches_the_handwritten_program(name, data, by_hand, tmp_path):
     workload = name.partition("-")[0]
     inputs = map(str, data[workload])
     our_jobs.JOBS[name](*inputs).run(output=tmp_path / "ours", runner="inline")
@@ -59,21 +59,21 @@ def test_our_job_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", our_pipelines.PIPELINES)
-def test_our_pipeline_writes_what_the_program_by_hand_writes(name, data, by_hand, tmp_path):
+def test_pipeline_output_matches_the_handwritten_program(name, data, by_hand, tmp_path):
     workload = name.partition("-")[0]
     our_pipelines.PIPELINES[name](*data[workload]).write(tmp_path / "ours", runner="inline")
     assert any_order(tmp_path / "ours") == any_order(by_hand / workload)
 
 
 @pytest.mark.slow
-def test_data_is_the_same_each_time(data, tmp_path):
+def test_generated_benchmark_data_is_deterministic(data, tmp_path):
     for name, makers in MAKERS.items():
         for made, make in zip(data[name], makers):
             assert make(tmp_path).read_bytes() == made.read_bytes()
 
 
 @pytest.mark.slow
-def test_events_come_by_user_and_time(tmp_path):
+def test_events_job_lists_each_users_pages_in_time_order(tmp_path):
     log = tables.events(5000, folder=tmp_path)
     pages = {}
     for user, _, page in sorted(line.split("\t") for line in log.read_text().splitlines()):
