@@ -24,6 +24,20 @@ from benchmarks.support.measured import ROOT, measure
 
 Answer = list[tuple[Any, ...]]
 
+# This program also runs in checkouts of earlier releases, which lack this module.
+_OUR_PROGRAM = """
+from benchmarks.programs import our_tpch
+for number in {numbers}:
+    query = getattr(our_tpch, f"tpch{{number}}")
+    query(our_tpch.Tables({folder!r}, processes=2)).collect(processes=2)
+"""
+_DUCKDB_PROGRAM = """
+from pathlib import Path
+from benchmarks.tables.tpch import duckdb_answer
+for number in {numbers}:
+    duckdb_answer(number, Path({folder!r}))
+"""
+
 
 def our_answer(number: int, folder: Path | str, **options: Any) -> Answer:
     rows = getattr(our_tpch, f"tpch{number}")(our_tpch.Tables(folder, **options))
@@ -66,21 +80,16 @@ def main(
 
 def _compare_cpu_times(numbers: Sequence[int], folder: Path, checkouts: Sequence[Path]) -> None:
     """Run the queries in a separate program for us, for DuckDB and for each other checkout."""
-    our_call = "our_answer(number, folder, processes=2)"
     programs = {
-        "ours": (ROOT, sys.executable, our_call),
-        "DuckDB": (ROOT, sys.executable, "duckdb_answer(number, folder)"),
-        **{path.name: (path, ".venv/bin/python", our_call) for path in checkouts},
+        "ours": (ROOT, sys.executable, _OUR_PROGRAM),
+        "DuckDB": (ROOT, sys.executable, _DUCKDB_PROGRAM),
+        **{path.name: (path, ".venv/bin/python", _OUR_PROGRAM) for path in checkouts},
     }
     print("| | seconds | CPU seconds | our CPU time ÷ this | largest process, MiB |")
     print("|---|---:|---:|---:|---:|")
     results = {}
-    for name, (checkout, python, call) in programs.items():
-        code = (
-            "from pathlib import Path; from benchmarks.tables import tpch\n"
-            f"folder = Path({str(folder)!r})\n"
-            f"for number in {list(numbers)}: tpch.{call}"
-        )
+    for name, (checkout, python, program) in programs.items():
+        code = program.format(numbers=list(numbers), folder=str(folder))
         result = results[name] = measure(["env", "-C", str(checkout), python, "-c", code])
         ratio = results["ours"].cpu_s / result.cpu_s
         times = f"{result.seconds:.1f} | {result.cpu_s:.1f} | {ratio:.2f}"
