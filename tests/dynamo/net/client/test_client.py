@@ -128,8 +128,7 @@ def test_bad_input_is_refused_with_its_reason(client, call, error, complaint) ->
 def test_oversized_siblings_are_refused_with_a_remedy(
     cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All siblings must go to the same node, even if the nodes are busy."""
-    # The client must not time out and switch to another node.
+    # All siblings must go to the same node, so the client must not time out on a busy node.
     monkeypatch.setattr(link, "SILENCE_S", 3600.0)
     value = bytes(8 << 20)
     with Client(addresses(cluster), prefer="n1", timeout_s=DEADLINE_S) as client:

@@ -121,7 +121,7 @@ class Trial:
         """
         try:
             self.start(moment)
-            self.work_until(lambda: self.tripwire.tripped_at or self.is_stored(), "the moment")
+            self.work_until(lambda: self.tripwire.tripped_at or self.is_cleaned_up(), "the moment")
             moments = self.tripwire.moments
             self.tripwire.arm(None, lambda: None)
             self.store.is_full = self.fault.fills_store
@@ -131,7 +131,7 @@ class Trial:
                 self.free_space()
             self.work_until(lambda: self.announced, "the end of the job")
             self.begin_sequel()
-            self.work_until(self.is_stored, "the final records")
+            self.work_until(self.is_cleaned_up, "the final records")
             self.check_record()
             self.check_output()
             self.check_chunks()
@@ -150,7 +150,7 @@ class Trial:
         self.worker.step(self.term)
         if self.job.earlier is not None:
             self.submit("earlier", **self.job.earlier)
-            self.work_until(self.is_stored, "the earlier job")
+            self.work_until(self.is_cleaned_up, "the earlier job")
         self.run_id = self.submit("job", **self.job.options).run
         if self.job.commit_fails:
             self.store.failing_run = self.run_id
@@ -233,7 +233,7 @@ class Trial:
         record = self.record(name)
         return bool(record.state.ended or record.commit_waits_for)
 
-    def is_stored(self) -> bool:
+    def is_cleaned_up(self) -> bool:
         """Return whether all jobs have ended, and their cleanup is over."""
         lives = self.term.dispatcher.tracker._lives.values()
         return all(life.run.is_closed and life.is_idle for life in lives)
@@ -410,7 +410,7 @@ def test_clearing_the_cache_frees_cached_files_on_a_full_store(
     assert records.read(trial.store, "job").state is JobState.RUNNING
     trial.take_over()
     trial.store.is_full = False
-    trial.work_until(trial.is_stored, "the final record")
+    trial.work_until(trial.is_cleaned_up, "the final record")
     trial.check_record()
     trial.check_output()
     trial.check_chunks()
