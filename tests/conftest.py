@@ -63,7 +63,7 @@ settings.register_profile("thorough", settings.get_profile("repeatable"), max_ex
 
 
 ID_CHARACTERS = 1000
-PARENTS = pytest.StashKey[forks.Parents]()
+PARENTS = pytest.StashKey[forks.ForkServers]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -86,7 +86,7 @@ def _reset_signals() -> None:
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     _reset_signals()
-    parents = session.config.stash[PARENTS] = forks.Parents()
+    parents = session.config.stash[PARENTS] = forks.ForkServers()
     session.config.add_cleanup(parents.close)
     if sys.platform == "linux" and not session.config.getoption("spawn"):
         parents.install()
@@ -143,19 +143,19 @@ def shared_clusters_are_restored(no_process_is_left: None) -> Iterator[None]:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def no_chosen_key() -> None:
+def reset_access_key() -> None:
     """Forget the process-wide access key that a command in an earlier module may have selected."""
     keyfiles.use(None)
 
 
 @pytest.fixture
-def no_second_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+def no_hedged_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     """Disable hedged requests, for tests that count requests or expect them at a specific node."""
     monkeypatch.setattr("dynamo.net.client.hedged_requests.MIN_WAIT_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)
-def no_warning_is_used_up() -> None:
+def reset_one_time_warnings() -> None:
     """Reset the once-per-process warnings, which an earlier test may have triggered."""
     for name in (
         "features.environments.masking",

@@ -17,7 +17,7 @@ from dynamo import files, keyfiles
 from dynamo.config import ClusterConfig, load
 from dynamo.net.client import Client
 from mapreduce.cluster.launch import cluster_keys
-from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
+from tests.integration.namespaces import Network, ProcessesOnHosts, why_no_namespaces
 
 NODES = ["n1", "n2", "n3"]
 LINKS = [(10, 0.002, 16), (100, 0.05, 200)]
@@ -27,7 +27,7 @@ CATCH_UP = (20, 0.05, 48)
 
 
 def main() -> None:
-    if reason := why_not():
+    if reason := why_no_namespaces():
         print(f"left out: {reason}")
         return
     with Network([*NODES, "laptop"]) as network, network.entered("laptop"):

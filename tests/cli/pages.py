@@ -21,7 +21,7 @@ def commands(block: str) -> Iterator[tuple[list[str], str]]:
         yield shlex.split(line), printed
 
 
-def prints(result: Result, expected: str) -> None:
+def assert_prints(result: Result, expected: str) -> None:
     """Assert that a command printed `expected`, in which "..." matches any text."""
     checker = doctest.OutputChecker()
     flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE

@@ -14,7 +14,7 @@ from examples.demo import Shell
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.pages import blocks
-from tests.examples.running import EXAMPLES, on_a_cluster
+from tests.examples.running import EXAMPLES, run_on_cluster
 from tests.support.checkout import copy_sources
 from tests.support.waiting import wait_until
 
@@ -112,6 +112,6 @@ def test_examples_in_the_top_level_help_work_in_a_checkout(folder: Path) -> None
     for name in ("README.md", "LICENSE", "docs"):
         (folder / name).symlink_to(ROOT / name)
     helps = f"{dynamo.main.help}\n{mapreduce.main.help}"
-    printed = on_a_cluster(re.findall(r"(?m)^ +((?:dynamo|mapreduce) .*)$", helps), folder)
+    printed = run_on_cluster(re.findall(r"(?m)^ +((?:dynamo|mapreduce) .*)$", helps), folder)
     assert any("succeeded" in line for line in printed)
     assert list(folder.glob("out/part-*"))

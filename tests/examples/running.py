@@ -26,7 +26,7 @@ RUNNERS: dict[str, Callable[..., Any]] = {
 }
 
 
-class Ran(NamedTuple):
+class ExampleResult(NamedTuple):
     """The result of an example. `parts` contains the text of each main output file."""
 
     parts: list[str]
@@ -65,7 +65,7 @@ def run(
     runner: str = "inline",
     split_bytes: int = 1000,
     **options: Any,
-) -> Ran:
+) -> ExampleResult:
     """Run an example with small splits, so that it has many map tasks.
 
     `options` are the options of `dynamo.cli.jobs.job_options.JobCommand`. Among them, `params`
@@ -76,7 +76,7 @@ def run(
     )
     result = RUNNERS[runner](msgspec.structs.replace(spec, split_bytes=split_bytes), code)
     parts = [(output / name).read_text() for name in result.parts]
-    return Ran(parts, output, result.counters)
+    return ExampleResult(parts, output, result.counters)
 
 
 def commands_of(page: str) -> list[str]:
@@ -88,7 +88,7 @@ def commands_of(page: str) -> list[str]:
     ]
 
 
-def on_a_cluster(commands: Iterable[str], folder: Path) -> list[str]:
+def run_on_cluster(commands: Iterable[str], folder: Path) -> list[str]:
     """Run shell commands in a folder with the examples and a cluster.ini.
 
     Returns the printed lines. Any servers that the commands started are stopped.

@@ -10,7 +10,7 @@ import pytest
 from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
-from tests.examples.running import EXAMPLES, commands_of, on_a_cluster
+from tests.examples.running import EXAMPLES, commands_of, run_on_cluster
 
 pytest.importorskip("cv2", reason="needs OpenCV: pip install 'opencv-python-headless<5'")
 
@@ -105,7 +105,7 @@ def test_bar_heights_in_the_figure_are_proportional_to_run_times() -> None:
 @pytest.mark.long
 @pytest.mark.systems
 def test_documented_face_search_finds_the_right_photos_on_a_cluster(tmp_path: Path) -> None:
-    printed = on_a_cluster([line for line in COMMANDS if "experiment" not in line], tmp_path)
+    printed = run_on_cluster([line for line in COMMANDS if "experiment" not in line], tmp_path)
     answer = (tmp_path / "photos" / "answer.txt").read_text().split()
     listed = [name for name in printed if name.startswith("photo-")]
     assert [line.split("\t")[0] for line in listed] == answer

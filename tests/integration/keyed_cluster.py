@@ -18,7 +18,7 @@ from tests.support.running import running
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-class Keyed(NamedTuple):
+class KeyedCluster(NamedTuple):
     config: ClusterConfig
     processes: ClusterProcesses
     folder: Path
@@ -63,7 +63,7 @@ def started(folder, settings=SETTING, **options):
         folder, nodes=1, masters=1, workers=1, slots=1, settings=settings, **options
     )
     with running(config) as servers:
-        yield Keyed(config, servers, folder)
+        yield KeyedCluster(config, servers, folder)
 
 
 def environment(cluster):

@@ -29,7 +29,7 @@ CLONE_NEWNET = 0x40000000
 """The setns(2) flag for a network namespace."""
 
 
-def why_not() -> str:
+def why_no_namespaces() -> str:
     """Return why network namespaces are unavailable, or "" if they work."""
     if os.name != "posix" or shutil.which("ip") is None:
         return "the command `ip` (iproute2) is not installed"

@@ -26,7 +26,7 @@ from dynamo.cli.options import open_master
 from dynamo.errors import DynamoError
 from dynamo.files.publishing import PUBLISHING
 from mapreduce.errors import JobError
-from tests.cli.pages import blocks, commands, prints
+from tests.cli.pages import assert_prints, blocks, commands
 from tests.integration.job_cluster import HeldJob, JobCluster
 from tests.support import lengths
 from tests.support.paths import ROOT
@@ -208,7 +208,7 @@ def test_jobcount_commands_on_the_coordinator_page_print_the_documented_output(
     monkeypatch.chdir(ROOT)
     monkeypatch.setenv("DYNAMO_CONFIG", str(jobs["jobcount"].cluster.config.path))
     for (_, *arguments), expected in others:
-        prints(CliRunner().invoke(mapreduce_main, arguments), expected)
+        assert_prints(CliRunner().invoke(mapreduce_main, arguments), expected)
 
 
 # Job completion ----------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, why_no_namespaces
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -17,7 +17,7 @@ PORT = 7401
 
 @pytest.fixture(autouse=True)
 def allowed() -> None:
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
 
 

@@ -24,7 +24,7 @@ def wheel(folder: Path, name: str, version: str, code: str = "", requires: str =
     return path
 
 
-def without_settings(monkeypatch) -> None:
+def hide_installer_settings(monkeypatch) -> None:
     """Hide this machine's settings from pip and uv."""
     for name in [name for name in os.environ if name.startswith(("PIP_", "UV_"))]:
         monkeypatch.delenv(name)

@@ -26,7 +26,7 @@ PROVEN = {
 }
 """For each protocol and number, the additions and the tests that prove them compatible.
 
-Each test runs the earlier release together with the current release. If `comparison.breaks` reports
+Each test runs the earlier release together with the current release. If `breaking_changes` reports
 the addition, use its message as the key. Keep the entry until the protocol number changes, even
 after the addition has been recorded.
 """

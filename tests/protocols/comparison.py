@@ -10,7 +10,7 @@ WORD = re.compile(r"'[^']*'|\w+")
 """Matches a word or a whole quoted value, so quoted text is never mistaken for a class name."""
 
 
-def breaks(old, new):
+def breaking_changes(old, new):
     """Return one line for each change from `old` to `new` that needs a new protocol number."""
     return list(_Comparison(old, new).of_entries())
 

@@ -22,7 +22,7 @@ def objection(protocol, schema, folder=FOLDER):
     if not path.exists():
         return f"the {protocol} protocol {number} is not recorded: run `{COMMAND}`"
     proven = additions.PROVEN.get((protocol, number), {})
-    changes = comparison.breaks(json.loads(path.read_text()), schema)
+    changes = comparison.breaking_changes(json.loads(path.read_text()), schema)
     if breaks := [change for change in changes if change not in proven]:
         return "\n".join(
             [

@@ -75,7 +75,7 @@ def decodes_correctly(sender, receiver):
 
 @pytest.mark.parametrize(("old", "new"), ADDITIONS.values(), ids=ADDITIONS)
 def test_new_field_is_compatible_only_if_messages_decode_in_both_directions(old, new):
-    passes = not comparison.breaks(schema(old), schema(new))
+    passes = not comparison.breaking_changes(schema(old), schema(new))
     assert passes == (decodes_correctly(old, new) and decodes_correctly(new, old))
 
 
@@ -89,7 +89,7 @@ HARMLESS = {
 
 @pytest.mark.parametrize(("old", "new"), HARMLESS.values(), ids=HARMLESS)
 def test_change_that_keeps_the_wire_format_is_compatible(old, new):
-    assert comparison.breaks(schema(old), schema(new)) == []
+    assert comparison.breaking_changes(schema(old), schema(new)) == []
 
 
 BREAKING = {
@@ -114,23 +114,23 @@ BREAKING = {
 @pytest.mark.parametrize("line", BREAKING)
 def test_incompatible_schema_change_is_reported(line):
     old, new = BREAKING[line]
-    [found] = comparison.breaks(schema(old), schema(new))[:1]
+    [found] = comparison.breaking_changes(schema(old), schema(new))[:1]
     assert line in found
 
 
 def test_new_or_removed_message_is_reported_as_incompatible():
-    assert comparison.breaks(schema(GET), schema(GET, PUT)) == ["message 1 is new"]
-    assert comparison.breaks(schema(GET, PUT), schema(GET)) == ["message 1 was removed"]
+    assert comparison.breaking_changes(schema(GET), schema(GET, PUT)) == ["message 1 is new"]
+    assert comparison.breaking_changes(schema(GET, PUT), schema(GET)) == ["message 1 was removed"]
 
 
 def test_two_classes_with_the_same_name_are_compared_separately():
     old, new = (schema(struct(KEY), of_type(kind)) for kind in (int, str))
-    assert comparison.breaks(old, new) == ["Put_.value was `int`, and is now `str`"]
+    assert comparison.breaking_changes(old, new) == ["Put_.value was `int`, and is now `str`"]
 
 
 def test_new_field_in_a_struct_with_a_fixed_layout_is_incompatible():
     old, new = array(KEY), array(KEY, NOTE)
-    assert comparison.breaks(schema(old, fixed=[old]), schema(new, fixed=[new])) == [
+    assert comparison.breaking_changes(schema(old, fixed=[old]), schema(new, fixed=[new])) == [
         "Put.note is new, but Put can't get further fields"
     ]
 
@@ -143,7 +143,7 @@ def test_new_optional_rpc_argument_is_incompatible_with_older_servers():
     old, new = Describer(), Describer()
     old.add_call("call get", before)
     new.add_call("call get", after)
-    assert comparison.breaks(old.schema, new.schema) == [
+    assert comparison.breaking_changes(old.schema, new.schema) == [
         "call get was `(key: str) -> Pair`, and is now `(key: str, tries: int = 0) -> Pair`"
     ]
 

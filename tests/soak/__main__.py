@@ -24,10 +24,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     options = parser.parse_args(arguments)
     with shutdown.by_signal(), tempfile.TemporaryDirectory(prefix="dynamo-soak-") as folder:
-        return soaked(Path(folder), options.minutes * 60, options.seed, options.large_files)
+        return run_soak(Path(folder), options.minutes * 60, options.seed, options.large_files)
 
 
-def soaked(folder: Path, seconds: float, seed: int, large_files: bool = False) -> int:
+def run_soak(folder: Path, seconds: float, seed: int, large_files: bool = False) -> int:
     """Run a soak test in `folder`, print its report, and return the exit code."""
     began = time.monotonic()
     interrupted = False

@@ -145,7 +145,7 @@ class SoakCluster:
             if process is None or server == self.away:
                 continue
             with contextlib.suppress(OSError, ValueError):  # the process may have just exited
-                quantities = of_process(process.pid)
+                quantities = process_usage(process.pid)
                 quantities["processes"] = families[server.label]
                 pid, greenlets = self._processes.greenlets(server).read_text().split()
                 if int(pid) == process.pid:
@@ -159,7 +159,7 @@ class SoakCluster:
         return found
 
 
-def of_process(pid: int) -> Quantities:
+def process_usage(pid: int) -> Quantities:
     """Return a process's memory (without mapped files), open file count and thread count.
 
     The values come from proc(5). Raises OSError if the process has exited.

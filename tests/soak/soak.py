@@ -19,7 +19,7 @@ from mapreduce.cluster.launch.cluster_processes import Server
 from mapreduce.engine.plan import store_keys
 from tests.soak import report
 from tests.soak.calls import Calls, GivenUp, Wrong
-from tests.soak.cluster import KEPT, SoakCluster, of_process
+from tests.soak.cluster import KEPT, SoakCluster, process_usage
 from tests.soak.faults import schedule
 from tests.soak.growth import WARM_UP_S, Growth, Limit, Sample, broken, growth
 from tests.soak.jobs import Jobs
@@ -231,7 +231,7 @@ class Soak:
             self._note(f"{server} has ended by itself")
         self._missing = missing
         taken = {s.name: found for s, found in self._cluster.sample().items()}
-        taken["client"] = os.getpid(), of_process(os.getpid())
+        taken["client"] = os.getpid(), process_usage(os.getpid())
         now = time.monotonic()
         for server, (pid, quantities) in taken.items():
             for quantity, value in quantities.items():

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.soak.__main__ import soaked
+from tests.soak.__main__ import run_soak
 from tests.soak.cluster import KEPT, SoakCluster
 from tests.soak.faults import schedule
 
@@ -22,5 +22,5 @@ def test_fault_schedule_is_reproducible_and_only_pauses_protected_servers(tmp_pa
 def test_a_short_soak_finds_nothing_wrong(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert soaked(tmp_path, seconds=20.0, seed=1) == 0
+    assert run_soak(tmp_path, seconds=20.0, seed=1) == 0
     assert " puts" in capsys.readouterr().out

@@ -151,7 +151,7 @@ def _scripts() -> list[str]:
 # The process that calls Popen --------------------------------------------------------------------
 
 
-class Parents:
+class ForkServers:
     """The fork servers of one process. Each server starts when it is first needed."""
 
     def __init__(self, only: socket.socket | None = None) -> None:
@@ -358,7 +358,7 @@ def _become_requested(channel: socket.socket) -> list[str]:
     above = max(request.fds) + 1
     channel = socket.socket(fileno=_moved(channel.detach(), above))
     if control:
-        Parents(socket.socket(fileno=_moved(control.detach(), above))).install()
+        ForkServers(socket.socket(fileno=_moved(control.detach(), above))).install()
     for number, fd in zip(request.fds, [_moved(fd, above) for fd in passed], strict=True):
         os.dup2(fd, number)
         os.close(fd)

@@ -16,7 +16,7 @@ clusters: list[tuple[ClusterConfig, ClusterProcesses]] = []
 PATIENTLY = "tests.support.serve_patiently"
 
 
-def patiently(command: list[str]) -> list[str]:
+def with_long_timeouts(command: list[str]) -> list[str]:
     """Rewrite a server's `python -m MODULE` command to use long failure-detection timeouts."""
     place = command.index("-m") + 1
     return [*command[:place], PATIENTLY, *command[place:]]
@@ -24,7 +24,7 @@ def patiently(command: list[str]) -> list[str]:
 
 class PatientProcesses(ClusterProcesses):
     def command(self, server: Server) -> list[str]:
-        return patiently(super().command(server))
+        return with_long_timeouts(super().command(server))
 
 
 @contextmanager

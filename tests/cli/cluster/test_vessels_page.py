@@ -11,7 +11,7 @@ from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
 from tests.cli.conftest import Call, done, with_hamlet
-from tests.cli.pages import blocks, commands, prints
+from tests.cli.pages import assert_prints, blocks, commands
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs/origins/vessels.md").read_text("utf-8")
@@ -35,7 +35,7 @@ def test_commands_of_the_vessels_page_print_the_documented_output(
             (tmp_path / source[1]).write_text(text)
         elif language == "console":
             for (program, *arguments), expected in commands(text):
-                prints(done(CliRunner().invoke(COMMANDS[program], arguments)), expected)
+                assert_prints(done(CliRunner().invoke(COMMANDS[program], arguments)), expected)
     lines = (tmp_path / "halves.tsv").read_text().splitlines()
     words = [line.split("\t")[0] for line in lines]
     assert words == sorted(words) and {"a", "the"} <= set(words)

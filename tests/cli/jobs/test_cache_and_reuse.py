@@ -17,7 +17,7 @@ from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
 from mapreduce.features.reuse.cluster.entries import ENTRIES, CacheEntry
 from tests.cli.conftest import Call, done, failed
-from tests.cli.pages import blocks, commands, prints
+from tests.cli.pages import assert_prints, blocks, commands
 from tests.mapreduce.features.reuse.here import read
 from tests.mapreduce.features.reuse.rows import (
     ALL,
@@ -27,8 +27,8 @@ from tests.mapreduce.features.reuse.rows import (
     SOURCES,
     Failed,
     Project,
-    Ran,
     Rows,
+    RunResult,
 )
 from tests.support import lengths
 from tests.support.checksums import with_the_same_crc
@@ -42,7 +42,7 @@ class OnTheCluster:
     def __init__(self, mapreduce: Call) -> None:
         self._mapreduce = mapreduce
 
-    def run(self, source: Path, inputs: Path, flags: Sequence[str]) -> Ran:
+    def run(self, source: Path, inputs: Path, flags: Sequence[str]) -> RunResult:
         fetched = source.parent / "fetched"
         shutil.rmtree(fetched, ignore_errors=True)
         places = "-o", "/out/words", "--name", "words", "--replace", "--fetch", fetched
@@ -91,12 +91,12 @@ def test_cluster_commands_of_the_reuse_guide_print_the_documented_output(
     page = Path(shutil.copy(ROOT / "docs/guides/reuse.md", "docs")).read_text("utf-8")
     for _, text in blocks(page.partition("## On a cluster")[2]):
         for (_, *arguments), expected in commands(text):
-            prints(done(mapreduce(*arguments)), expected)
+            assert_prints(done(mapreduce(*arguments)), expected)
 
 
 def last_tasks(mapreduce: Call) -> list[int]:
     steps = json.loads(done(mapreduce("status", "words", "--json")).stdout)["told"]
-    return Ran({"steps": steps}, {}).tasks
+    return RunResult({"steps": steps}, {}).tasks
 
 
 def test_failed_job_prints_a_resume_command_whose_dry_run_predicts_the_tasks(

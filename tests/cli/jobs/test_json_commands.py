@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from tests.cli.conftest import failed
-from tests.mapreduce.runners.jsonwire.site import Scripted, free_master_port
+from tests.mapreduce.runners.jsonwire.site import ScriptedPeer, free_master_port
 
 
 @pytest.mark.parametrize("command", ["", "master", "worker", "submit", "shutdown"])
@@ -34,7 +34,7 @@ def test_json_commands_import_no_heavy_library() -> None:
 
 
 def test_submit_and_shutdown_send_the_specified_json_messages() -> None:
-    master = Scripted(free_master_port())
+    master = ScriptedPeer(free_master_port())
     try:
         port = str(master.port)
         options = ["--mapper", "./m", "--reducer", "./r", "--mappers", "4", "--reducers", "3"]

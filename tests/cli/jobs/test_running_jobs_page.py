@@ -21,7 +21,7 @@ from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
 from mapreduce import LocalCluster
 from tests.cli.conftest import Call, done, failed, with_hamlet
-from tests.cli.pages import blocks, commands, prints
+from tests.cli.pages import assert_prints, blocks, commands
 from tests.support.paths import ROOT
 from tests.support.waiting import DEADLINE_S, wait_until
 
@@ -72,7 +72,7 @@ def test_examples_of_the_running_jobs_and_python_api_pages_work(
                 else:
                     assert result.exit_code == 0, result.output
                 if expected:
-                    prints(result, expected)
+                    assert_prints(result, expected)
     assert [record["name"] for record in listed(mapreduce)] == ["plain"]
 
 

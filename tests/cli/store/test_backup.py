@@ -20,7 +20,7 @@ from dynamo.net.client import Client
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.conftest import done, failed
-from tests.cli.pages import blocks, commands, prints
+from tests.cli.pages import assert_prints, blocks, commands
 from tests.dynamo.backup.stores import MIB, contents, fill, write
 from tests.support.paths import ROOT
 from tests.support.running import running
@@ -267,4 +267,4 @@ def test_backups_in_a_bucket_are_kept_listed_and_dropped(old, new):
 def test_commands_of_the_backups_page_print_the_documented_output(new, tmp_path):
     for _, block in blocks(PAGE.replace("/mnt/backups", str(tmp_path))):
         for (_, *arguments), printed in commands(block):
-            prints(done(new.dynamo(*arguments)), printed)
+            assert_prints(done(new.dynamo(*arguments)), printed)

@@ -83,7 +83,7 @@ def with_own_crc(body):
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
-class Rotting(MemoryStore):
+class StoreWithUnreadableKeys(MemoryStore):
     """A store in which the keys in `rotten` are listed but cannot be read.
 
     Like a node, the store reports a key as corrupt only after an attempt to read it.

@@ -16,7 +16,7 @@ from dynamo.files.catalog.collector import Collector
 from dynamo.store import MemoryStore
 from tests.dynamo.backup.stores import (
     MIB,
-    Rotting,
+    StoreWithUnreadableKeys,
     back_up,
     check,
     contents,
@@ -69,7 +69,7 @@ def test_restore_distinguishes_different_files_with_equal_crcs(
 @pytest.mark.parametrize("size", SIZES[1:])
 @pytest.mark.parametrize("fault", ["rotten", "overwritten"])
 def test_unreadable_file_fails_a_backup_and_is_fixed_by_a_restore(folder, size, fault):
-    store, good = Rotting(), with_own_crc(noise(size))
+    store, good = StoreWithUnreadableKeys(), with_own_crc(noise(size))
     (key,) = put(store, "/state", good).chunk_keys
     back_up(store, folder)
     if fault == "rotten":
@@ -90,7 +90,7 @@ def test_unreadable_file_fails_a_backup_and_is_fixed_by_a_restore(folder, size, 
 
 
 def test_restore_check_raises_a_quorum_failure_instead_of_assuming_damage(folder):
-    store = Rotting()
+    store = StoreWithUnreadableKeys()
     (key,) = put(store, "/a", noise(5000)).chunk_keys
     back_up(store, folder)
     store.rotten.add(key)

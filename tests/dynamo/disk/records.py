@@ -17,12 +17,12 @@ def value_files(folder):
     return sorted(path for path in folder.glob("values/*/*"))
 
 
-def in_files(folder):
+def value_file_contents(folder):
     """Return the sorted contents of all value files in `folder`."""
     return sorted(path.read_bytes() for path in value_files(folder))
 
 
-def unsynced(disk):
+def unsynced_files(disk):
     """Map the number of each file that is marked as unsynced to its record's key."""
     marks = disk._scan(ledger.UNSYNCED, ledger.UNSYNCED + b"\xff")
     return {int.from_bytes(mark[-8:]): key for mark, key in marks}
@@ -36,7 +36,7 @@ def everything(disk):
     return dict(disk.scan(b"", b"\xff"))
 
 
-def tidy(disk):
+def run_maintenance(disk):
     """Run the disk's background maintenance to completion, as a running node would."""
     for _ in range(3):
         while disk.tidy():

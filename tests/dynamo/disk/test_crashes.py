@@ -16,7 +16,7 @@ import pytest
 from dynamo.disk import value_files
 from dynamo.disk.contract import Write
 from tests.dynamo.disk import committer
-from tests.dynamo.disk.records import in_files, large
+from tests.dynamo.disk.records import large, value_file_contents
 from tests.support.waiting import DEADLINE_S
 
 pytestmark = pytest.mark.skipif(not shutil.which("strace"), reason="strace is not installed")
@@ -77,7 +77,9 @@ class Runs:
             found = dict(disk.scan(b"", b"\xff"))
             assert found in states[committed : committed + 2]
             in_database = [value for _, value in disk._scan(b"v", b"w")]
-            assert in_files(self.folder) == sorted(set(found.values()) - set(in_database))
+            assert value_file_contents(self.folder) == sorted(
+                set(found.values()) - set(in_database)
+            )
             while disk.tidy():
                 pass
             assert disk.partition_bytes() == {1: sum(len(k + v) for k, v in found.items())}

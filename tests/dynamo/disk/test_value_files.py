@@ -11,7 +11,14 @@ from dynamo.disk.contract import SCRUBBED, Write, copy_key, hint_key
 from dynamo.errors import NodeFailed, ReadOnly
 from tests.dynamo.disk import records
 from tests.dynamo.disk.engines import other_engine
-from tests.dynamo.disk.records import everything, folder_bytes, in_files, large, record_of, tidy
+from tests.dynamo.disk.records import (
+    everything,
+    folder_bytes,
+    large,
+    record_of,
+    run_maintenance,
+    value_file_contents,
+)
 
 A, B, C = (copy_key(1, name) for name in "abc")
 MIB = 1 << 20
@@ -31,11 +38,11 @@ def disk(engine, folder):
 def test_large_record_is_stored_once_and_deleted_when_unreferenced(disk, folder):
     hint = hint_key("n2", "a")
     disk.commit([Write(A, large("a")), Write(B, large("b")), Write(hint, large("h"))], sync=True)
-    assert in_files(folder) == sorted(map(large, "abh"))
+    assert value_file_contents(folder) == sorted(map(large, "abh"))
     assert folder_bytes(folder) < 3.9 * len(large("a"))
     assert disk.usage().used_bytes == pytest.approx(folder_bytes(folder), rel=0.05)
     disk.commit([Write(A, large("c")), Write(B, b"small"), Write(hint, None)], sync=False)
-    assert in_files(folder) == [large("c")]
+    assert value_file_contents(folder) == [large("c")]
     disk.commit([Write(A, None)], sync=False)
     assert list((folder / "values").iterdir()) == []
 
@@ -47,7 +54,7 @@ def test_identical_record_is_rewritten_only_if_its_file_is_damaged(disk, folder)
     assert records.value_files(folder) == [path]
     path.write_bytes(large("a")[:-1] + b"x")
     disk.commit([Write(A, large("a"))], sync=True)
-    assert in_files(folder) == [large("a")]
+    assert value_file_contents(folder) == [large("a")]
 
 
 def test_value_files_are_deleted_in_batches_even_across_a_restart(engine, folder):
@@ -55,11 +62,11 @@ def test_value_files_are_deleted_in_batches_even_across_a_restart(engine, folder
     with closing(engine(folder, fsync=False)) as disk:
         disk.commit([Write(key, large("a")) for key in keys], sync=True)
         disk.commit([Write(key, None) for key in keys], sync=True)
-        assert len(in_files(folder)) == 3 * ledger.SLICE_FILES
+        assert len(value_file_contents(folder)) == 3 * ledger.SLICE_FILES
     with closing(engine(folder, fsync=False)) as disk:
         disk.commit([Write(A, large("b"))], sync=True)
-        tidy(disk)
-        assert (in_files(folder), disk.lacks_files) == ([large("b")], False)
+        run_maintenance(disk)
+        assert (value_file_contents(folder), disk.lacks_files) == ([large("b")], False)
         disk.commit([], sync=True)
         assert list(disk._scan(ledger.RELEASED, ledger.SIZE)) == []
 
@@ -88,7 +95,7 @@ def test_damaged_value_file_corrupts_only_its_own_record(disk, folder, damage):
     assert [record.siblings_in(v) is None for v in everything(disk).values()] == [True, False]
     assert disk.outline(A) == record.outline(large("a"))
     disk.commit([Write(A, None)], sync=True)
-    assert in_files(folder) == [large("b")]
+    assert value_file_contents(folder) == [large("b")]
 
 
 @pytest.mark.parametrize("lost", [False, True])
@@ -99,7 +106,7 @@ def test_startup_check_distinguishes_lost_from_deleted_value_files(engine, folde
         records.value_files(folder)[0].unlink()
     with closing(engine(folder)) as disk:
         disk.commit([Write(B, None), Write(C, large("c"))], sync=True)
-        tidy(disk)
+        run_maintenance(disk)
         assert disk.lacks_files == lost
 
 
@@ -115,9 +122,9 @@ def test_files_of_records_that_a_damaged_log_has_lost_are_moved_aside(engine, fo
     with closing(engine(folder)) as disk:
         assert disk.records_lost
         assert everything(disk).keys() == {A, C, b"z"}
-        assert in_files(folder) == sorted(map(large, "ac"))
+        assert value_file_contents(folder) == sorted(map(large, "ac"))
         assert [path.read_bytes() for path in folder.glob("orphaned-*/*")] == [large("b")]
-        tidy(disk)
+        run_maintenance(disk)
         assert disk.partition_bytes() == {1: 2 * len(A + large("a"))}
 
 
@@ -142,7 +149,7 @@ def test_a_full_disk_accepts_only_commits_that_may_use_the_reserve(engine, folde
             disk.commit([Write(B, large("b"))], sync=True)
         assert (disk.accepts_deletes(), disk.usage().space) == (True, "full")
         disk.commit([Write(A, b"tombstone")], sync=True, use_reserve=True)
-        assert (everything(disk), in_files(folder)) == ({A: b"tombstone"}, [])
+        assert (everything(disk), value_file_contents(folder)) == ({A: b"tombstone"}, [])
 
 
 @pytest.mark.slow
@@ -158,11 +165,11 @@ def test_space_of_deleted_small_records_is_reclaimed_without_further_writes(
         disk.commit([Write(key, None) for key in keys[10:]], sync=True)
         assert folder_bytes(folder) > 5 * MIB
     with closing(engine(folder)) as disk:  # the pending compaction survives a restart
-        tidy(disk)
+        run_maintenance(disk)
         assert folder_bytes(folder) < MIB / 2
         assert everything(disk).keys() == set(keys[:10])
         monkeypatch.delattr(engine, "_compact")  # a second compaction would fail the test
-        tidy(disk)
+        run_maintenance(disk)
 
 
 # Data of earlier releases -------------------------------------------------------------------------
@@ -210,14 +217,14 @@ def test_old_data_is_upgraded_correctly_amid_commits_and_restarts(engine, old_fo
             disk = engine(old_folder)
     assert everything(disk) == expected
     assert dict.fromkeys(range(4), 0) | disk.partition_bytes() == sizes_of(expected)
-    assert in_files(old_folder) == sorted(v for v in expected.values() if len(v) > 1000)
+    assert value_file_contents(old_folder) == sorted(v for v in expected.values() if len(v) > 1000)
     disk.close()
 
 
 def test_upgrade_on_a_full_disk_counts_old_records_without_moving_them(engine, old_folder):
     with closing(engine(old_folder, reserve_bytes=1 << 60)) as disk:
-        tidy(disk)
-        assert (everything(disk), in_files(old_folder)) == (OLD, [])
+        run_maintenance(disk)
+        assert (everything(disk), value_file_contents(old_folder)) == (OLD, [])
         assert disk.partition_bytes() == sizes_of(OLD)
 
 
@@ -251,7 +258,7 @@ def test_conversion_keeps_large_records_of_the_old_and_new_formats(engine, old_f
         assert conversion.convert(old_folder, target.engine, lambda size_bytes: None)
         with closing(target(old_folder)) as disk:
             assert (everything(disk), disk.partition_bytes()) == (OLD, sizes_of(OLD))
-        assert in_files(old_folder) == sorted(map(large, "h0123"))
+        assert value_file_contents(old_folder) == sorted(map(large, "h0123"))
 
 
 def test_a_conversion_refuses_a_folder_that_lacks_a_file(engine, folder):

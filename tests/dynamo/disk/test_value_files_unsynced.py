@@ -12,7 +12,14 @@ from dynamo.disk.value_files import ValueFiles
 from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.values.versions import EMPTY, EPHEMERAL, update
 from tests.dynamo.disk.engines import other_engine
-from tests.dynamo.disk.records import everything, in_files, large, tidy, unsynced, value_files
+from tests.dynamo.disk.records import (
+    everything,
+    large,
+    run_maintenance,
+    unsynced_files,
+    value_file_contents,
+    value_files,
+)
 
 A, B, C = (copy_key(1, name) for name in "abc")
 
@@ -57,10 +64,10 @@ def test_ephemeral_files_are_not_synced_but_survive_a_restart(
         disk.commit([Write(B, ephemeral("b"))], sync=False)
         assert (syncs, synced[2:]) == ([False], [])
     with closing(engine(tmp_path)) as disk:
-        tidy(disk)
+        run_maintenance(disk)
         assert everything(disk) == {A: ephemeral("a"), B: ephemeral("b")}
         disk.commit([Write(A, None), Write(B, b"tombstone")], sync=False)
-        assert (in_files(tmp_path), unsynced(disk)) == ([], {})
+        assert (value_file_contents(tmp_path), unsynced_files(disk)) == ([], {})
 
 
 @pytest.mark.parametrize("damage", [Path.unlink, cut, blank_end])
@@ -72,11 +79,11 @@ def test_damaged_ephemeral_file_reads_as_absent_and_can_be_rewritten(engine, tmp
     for _ in range(2):
         with closing(engine(tmp_path)) as disk:
             assert (disk.get(A), everything(disk)) == (None, {B: ephemeral("b"), C: large("c")})
-            tidy(disk)
+            run_maintenance(disk)
             assert not disk.lacks_files
     with closing(engine(tmp_path)) as disk:
         disk.commit([Write(A, ephemeral("a"))], sync=False)
-        assert (disk.get(A), len(in_files(tmp_path))) == (ephemeral("a"), 3)
+        assert (disk.get(A), len(value_file_contents(tmp_path))) == (ephemeral("a"), 3)
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -90,10 +97,14 @@ def test_truncated_ephemeral_files_are_dropped_without_hiding_real_loss(
     for path in value_files(tmp_path)[0 if is_lost else 1 :]:
         os.truncate(path, LARGE_BYTES)
     with closing(engine(tmp_path)) as disk:
-        tidy(disk)
+        run_maintenance(disk)
         assert disk.lacks_files == is_lost
         assert [key for key, _ in disk.outlines(b"", b"\xff")] == [A]
-        assert (len(in_files(tmp_path)), unsynced(disk), disk.partition_bytes()[2]) == (1, {}, 0)
+        assert (
+            len(value_file_contents(tmp_path)),
+            unsynced_files(disk),
+            disk.partition_bytes()[2],
+        ) == (1, {}, 0)
 
 
 def test_unsynced_file_markers_after_a_corrupt_block_are_checked(tmp_path):
@@ -130,7 +141,7 @@ def test_file_that_must_survive_is_synced_and_its_loss_is_corruption(
     assert path.parent in synced[synced.index(path) :]
     cut(path)
     with closing(engine(tmp_path)) as disk:
-        tidy(disk)
+        run_maintenance(disk)
         assert (disk.get(key), disk.lacks_files) == (b"", True)
 
 
@@ -163,8 +174,8 @@ def test_stale_unsynced_marker_does_not_affect_a_later_record(engine, tmp_path):
         disk.commit([Write(A, large("b"))], sync=True)
         disk._write([Write(ledger.UNSYNCED + bytes(8), A)], sync=True)
     with closing(engine(tmp_path)) as disk:
-        tidy(disk)
-        assert (disk.get(A), unsynced(disk)) == (large("b"), {})
+        run_maintenance(disk)
+        assert (disk.get(A), unsynced_files(disk)) == (large("b"), {})
 
 
 def test_conversion_skips_lost_ephemeral_files_and_syncs_durable_files(
@@ -177,4 +188,4 @@ def test_conversion_skips_lost_ephemeral_files_and_syncs_durable_files(
     cut(value_files(tmp_path)[0])
     conversion.convert(tmp_path, other_engine(engine).engine, lambda size_bytes: None)
     with closing(other_engine(engine)(tmp_path)) as disk:
-        assert (everything(disk), unsynced(disk)) == ({B: ephemeral("b")}, {})
+        assert (everything(disk), unsynced_files(disk)) == ({B: ephemeral("b")}, {})

@@ -33,7 +33,7 @@ def call(config: ClusterConfig, *arguments: str) -> Result:
     return CliRunner().invoke(main, [*arguments, "--config", str(config.path)])
 
 
-def end(config: ClusterConfig, name: str) -> None:
+def kill_and_wait(config: ClusterConfig, name: str) -> None:
     """Kill a node, and wait until its port and its database lock are released.
 
     The release can come shortly after the process exits, while its threads are cleaned up.

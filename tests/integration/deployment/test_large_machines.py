@@ -9,7 +9,7 @@ from dynamo.system.resources import granted_memory_bytes, usable_cpus
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.cli.store.growing import Growing
 from tests.integration.job_cluster import HeldJob, JobCluster
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, why_no_namespaces
 from tests.integration.on_hosts import run
 from tests.integration.store_load import KEPT
 from tests.support.waiting import wait_until
@@ -30,7 +30,7 @@ class OnTheirHosts(ClusterProcesses):
 
 @pytest.fixture
 def network():
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
     with Network([*HOSTS, "laptop"]) as network, network.entered("laptop"):
         yield network

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, why_no_namespaces
 from tests.integration.on_hosts import run
 
 TEXT = "to be or not to be\n" * 200
@@ -16,7 +16,7 @@ TEXT = "to be or not to be\n" * 200
 
 @pytest.fixture
 def network() -> Iterator[Network]:
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
     with Network(["a", "b", "laptop"]) as network:
         yield network

@@ -15,7 +15,7 @@ from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import Server
 from mapreduce.cluster.launch.loopback import write_config
 from tests.integration.machines import Trial
-from tests.integration.namespaces import Network, ProcessesOnHosts, why_not
+from tests.integration.namespaces import Network, ProcessesOnHosts, why_no_namespaces
 from tests.integration.serve_on_host import moved
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
@@ -38,7 +38,7 @@ class NodesOnHosts(ProcessesOnHosts):
 
 @pytest.fixture(scope="module")
 def hosts() -> Iterator[Network]:
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
     with Network([*NODES, "clients"]) as network:
         yield network

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from mapreduce.cluster.consensus.election import Election
 from tests.integration.job_cluster import HeldJob, JobCluster
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, why_no_namespaces
 from tests.integration.on_hosts import HOSTS, ClusterOnHosts
 from tests.support import lengths
 from tests.support.waiting import wait_until
@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 
 @pytest.fixture
 def network() -> Iterator[Network]:
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
     with Network([*HOSTS, "clients"]) as network, network.entered("clients"):
         yield network

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, why_no_namespaces
 from tests.integration.on_hosts import HOSTS, ClusterOnHosts
 
 pytestmark = pytest.mark.systems
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.systems
 
 @pytest.mark.long
 def test_job_is_submitted_through_a_standby_master_over_a_slow_lossy_link(tmp_path):
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
     words = [os.urandom(12).hex() for _ in range(2000)] * 20
     (tmp_path / "book.txt").write_text("".join(f"{word}\n" for word in words))

@@ -22,7 +22,7 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
 from tests.cli.ui.fake_cluster import shown
-from tests.integration.keyed_cluster import Keyed
+from tests.integration.keyed_cluster import KeyedCluster
 from tests.integration.metrics_endpoints import addresses, read, with_metrics
 from tests.mapreduce.sandboxes import needs_bwrap
 from tests.mapreduce.wheels import wheel
@@ -53,7 +53,7 @@ def started(folder, more="", has_metrics=False, **options):
     with running(config) as servers:
         with Cluster(path) as admin:
             files.write(admin.store, "/in", io.BytesIO(b"a\n"))
-        yield Keyed(config, servers, folder)
+        yield KeyedCluster(config, servers, folder)
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
-from tests.integration.keyed_cluster import Keyed
+from tests.integration.keyed_cluster import KeyedCluster
 from tests.mapreduce.specs import job_spec
 from tests.support.running import running
 from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
@@ -40,15 +40,15 @@ class MyMapper(Mapper):
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keyed]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeyedCluster]:
     folder = tmp_path_factory.mktemp("keyed")
     config = write_config(folder, masters=3, workers=1, settings=SETTING)
     with running(config) as servers:
-        yield Keyed(config, servers, folder)
+        yield KeyedCluster(config, servers, folder)
 
 
 @pytest.fixture(scope="module")
-def ann(cluster: Keyed) -> str:
+def ann(cluster: KeyedCluster) -> str:
     return cluster.add("ann", Role.USER)
 
 
@@ -56,7 +56,7 @@ def ann(cluster: Keyed) -> str:
 
 
 def test_a_standby_forwards_calls_with_the_name_and_the_role_of_their_caller(
-    cluster: Keyed, ann: str
+    cluster: KeyedCluster, ann: str
 ) -> None:
     reader = cluster.add("guest", Role.READER)
     with contextlib.closing(Connection(cluster.masters, key=ann)) as masters:
@@ -85,7 +85,9 @@ def test_a_standby_forwards_calls_with_the_name_and_the_role_of_their_caller(
         master.remove_job("forwarded")
 
 
-def test_nodes_do_not_track_the_connection_of_a_client_with_the_reader_role(cluster: Keyed) -> None:
+def test_nodes_do_not_track_the_connection_of_a_client_with_the_reader_role(
+    cluster: KeyedCluster,
+) -> None:
     with cluster.client(cluster.add("watched", Role.READER)) as store:
         store.get("colour")
         store.stay_connected(lambda: True, wait=True)
@@ -93,7 +95,7 @@ def test_nodes_do_not_track_the_connection_of_a_client_with_the_reader_role(clus
         assert not any(store._router.presence._first_tries)
 
 
-def test_reader_role_can_read_but_not_write(cluster: Keyed, ann: str) -> None:
+def test_reader_role_can_read_but_not_write(cluster: KeyedCluster, ann: str) -> None:
     reader = cluster.add("reader", Role.READER)
     with cluster.client(ann) as store:
         store.put("colour", b"green")
@@ -110,7 +112,7 @@ def test_reader_role_can_read_but_not_write(cluster: Keyed, ann: str) -> None:
         assert store.get("colour").value == b"green"
 
 
-def test_user_key_cannot_impersonate_a_cluster_member(cluster: Keyed, ann: str) -> None:
+def test_user_key_cannot_impersonate_a_cluster_member(cluster: KeyedCluster, ann: str) -> None:
     """An impersonator could fetch the member's replies and make the member appear to be up."""
     frame = wire.encode(wire.Frame("n2", 0, []))
     with (
@@ -121,7 +123,7 @@ def test_user_key_cannot_impersonate_a_cluster_member(cluster: Keyed, ann: str) 
 
 
 def test_user_role_cannot_change_membership_access_keys_or_job_records(
-    cluster: Keyed, ann: str
+    cluster: KeyedCluster, ann: str
 ) -> None:
     with cluster.client(ann) as store:
         for key in (users.KEY, "job:wc:code", "piece:{wc:00000}"):
@@ -137,7 +139,7 @@ def test_user_role_cannot_change_membership_access_keys_or_job_records(
             admin.clear(report)
 
 
-def test_only_its_owner_or_an_administrator_changes_a_job(cluster: Keyed, ann: str) -> None:
+def test_only_its_owner_or_an_administrator_changes_a_job(cluster: KeyedCluster, ann: str) -> None:
     bob, boss = cluster.add("bob", Role.USER), cluster.add("boss", Role.ADMIN)
     with cluster.client(ann) as store:
         with files.Writer(store) as writer:
@@ -168,7 +170,7 @@ def test_only_its_owner_or_an_administrator_changes_a_job(cluster: Keyed, ann: s
 # Authentication ----------------------------------------------------------------------------------
 
 
-def test_revoked_key_is_refused_on_existing_and_new_connections(cluster: Keyed) -> None:
+def test_revoked_key_is_refused_on_existing_and_new_connections(cluster: KeyedCluster) -> None:
     eve = cluster.add("eve", Role.USER)
     with cluster.client(eve) as before, cluster.client(cluster.server_key) as store:
         before.put("eve", b"was here")
@@ -190,7 +192,7 @@ def test_revoked_key_is_refused_on_existing_and_new_connections(cluster: Keyed) 
 
 @pytest.mark.parametrize("kind", ["none", "unknown", "of another cluster"])
 def test_client_without_a_valid_key_is_refused_without_waiting_for_a_timeout(
-    cluster: Keyed, tmp_path: Path, kind: str
+    cluster: KeyedCluster, tmp_path: Path, kind: str
 ) -> None:
     key = ""
     if kind != "none":
@@ -243,7 +245,7 @@ def served(address: str, key: KeyFile | None, method: str) -> bool:
 
 
 @pytest.mark.skipif(not Path("/proc/net/tcp").exists(), reason="it reads /proc")
-def test_no_socket_of_the_cluster_serves_anybody_without_a_key(cluster: Keyed) -> None:
+def test_no_socket_of_the_cluster_serves_anybody_without_a_key(cluster: KeyedCluster) -> None:
     running = list(cluster.processes.running().values())
     found = listening([one.pid for one in [*running, *processes.descendants(running)]])
     expected = {*cluster.nodes, *cluster.masters, *(m.election for m in cluster.config.masters)}
@@ -259,7 +261,7 @@ def test_no_socket_of_the_cluster_serves_anybody_without_a_key(cluster: Keyed) -
 
 
 def test_unauthenticated_connections_do_not_disrupt_nodes_or_leak_memory(
-    cluster: Keyed, ann: str
+    cluster: KeyedCluster, ann: str
 ) -> None:
     running = list(cluster.processes.running().values())
 

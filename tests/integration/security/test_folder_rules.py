@@ -30,7 +30,7 @@ from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.errors import JobError
-from tests.integration.keyed_cluster import Keyed
+from tests.integration.keyed_cluster import KeyedCluster
 from tests.support.running import running
 from tests.support.waiting import DEADLINE_S, wait_until
 
@@ -56,7 +56,7 @@ class Refused(Exception):
 class User:
     """A user's access to the cluster through commands, the store client, fsspec and jobs."""
 
-    def __init__(self, cluster: Keyed, key: str, stack: contextlib.ExitStack) -> None:
+    def __init__(self, cluster: KeyedCluster, key: str, stack: contextlib.ExitStack) -> None:
         self._cluster, self._key = cluster, key
         self.jobs = stack.enter_context(Cluster(cluster.config.path, key=key))
         self.store = self.jobs.store
@@ -96,7 +96,7 @@ def team(tmp_path_factory):
     folder = tmp_path_factory.mktemp("folders")
     config = write_config(folder, nodes=1, masters=1, workers=1, slots=1, settings=SETTING)
     with running(config) as servers, contextlib.ExitStack() as stack:
-        cluster = Keyed(config, servers, folder)
+        cluster = KeyedCluster(config, servers, folder)
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         patch.setenv("DYNAMO_CONFIG", str(config.path))  # dynamo:// URLs find the cluster here
         team = {"server": User(cluster, cluster.server_key, stack)}

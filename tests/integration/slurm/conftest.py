@@ -61,7 +61,7 @@ def slurm(tmp_path: Path) -> Iterator[Slurm]:
     for program in ("slurmctld", "slurmd", "srun", "munged"):
         if not shutil.which(program, path=VARIABLES["PATH"]):
             pytest.skip(f"needs {program}")
-    if reason := namespaces.why_not():
+    if reason := namespaces.why_no_namespaces():
         pytest.skip(reason)
     unshare = ["unshare", *NAMESPACES, "--kill-child", "--mount-proc"]
     if subprocess.run([*unshare, "true"], check=False).returncode:

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from tests.mapreduce.cluster.consensus.elections import Masters
-from tests.mapreduce.cluster.serving import Cluster, with_books
+from tests.mapreduce.cluster.serving import Cluster, cluster_with_books
 
 
 @pytest.fixture(scope="module")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    with with_books(tmp_path_factory.mktemp("cluster") / "store") as cluster:
+    with cluster_with_books(tmp_path_factory.mktemp("cluster") / "store") as cluster:
         yield cluster
 
 

@@ -33,7 +33,7 @@ from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 TEXT = "".join(f"line {n} of to be or not to be, n{n % 7}\n" for n in range(1000))
 
 
-class OneNode(FolderStore):
+class SingleNodeStore(FolderStore):
     """A folder store that poses as a cluster with a single node named "folder".
 
     While a file named `hold` exists beside the folder, commits wait before their second part.
@@ -158,7 +158,7 @@ class Cluster:
         return process.wait(DEADLINE_S)
 
 
-def with_books(folder: Path, workers: int = 2) -> Cluster:
+def cluster_with_books(folder: Path, workers: int = 2) -> Cluster:
     """Start a cluster in a new folder, with eight files under /books."""
     folder.mkdir()
     cluster = Cluster(folder, workers)
@@ -185,7 +185,7 @@ def main(kind: str, name: str, *arguments: str) -> None:
         # Use long timeouts, so that a busy machine or a waiting task is not treated as a fault. The
         # master still notices a killed worker, because its connection closes.
         policy = Policy(worker_timeout_s=30.0, backup_after_s=FOREVER_S)
-        master.serve(me, masters, OneNode(folder), lambda: None, policy)
+        master.serve(me, masters, SingleNodeStore(folder), lambda: None, policy)
     else:
         open_store = functools.partial(FolderStore, folder)
         addresses = [address for address, _ in places.values()]

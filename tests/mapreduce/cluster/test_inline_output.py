@@ -18,13 +18,13 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import JobError
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
-    Gated,
+    GatedStore,
     TaskServer,
     ended,
     output,
     parts,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, yield_until
@@ -33,7 +33,7 @@ SMALL = [b"first result\n", b"second result\n"]
 LARGE = [SMALL[0], b"in a chunk\n" * 100]
 
 
-class RecordingStore(Gated):
+class RecordingStore(GatedStore):
     """A store that records the keys of durable writes, except server logs and the worker list."""
 
     def __init__(self):
@@ -42,7 +42,7 @@ class RecordingStore(Gated):
 
     def _write_many(self, items, options):
         self._note(list(items), options)
-        return {key: Gated._write(self, key, value, options) for key, value in items.items()}
+        return {key: GatedStore._write(self, key, value, options) for key, value in items.items()}
 
     def _write(self, key, value, options):
         return self._write_many({key: value}, options)[key]
@@ -55,7 +55,7 @@ class RecordingStore(Gated):
 
 @pytest.fixture
 def store():
-    return with_texts(RecordingStore())
+    return with_input_files(RecordingStore())
 
 
 @pytest.fixture

@@ -18,13 +18,13 @@ from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.master import server as master
 from mapreduce.engine.plan import store_keys
 from mapreduce.errors import JobError
-from tests.mapreduce.cluster.serving import TEXT, Cluster, with_books
+from tests.mapreduce.cluster.serving import TEXT, Cluster, cluster_with_books
 from tests.mapreduce.cluster.wordcount import (
     WORDCOUNT,
     ended,
     expected,
+    live_pids_in,
     output_of,
-    processes_with,
     run,
     spec,
 )
@@ -203,9 +203,9 @@ class TestJobs:
         marker = tmp_path / "pids"
         cluster.connection.new_job(spec("endless"), endless(marker))
         cluster.connection.run_job("endless")
-        wait_until(lambda: marker.exists() and processes_with(marker), "the job's start")
+        wait_until(lambda: marker.exists() and live_pids_in(marker), "the job's start")
         assert cluster.connection.kill_job("endless")["state"] == "killed"
-        wait_until(lambda: not processes_with(marker), "the end of its processes")
+        wait_until(lambda: not live_pids_in(marker), "the end of its processes")
         assert cluster.connection.job_status("endless")["state"] == "killed"
 
     @pytest.mark.slow
@@ -233,9 +233,9 @@ class TestServers:
         cluster.wait_for_workers(3)
         cluster.connection.new_job(spec("leaving"), endless(marker))
         cluster.connection.run_job("leaving")
-        wait_until(lambda: marker.exists() and len(processes_with(marker)) == 6, "6 tasks")
+        wait_until(lambda: marker.exists() and len(live_pids_in(marker)) == 6, "6 tasks")
         assert cluster.end("w4", signal.SIGTERM) == 0
-        assert len(processes_with(marker)) == 4
+        assert len(live_pids_in(marker)) == 4
         board = cluster.connection.scoreboard()
         assert [(w["name"], w["state"]) for w in board["workers"]] == [
             ("w1", "mapping"),
@@ -281,7 +281,7 @@ class TestServers:
             b'        task = self.context.task.partition(".")[0]\n'
             b'        with open("%s", "a") as f: print(task, file=f)\n' % str(ran).encode(),
         )
-        with with_books(tmp_path / "store", workers=1) as cluster:
+        with cluster_with_books(tmp_path / "store", workers=1) as cluster:
             run(cluster, "before")
             cluster.connection.new_job(spec("interrupted"), code)
             cluster.connection.run_job("interrupted")
@@ -412,7 +412,7 @@ class TestBadInput:
 
     @pytest.mark.slow
     def test_job_cannot_start_without_a_live_worker(self, tmp_path):
-        with with_books(tmp_path / "store", workers=0) as lonely:
+        with cluster_with_books(tmp_path / "store", workers=0) as lonely:
             lonely.connection.new_job(spec("wc"), WORDCOUNT)
             for start in (
                 lambda: lonely.connection.run_job("wc"),

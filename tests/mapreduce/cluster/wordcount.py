@@ -62,7 +62,7 @@ def output_of(cluster: Cluster, name: str) -> Counter[str]:
     return found
 
 
-def processes_with(marker: Path) -> list[int]:
+def live_pids_in(marker: Path) -> list[int]:
     """Return the pids in the file `marker` whose processes are still alive."""
     return [int(pid) for pid in marker.read_text().split() if _alive(int(pid))]
 

@@ -31,7 +31,7 @@ def content(case: Case, path: str) -> bytes:
     return b"".join(block for block, _ in formats.encode("pickle", given))
 
 
-def below(folder: str, case: Case) -> list[Input]:
+def inputs_under(folder: str, case: Case) -> list[Input]:
     """Return the case's inputs with their paths placed under `folder`."""
     return [Input(f"{folder}/{g.path}", g.format, g.mapper) for g in case.inputs]
 
@@ -113,7 +113,9 @@ def check_here(case: Case, folder: Path, runner: Runner) -> None:
         (folder / "given" / path).parent.mkdir(parents=True, exist_ok=True)
         (folder / "given" / path).write_bytes(content(case, path))
     out = folder / "out"
-    result = case.job.run(*below(f"{folder}/given", case), output=out, runner=runner, processes=2)
+    result = case.job.run(
+        *inputs_under(f"{folder}/given", case), output=out, runner=runner, processes=2
+    )
     written = {path.name: path.read_bytes() for path in out.iterdir()}
     assert written.pop("_SUCCESS")
     check(case, result, written)

@@ -27,7 +27,7 @@ from mapreduce.api import Context, Mapper, Pair, is_partition_reducer
 from mapreduce.values.portable_hash import order, partition_of, written
 
 
-class Given(NamedTuple):
+class LoadedInput(NamedTuple):
     """An input that has been read into memory, with its records keyed by file path."""
 
     records: Mapping[str, Sequence[Pair]]
@@ -56,7 +56,7 @@ class Expected:
         self.named.setdefault((name, kind), defaultdict(list))[task].append(pair)
 
 
-def evaluate(job: Job, given: Sequence[Given]) -> Expected:
+def evaluate(job: Job, given: Sequence[LoadedInput]) -> Expected:
     """Run the job's steps over records in memory."""
     expected = Expected(job)
     outputs: dict[int, list[Pair]] = {}
@@ -76,15 +76,15 @@ def evaluate(job: Job, given: Sequence[Given]) -> Expected:
 
 
 def _inputs(
-    job: Job, number: int, given: Sequence[Given], outputs: Mapping[int, list[Pair]]
-) -> Iterator[Given]:
+    job: Job, number: int, given: Sequence[LoadedInput], outputs: Mapping[int, list[Pair]]
+) -> Iterator[LoadedInput]:
     """Yield the inputs of a step. `outputs` maps the `id` of each earlier step to its pairs."""
     default = Input(job.steps[number - 2] if number > 1 else JOB_INPUTS)
     for named in job.steps[number - 1].inputs or [default]:
         if named.path is JOB_INPUTS:
-            yield from (Given(one.records, named.mapper or one.mapper) for one in given)
+            yield from (LoadedInput(one.records, named.mapper or one.mapper) for one in given)
         else:
-            yield Given({"": outputs[id(named.path)]}, named.mapper, of_step=True)
+            yield LoadedInput({"": outputs[id(named.path)]}, named.mapper, of_step=True)
 
 
 class Row(tuple):
@@ -100,14 +100,14 @@ class Row(tuple):
 # Evaluating the map stage ------------------------------------------------------------------------
 
 
-def _tasks(job: Job, step: Step, given: Given) -> list[Given]:
+def _tasks(job: Job, step: Step, given: LoadedInput) -> list[LoadedInput]:
     """Divide an input into map tasks, with one task per file if tasks affect the result."""
     if job.task_per_file or is_partition_reducer(step.reducer):
         return [given._replace(records={path: records}) for path, records in given.records.items()]
     return [given]
 
 
-def _mapped(job: Job, number: int, given: Given, expected: Expected) -> list[Pair]:
+def _mapped(job: Job, number: int, given: LoadedInput, expected: Expected) -> list[Pair]:
     make = given.mapper or job.steps[number - 1].mapper or Mapper
     mapper = make()
     mapper.context = context = _context(job, number, "m", 0, expected)
@@ -145,7 +145,7 @@ def _table(records: Sequence[Pair], of_step: bool) -> Any:
     )
 
 
-def _each_record(context: Context, given: Given) -> Iterator[Pair]:
+def _each_record(context: Context, given: LoadedInput) -> Iterator[Pair]:
     for path, records in given.records.items():
         context.input = path
         yield from records
@@ -270,7 +270,7 @@ Content = bytes | list[Pair]
 """The content of an input file: bytes, or a list of pairs for the "pickle" format."""
 
 
-def read(job: Job, inputs: Sequence[Input], files: Mapping[str, Content]) -> list[Given]:
+def read(job: Job, inputs: Sequence[Input], files: Mapping[str, Content]) -> list[LoadedInput]:
     """Read the files that each input selects by path, folder or glob.
 
     A file that two inputs select with the same format and mapper is read only once.
@@ -284,7 +284,7 @@ def read(job: Job, inputs: Sequence[Input], files: Mapping[str, Content]) -> lis
             if _selects(str(given.path), path) and (path, read_as, given.mapper) not in seen:
                 seen.add((path, read_as, given.mapper))
                 named[path] = records(read_as, path, files[path])
-        found.append(Given(named, given.mapper))
+        found.append(LoadedInput(named, given.mapper))
     return found
 
 

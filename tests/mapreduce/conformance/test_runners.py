@@ -17,7 +17,7 @@ from mapreduce.data.outputs import open_output
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.job import Runner
 from tests.mapreduce.conformance import pipelines, sequential, traces
-from tests.mapreduce.conformance.checks import below, check, check_here, content
+from tests.mapreduce.conformance.checks import check, check_here, content, inputs_under
 from tests.mapreduce.conformance.jobs import BATTERY, ON_CLUSTER, ON_LOCAL
 from tests.mapreduce.conformance.jobs.common import Case, Sum, Words
 from tests.mapreduce.conformance.jobs.orders import TEXT, Swap, Unswap
@@ -106,7 +106,7 @@ def test_cluster_output_matches_sequential_evaluation(case: Case, ini: Path, sto
     before = set(store.list(""))
     out = f"{folder}/out"
     result = case.job.run(
-        *below(f"{folder}/given", case), output=out, runner="cluster", cluster=ini
+        *inputs_under(f"{folder}/given", case), output=out, runner="cluster", cluster=ini
     )
     output = open_output("store", out, store)
     written = {name: b"".join(output.read(name)) for name in output.files() if name != "_SUCCESS"}
@@ -249,4 +249,4 @@ def check_chain(given: str | Path, **options: Any) -> None:
     most = MOST.run(counted, **options)
     [text] = sequential.read(COUNT, [Input("in")], {"in": TEXT})
     counts = [pair for part in sequential.evaluate(COUNT, [text]).main for pair in part]
-    assert list(most) == sequential.evaluate(MOST, [sequential.Given({"": counts})]).main[0]
+    assert list(most) == sequential.evaluate(MOST, [sequential.LoadedInput({"": counts})]).main[0]

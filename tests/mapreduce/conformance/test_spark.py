@@ -90,7 +90,7 @@ def test_spark_and_mapreduce_read_each_others_tables(case: str, tmp_path: Path) 
 
 @pytest.mark.long
 def test_spark_timestamps_survive_round_trip_through_a_job(tmp_path: Path) -> None:
-    reference.check_moments_return(tools.Spark(), tmp_path)
+    reference.check_timestamps_round_trip(tools.Spark(), tmp_path)
 
 
 @pytest.mark.long

@@ -8,7 +8,7 @@ from mapreduce.engine.usercode.isolation import installed
 
 
 @pytest.fixture(scope="module", autouse=True)
-def installed_objects_are_noted() -> Iterator[None]:
+def index_library_objects() -> Iterator[None]:
     """List the objects of all imported libraries once, as a template process does.
 
     Otherwise each inline run would list the objects again, which is slow because pytest has

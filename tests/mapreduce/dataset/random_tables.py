@@ -57,7 +57,7 @@ AWKWARD = [
 ]
 
 
-class Drawing:
+class PipelineGenerator:
     """A generator of random pipelines whose rows have the keys `k` and `j` and the number `v`.
 
     The pipeline runs entirely on Arrow tables, unless `is_awkward` or `limits_batches` is true.
@@ -196,7 +196,7 @@ def with_copy(table):
     return pa.table({**columns, "copy": table["k"]})
 
 
-def outcome(drawn: Drawing, output: str):
+def outcome(drawn: PipelineGenerator, output: str):
     try:
         return drawn.outcome(drawn.folder / output)
     except (JobError, JobFailed, TypeError, pa.ArrowException) as error:

@@ -152,7 +152,7 @@ def _plain(value: Any) -> Any:
     return type(value), "NaN" if value != value else value
 
 
-def check_moments_return(spark: Spark, folder: Path) -> None:
+def check_timestamps_round_trip(spark: Spark, folder: Path) -> None:
     """Check that Spark's INT96, local and nested timestamps survive a copy through a Dataset."""
     moment = "timestamp_micros(1700000000000001 + id)"
     local = "timestamp_ntz '2024-03-31 02:30:00'"

@@ -16,7 +16,7 @@ from mapreduce import Job, Step
 from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.environments import installers, requirements
 from mapreduce.features.environments.installations import cache_folder
-from tests.mapreduce.wheels import wheel, without_settings
+from tests.mapreduce.wheels import hide_installer_settings, wheel
 from tests.support.waiting import DEADLINE_S, wait_until
 
 slow = pytest.mark.slow
@@ -188,7 +188,7 @@ def test_wrong_requirements_are_refused(text, error):
 
 @pytest.fixture(params=["pip", "uv"])
 def installer(request, monkeypatch):
-    without_settings(monkeypatch)
+    hide_installer_settings(monkeypatch)
     which = shutil.which
     # New processes would find uv again, so hiding uv works only for the inline runner.
     if request.param == "pip":
@@ -243,7 +243,7 @@ def test_a_rebuilt_wheel_is_used_with_its_extras_offline(line, installer, tmp_pa
 @slow
 @pytest.mark.parametrize("has_pip", [True, False])
 def test_packages_are_installed_from_the_source_in_pip_conf(has_pip, tmp_path, monkeypatch, capfd):
-    without_settings(monkeypatch)
+    hide_installer_settings(monkeypatch)
     monkeypatch.setenv("UV_OFFLINE", "1")
     wheel(tmp_path / "private", "greet", "7.0")
     Path("pip.conf").write_text(f"[install]\nno-index = yes\nfind-links = {tmp_path}/private")

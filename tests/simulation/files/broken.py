@@ -14,7 +14,7 @@ from tests.simulation.files.run import Run
 from tests.simulation.files.stores import SimulatedStore
 
 
-class Hasty(Collector):
+class SingleScanCollector(Collector):
     """A garbage collector that trusts a single scan.
 
     One scan is enough if every key has one copy. Without the second scan, the simulation detects
@@ -108,9 +108,9 @@ def patched(changes):
 
 def broken_run(name, seed):
     with patched(BROKEN[name]):
-        return Run(seed, Hasty, on_nodes="replica" in name).run()
+        return Run(seed, SingleScanCollector, on_nodes="replica" in name).run()
 
 
 def broken_gateway_run(name, seed):
     with patched(BROKEN_GATEWAYS[name]):
-        return GatewayRun(seed, collector_type=Hasty).run()
+        return GatewayRun(seed, collector_type=SingleScanCollector).run()

@@ -31,14 +31,14 @@ from dynamo.files.manifest import manifests_among
 from mapreduce.data.outputs.store import StoreOutput, manifest_of, sweep
 from mapreduce.engine.plan import store_keys
 from tests.simulation.files.processes import CHUNK_BYTES, Process, current, virtual
-from tests.simulation.files.stores import Nodes, OneCopy
+from tests.simulation.files.stores import Nodes, UnreplicatedStore
 
 LEASE_S, KEEP_S = 10.0, 4.0
 BUSY_S = 30.0
 COLLECTED_S = (leases.PATIENCE + 12) * LEASE_S
 
 
-class Unmarked(StoreOutput):
+class OutputWithoutMarker(StoreOutput):
     """A job output that writes no `_PUBLISHING` marker.
 
     The marker has no chunks, so it is irrelevant to the collector. Writing it would only change the
@@ -57,7 +57,7 @@ class Run:
 
     def __init__(self, seed, collector_type=Collector, on_nodes=False):
         self.random = random = Random(seed)
-        self.store = Nodes(random, BUSY_S) if on_nodes else OneCopy(random)
+        self.store = Nodes(random, BUSY_S) if on_nodes else UnreplicatedStore(random)
         self.store.before_call, self.store.after_delete = self._disturb, self._after_delete
         self.clock = self.store.clock
         self.violations = []
@@ -185,7 +185,7 @@ class Run:
         try:
             yield
         except DynamoError as error:
-            if not current().was_disturbed and isinstance(self.store, OneCopy):
+            if not current().was_disturbed and isinstance(self.store, UnreplicatedStore):
                 self._violated(f"an upload has failed for no reason: {error}")
             raise
 
@@ -267,7 +267,7 @@ class Run:
 
     def _run_job(self, run):
         store, parts = self.store, []
-        output = Unmarked(store, "/out", run)
+        output = OutputWithoutMarker(store, "/out", run)
 
         def record(state):
             value = json.dumps({"run": run, "state": state}).encode()

@@ -104,7 +104,7 @@ class SimulatedStore(Store):
                 self.after_delete(key)
 
 
-class OneCopy(SimulatedStore):
+class UnreplicatedStore(SimulatedStore):
     """An unreplicated store whose calls have random latency and may fail.
 
     A call may fail before or after it takes effect. This store is fast enough to try many

@@ -3,7 +3,12 @@
 import pytest
 
 from dynamo.files.catalog import contents
-from tests.simulation.files.broken import BROKEN, Hasty, broken_gateway_run, broken_run
+from tests.simulation.files.broken import (
+    BROKEN,
+    SingleScanCollector,
+    broken_gateway_run,
+    broken_run,
+)
 from tests.simulation.files.gateway import GatewayRun
 from tests.simulation.files.indexed import IndexedRun
 from tests.simulation.files.run import Run
@@ -44,7 +49,7 @@ def test_collector_deletes_no_live_data_of_indexed_files(seed):
 @pytest.mark.long
 def test_simulation_detects_a_collector_that_ignores_file_indexes(monkeypatch):
     monkeypatch.setattr(contents, "with_sections", lambda _, manifests: manifests)
-    assert any(IndexedRun(seed, Hasty).run() for seed in range(20))
+    assert any(IndexedRun(seed, SingleScanCollector).run() for seed in range(20))
 
 
 @pytest.mark.max_cases(slow=4)
@@ -53,7 +58,7 @@ def test_simulation_detects_a_collector_that_ignores_file_indexes(monkeypatch):
 def test_simulation_detects_each_omitted_garbage_collection_safeguard(name):
     first = FIRST_SEEDS.get(name, 0)
     seed = next(seed for seed in range(first, first + 500) if broken_run(name, seed))
-    assert Run(seed, Hasty, on_nodes="replica" in name).run() == []
+    assert Run(seed, SingleScanCollector, on_nodes="replica" in name).run() == []
 
 
 @pytest.mark.long
@@ -74,4 +79,4 @@ def test_racing_s3_clients_lose_no_data(seed):
 def test_simulation_detects_each_omitted_s3_gateway_safeguard(name, violation, first):
     runs = ((seed, broken_gateway_run(name, seed)) for seed in range(first, first + 100))
     seed = next(seed for seed, found in runs if any(violation in one for one in found))
-    assert GatewayRun(seed, collector_type=Hasty).run() == []
+    assert GatewayRun(seed, collector_type=SingleScanCollector).run() == []

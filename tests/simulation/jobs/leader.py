@@ -32,7 +32,7 @@ from mapreduce.features.skipping import search
 from tests.simulation.jobs.messages import Assignment, MapUpdate, Report, ReportReply
 from tests.simulation.jobs.plan import WorkerPlan
 from tests.simulation.jobs.record import Record
-from tests.simulation.jobs.rules import Watch
+from tests.simulation.jobs.rules import RuleChecker
 from tests.simulation.jobs.work import WIDE
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class Leader:
         self.world = world
         self.term = term
         self.scheduler = scheduler
-        self.watch = Watch(world, scheduler, str(self))
+        self.watch = RuleChecker(world, scheduler, str(self))
         self.tracker = Tracker(scheduler, self._observe, Reuser, FullReporter())
         self.alive = True
         self.write_s = 0.1

@@ -1,6 +1,6 @@
 """Rules that every action of a leader must follow.
 
-A `Watch` records the events and actions of a leader in the simplest way, independently of the
+A `RuleChecker` records the events and actions of a leader in the simplest way, independently of the
 scheduler's tables, and checks every action against its record.
 """
 
@@ -53,7 +53,7 @@ def check(holds: bool, otherwise: str) -> None:
         raise Violation(otherwise)
 
 
-class Watch:
+class RuleChecker:
     """An independent record of one leader's state, against which its actions are checked."""
 
     def __init__(self, world: World, scheduler: Scheduler, leader: str) -> None:

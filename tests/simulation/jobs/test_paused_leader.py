@@ -24,7 +24,7 @@ from tests.mapreduce.cluster.master.succession import (
     ended,
     output,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, yield_until
@@ -117,7 +117,7 @@ def changes_after_resume(
     During the pause, the successor fails to write the key `refused`, and then runs the job `later`.
     """
     for writes in count():
-        store = with_texts(MemoryStore())
+        store = with_input_files(MemoryStore())
         view = PausingStore(store, uncounted=uncounted)
         first = masters.lead(view)
         if is_replacing:

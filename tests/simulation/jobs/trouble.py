@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from tests.simulation.jobs.world import World
 
 
-class Trouble:
+class FaultInjector:
     def __init__(self, world: World) -> None:
         self._world = world
         self._dice = world.dice

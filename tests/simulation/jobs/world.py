@@ -23,7 +23,7 @@ from tests.simulation.jobs.messages import Assignment
 from tests.simulation.jobs.plan import JobPlan, Plan, StepPlan
 from tests.simulation.jobs.record import Record
 from tests.simulation.jobs.rules import Violation, check
-from tests.simulation.jobs.trouble import Trouble
+from tests.simulation.jobs.trouble import FaultInjector
 from tests.simulation.jobs.users import Users
 from tests.simulation.jobs.work import ReduceInput, Store, run_map
 from tests.simulation.jobs.worker import Worker
@@ -93,7 +93,7 @@ class World:
         """The store in which masters keep layouts, journals and results."""
         self.records: dict[str, Record] = {}
         self.users = Users(self)
-        self.trouble = Trouble(self)
+        self.trouble = FaultInjector(self)
         self.workers = {worker.name: Worker(self, worker) for worker in plan.workers}
         self.leader: Leader | None = None
         self.former: list[Leader] = []

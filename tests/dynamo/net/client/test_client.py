@@ -124,7 +124,7 @@ def test_bad_input_is_refused_with_its_reason(client, call, error, complaint) ->
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("no_second_requests")
+@pytest.mark.usefixtures("no_hedged_requests")
 def test_oversized_siblings_are_refused_with_a_remedy(
     cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -25,7 +25,7 @@ def log_of(config: ClusterConfig, name: str) -> str:
     return ClusterProcesses(config).log(server).read_text()
 
 
-@pytest.mark.usefixtures("no_second_requests")
+@pytest.mark.usefixtures("no_hedged_requests")
 def test_requests_pending_on_a_killed_node_fail_over_immediately(
     own_cluster: ClusterConfig, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -20,7 +20,7 @@ from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, update
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
-from tests.dynamo.net.nodes import call, damage, end, kill
+from tests.dynamo.net.nodes import call, damage, kill, kill_and_wait
 from tests.dynamo.protocol.records import store_copies
 from tests.support.waiting import FOREVER_S, wait_until
 
@@ -207,10 +207,10 @@ def test_explain_distinguishes_damaged_from_unreachable_replicas(
     with Client(addresses(own_cluster)) as client:
         client.put("hurt", b"value", w=3)
         _, damaged, silent = client.locate("hurt")
-    end(own_cluster, damaged)
+    kill_and_wait(own_cluster, damaged)
     damage(own_cluster, damaged, "hurt")
     ClusterProcesses(own_cluster).up(say=lambda line: None)
-    end(own_cluster, silent)
+    kill_and_wait(own_cluster, silent)
     assert isinstance(inspect.copies("hurt", own_cluster.node_addresses)[damaged], CorruptData)
     found = explained(own_cluster, "hurt")
     assert states(found) == ["current", "damaged", "no answer"]

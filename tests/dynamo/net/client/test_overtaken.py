@@ -23,7 +23,7 @@ from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 
 @pytest.fixture
-def connect(monkeypatch, no_second_requests):
+def connect(monkeypatch, no_hedged_requests):
     """Yield a factory for clients that resend a request only if its node has died."""
     monkeypatch.setattr(link, "SILENCE_S", FOREVER_S)
     with ExitStack() as stack:

@@ -26,7 +26,7 @@ def tunnel(cluster):
 
 
 @pytest.mark.slow
-def test_slow_request_does_not_time_out_while_bytes_are_moving(tunnel, no_second_requests):
+def test_slow_request_does_not_time_out_while_bytes_are_moving(tunnel, no_hedged_requests):
     with Client(tunnel.address, prefer="n1", silence_s=2.0) as store:
         store.put("through a tunnel", VALUE)
         assert store.get("through a tunnel").value == VALUE
@@ -36,7 +36,7 @@ def test_slow_request_does_not_time_out_while_bytes_are_moving(tunnel, no_second
 @pytest.mark.slow
 @pytest.mark.parametrize(("of_client", "of_call"), [(1.5, None), (None, 1.5)])
 def test_explicit_timeout_aborts_a_slow_transfer_with_the_reason(
-    tunnel, of_client, of_call, no_second_requests
+    tunnel, of_client, of_call, no_hedged_requests
 ):
     with Client(tunnel.address, prefer="n1", timeout_s=of_client) as store:
         store.get("warm", timeout_s=30.0)

@@ -15,7 +15,7 @@ from dynamo.net.server import client_liveness as module
 from dynamo.net.server.client_liveness import CONFIRM_S, QUIET_S, Witness
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.net.conftest import addresses
-from tests.integration.namespaces import Network, why_not
+from tests.integration.namespaces import Network, why_no_namespaces
 from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
 
 DAY_S = 86_400
@@ -85,7 +85,7 @@ def test_one_call_is_not_enough_to_attribute_a_connection_to_a_client(witness, c
 
 @pytest.mark.slow
 def test_unplugged_client_is_considered_paused_until_keepalive_times_out(clock):
-    if reason := why_not():
+    if reason := why_no_namespaces():
         pytest.skip(reason)
     with Network(["node", "client"]) as network, ExitStack() as stack:
         with network.entered("node"):

@@ -12,7 +12,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.dynamo.disk.engines import engine_named
 from tests.dynamo.net.conftest import addresses
-from tests.dynamo.net.nodes import call, damage, end
+from tests.dynamo.net.nodes import call, damage, kill_and_wait
 from tests.support.waiting import wait_until
 
 
@@ -21,7 +21,7 @@ def test_corrupt_copy_is_detected_repaired_and_reported(own_cluster: ClusterConf
     with Client(addresses(own_cluster)) as client:
         client.put("hurt", b"value", w=3)
         victim = client.locate("hurt")[0]
-        end(own_cluster, victim)
+        kill_and_wait(own_cluster, victim)
         damage(own_cluster, victim, "hurt")
         ClusterProcesses(own_cluster).up(say=lambda line: None)
 
@@ -50,7 +50,7 @@ def test_give_up_command_drops_a_value_without_an_intact_copy(tmp_path: Path) ->
             client.put("hurt", b"value")
             refused = call(config, "give-up", "hurt")
             assert "no replica that answers has a corrupt copy" in refused.stderr
-            end(config, "n1")
+            kill_and_wait(config, "n1")
             damage(config, "n1", "hurt")
             ClusterProcesses(config).up(say=lambda line: None)
             for request in (lambda: client.get("hurt"), lambda: client.put("hurt", b"newer")):

@@ -77,7 +77,7 @@ def why_read_only(client: Client, config: ClusterConfig, node: str) -> str:
 
 @pytest.mark.guarantee("a disk is full")
 @pytest.mark.slow
-@pytest.mark.usefixtures("no_second_requests")
+@pytest.mark.usefixtures("no_hedged_requests")
 def test_full_node_refuses_writes_serves_reads_and_recovers(
     cluster_of_three: ClusterConfig, volume: Volume
 ) -> None:

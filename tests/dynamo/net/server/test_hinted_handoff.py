@@ -40,7 +40,7 @@ def put_until_hinted(client: Client, keys: list[str], value: bytes, absent: str)
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("no_second_requests")
+@pytest.mark.usefixtures("no_hedged_requests")
 def test_restarted_node_receives_missed_writes_without_read_repair(
     four_nodes: ClusterConfig,
 ) -> None:

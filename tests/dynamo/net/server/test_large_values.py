@@ -11,7 +11,7 @@ from dynamo.disk.engines import disk_class, engine_of
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
-from tests.dynamo.disk.records import in_files, unsynced, value_files
+from tests.dynamo.disk.records import unsynced_files, value_file_contents, value_files
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
 from tests.support.waiting import wait_until
@@ -51,11 +51,11 @@ def test_node_restores_missing_value_files_at_startup(config):
     n1 = config.node("n1").data
     with Client(addresses(config)) as client:
         client.multi_put({f"key {n}": os.urandom(LARGE_BYTES) for n in range(6)}, w=3)
-    before = in_files(n1)
+    before = value_file_contents(n1)
     kill(config, "n1")
     shutil.rmtree(n1 / "values")
     ClusterProcesses(config).up(say=lambda line: None)
-    wait_until(lambda: in_files(n1) == before, "the repair")
+    wait_until(lambda: value_file_contents(n1) == before, "the repair")
 
 
 def test_ephemeral_values_truncated_by_power_loss_are_missing_not_corrupt(config):
@@ -79,7 +79,7 @@ def test_ephemeral_values_truncated_by_power_loss_are_missing_not_corrupt(config
 def cut_unsynced_files(folder):
     """Truncate the value files that were not synced, and return their keys."""
     with closing(disk_class(engine_of(folder))(folder)) as disk:
-        marks = unsynced(disk)
+        marks = unsynced_files(disk)
     for path in value_files(folder):
         if int(path.name) in marks:
             os.truncate(path, 4096)

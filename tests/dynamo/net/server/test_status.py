@@ -22,7 +22,7 @@ from tests.support.waiting import DEADLINE_S, wait_until
 
 
 @pytest.mark.slow
-@pytest.mark.usefixtures("no_second_requests")
+@pytest.mark.usefixtures("no_hedged_requests")
 def test_status_metrics_match_the_requests_made(own_cluster: ClusterConfig) -> None:
     with Client(addresses(own_cluster)) as client:
         client.multi_put({f"k{number}": bytes(1000) for number in range(300)}, w=3)

@@ -9,7 +9,7 @@ from dynamo.store import MemoryStore, Reading, Store, Written
 from mapreduce.cluster.consensus.election import Election
 from mapreduce.cluster.master.leadership import Term
 from mapreduce.errors import TermOver
-from tests.mapreduce.cluster.master.succession import Succession, TaskServer, with_texts
+from tests.mapreduce.cluster.master.succession import Succession, TaskServer, with_input_files
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import yield_until
 
@@ -96,7 +96,7 @@ def die_after_each_write(
     Yield the next leader and its store each time. `before` runs first, without faults.
     """
     for writes in count():
-        store = with_texts(MemoryStore())
+        store = with_input_files(MemoryStore())
         mortal = MortalStore(store)
         first = masters.lead(mortal, MortalElection(masters.election, mortal))
         worker = TaskServer()

@@ -90,7 +90,7 @@ class Tripwire:
             raise TermOver(0)
 
 
-class WiredStore(Store):
+class TripwireStore(Store):
     """A leader's view of the store, in which each call passes a tripwire."""
 
     def __init__(self, store: Store, tripwire: Tripwire) -> None:
@@ -99,7 +99,7 @@ class WiredStore(Store):
             setattr(self, name, partial(tripwire.call, getattr(store, name)))
 
 
-class WiredElection:
+class TripwireElection:
     """A leader's view of the election, in which each call to Raft passes a tripwire."""
 
     def __init__(self, election, tripwire: Tripwire) -> None:

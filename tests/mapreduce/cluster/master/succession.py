@@ -36,14 +36,14 @@ TEXTS = {"/books/a": b"to be\n", "/books/b": b"or no\n"}
 AnyStore = TypeVar("AnyStore", bound=Store)
 
 
-def with_texts(store: AnyStore) -> AnyStore:
+def with_input_files(store: AnyStore) -> AnyStore:
     """Write the job's input files to `store`, and return the store."""
     for path, text in TEXTS.items():
         files.write(store, path, io.BytesIO(text))
     return store
 
 
-class Gated(MemoryStore):
+class GatedStore(MemoryStore):
     """A store that blocks puts of keys with the prefix `closed_for` until `open` is called."""
 
     def __init__(self) -> None:

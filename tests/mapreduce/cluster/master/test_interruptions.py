@@ -27,11 +27,11 @@ from mapreduce.engine.scheduling.events import JobState
 from tests.mapreduce.cluster.master.interruptions import (
     FillableStore,
     Tripwire,
-    WiredElection,
-    WiredStore,
+    TripwireElection,
+    TripwireStore,
     Worker,
 )
-from tests.mapreduce.cluster.master.succession import SOURCE, parts, succession, with_texts
+from tests.mapreduce.cluster.master.succession import SOURCE, parts, succession, with_input_files
 from tests.mapreduce.specs import job_spec
 from tests.support import lengths
 from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
@@ -104,11 +104,12 @@ class Trial:
         self.fault = fault
         self.sequel = sequel
         self.output = job.options.get("output", FOLDER)
-        self.store = with_texts(FillableStore())
+        self.store = with_input_files(FillableStore())
         self.worker = Worker(self.store)
         self.tripwire = Tripwire()
         self.term = masters.lead(
-            WiredStore(self.store, self.tripwire), WiredElection(masters.election, self.tripwire)
+            TripwireStore(self.store, self.tripwire),
+            TripwireElection(masters.election, self.tripwire),
         )
         self.announced = None
         """The job's record when a user first saw that the job had ended."""

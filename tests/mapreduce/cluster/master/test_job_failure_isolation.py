@@ -20,7 +20,7 @@ from tests.mapreduce.cluster.master.succession import (
     part,
     parts,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, yield_until
@@ -55,7 +55,7 @@ class FaultyStore(MemoryStore):
 
 @pytest.fixture
 def store():
-    return with_texts(FaultyStore())
+    return with_input_files(FaultyStore())
 
 
 @pytest.fixture

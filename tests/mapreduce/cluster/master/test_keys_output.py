@@ -24,12 +24,12 @@ from mapreduce.runners.cluster import notebook
 from tests.mapreduce.cluster.master.keys_output import OUTPUT, part_of, written
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
-    Gated,
+    GatedStore,
     TaskServer,
     begin,
     state,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import yield_until
@@ -41,7 +41,7 @@ def store(monkeypatch):
     monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.0)
     # Store even small files in chunks, so that the tests can detect leftover files.
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)
-    store = with_texts(Gated())
+    store = with_input_files(GatedStore())
     yield store
     store.open()
 

@@ -18,7 +18,7 @@ from tests.mapreduce.cluster.master.succession import (
     output,
     parts,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.support.waiting import yield_until
 
@@ -52,7 +52,7 @@ def start_replacing(term, store, worker):
 
 
 def test_old_output_survives_kills_takeovers_and_repeated_replacement(masters):
-    store = with_texts(MemoryStore())
+    store = with_input_files(MemoryStore())
     first = masters.lead(store)
     start_replacing(first, store, TaskServer())
     first.requests.kill_job("wc")
@@ -79,7 +79,7 @@ class RefusingStore(MemoryStore):
 @pytest.mark.slow
 @pytest.mark.parametrize("refusals", [1, 2, 1000])
 def test_old_output_is_restored_after_a_failed_commit(masters, refusals):
-    store, worker = with_texts(RefusingStore()), TaskServer()
+    store, worker = with_input_files(RefusingStore()), TaskServer()
     term = masters.lead(store)
     start_replacing(term, store, worker)
     before, store.refusals = output(store), refusals
@@ -124,7 +124,7 @@ class LostReplyStore(MemoryStore):
     ],
 )
 def test_job_reports_whether_its_unconfirmed_commit_took_effect(masters, silences, state, error):
-    store, worker = with_texts(LostReplyStore()), TaskServer()
+    store, worker = with_input_files(LostReplyStore()), TaskServer()
     term = masters.lead(store)
     start_replacing(term, store, worker)
     store.silences = silences

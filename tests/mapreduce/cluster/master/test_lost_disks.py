@@ -10,7 +10,7 @@ import pytest
 
 from mapreduce.cluster.consensus import raftlog
 from mapreduce.cluster.consensus.raftlog import RaftLog
-from tests.mapreduce.cluster.serving import with_books
+from tests.mapreduce.cluster.serving import cluster_with_books
 from tests.mapreduce.specs import job_spec
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
@@ -90,7 +90,7 @@ def test_decisions_in_a_snapshot_and_after_it_survive_a_power_failure(tmp_path, 
 @pytest.mark.slow
 def test_a_running_worker_follows_a_master_that_has_lost_its_folder(tmp_path):
     code = (ROOT / "examples/wordcount.py").read_bytes()
-    with with_books(tmp_path / "store", workers=1) as cluster:
+    with cluster_with_books(tmp_path / "store", workers=1) as cluster:
         for loses_folder in False, False, True:
             cluster.wait_for_workers(1)
             cluster.end("m1", signal.SIGKILL)

@@ -20,7 +20,7 @@ from tests.mapreduce.cluster.master.succession import (
     output,
     parts,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import FOREVER_S, yield_until
@@ -32,7 +32,7 @@ TEXT = b"long enough for a chunk\n" * 500
 
 @pytest.fixture
 def store():
-    return with_texts(FillableStore())
+    return with_input_files(FillableStore())
 
 
 @pytest.fixture

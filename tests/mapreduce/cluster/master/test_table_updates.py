@@ -11,13 +11,13 @@ from mapreduce.errors import JobError, OutputExists, TermOver
 from tests.mapreduce.cluster.master.dying_masters import SPEC, MortalStore
 from tests.mapreduce.cluster.master.succession import (
     SOURCE,
-    Gated,
+    GatedStore,
     TaskServer,
     ended,
     output,
     parts,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.support.waiting import yield_until
 
@@ -57,7 +57,7 @@ def states(term, *names):
 
 
 def test_commits_to_one_table_take_turns_even_after_a_takeover(masters):
-    store, worker = with_texts(Gated()), TaskServer(4)
+    store, worker = with_input_files(GatedStore()), TaskServer(4)
     first = masters.lead(store)
     store.closed_for = "/out/wc/part-"
     submit(first, worker, "a", "b")
@@ -75,7 +75,7 @@ def test_commits_to_one_table_take_turns_even_after_a_takeover(masters):
 
 def test_rows_are_appended_exactly_once_wherever_the_master_dies(masters):
     for writes in count(0, 3):
-        store, worker = with_texts(MemoryStore()), TaskServer(4)
+        store, worker = with_input_files(MemoryStore()), TaskServer(4)
         mortal = MortalStore(store)
         first = masters.lead(mortal)
         submit(first, worker, "a", "b")
@@ -110,7 +110,7 @@ def dies_after(term, mortal, writes):
 
 
 def test_appended_table_is_protected_from_concurrent_overwrite_and_job_removal(masters):
-    store, worker = with_texts(MemoryStore()), TaskServer()
+    store, worker = with_input_files(MemoryStore()), TaskServer()
     term = masters.lead(store)
     submit(term, worker, "a")
     with pytest.raises(JobError, match="job 'a' is running and writes to"):

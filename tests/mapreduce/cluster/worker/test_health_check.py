@@ -22,7 +22,7 @@ from mapreduce.engine.processes.worker_limits import UNLIMITED
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.bench import Bench
-from tests.mapreduce.cluster.serving import OneNode
+from tests.mapreduce.cluster.serving import SingleNodeStore
 from tests.mapreduce.cluster.worker.scripted_master import (
     SOURCE,
     TEXT,
@@ -115,7 +115,7 @@ def test_health_check_reports_a_missing_python_executable(monkeypatch, tmp_path)
 @pytest.fixture
 def term(tmp_path):
     (tmp_path / "store").mkdir()
-    store = OneNode(tmp_path / "store")
+    store = SingleNodeStore(tmp_path / "store")
     files.write(store, "/books/a", io.BytesIO(TEXT.encode()))
     leadership = Leadership("m1", [MasterConfig("m1", "127.0.0.1:1", "", tmp_path / "m1")], store)
     leadership.start()

@@ -19,7 +19,7 @@ from mapreduce.engine.plan import specs
 from mapreduce.engine.scheduling.events import AttemptId, JobState, TaskId
 from mapreduce.engine.scheduling.policy import Policy
 from mapreduce.features.outcomes import Outcome
-from tests.mapreduce.cluster.serving import OneNode
+from tests.mapreduce.cluster.serving import SingleNodeStore
 from tests.mapreduce.cluster.worker.scripted_master import (
     SOURCE,
     TEXT,
@@ -132,7 +132,7 @@ def test_lost_and_doubled_messages_change_nothing_in_the_output(tmp_path, monkey
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.HOLD_S", 0.1)
     folder = tmp_path / "store"
     folder.mkdir()
-    store = OneNode(folder)
+    store = SingleNodeStore(folder)
     for number in range(6):
         files.write(store, f"/books/{number}", io.BytesIO(TEXT.encode()))
     policy = Policy(order_timeout_s=0.5, backup_after_s=60.0)
@@ -195,7 +195,7 @@ def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.worker.server.ANSWER_TIMEOUT_S", FOREVER_S)
     folder, gate = tmp_path / "store", tmp_path / "gate"
     folder.mkdir()
-    store = OneNode(folder)
+    store = SingleNodeStore(folder)
     files.write(store, "/books/0", io.BytesIO(TEXT.encode()))
     files.write(store, "/books/1", io.BytesIO(b"last\n"))
     waits = f"while value == 'last' and not os.path.exists({str(gate)!r}): time.sleep(0.01)"
@@ -223,7 +223,7 @@ def test_an_assignment_whose_reply_is_lost_is_sent_again(tmp_path, monkeypatch):
 def test_silent_worker_is_forgotten_unless_it_is_in_the_configuration(tmp_path, monkeypatch):
     monkeypatch.setattr("mapreduce.cluster.master.calls.worker_service.LOST_SHOWN_S", 1.0)
     me = MasterConfig("m1", "127.0.0.1:1", "", tmp_path / "m1")
-    leadership = Leadership("m1", [me], OneNode(tmp_path), Policy(worker_timeout_s=0.2))
+    leadership = Leadership("m1", [me], SingleNodeStore(tmp_path), Policy(worker_timeout_s=0.2))
     leadership.start()
     try:
         yield_until(lambda: leadership.leader_info.term, "its term")

@@ -13,7 +13,7 @@ from mapreduce.cluster.records import describe_output
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, local_files, publishing, url_listing
 from mapreduce.errors import InputMissing, JobError
-from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
+from tests.mapreduce.data.outputs.commits import SUMMARY, is_interrupted_at, written
 from tests.mapreduce.data.outputs.places import QUICK_KINDS, StorePlace, place_of
 
 OLD = {"part-00000": b"old\n", "part-00001": b"old\n", "part-00002": b"old\n"}
@@ -56,13 +56,13 @@ def test_commit_interrupted_at_any_write_exposes_no_partial_output(kind, is_repl
         if is_replacing:
             place.output.commit(written(place, OLD), SUMMARY)
         call = ("replace", "run") if is_replacing else ("commit",)
-        was_cut = is_cut(place, number, True, *call, written(place, NEW), SUMMARY)
+        was_cut = is_interrupted_at(place, number, True, *call, written(place, NEW), SUMMARY)
         seen = whole_or_refused(lambda: sizes(place))
         assert seen in (before, [6, 6], "refused")
         refusals += seen == "refused"
         if is_replacing:
             for cut in count():
-                was_recovery_cut = is_cut(place, cut, True, "recover", "run")
+                was_recovery_cut = is_interrupted_at(place, cut, True, "recover", "run")
                 assert whole_or_refused(lambda: sizes(place)) in (before, [6, 6], "refused")
                 if not was_recovery_cut:
                     break

@@ -8,7 +8,7 @@ from dynamo import files
 from mapreduce.data import inputs
 from mapreduce.data.inputs import replaced_files
 from mapreduce.errors import InputChanged
-from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
+from tests.mapreduce.data.outputs.commits import SUMMARY, is_interrupted_at, written
 from tests.mapreduce.data.outputs.places import StorePlace
 
 
@@ -37,7 +37,7 @@ def test_task_reads_its_planned_files_at_any_stage_of_a_replacement(monkeypatch)
     for number in count():
         place, read = planned()
         new = written(place, {"part-00000": b"c\n"})
-        was_cut = is_cut(place, number, True, "replace", "run", new, SUMMARY)
+        was_cut = is_interrupted_at(place, number, True, "replace", "run", new, SUMMARY)
         assert read() == b"a\nb\n"
         if not was_cut:
             break

@@ -9,7 +9,7 @@ def written(place, contents):
     return [place.output.write(name, "a", [(data, 1)]) for name, data in contents.items()]
 
 
-def is_cut(place, number, forever, method, *arguments):
+def is_interrupted_at(place, number, forever, method, *arguments):
     """Call an output method with a fault at write `number`; return whether the fault occurred."""
     faults = place.faulty(number, forever=forever)
     try:

@@ -15,7 +15,7 @@ OLD = {"a/b.png": b"old", "c": b"old", "same": b"old"}
 NEW = {"a": b"new", "c/_d.png": b"new", "same": b"new"}
 
 
-def is_cut(place, number, method, *arguments):
+def is_interrupted_at(place, number, method, *arguments):
     """Call an output method with faults from write `number` on; return whether any occurred."""
     faults = place.faulty(number, forever=True)
     place.output.file_list = file_list.encoded(NEW)
@@ -37,10 +37,10 @@ def test_commit_failing_at_any_write_leaves_the_old_or_the_new_files(kind, then,
         place.output.commit(written(place, OLD), SUMMARY)
         place.output.mark(".mine", b"mine")
         replace = "replace", "run", written(place, NEW), SUMMARY
-        was_cut = is_cut(place, number, *replace)
+        was_cut = is_interrupted_at(place, number, *replace)
         expected = NEW if then == "repeat" or place.output.is_replaced_by("run") else OLD
         call = replace if then == "repeat" else ("recover", "run")
-        next(n for n in count() if not is_cut(place, n, *call))
+        next(n for n in count() if not is_interrupted_at(place, n, *call))
         (output := place.output).abandon()
         assert set(output.all_entries()) == {*expected, ".mine", "_FILES", "_SUCCESS"}
         assert {name: b"".join(output.read(name)) for name in output.listed_names()} == expected

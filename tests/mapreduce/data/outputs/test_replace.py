@@ -11,7 +11,7 @@ from mapreduce.data.outputs import tree
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.errors import JobError, OutputExists
 from tests.dynamo.file_system.file_systems import collected
-from tests.mapreduce.data.outputs.commits import SUMMARY, is_cut, written
+from tests.mapreduce.data.outputs.commits import SUMMARY, is_interrupted_at, written
 from tests.mapreduce.data.outputs.places import (
     KINDS,
     QUICK_KINDS,
@@ -48,14 +48,16 @@ def test_replacement_failing_at_any_write_leaves_the_old_or_the_new_output(
     place = place_of(kind, tmp_path)
     for number in count():
         parts = prepared(place)
-        was_cut = is_cut(place, number, forever, "replace", "run", parts, SUMMARY, merged)
+        was_cut = is_interrupted_at(
+            place, number, forever, "replace", "run", parts, SUMMARY, merged
+        )
         if place.output.summary() is not None:
             assert complete(place) in (OLD, EXPECTED[merged])
         is_new = then == "repeat" or place.output.is_replaced_by("run")
         if then == "repeat":
             place.output.replace("run", parts, SUMMARY, merged)
         else:
-            next(n for n in count() if not is_cut(place, n, True, "recover", "run"))
+            next(n for n in count() if not is_interrupted_at(place, n, True, "recover", "run"))
         for part in () if is_new else parts:
             place.output.discard(part)
         place.output.abandon()

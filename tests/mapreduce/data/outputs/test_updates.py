@@ -25,7 +25,7 @@ from tests.support import lengths
 NEW = [("day=2", b"corrected"), ("day=3", b"three")]
 
 
-def is_cut(place, number, parts, replaces):
+def is_interrupted_at(place, number, parts, replaces):
     """Commit as a process that dies at write `number`; return whether that write was reached."""
     faults = place.faulty(number, forever=True)
     folder = folder_for(place, "run") if place.kind == "store" else place.output
@@ -49,7 +49,7 @@ def test_an_update_is_complete_or_absent_wherever_its_process_dies(kind, replace
         place = with_old_rows(place_of(kind, tmp_path / str(number)))
         folder = folder_for(place, "run")
         parts = written(folder, NEW)
-        was_cut = is_cut(place, number, parts, replaces)
+        was_cut = is_interrupted_at(place, number, parts, replaces)
         expected = updated if folder.is_replaced_by("run") or then == "repeat" else OLD
         if folder.exists("_SUCCESS"):
             assert rows_in(place) == (updated if folder.is_replaced_by("run") else OLD)

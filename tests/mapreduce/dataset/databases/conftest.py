@@ -73,7 +73,7 @@ def connect(request, driver_mode):
 
 
 @pytest.fixture
-def staging_early(monkeypatch):
+def low_staging_thresholds(monkeypatch):
     """Lower the memory thresholds, so that a few hundred query rows are staged on disk."""
     monkeypatch.setattr(staged_items, "MAX_HELD_BYTES", 20_000)
     monkeypatch.setattr(staged_items, "TASK_BYTES", 20_000)

@@ -88,7 +88,7 @@ def temporary(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("per_task", [None, 300])
 def test_query_rows_staged_on_disk_are_deleted_with_their_dataset(
-    connect, staging_early, temporary, per_task
+    connect, low_staging_thresholds, temporary, per_task
 ):
     dataset = Dataset.from_database(connect(), counting_to(1000), per_task=per_task)
     assert len(list(temporary.iterdir())) == 1
@@ -98,7 +98,7 @@ def test_query_rows_staged_on_disk_are_deleted_with_their_dataset(
     assert list(temporary.iterdir()) == []
 
 
-def test_query_that_fails_halfway_leaves_no_file(connect_sqlite, staging_early, temporary):
+def test_query_that_fails_halfway_leaves_no_file(connect_sqlite, low_staging_thresholds, temporary):
     db = connect_sqlite()
     db.create_function("inverse", 1, lambda n: 1 / n)
     with pytest.raises(sqlite3.OperationalError):
@@ -106,7 +106,9 @@ def test_query_that_fails_halfway_leaves_no_file(connect_sqlite, staging_early, 
     assert list(temporary.iterdir()) == []
 
 
-def test_identical_query_results_staged_on_disk_can_be_joined(connect_sqlite, staging_early):
+def test_identical_query_results_staged_on_disk_can_be_joined(
+    connect_sqlite, low_staging_thresholds
+):
     left, right = (Dataset.from_database(connect_sqlite(), counting_to(500)) for _ in range(2))
     assert left.join(right, on="n").sum("n", **INLINE) == sum(range(501))
 

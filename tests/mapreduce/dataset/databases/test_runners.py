@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.mark.parametrize("runner", ["local", pytest.param("spark", marks=pytest.mark.long)])
 def test_query_rows_staged_on_disk_reach_the_target_table(
-    connect_sqlite, staging_early, runner, request
+    connect_sqlite, low_staging_thresholds, runner, request
 ):
     if runner == "spark":
         pytest.importorskip("pyspark")
@@ -27,7 +27,7 @@ def test_query_rows_staged_on_disk_reach_the_target_table(
     assert numbers_in(db) == list(range(1, 501))
 
 
-def test_changed_database_row_prevents_reuse(connect_sqlite, staging_early):
+def test_changed_database_row_prevents_reuse(connect_sqlite, low_staging_thresholds):
     db = commit(connect_sqlite(), f"create table t as {counting_to(500)}")
     for _ in range(2):
         dataset = Dataset.from_database(db, "select n from t")
@@ -37,7 +37,7 @@ def test_changed_database_row_prevents_reuse(connect_sqlite, staging_early):
 
 @pytest.mark.parametrize("count", [2000, pytest.param(1_000_000, marks=pytest.mark.long)])
 def test_rows_are_written_exactly_once_when_a_worker_is_killed(
-    connect_postgres, staging_early, tmp_path, count
+    connect_postgres, low_staging_thresholds, tmp_path, count
 ):
     db = commit(
         connect_postgres(),

@@ -17,11 +17,18 @@ from mapreduce.dataset.plan import table_path
 from mapreduce.dataset.shuffles import joins
 from mapreduce.engine.shuffle import spill_files
 from mapreduce.engine.shuffle.tables import item_collector, key_ranges
-from tests.mapreduce.dataset.random_tables import INLINE, KEYS, NUMBERS, Drawing, outcome, with_copy
+from tests.mapreduce.dataset.random_tables import (
+    INLINE,
+    KEYS,
+    NUMBERS,
+    PipelineGenerator,
+    outcome,
+    with_copy,
+)
 from tests.support import lengths
 
 
-class Growing(Drawing):
+class Growing(PipelineGenerator):
     """A random pipeline over repeated rows, whose last input file has an extra column.
 
     The extra column makes a task fall back from tables to rows midway.
@@ -44,11 +51,11 @@ class Growing(Drawing):
         return data.distinct(**options)
 
 
-def drawing(seed: int, folder: Path) -> Drawing:
-    return (Drawing if seed % 3 else Growing)(seed, folder)
+def drawing(seed: int, folder: Path) -> PipelineGenerator:
+    return (PipelineGenerator if seed % 3 else Growing)(seed, folder)
 
 
-def outcome_by_rows(drawn: Drawing, output: str):
+def outcome_by_rows(drawn: PipelineGenerator, output: str):
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(table_path, "gains_from_tables", lambda operations: False)
         patch.setattr(Wanted, "includes", lambda wanted, name: True)
@@ -92,7 +99,7 @@ def test_random_pipeline_gives_same_result_on_tables_as_on_rows(seed, tmp_path, 
     assert not (stays_in_tables and notes)
 
 
-class ByNames(Drawing):
+class ByNames(PipelineGenerator):
     """A random pipeline without user functions, over files that share one schema."""
 
     def __init__(self, seed: int, folder: Path, most_rows: int) -> None:

@@ -17,7 +17,13 @@ from mapreduce.engine.runs import portion_limit
 from mapreduce.engine.tasks import attempt_output
 from mapreduce.errors import BadPair, JobError, JobFailed
 from mapreduce.features.reuse import reuser
-from tests.mapreduce.dataset.random_tables import KEYS, NESTED, Drawing, outcome, with_copy
+from tests.mapreduce.dataset.random_tables import (
+    KEYS,
+    NESTED,
+    PipelineGenerator,
+    outcome,
+    with_copy,
+)
 from tests.support import lengths
 
 INLINE = {"runner": "inline"}
@@ -158,7 +164,7 @@ def test_per_task_keeps_column_types_even_without_rows(rows):
     assert pq.read_table("out.parquet") == table
 
 
-class WithFunction(Drawing):
+class WithFunction(PipelineGenerator):
     """A random pipeline that ends with a user function, called with the given `per_task`."""
 
     def __init__(self, seed: int, folder: Path, per_task: int | None) -> None:

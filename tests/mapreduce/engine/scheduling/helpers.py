@@ -49,7 +49,7 @@ def started(
 FOR_THE_JOURNAL = AttemptWon | OutputLost | FailureCounted
 
 
-class Quiet(Scheduler):
+class QuietScheduler(Scheduler):
     """A scheduler that omits journal-only actions, which `TestJournal` covers."""
 
     def handle(self, event: Event, now: float) -> list[Action]:
@@ -57,12 +57,12 @@ class Quiet(Scheduler):
         return [a for a in actions if not isinstance(a, FOR_THE_JOURNAL)]
 
 
-def with_workers(*names: str, slots: int = 1, policy: Policy | None = None) -> Quiet:
+def with_workers(*names: str, slots: int = 1, policy: Policy | None = None) -> QuietScheduler:
     """Return a scheduler with live workers.
 
     Worker "w1" runs beside store node "n1", and so on. The name "w1@h1" puts it on host "h1".
     """
-    scheduler = Quiet(policy)
+    scheduler = QuietScheduler(policy)
     for named in names:
         name, _, host = named.partition("@")
         scheduler.handle(WorkerReported(name, name.replace("w", "n"), slots, host=host), 0.0)

@@ -26,7 +26,7 @@ from mapreduce.engine.scheduling.events import (
 from mapreduce.engine.scheduling.scheduler import Policy
 from mapreduce.engine.scheduling.usage import Usage
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     runs,
@@ -40,7 +40,7 @@ DEFAULT_BACKUP_POLICY = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
 
 def with_straggler(
     tasks: int = 4, seconds: float = 2.0, policy: Policy = EARLY_BACKUP_POLICY
-) -> Quiet:
+) -> QuietScheduler:
     """Return a scheduler whose first task still runs on w1, while all others took `seconds`."""
     s = with_workers(*(f"w{i + 1}" for i in range(tasks)), policy=policy)
     s.handle(started(tasks), 0.0)
@@ -194,7 +194,7 @@ class TestShortTasks:
 class TestEarlyReduces:
     """Tests in which all other slots are occupied by reduces that wait for a slow map."""
 
-    def waiting(self, **fields) -> Quiet:
+    def waiting(self, **fields) -> QuietScheduler:
         s = with_workers("w1", "w2", "w3", policy=EARLY_BACKUP_POLICY)
         s.handle(started(3, 2, slow_start=0.0, **fields), 0.0)
         for index in (1, 2):

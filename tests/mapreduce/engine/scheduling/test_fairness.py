@@ -10,7 +10,7 @@ from mapreduce.engine.scheduling.events import (
     Tick,
 )
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     runs,
     started,
@@ -18,11 +18,11 @@ from tests.mapreduce.engine.scheduling.helpers import (
 )
 
 
-def slots_by_job(s: Quiet, *jobs: str) -> dict[str, int]:
+def slots_by_job(s: QuietScheduler, *jobs: str) -> dict[str, int]:
     return {job: len(s.running(job)) for job in jobs}
 
 
-def finish_oldest(s: Quiet, job: str, times: int) -> None:
+def finish_oldest(s: QuietScheduler, job: str, times: int) -> None:
     """Finish the oldest running attempt of `job`, `times` times in a row."""
     for _ in range(times):
         oldest = s.running(job)[0]

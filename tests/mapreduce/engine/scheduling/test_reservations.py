@@ -15,7 +15,7 @@ from mapreduce.engine.scheduling.events import (
 from mapreduce.engine.scheduling.resources import Capacity, Resources
 from mapreduce.engine.scheduling.scheduler import Policy
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     runs,
@@ -26,8 +26,8 @@ GIB = 1 << 30
 NO_TIMEOUTS = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
 
 
-def cluster(slots: int = 4, prefetch: int = 0, **capacities: Capacity) -> Quiet:
-    scheduler = Quiet(NO_TIMEOUTS)
+def cluster(slots: int = 4, prefetch: int = 0, **capacities: Capacity) -> QuietScheduler:
+    scheduler = QuietScheduler(NO_TIMEOUTS)
     for name, capacity in capacities.items():
         scheduler.handle(WorkerReported(name, "", slots, prefetch=prefetch, capacity=capacity), 0.0)
     return scheduler
@@ -39,7 +39,7 @@ def job_requesting(
     return replace(started(maps, reduces, job, slow_start=slow_start), request=Resources(**request))
 
 
-def finish(scheduler: Quiet, run, now: float = 1.0):
+def finish(scheduler: QuietScheduler, run, now: float = 1.0):
     worker, attempt = run
     return runs(scheduler.handle(AttemptSucceeded(attempt, worker), now))
 
@@ -172,7 +172,7 @@ def test_backup_needs_the_same_resources_as_the_original_attempt():
 
 
 def test_attempts_of_an_earlier_leader_keep_their_resources():
-    scheduler = Quiet(NO_TIMEOUTS)
+    scheduler = QuietScheduler(NO_TIMEOUTS)
     scheduler.handle(
         replace(job_requesting(gpus=1), resumed=True, first_attempt=9, workers=("w1",)), 0.0
     )

@@ -14,7 +14,7 @@ from mapreduce.engine.scheduling.events import (
 )
 from mapreduce.engine.scheduling.scheduler import Policy
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     runs,
@@ -25,7 +25,7 @@ from tests.mapreduce.engine.scheduling.helpers import (
 IMMEDIATE_RETRY = Policy(backoff_s=0.0, other_worker_wait_s=0.0)
 
 
-def fail(s: Quiet, attempt: AttemptId, worker: str, now: float = 1.0) -> list:
+def fail(s: QuietScheduler, attempt: AttemptId, worker: str, now: float = 1.0) -> list:
     return s.handle(AttemptFailed(attempt, worker, "boom"), now)
 
 
@@ -65,7 +65,7 @@ class TestBackOff:
 
 
 class TestWorkerExclusion:
-    def with_three_failures(self, *workers: str, on: str = "w1") -> Quiet:
+    def with_three_failures(self, *workers: str, on: str = "w1") -> QuietScheduler:
         """Return a scheduler in which three tasks of a large job have failed on worker `on`."""
         s = with_workers(*workers, policy=IMMEDIATE_RETRY)
         s.handle(started(100), 0.0)
@@ -142,7 +142,7 @@ def test_a_task_that_succeeds_after_failures_is_done():
 
 
 class TestLastAttempt:
-    def with_one_attempt_left(self) -> Quiet:
+    def with_one_attempt_left(self) -> QuietScheduler:
         """Return a scheduler in which map 0 has failed three times on w1, while w2 is busy."""
         s = with_workers("w1", "w2", policy=replace(IMMEDIATE_RETRY, worker_timeout_s=1e6))
         s.handle(started(2), 0.0)

@@ -30,7 +30,7 @@ from mapreduce.engine.scheduling.events import (
 )
 from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     runs,
@@ -170,7 +170,7 @@ class TestWorkerLoss:
         assert [worker.strikes for worker in s.scoreboard().gone] == [4]
 
     def test_a_task_that_keeps_losing_its_workers_ends_the_job(self):
-        s = Quiet(Policy(max_losses=2))
+        s = QuietScheduler(Policy(max_losses=2))
         s.handle(started(), 0.0)
         for n in (1, 2, 3):
             s.handle(WorkerReported(f"w{n}", "", 1), 0.0)
@@ -413,7 +413,7 @@ class TestJournal:
 class TestLeaderTakeover:
     """Tests of a new leader that continues the jobs of an earlier leader."""
 
-    def taken_over(self, maps: int = 2, reduces: int = 0, done: int = 0) -> Quiet:
+    def taken_over(self, maps: int = 2, reduces: int = 0, done: int = 0) -> QuietScheduler:
         s = with_workers("w1", "w2", policy=Policy(takeover_wait_s=2.0))
         finished = tuple(
             AttemptWon(map_attempt(index), "w9", Locality.NODE, f"m{index}")

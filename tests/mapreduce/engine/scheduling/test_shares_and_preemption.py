@@ -14,7 +14,7 @@ from mapreduce.engine.scheduling.events import (
 from mapreduce.engine.scheduling.resources import Capacity, Resources
 from mapreduce.engine.scheduling.scheduler import Policy
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     runs,
@@ -32,14 +32,14 @@ def user_job(
     return replace(started(maps, reduces, job or person), person=person, **options)
 
 
-def cluster(slots: int, *jobs: JobStarted, policy: Policy = LONG_TIMEOUTS) -> Quiet:
+def cluster(slots: int, *jobs: JobStarted, policy: Policy = LONG_TIMEOUTS) -> QuietScheduler:
     s = with_workers("w1", slots=slots, policy=policy)
     for job in jobs:
         s.handle(job, 0.0)
     return s
 
 
-def finish(s: Quiet, job: str, now: float = 1.0) -> list[str]:
+def finish(s: QuietScheduler, job: str, now: float = 1.0) -> list[str]:
     """Finish the oldest attempt of `job`, and return the jobs that then receive a slot."""
     oldest = s.running(job)[0]
     return jobs_of(s.handle(AttemptSucceeded(oldest.attempt, oldest.worker), now))
@@ -49,7 +49,7 @@ def jobs_of(actions: list) -> list[str]:
     return [attempt.task.job for _, attempt in runs(actions)]
 
 
-def slots(s: Quiet, *jobs: str) -> list[int]:
+def slots(s: QuietScheduler, *jobs: str) -> list[int]:
     return [len(s.running(job)) for job in jobs]
 
 
@@ -77,7 +77,7 @@ class TestUserShares:
         assert order == ["a", "bo", "c", "bo", "b", "bo"]
 
     def test_small_tasks_do_not_starve_a_large_task_of_the_same_user(self):
-        s = Quiet(LONG_TIMEOUTS)
+        s = QuietScheduler(LONG_TIMEOUTS)
         s.handle(WorkerReported("small", "", 2), 0.0)
         s.handle(user_job("ann"), 0.0)
         s.handle(user_job("bo"), 0.0)
@@ -126,7 +126,7 @@ class TestHeldSlots:
             assert finish(s, "tiny") == ["tiny"]
             assert finish(s, "tiny") == ["b"]
 
-    def between_steps(self) -> Quiet:
+    def between_steps(self) -> QuietScheduler:
         s = cluster(1, user_job("bo", "bo.1", 1, group="bo", is_followed=True), user_job("ann"))
         assert finish(s, "bo.1") == []
         assert jobs_of(s.handle(JobCommitted("bo.1"), 1.1)) == []
@@ -207,7 +207,7 @@ class TestPreemption:
             assert slots(s, "bo") == [bool(taken)]
 
     def test_gpu_task_preempts_only_an_attempt_that_holds_a_gpu(self):
-        s, gpu = Quiet(PREEMPTING), Resources(gpus=1)
+        s, gpu = QuietScheduler(PREEMPTING), Resources(gpus=1)
         s.handle(WorkerReported("w1", "", 3, capacity=Capacity(3, gpus=1)), 0.0)
         for job in (
             user_job("ann", "gpu", 1, request=gpu),
@@ -218,7 +218,7 @@ class TestPreemption:
         assert killed(s.handle(Tick(), 10.0)) == [map_attempt(0, job="gpu")]
 
     def test_new_leader_preempts_the_attempt_with_least_progress(self):
-        s = Quiet(PREEMPTING)
+        s = QuietScheduler(PREEMPTING)
         for person in ("ann", "bo"):
             s.handle(user_job(person, resumed=True, workers=("w1",), first_attempt=100), 0.0)
         running = tuple(map_attempt(index, job="ann") for index in range(3))

@@ -18,7 +18,7 @@ from mapreduce.engine.scheduling.events import (
 )
 from mapreduce.engine.scheduling.scheduler import Policy
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     runs,
@@ -29,7 +29,7 @@ from tests.mapreduce.engine.scheduling.helpers import (
 
 def with_slow_start(
     maps: int = 4, reduces: int = 3, slots: int = 4, slow_start: float = 0.5
-) -> Quiet:
+) -> QuietScheduler:
     """Return a scheduler that has started a job on a single worker with `slots` slots."""
     s = with_workers("w1", slots=slots, policy=Policy(order_timeout_s=1e9, worker_timeout_s=1e9))
     s.handle(started(maps, reduces, slow_start=slow_start), 0.0)
@@ -82,7 +82,7 @@ class TestStart:
 class TestYield:
     """Tests in which all slots but one are occupied by reduces that wait for the last map."""
 
-    def waiting(self) -> Quiet:
+    def waiting(self) -> QuietScheduler:
         s = with_workers("w1", slots=3, policy=Policy(worker_timeout_s=100.0))
         s.handle(started(3, 3, slow_start=0.0), 0.0)
         s.handle(AttemptSucceeded(map_attempt(0), "w1"), 1.0)

@@ -17,7 +17,7 @@ from mapreduce.engine.scheduling.events import (
 )
 from mapreduce.engine.scheduling.scheduler import Policy
 from tests.mapreduce.engine.scheduling.helpers import (
-    Quiet,
+    QuietScheduler,
     map_attempt,
     reduce_attempt,
     started,
@@ -27,7 +27,7 @@ from tests.mapreduce.engine.scheduling.helpers import (
 NO_TIMEOUTS = Policy(worker_timeout_s=1e9, order_timeout_s=1e9)
 
 
-def waits(s: Quiet) -> dict[str, int]:
+def waits(s: QuietScheduler) -> dict[str, int]:
     return s.status("job").map.waits
 
 

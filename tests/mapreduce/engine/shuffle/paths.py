@@ -23,7 +23,7 @@ def compiled_core():
 
 
 @contextlib.contextmanager
-def on_path(path):
+def using_shuffle(path):
     """Select the shuffle implementation: "bytes" is the compiled core, and "objects" is Python."""
     if path == "bytes":
         compiled_core()

@@ -23,7 +23,7 @@ from mapreduce.engine.shuffle.reduce_input import group_by_map, reduce_or_group
 from mapreduce.engine.shuffle.tables.collector import TableCollector
 from mapreduce.errors import PieceLost
 from mapreduce.values.portable_hash import partition_of
-from tests.mapreduce.engine.shuffle.paths import on_path
+from tests.mapreduce.engine.shuffle.paths import using_shuffle
 
 pytestmark = pytest.mark.slow
 
@@ -46,7 +46,7 @@ class Shuffle:
 
             into = PieceWriter(index, 1, put), partitioning
             with contextlib.ExitStack() as stack:
-                stack.enter_context(on_path("bytes" if kind == "bytes" else "objects"))
+                stack.enter_context(using_shuffle("bytes" if kind == "bytes" else "objects"))
                 collector, output = self._collector(kind, into, pairs, memory_bytes, stack)
                 collector.collect(output)
                 self.pieces += collector.finish()
@@ -71,7 +71,7 @@ class Shuffle:
 
     def reduce(self, partition, gather=shuffle.grouped, **options):
         pieces = [piece for piece in self.pieces if piece.partition == partition]
-        with on_path(self.reduce_path):
+        with using_shuffle(self.reduce_path):
             groups = gather(pieces, self.fetch, scratch=self.scratch, **options)
             return [(key, list(values)) for key, values in groups]
 

@@ -7,12 +7,12 @@ import pytest
 
 from mapreduce.errors import JobError
 from mapreduce.features.environments import installers
-from tests.mapreduce.wheels import without_settings
+from tests.mapreduce.wheels import hide_installer_settings
 
 
 @pytest.fixture(autouse=True)
 def machine(monkeypatch, tmp_path):
-    without_settings(monkeypatch)
+    hide_installer_settings(monkeypatch)
     for name in "HOME", "XDG_CONFIG_HOME", "XDG_CONFIG_DIRS":
         monkeypatch.setenv(name, str(tmp_path / name))
 

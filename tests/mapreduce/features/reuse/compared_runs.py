@@ -9,7 +9,7 @@ from typing import Any
 
 from mapreduce import Job, Mapper, Reducer
 from tests.mapreduce.features.reuse.here import read
-from tests.mapreduce.features.reuse.rows import Ran
+from tests.mapreduce.features.reuse.rows import RunResult
 
 
 class Telling(Mapper):
@@ -41,7 +41,7 @@ class Runs:
     def add(self, name: str) -> None:
         (self.books / f"{name}.txt").write_text(f"to be\t{name}\nor not\tto be\n")
 
-    def run(self, *inputs: Any, **options: Any) -> Ran:
+    def run(self, *inputs: Any, **options: Any) -> RunResult:
         """Run the job with and without reuse, and assert that the results are equal."""
         job, ran = self.job(**options), []
         for reuse in (True, False):

@@ -16,7 +16,7 @@ import pytest
 FILES = 6
 
 
-class Ran(NamedTuple):
+class RunResult(NamedTuple):
     """A run's result: the `summary` from `_SUCCESS`, and the output's other `files`."""
 
     summary: dict[str, Any]
@@ -42,7 +42,7 @@ class Failed(Exception):
 
 
 class Place(Protocol):
-    def run(self, source: Path, inputs: Path, flags: Sequence[str]) -> Ran:
+    def run(self, source: Path, inputs: Path, flags: Sequence[str]) -> RunResult:
         """Run a job file on a local folder, and return its new output or raise `Failed`.
 
         Tasks run one at a time, in order. Each test has its own reuse cache.
@@ -130,15 +130,15 @@ class Project:
         assert old in text
         self.source.write_text(text.replace(old, new))
 
-    def run(self, *flags: str) -> Ran:
+    def run(self, *flags: str) -> RunResult:
         """Run with reuse, and check the result."""
         return self.checked(self.run_plainly("--reuse", *flags))
 
-    def run_plainly(self, *flags: str) -> Ran:
+    def run_plainly(self, *flags: str) -> RunResult:
         flags = "--no-combine-files", "--max-attempts", "1", *flags
         return self.place.run(self.source, self.inputs, flags)
 
-    def checked(self, ran: Ran) -> Ran:
+    def checked(self, ran: RunResult) -> RunResult:
         lines = [line for book in self.inputs.iterdir() for line in book.read_text().splitlines()]
         words: dict[int, list[str]] = {}
         for word, count in sorted(Counter(" ".join(lines).split()).items()):
@@ -222,7 +222,7 @@ class Rows:
         self, project: Project
     ) -> None:
         (times := project.outage.with_name("times.txt")).write_text("1")
-        read = f"int(Path({unnamed(times)}).read_text())"
+        read = f"int(Path({hidden_path(times)}).read_text())"
         project.edit("line.split()", f"{read} * line.split()")
         project.run()
         assert project.run().tasks == NONE
@@ -259,16 +259,16 @@ class Rows:
             project.run("--reuse-check")
 
 
-def unnamed(path: Path) -> str:
+def hidden_path(path: Path) -> str:
     """Return an expression for `path` that hides it from the search for paths in job code."""
     return f"bytes.fromhex({bytes(path).hex()!r}).decode()"
 
 
 def exists(path: Path) -> str:
     """Return an expression that checks whether `path` exists, undetected by reuse."""
-    return f"os.path.exists({unnamed(path)})"
+    return f"os.path.exists({hidden_path(path)})"
 
 
-def _counters_without_locality(ran: Ran) -> dict[str, int]:
+def _counters_without_locality(ran: RunResult) -> dict[str, int]:
     """Return a run's counters, except for the task locality counters."""
     return {name: n for name, n in ran.summary["counters"].items() if "_tasks_" not in name}

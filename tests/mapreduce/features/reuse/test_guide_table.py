@@ -2,7 +2,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.features.reuse.here import Here
+from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import PIPELINE, Project, Rows
 
 pytestmark = pytest.mark.slow
@@ -10,15 +10,15 @@ pytestmark = pytest.mark.slow
 
 class TestInline(Rows):
     @pytest.fixture
-    def place(self) -> Here:
-        return Here("--runner", "inline")
+    def place(self) -> LocalPlace:
+        return LocalPlace("--runner", "inline")
 
 
 class TestInProcesses(Rows):
     @pytest.fixture
-    def place(self) -> Here:
-        return Here("--processes", "1")
+    def place(self) -> LocalPlace:
+        return LocalPlace("--processes", "1")
 
     @pytest.fixture
-    def project(self, tmp_path: Path, place: Here) -> Project:  # type: ignore[override]
+    def project(self, tmp_path: Path, place: LocalPlace) -> Project:  # type: ignore[override]
         return Project(tmp_path, place, PIPELINE)

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce.features.reuse import reuser
-from tests.mapreduce.features.reuse.here import Here
-from tests.mapreduce.features.reuse.rows import ALL, CLASSES, FILES, Failed, Project, unnamed
+from tests.mapreduce.features.reuse.here import LocalPlace
+from tests.mapreduce.features.reuse.rows import ALL, CLASSES, FILES, Failed, Project, hidden_path
 from tests.support.waiting import wait_until
 
 RUNNERS = [("--runner", "inline"), pytest.param(("--processes", "1"), marks=pytest.mark.slow)]
@@ -24,7 +24,7 @@ def all_work_is_much(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(params=RUNNERS, ids=["inline", "local"])
 def project(request: pytest.FixtureRequest, tmp_path: Path) -> Project:
-    return Project(tmp_path, Here(*request.param), CLASSES)
+    return Project(tmp_path, LocalPlace(*request.param), CLASSES)
 
 
 def test_short_run_without_reuse_caches_nothing_even_if_it_fails(
@@ -69,7 +69,7 @@ def test_fixing_a_typo_in_the_last_reducer_reruns_only_that_reducer(project: Pro
 @pytest.mark.usefixtures("all_work_is_much")
 def test_work_on_a_file_that_was_rewritten_during_the_run_is_not_kept(project: Project) -> None:
     rewrite = (
-        f"book = {unnamed(project.book('b0'))}; "
+        f"book = {hidden_path(project.book('b0'))}; "
         "old = os.stat(book); Path(book).write_text('TO be w0\\n'); "
         "os.utime(book, ns=(old.st_atime_ns, old.st_mtime_ns)); raise OSError"
     )
@@ -101,7 +101,7 @@ def test_work_is_not_kept_if_a_side_file_was_edited_during_the_run(
 def test_run_with_a_record_limit_neither_reuses_nor_caches_results(
     tmp_path: Path, cache: Path, all_work_is_much: None
 ) -> None:
-    project = Project(tmp_path, Here("--runner", "inline", "--limit", "2"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--runner", "inline", "--limit", "2"), CLASSES)
     with pytest.raises(Failed, match="a limit of records can't reuse"):
         project.run()
     project.edit("sorted(words)", "sortde(words)")
@@ -125,10 +125,12 @@ def test_after_ctrl_c_or_a_crash_only_unfinished_tasks_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ending: int, flags: tuple[str, ...]
 ) -> None:
     monkeypatch.setenv("TMPDIR", str(tmp_path))  # A crashed run leaves temporary folders behind.
-    project = Project(tmp_path, Here("--processes", "1"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--processes", "1"), CLASSES)
     hanging = tmp_path / "hanging"
     project.edit("import os", "import os, time")
-    project.edit('raise OSError("outage")', f"Path({unnamed(hanging)}).touch(); time.sleep(600)")
+    project.edit(
+        'raise OSError("outage")', f"Path({hidden_path(hanging)}).touch(); time.sleep(600)"
+    )
     project.outage.touch()
     arguments = "run", project.source, project.inputs, "-o", tmp_path / "out", "--processes", "1"
     command = [sys.executable, "-c", COMMAND, *map(str, arguments), "--no-combine-files", *flags]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.features.reuse.here import Here
+from tests.mapreduce.features.reuse.here import LocalPlace
 
 pytestmark = pytest.mark.slow
 
@@ -42,7 +42,9 @@ def assert_follows(file, source, *flags):
     Path(file).parent.mkdir(parents=True, exist_ok=True)
 
     def run():
-        ran = Here("--runner", "inline", "--reuse").run(Path("job.py").resolve(), Path("in"), flags)
+        ran = LocalPlace("--runner", "inline", "--reuse").run(
+            Path("job.py").resolve(), Path("in"), flags
+        )
         output = b"".join(ran.files.values())
         return [rate for rate in (b"111", b"222") if rate in output], any(ran.tasks)
 

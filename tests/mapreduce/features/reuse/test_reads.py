@@ -11,8 +11,8 @@ from mapreduce import Job
 from mapreduce.features.outcomes import Reads
 from mapreduce.features.reuse.code import watching
 from mapreduce.features.reuse.reads import Total
-from tests.mapreduce.features.reuse.here import Here
-from tests.mapreduce.features.reuse.rows import Ran
+from tests.mapreduce.features.reuse.here import LocalPlace
+from tests.mapreduce.features.reuse.rows import RunResult
 
 JOB = """
 import mapreduce, os, pathlib
@@ -37,13 +37,13 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         Path(f"{name}.txt").write_text(f"old {name}")
 
 
-def run(code: str, *flags: str) -> Ran:
+def run(code: str, *flags: str) -> RunResult:
     Path("job.py").write_text(JOB.format(textwrap.dedent(code)))
     flags = "--reuse", "--no-combine-files", "--reducers", "1", *flags
-    return Here("--runner", "inline").run(Path("job.py").resolve(), Path("in"), flags)
+    return LocalPlace("--runner", "inline").run(Path("job.py").resolve(), Path("in"), flags)
 
 
-def keys(ran: Ran) -> list[str]:
+def keys(ran: RunResult) -> list[str]:
     return [line.split("\t")[0] for line in ran.files["part-00000"].decode().splitlines()]
 
 
@@ -125,7 +125,9 @@ def test_reuse_resolves_relative_paths_against_the_current_folder(
         (tmp_path / name).mkdir()
         monkeypatch.chdir(tmp_path / name)
         Path("a.txt").write_text(name)
-        ran = Here("--runner", "inline").run(tmp_path / "job.py", tmp_path / "in", ["--reuse"])
+        ran = LocalPlace("--runner", "inline").run(
+            tmp_path / "job.py", tmp_path / "in", ["--reuse"]
+        )
         assert keys(ran) == [name]
 
 
@@ -202,7 +204,7 @@ def test_task_that_reads_context_run_in_any_way_is_not_reused(read: str) -> None
     exec(JOB.format(f"import pickle\ndef reduced(context): return {read}"), program)
     for name in ("monday", "tuesday"):
         job = Job(name, mapper=program["MyMapper"], reducer=program["MyReducer"], reducers=1)
-        ran = Ran(job.run("in", runner="inline", reuse=True).summary, {})
+        ran = RunResult(job.run("in", runner="inline", reuse=True).summary, {})
     assert ran.tasks == [0, 1]
     assert "the code reads `context.run`" in ran.notes
 

@@ -18,8 +18,8 @@ from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.features.reuse import fingerprints
 from tests.mapreduce.features.reuse.compared_runs import NAMED, InOrder, Runs, Telling
-from tests.mapreduce.features.reuse.here import Here, read
-from tests.mapreduce.features.reuse.rows import CLASSES, NONE, Failed, Project, Ran
+from tests.mapreduce.features.reuse.here import LocalPlace, read
+from tests.mapreduce.features.reuse.rows import CLASSES, NONE, Failed, Project, RunResult
 
 
 class Numbered(Mapper):
@@ -187,7 +187,7 @@ def test_reused_parquet_parts_get_the_same_schema_as_in_a_fresh_run(runs: Runs) 
 
 @pytest.mark.slow
 def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(tmp_path: Path) -> None:
-    project = Project(tmp_path, Here("--processes", "1"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--processes", "1"), CLASSES)
     project.outage.touch()
     first = project.run_plainly("--reuse", "--skip-bad-records", "1")
     again = project.run_plainly("--reuse", "--skip-bad-records", "5")
@@ -198,7 +198,7 @@ def test_a_task_that_skipped_records_is_reused_only_where_that_is_allowed(tmp_pa
 
 
 def test_editing_a_method_of_intermediate_objects_reruns_the_later_step(tmp_path: Path) -> None:
-    project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--runner", "inline"), CLASSES)
     project.edit("total(counts)\n\nclass", "Count(total(counts))\n\nclass")
     project.edit("yield count, word", "yield count.number(), word")
     project.edit("class Sum", "class Count(int):\n    number = lambda self: +self\n\nclass Sum")
@@ -211,7 +211,7 @@ def test_editing_a_method_of_intermediate_objects_reruns_the_later_step(tmp_path
 def test_reuse_despite_changes_keeps_later_steps_that_share_edited_code(
     tmp_path: Path,
 ) -> None:
-    project = Project(tmp_path, Here("--runner", "inline"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--runner", "inline"), CLASSES)
     project.edit("yield count, word", "yield count, *tokenize(word)")
     project.edit("sorted(words)", "sortde(words)")
     with pytest.raises(Failed):
@@ -297,7 +297,7 @@ def test_reuse_matches_a_fresh_run_when_a_new_file_changes_parquet_types(
 def test_reuse_matches_a_fresh_run_for_a_pipeline_with_join_and_sort(
     runs: Runs, tmp_path: Path
 ) -> None:
-    def written(name: str, reuse: bool, **prices: int) -> Ran:
+    def written(name: str, reuse: bool, **prices: int) -> RunResult:
         counts = Dataset.read(runs.books).flat_map(str.split).count_by()
         joined = counts.join(Dataset.from_items(prices.items())).sort(reducers=2)
         joined.write(tmp_path / name, runner="inline", reuse=reuse)

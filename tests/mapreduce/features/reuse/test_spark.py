@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.features.reuse.here import Here
+from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, NONE, Failed, Project
 from tests.support.spark import needs_spark, stop_java
 
@@ -23,7 +23,7 @@ def spark() -> Iterator[None]:
 
 @pytest.mark.long
 def test_spark_reruns_only_changed_or_failed_steps(tmp_path: Path) -> None:
-    project = Project(tmp_path, Here("--runner", "spark"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--runner", "spark"), CLASSES)
     project.edit("reducer=Listed", "reducer=Listed, reducers=2, total_order=True")
     project.edit("sorted(words)", "sortde(words)")
     with pytest.raises(Failed, match=r"sortde(.|\n)*of finished work is kept"):
@@ -40,10 +40,10 @@ def test_spark_reruns_only_changed_or_failed_steps(tmp_path: Path) -> None:
 def test_spark_reruns_whole_steps_and_shares_no_cache_with_local_runs(
     tmp_path: Path,
 ) -> None:
-    project = Project(tmp_path, Here("--runner", "spark"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--runner", "spark"), CLASSES)
     assert [project.run().tasks, project.run().tasks] == [ALL, NONE]
     project.book("a").write_text("new\n")
     assert project.run().tasks == [7, 2, 1, 1]
-    project.place = Here("--processes", "1")
+    project.place = LocalPlace("--processes", "1")
     project.edit("sum(counts)", "sum(counts) + 0")
     assert project.run().tasks == [7, 2, 1, 1]

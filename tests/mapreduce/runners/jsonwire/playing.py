@@ -36,7 +36,7 @@ def register(pid: int) -> Register:
     return Register("127.0.0.1", 6000 + pid, pid)
 
 
-class Play:
+class SimulatedMaster:
     """A JSON master with a registered worker for each pid, and a simulated clock."""
 
     def __init__(self, *pids: int) -> None:

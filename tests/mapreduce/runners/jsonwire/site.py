@@ -137,7 +137,7 @@ def tell(port: int, **message: object) -> None:
         connection.sendall(json.dumps(message).encode())
 
 
-class Scripted:
+class ScriptedPeer:
     """A peer that listens on a port and queues the messages that it receives.
 
     The peer reads each connection to its end, so it detects a connection that carries several
@@ -181,7 +181,7 @@ class Scripted:
         self._socket.close()
 
 
-class ScriptedMaster(Scripted):
+class ScriptedMaster(ScriptedPeer):
     """A scripted master that listens on `port`, and receives heartbeats on `port - 1`."""
 
     def __init__(self, port: int, listening: bool = True) -> None:
@@ -199,7 +199,7 @@ class ScriptedMaster(Scripted):
         self._udp.close()
 
 
-class ScriptedWorker(Scripted):
+class ScriptedWorker(ScriptedPeer):
     """A scripted worker that runs a task each time `work` is called.
 
     The worker sends heartbeats until `silent` is set.
@@ -261,7 +261,7 @@ class ScriptedWorker(Scripted):
             self._beats.join()
 
 
-def end(process: subprocess.Popen[bytes]) -> int:
+def wait_for_exit(process: subprocess.Popen[bytes]) -> int:
     """Wait for a process to exit, and return its exit status."""
     return process.wait(timeout=DEADLINE_S)
 

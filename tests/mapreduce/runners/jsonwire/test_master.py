@@ -36,7 +36,7 @@ from mapreduce.runners.jsonwire.messages import (
 from mapreduce.runners.jsonwire.tables import distribute
 from tests.mapreduce.runners.jsonwire.playing import (
     JOB,
-    Play,
+    SimulatedMaster,
     answer,
     map_order,
     orders,
@@ -51,13 +51,13 @@ LIST = ListInput(0, "in", ("map.py", "reduce.py"))
 
 class TestRegistration:
     def test_a_worker_is_acknowledged_at_its_own_port_and_is_ready(self):
-        play = Play()
+        play = SimulatedMaster()
         [ack] = play.tell(register(1))
         assert ack == Send(HOST, 6001, RegisterAck(HOST, 6001, 1), timeout_s=12.0)
         assert play.states() == {1: "ready"}
 
     def test_a_worker_with_a_task_is_busy_until_it_has_answered(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         given = play.given(JOB)
         assert play.states() == {1: "busy"}
         rounds = itertools.count()
@@ -66,14 +66,14 @@ class TestRegistration:
         assert play.states() == {1: "ready"}
 
     def test_worker_that_registers_again_is_resent_its_tasks(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         given = play.given(JOB)
         ack, *again = [a for a in play.tell(register(1)) if not isinstance(a, Drop)]
         assert isinstance(ack.message, RegisterAck)
         assert orders(again) == given
 
     def test_worker_that_registers_during_a_phase_gets_tasks_in_the_next_phase(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         given = play.given(JOB)
         assert play.given(register(2)) == []
         assert {pid for pid, _ in play.finish(given)} == {1, 2}
@@ -82,11 +82,11 @@ class TestRegistration:
 class TestJobPhases:
     def test_new_job_creates_its_folders_and_lists_its_input(self):
         folders = [f"var/job-0/{name}-output" for name in ("mapper", "grouper", "reducer")]
-        assert Play(1).tell(JOB) == [MakeFolders(folders), LIST]
+        assert SimulatedMaster(1).tell(JOB) == [MakeFolders(folders), LIST]
 
     def test_five_files_are_spread_over_four_map_tasks_and_two_workers(self):
         """As in the specification's example, three tasks get one file and one task gets two."""
-        assert Play(1, 2).given(JOB) == [
+        assert SimulatedMaster(1, 2).given(JOB) == [
             map_order(1, ["in/f0", "in/f4"]),
             map_order(2, ["in/f1"]),
             map_order(1, ["in/f2"]),
@@ -94,7 +94,7 @@ class TestJobPhases:
         ]
 
     def test_each_phase_starts_when_all_tasks_of_the_previous_phase_finish(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         *most, last = play.given(JOB)
         assert play.finish(most) == []
         sorting = play.finish([last])
@@ -124,27 +124,27 @@ class TestJobPhases:
         assert play.states() == {1: "ready", 2: "ready"}
 
     def test_map_tasks_without_input_files_are_still_assigned(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.files = ["in/a"]
         given = play.given(JOB)
         assert given == [map_order(1, ["in/a"]), *[map_order(1, [])] * 3]
         assert play.finish(given) == [sort_order(1, ["a"], 0)]
 
     def test_a_job_over_an_empty_folder_reduces_empty_files(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.files = []
         given = play.given(JOB)
         assert [order.input_files for _, order in given] == [[]] * 4
         assert play.finish(given) == [reduce_order(1, 0), reduce_order(1, 1)]
 
     def test_fewer_mapped_files_than_workers_leave_some_idle_while_sorting(self):
-        play = Play(1, 2, 3)
+        play = SimulatedMaster(1, 2, 3)
         play.files = ["in/a", "in/b"]
         sorting = play.finish(play.given(JOB))
         assert len({pid for pid, _ in sorting}) == len(sorting) == 2
 
     def test_trailing_slash_on_the_input_folder_does_not_change_output_paths(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.files = ["in//a"]
         given = play.given(JOB)
         assert play.finish(given) == [sort_order(1, ["a"], 0)]
@@ -160,7 +160,7 @@ class TestJobPhases:
 
     @pytest.mark.parametrize("workers", [1, 2, 3, 7])
     def test_no_worker_gets_two_tasks_more_than_another(self, workers: int):
-        play = Play(*range(1, workers + 1))
+        play = SimulatedMaster(*range(1, workers + 1))
         wanted = NewMasterJob("in", "out", "m", "r", num_mappers=17, num_reducers=5)
         given = play.given(wanted)
         while given:
@@ -172,14 +172,14 @@ class TestJobPhases:
 
 class TestJobQueue:
     def test_job_submitted_without_workers_starts_when_a_worker_registers(self):
-        play = Play()
+        play = SimulatedMaster()
         assert [type(a) for a in play.tell(JOB)] == [MakeFolders]
         ack, begin = play.tell(register(1))
         assert isinstance(ack.message, RegisterAck)
         assert begin == LIST
 
     def test_jobs_get_their_folders_at_once_and_are_done_one_after_the_other(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         first = play.given(JOB)
         for number in (1, 2):
             [make] = play.tell(JOB)
@@ -195,7 +195,7 @@ class TestJobQueue:
 
     @pytest.mark.parametrize("failing", [ListInput, Group, CopyOutput])
     def test_job_is_abandoned_after_a_file_error_and_the_next_job_starts(self, failing: type):
-        play = Play(1)
+        play = SimulatedMaster(1)
         done, failed = play.done, []
 
         def fail_once(action):
@@ -212,7 +212,7 @@ class TestJobQueue:
         assert [order.output_directory for _, order in given] == ["var/job-1/mapper-output"] * 4
 
     def test_file_events_for_another_job_or_phase_are_ignored(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.given(JOB)
         assert play.tell(FilesDone(7), FilesFailed(7, "late"), InputListed(7, ["x"])) == []
         assert play.tell(FilesDone(0), InputListed(0, ["x"])) == []
@@ -225,7 +225,7 @@ class TestWorkerFailures:
         assert Master(options["heartbeat_s"], options["missed"]).timeout_s == 12.0
 
     def test_worker_is_declared_dead_after_more_than_five_missed_heartbeats(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         given = play.given(JOB)
         assert play.sleep(12, 2) == []
         assert play.states()[1] == "busy"
@@ -235,7 +235,7 @@ class TestWorkerFailures:
         assert again == [map_order(2, files) for files in lost]
 
     def test_tasks_of_a_dead_worker_are_spread_evenly_over_live_workers(self):
-        play = Play(1, 2, 3)
+        play = SimulatedMaster(1, 2, 3)
         wanted = NewMasterJob("in", "out", "map.py", "r", num_mappers=12, num_reducers=1)
         play.given(wanted)
         again = orders(play.sleep(13, 2, 3))
@@ -243,7 +243,7 @@ class TestWorkerFailures:
 
     @pytest.mark.parametrize("phase", ["map", "group", "reduce"])
     def test_job_continues_after_a_worker_dies_in_any_phase(self, phase: str):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         given = play.given(JOB)
         for _ in range(["map", "group", "reduce"].index(phase)):
             given = play.finish(given)
@@ -257,7 +257,7 @@ class TestWorkerFailures:
         assert play.states() == {1: "dead", 2: "ready"}
 
     def test_late_status_from_a_dead_worker_is_ignored(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         given = play.given(JOB)
         again = orders(play.sleep(13, 2))
         late = [pair for pair in given if pair[0] == 1]
@@ -266,12 +266,12 @@ class TestWorkerFailures:
         assert len(play.finish(again)) == 1
 
     def test_dead_worker_stays_listed_and_its_pending_messages_are_dropped(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         assert play.sleep(13) == [Drop(HOST, 6001)]
         assert play.states() == {1: "dead"}
 
     def test_heartbeat_revives_a_dead_worker_without_its_old_tasks(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         given = play.given(JOB)
         play.sleep(13, 2)
         play.tell(Heartbeat(1))
@@ -279,7 +279,7 @@ class TestWorkerFailures:
         assert play.finish([pair for pair in given if pair[0] == 1]) == []
 
     def test_new_worker_receives_all_tasks_if_all_other_workers_are_dead(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         given = play.given(JOB)
         play.sleep(13)
         again = play.given(register(2))
@@ -288,13 +288,13 @@ class TestWorkerFailures:
             again = play.finish(again)
 
     def test_no_job_starts_while_all_workers_are_dead(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.sleep(13)
         assert [type(a) for a in play.tell(JOB)] == [MakeFolders]
         assert play.given(Heartbeat(1))
 
     def test_worker_that_refuses_connections_is_dead_despite_heartbeats(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         given = play.given(JOB)
         again = orders(play.tell(Undelivered(HOST, 6001, "refused")))
         assert len(again) == sum(1 for pid, _ in given if pid == 1)
@@ -304,7 +304,7 @@ class TestWorkerFailures:
         assert play.states()[1] == "ready"
 
     def test_new_worker_on_the_same_port_replaces_the_old_worker_at_once(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         lost = [order.input_files for _, order in play.given(JOB)]
         drop, ack, *given = play.tell(Register(HOST, 6001, 2))
         assert drop == Drop(HOST, 6001), "what still waits for being sent to the first"
@@ -314,7 +314,7 @@ class TestWorkerFailures:
         assert play.states() == {1: "dead", 2: "busy"}
 
     def test_job_is_abandoned_if_a_task_kills_more_than_twenty_workers(self):
-        play = Play()
+        play = SimulatedMaster()
         play.tell(NewMasterJob("in", "out", "map.py", "r", 1, 1), JOB)
         for pid in range(1, 22):
             [given] = play.given(register(pid))
@@ -335,7 +335,7 @@ class TestStatusMessages:
         ids=["dot", "absolute", "two slashes"],
     )
     def test_status_may_use_an_equivalent_spelling_of_output_paths(self, written):
-        play = Play(1)
+        play = SimulatedMaster(1)
         [*most, last] = play.given(JOB)
         play.finish(most)
         files = [written(path) for path in last[1].outputs]
@@ -343,7 +343,7 @@ class TestStatusMessages:
         assert len(play.given(told)) == 1
 
     def test_status_may_use_output_file_or_output_files_for_any_task(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.files = ["in/a"]
         play.given(NewMasterJob("in", "out", "map.py", "reduce.py", 1, 1))
         told = Status(output_file="var/job-0/mapper-output/a", status="finished", worker_pid=1)
@@ -353,12 +353,12 @@ class TestStatusMessages:
         assert play.given(told) == [reduce_order(1, 0)]
 
     def test_task_statuses_may_arrive_in_any_order(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         given = play.given(JOB)
         assert len(play.finish(given[::-1])) == 1
 
     def test_repeated_task_status_is_counted_once(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         given = play.given(JOB)
         assert play.finish([given[0]] * 9) == []
 
@@ -377,7 +377,7 @@ class TestStatusMessages:
         ],
     )
     def test_irrelevant_events_do_not_change_the_masters_state(self, told):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.files = ["in/f0"]
         play.given(NewMasterJob("in", "out", "map.py", "reduce.py", 1, 1))
         before = play.states()
@@ -387,7 +387,7 @@ class TestStatusMessages:
 
 class TestShutdown:
     def test_master_sends_shutdown_to_live_and_dead_workers_and_then_stops(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         play.sleep(13, 2)
         *told, stop = play.tell(Shutdown())
         sent = [action for action in told if isinstance(action, Send)]
@@ -398,7 +398,7 @@ class TestShutdown:
         assert isinstance(stop, Stop)
 
     def test_shutdown_is_sent_once_per_port_and_replaces_pending_messages(self):
-        play = Play(1, 2)
+        play = SimulatedMaster(1, 2)
         play.tell(Register(HOST, 6001, 3))
         *told, _ = play.tell(Shutdown())
         assert told == [
@@ -409,14 +409,14 @@ class TestShutdown:
         ]
 
     def test_master_stops_on_shutdown_despite_a_queued_job(self):
-        play = Play()
+        play = SimulatedMaster()
         play.tell(JOB)
         assert play.tell(Shutdown())[-1] == Stop(flush_s=2.0)
 
 
 class TestReports:
     def test_job_is_reported_incomplete_if_a_workers_output_is_missing(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         done = play.done
         play.done = lambda action: [  # type: ignore[method-assign]
             FilesDone(0, missing=("sorted_0",)) if isinstance(event, FilesDone) else event
@@ -435,14 +435,14 @@ class TestReports:
         assert texts[2] == "out also has input_2, which job-0 did not write"
 
     def test_executable_missing_on_the_master_is_reported_but_the_job_starts(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         play.tell(JOB)
         report, *_ = play.master.handle(InputListed(0, ["in/f0"], lacking=("map.py",)), 0.0)
         assert "job-0: 'map.py' is neither an executable file here" in report.text
         assert play.states() == {1: "busy"}
 
     def test_failed_output_copy_reports_where_the_results_are(self):
-        play = Play(1)
+        play = SimulatedMaster(1)
         given = play.given(JOB)
         while not given[0][1].input_files[0].endswith("input_0"):
             given = play.finish(given)
@@ -475,7 +475,7 @@ class TestReports:
 def test_jobs_finish_despite_worker_failures_and_no_task_has_two_live_workers(seed: int) -> None:
     """Workers randomly register, fall silent, wake up and answer late."""
     chance = random.Random(seed)
-    play = Play(1, 2)
+    play = SimulatedMaster(1, 2)
     play.files = [f"in/f{i}" for i in range(chance.randrange(6))]
     held: dict[int, list] = {1: [], 2: []}
     silent: set[int] = set()

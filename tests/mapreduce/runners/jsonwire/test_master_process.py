@@ -13,8 +13,8 @@ from tests.mapreduce.runners.jsonwire.site import (
     HOST,
     ScriptedWorker,
     Site,
-    end,
     site_in,
+    wait_for_exit,
 )
 from tests.support.waiting import stall
 
@@ -86,7 +86,7 @@ def test_master_runs_a_job_with_exactly_the_specified_messages(
     site.tell(message_type="shutdown")
     assert [w.next() for w in workers] == [{"message_type": "shutdown"}] * 2
     assert site.master
-    assert end(site.master) == 0
+    assert wait_for_exit(site.master) == 0
     assert all(w.messages.empty() for w in workers)
 
 
@@ -150,7 +150,7 @@ def test_master_survives_junk_over_tcp_and_udp(site: Site, add_worker: AddWorker
         site.tell(message_type="shutdown")
         worker.next("shutdown")
         assert site.master
-        assert end(site.master) == 0
+        assert wait_for_exit(site.master) == 0
     assert "Traceback" not in site.said("master")
 
 

@@ -8,7 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.runners.jsonwire.site import HEARTBEAT_S, HELD, Site, end, kill, site_in
+from tests.mapreduce.runners.jsonwire.site import (
+    HEARTBEAT_S,
+    HELD,
+    Site,
+    kill,
+    site_in,
+    wait_for_exit,
+)
 from tests.support import lengths
 from tests.support.waiting import stall, wait_until
 
@@ -50,7 +57,11 @@ def test_queued_jobs_run_once_workers_start_and_shutdown_stops_all_processes(
     ]
 
     site.tell(message_type="shutdown")
-    assert [end(process) for process in (site.master, *site.workers) if process] == [0, 0, 0]
+    assert [wait_for_exit(process) for process in (site.master, *site.workers) if process] == [
+        0,
+        0,
+        0,
+    ]
     said = site.said("master") + site.said("worker")
     assert "Traceback" not in said
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.runners.jsonwire.site import end, free_master_port
+from tests.mapreduce.runners.jsonwire.site import free_master_port, wait_for_exit
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 
@@ -69,7 +69,7 @@ def test_commands_on_the_protocol_page_print_the_documented_output(
         shell.type(first)
         wait_until(lambda: "job-0 is done" in shell.said(), "the job")
         shell.type(second)
-        assert [end(process) for process in shell.background] == [0, 0, 0]
+        assert [wait_for_exit(process) for process in shell.background] == [0, 0, 0]
     finally:
         for process in shell.background:
             process.kill()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.runners.jsonwire.site import ScriptedMaster, Site, end, site_in, tell
+from tests.mapreduce.runners.jsonwire.site import ScriptedMaster, Site, site_in, tell, wait_for_exit
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -104,7 +104,7 @@ def test_task_processes_end_when_the_worker_is_shut_down_or_killed(
     wait_until(lambda: pids.exists() and pids.read_text(), "the program")
     if way == "shutdown":
         tell(worker, message_type="shutdown")
-        assert end(site.workers[0]) == 0
+        assert wait_for_exit(site.workers[0]) == 0
     else:
         site.workers[0].kill()
     processes = [Path(f"/proc/{pid}") for pid in pids.read_text().split()]

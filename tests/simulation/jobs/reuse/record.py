@@ -53,7 +53,7 @@ class StoredRecord(Record):
         world, store = self._world, self._world.keys
         match request:
             case FingerprintCode():
-                return work.code_prints(self.plan)
+                return work.code_fingerprints(self.plan)
             case UseCache(effect):
                 cache = StoreCache(store, run, Limits(), lambda: world.now)
                 return effect(Resources(cache, store, run))

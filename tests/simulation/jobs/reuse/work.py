@@ -41,7 +41,7 @@ def read_files(store: Store, paths: Iterable[str]) -> list[int]:
     return [n for path in paths for n in msgspec.json.decode(b"".join(files.read(store, path)))]
 
 
-def code_prints(version: Version) -> tuple[StepPrints, ...]:
+def code_fingerprints(version: Version) -> tuple[StepPrints, ...]:
     return tuple(
         StepPrints(
             {0: CodePrint({"map": str(mapper), "seed": str(step)})},

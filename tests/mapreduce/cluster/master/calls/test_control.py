@@ -11,8 +11,8 @@ from tests.mapreduce.cluster.wordcount import (
     WORDCOUNT,
     ended,
     expected,
+    live_pids_in,
     output_of,
-    processes_with,
     run,
     spec,
 )
@@ -102,10 +102,10 @@ def test_killed_job_leaves_no_processes_or_shuffle_pieces(cluster, tmp_path, han
     run_id = cluster.connection.job_status(name)["run"]
     wait_until(lambda: cluster.connection.job_status(name)["map"]["done"] == 7, "7 maps")
     enough = 2 if "forks" in name else 1
-    wait_until(lambda: marker.exists() and len(processes_with(marker)) == enough, "the hang")
+    wait_until(lambda: marker.exists() and len(live_pids_in(marker)) == enough, "the hang")
     assert piece_keys(cluster, run_id)
     assert cluster.connection.kill_job(name)["state"] == "killed"
-    wait_until(lambda: not processes_with(marker), "the end of its processes")
+    wait_until(lambda: not live_pids_in(marker), "the end of its processes")
     wait_until(lambda: not piece_keys(cluster, run_id), "the end of its pieces")
 
 

@@ -15,7 +15,7 @@ from mapreduce.engine.scheduling.events import JobState
 from mapreduce.executor import handlers
 from mapreduce.features.outcomes import FullResult, Outcome
 from tests.mapreduce.cluster.master.succession import (
-    Gated,
+    GatedStore,
     TaskServer,
     begin,
     kept,
@@ -23,7 +23,7 @@ from tests.mapreduce.cluster.master.succession import (
     parts,
     state,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import yield_until
@@ -35,7 +35,7 @@ def store(monkeypatch):
     monkeypatch.setattr("mapreduce.engine.runs.cleanup.LATE_CLEANUP_S", 0.0)
     # Store even small files in chunks, so that the tests can detect leftover files.
     monkeypatch.setattr("dynamo.files.writing.SMALL_BYTES", -1)
-    store = with_texts(Gated())
+    store = with_input_files(GatedStore())
     yield store
     store.open()
 

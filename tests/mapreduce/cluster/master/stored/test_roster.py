@@ -9,7 +9,13 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.policy import Policy
 from tests.mapreduce.cluster.master import succession
-from tests.mapreduce.cluster.master.succession import SOURCE, Gated, TaskServer, ended, with_texts
+from tests.mapreduce.cluster.master.succession import (
+    SOURCE,
+    GatedStore,
+    TaskServer,
+    ended,
+    with_input_files,
+)
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import FOREVER_S, yield_until
 
@@ -22,7 +28,7 @@ def masters(tmp_path, monkeypatch):
     monkeypatch.setattr(succession, "POLICY", policy)
     monkeypatch.setattr(roster, "CHECK_S", FOREVER_S)
     monkeypatch.setattr(HOLD_S, 0.02)
-    with succession.succession(with_texts(Gated()), tmp_path) as masters:
+    with succession.succession(with_input_files(GatedStore()), tmp_path) as masters:
         yield masters
         masters.store.open()
 

@@ -26,7 +26,7 @@ from mapreduce.features.outcomes import FullResult, Outcome, Skipped
 from tests.mapreduce.cluster.master.succession import (
     POLICY,
     SOURCE,
-    Gated,
+    GatedStore,
     Succession,
     TaskServer,
     begin,
@@ -37,15 +37,15 @@ from tests.mapreduce.cluster.master.succession import (
     parts,
     state,
     succession,
-    with_texts,
+    with_input_files,
 )
 from tests.mapreduce.specs import job_spec
 from tests.support.waiting import DEADLINE_S, FOREVER_S, stall, yield_until
 
 
 @pytest.fixture
-def store() -> Iterator[Gated]:
-    store = with_texts(Gated())
+def store() -> Iterator[GatedStore]:
+    store = with_input_files(GatedStore())
     yield store
     store.open()
 
@@ -410,7 +410,7 @@ def test_each_master_logs_its_own_part_of_a_run(masters, store):
     assert "run succeeded" not in master_log(store, masters.terms[0])
 
 
-def master_log(store: Gated, term: Term) -> str:
+def master_log(store: GatedStore, term: Term) -> str:
     """Return the lines that the leader of `term` has logged about the job "wc"."""
     run = term.requests.record("wc").run
     keys = store.list(store_keys.server_log(run))
@@ -464,7 +464,7 @@ def test_not_leader_error_names_the_leader():
     assert str(NotLeader("m2")) == "master m2 is not the leader; no master is yet"
 
 
-def stored_late(masters: Succession, store: Gated, worker: TaskServer) -> Term:
+def stored_late(masters: Succession, store: GatedStore, worker: TaskServer) -> Term:
     """Let a master store a job after its successor has loaded all jobs; return the successor."""
     first = masters.lead()
     worker.report(first)

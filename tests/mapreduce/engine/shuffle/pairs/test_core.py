@@ -38,7 +38,7 @@ from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.errors import BadPair
 from mapreduce.values.portable_hash import order, partition_of
-from tests.mapreduce.engine.shuffle.paths import compiled_core, on_path
+from tests.mapreduce.engine.shuffle.paths import compiled_core, using_shuffle
 from tests.mapreduce.engine.shuffle.strategies import (
     EDGES,
     LARGE,
@@ -123,7 +123,7 @@ def shuffled(
             stored[index, partition, run, block] = data
 
         into = PieceWriter(index, 1, put), Partitioning(2, partition, ordering.group_key)
-        with on_path(next(paths)):
+        with using_shuffle(next(paths)):
             collector = Collector(*into, combine, ordering, memory[0])
             collector.collect(pairs)
             pieces += collector.finish()
@@ -135,7 +135,7 @@ def shuffled(
     parts = []
     for number in range(2):
         its = [piece for piece in pieces if piece.partition == number]
-        with tempfile.TemporaryDirectory() as folder, on_path(next(paths)):
+        with tempfile.TemporaryDirectory() as folder, using_shuffle(next(paths)):
             options = {"scratch": Path(folder), "ordering": ordering, "memory_bytes": memory[1]}
             parts.append([(k, list(v)) for k, v in shuffle.grouped(its, fetch, **options)])
     return shown(parts), counters
@@ -242,7 +242,7 @@ def test_compiled_core_and_python_combine_and_spill_at_the_same_pair(
 
 def new_collector(path, combine, ordering=PLAIN, memory_bytes=LARGE):
     writer = PieceWriter(0, 1, lambda *block: None)
-    with on_path(path):
+    with using_shuffle(path):
         return Collector(writer, Partitioning(1), combine, ordering, memory_bytes)
 
 
@@ -404,7 +404,7 @@ def test_sort_key_is_called_once_per_key_in_each_task():
 
 def test_compiled_core_stores_common_types_in_packed_blocks():
     stored = []
-    with on_path("bytes"):
+    with using_shuffle("bytes"):
         collector = Collector(PieceWriter(0, 1, lambda *b: stored.append(b[3])), Partitioning(1))
         collector.collect([("a", {"x": [1]}), (("b", 2.5, None, b""), date.min), (2**100, 1)])
         collector.finish()

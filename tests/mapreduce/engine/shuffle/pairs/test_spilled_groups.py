@@ -12,7 +12,7 @@ from mapreduce.engine.shuffle.lines.text import LineGroups
 from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
 from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
 from mapreduce.engine.shuffle.pieces import LineForm
-from tests.mapreduce.engine.shuffle.paths import on_path
+from tests.mapreduce.engine.shuffle.paths import using_shuffle
 from tests.mapreduce.odd_keys import Book, ByLength, Offer, Product, Version
 
 SPILLING = 1 << 13
@@ -104,7 +104,7 @@ def test_spilled_values_can_be_skipped_but_raise_if_read_after_their_group(
     ordering, make_key, path, group
 ):
     pairs = [(make_key(n % 2), f"{n:1000}") for n in range(1400)]
-    with on_path(path):
+    with using_shuffle(path):
         for _, values in list(group(pairs, SPILLING, ordering)):
             with pytest.raises(RuntimeError, match=ADVICE):
                 list(values)
@@ -114,13 +114,13 @@ def test_spilled_values_can_be_skipped_but_raise_if_read_after_their_group(
 @pytest.mark.parametrize("path", ["bytes", "objects"])
 def test_values_still_in_memory_can_be_read_after_advancing_to_later_groups(path, group):
     pairs = [(n, f"{n:100}") for n in range(200)]
-    with on_path(path):
+    with using_shuffle(path):
         assert read(list(group(pairs, SPILLING))) == [(key, [value]) for key, value in pairs]
         assert read(list(group([(0, "x" * 999)] * 99, AMPLE))) == [(0, ["x" * 999] * 99)]
 
 
 def test_reading_a_multi_key_group_after_advancing_raises(group):
-    with on_path("objects"), pytest.raises(RuntimeError, match=ADVICE):
+    with using_shuffle("objects"), pytest.raises(RuntimeError, match=ADVICE):
         read(list(group([(1, "a"), (-1, "b")], AMPLE, Ordering(group_key=abs))))
 
 

@@ -44,7 +44,9 @@ def of_job(spec: JobSpec, code: bytes) -> tuple[StepPrints, ...]:
         return steps.of_program(spec, loaded.program, files.find)
 
 
-def of_source(folder: Path, files: Mapping[str, str], /, **options: Any) -> tuple[StepPrints, ...]:
+def source_fingerprints(
+    folder: Path, files: Mapping[str, str], /, **options: Any
+) -> tuple[StepPrints, ...]:
     """Write `files`, and return the fingerprints of the job in job.py.
 
     Without a job.py, the job consists of the executables in `options`.

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce.features.outcomes import CodePrint, StepPrints
-from tests.mapreduce.features.reuse.code.taking import of_source
+from tests.mapreduce.features.reuse.code.taking import source_fingerprints
 
 JOB = """
 import mapreduce
@@ -34,7 +34,7 @@ def fingerprints_of(folder: Path, case: Case, version: int = 1) -> StepPrints:
     files["job.py"] = JOB.format(textwrap.dedent(files["job.py"]))
     edit = re.compile(r"«(.*?)\|(.*?)»", re.DOTALL)
     chosen = {name: edit.sub(lambda match: match[version], text) for name, text in files.items()}
-    return of_source(folder / str(version), chosen)[0]
+    return source_fingerprints(folder / str(version), chosen)[0]
 
 
 def before_and_after(folder: Path, case: Case) -> tuple[CodePrint, CodePrint]:

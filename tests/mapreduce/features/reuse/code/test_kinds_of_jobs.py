@@ -17,7 +17,7 @@ import pytest
 from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.code import libraries, settings
 from mapreduce.features.reuse.code.values import Digests
-from tests.mapreduce.features.reuse.code.taking import of_source, write
+from tests.mapreduce.features.reuse.code.taking import source_fingerprints, write
 from tests.support.paths import ROOT
 
 PROGRAM = """
@@ -68,7 +68,7 @@ def changes(
     """Replace `old` by `new`, and return the fingerprint changes of each mapper and reducer."""
 
     def sides(files: Mapping[str, str]) -> list[CodePrint]:
-        steps = of_source(folder, files, **options)
+        steps = source_fingerprints(folder, files, **options)
         return [side for step in steps for side in (*step.maps.values(), step.reduce)]
 
     before = sides(files)
@@ -183,7 +183,9 @@ def test_executables_fingerprint_includes_its_scripts_and_programs(
 
 def test_fingerprint_includes_a_command_and_the_task_variables_it_reads(tmp_path: Path) -> None:
     commands = ("cut -f 1", "printenv mapreduce_task_partition mapreduce_job_name")
-    cut, printenv = (of_source(tmp_path, {}, mapper=one, reducer="cat")[0] for one in commands)
+    cut, printenv = (
+        source_fingerprints(tmp_path, {}, mapper=one, reducer="cat")[0] for one in commands
+    )
     assert "the mapper changed" in printenv.maps[0].changes(cut.maps[0])
     assert (cut.maps[0].sees_task, printenv.maps[0].sees_task) == (False, True)
     assert "the job's name is new" in printenv.maps[0].changes(cut.maps[0])
@@ -195,7 +197,9 @@ def test_commands_fingerprint_includes_its_locale_and_file_arguments(
     taken = []
     for name in ("C", "POSIX"):
         monkeypatch.setenv("LC_COLLATE", name)
-        taken += of_source(tmp_path, {"stop": name}, mapper=f"grep -vf {tmp_path}/stop", reducers=0)
+        taken += source_fingerprints(
+            tmp_path, {"stop": name}, mapper=f"grep -vf {tmp_path}/stop", reducers=0
+        )
     expected = [f"the file {tmp_path}/stop changed", "the locale changed"]
     assert taken[1].maps[0].changes(taken[0].maps[0]) == expected
 
@@ -264,10 +268,10 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_fingerprint_includes_a_library_and_its_required_dependencies(
     site: Path, name: str, counts: int
 ) -> None:
-    [old] = of_source(site.parent / "job", USES_A_LIBRARY)
+    [old] = source_fingerprints(site.parent / "job", USES_A_LIBRARY)
     metadata = site / f"{name}.dist-info/METADATA"
     metadata.write_text(metadata.read_text().replace("1.0", "1.1"))
-    [new] = of_source(site.parent / "job", USES_A_LIBRARY)
+    [new] = source_fingerprints(site.parent / "job", USES_A_LIBRARY)
     assert new.maps[0].changes(old.maps[0]) == [f"the library {name} changed"] * counts
     assert new.reduce == old.reduce
 
@@ -286,16 +290,16 @@ def test_fingerprint_includes_a_library_however_it_is_imported(
     tmp_path: Path, source: str, options: Mapping[str, Any]
 ) -> None:
     files = {"job.py": PLAIN + source} if source else {"map.py": "#!/bin/python\nimport click"}
-    [step] = of_source(tmp_path, files, **options)
+    [step] = source_fingerprints(tmp_path, files, **options)
     assert {"the library click", "the library pyzmq"} & step.maps[0].ingredients.keys()
 
 
 @pytest.mark.slow
 def test_library_installed_from_a_url_is_fingerprinted_by_its_files(site: Path) -> None:
     write(site, {"stemming.dist-info/direct_url.json": json.dumps({"url": "file:///stemming"})})
-    [old] = of_source(site.parent / "job", USES_A_LIBRARY)
+    [old] = source_fingerprints(site.parent / "job", USES_A_LIBRARY)
     write(site, {"stemming.dist-info/RECORD": "stemming.py,sha256=second,5"})
-    [new] = of_source(site.parent / "job", USES_A_LIBRARY)
+    [new] = source_fingerprints(site.parent / "job", USES_A_LIBRARY)
     assert new.maps[0].changes(old.maps[0]) == ["the library stemming changed"]
 
 
@@ -313,7 +317,7 @@ def test_module_without_package_metadata_is_fingerprinted_by_its_code(
     taken = []
     for number in ("77", "78"):
         write(tmp_path, {name: text.replace("77", number) for name, text in files.items()})
-        taken.append(of_source(tmp_path / "job", {"job.py": job})[0].maps[0])
+        taken.append(source_fingerprints(tmp_path / "job", {"job.py": job})[0].maps[0])
     [change] = taken[1].changes(taken[0])
     assert change.startswith(cause)
 
@@ -331,7 +335,7 @@ def test_fingerprint_includes_versions_time_zone_locale_and_decimal_context(
 ) -> None:
     def maps() -> CodePrint:
         libraries._own_version.cache_clear()
-        return of_source(tmp_path, {"job.py": PLAIN})[0].maps[0]
+        return source_fingerprints(tmp_path, {"job.py": PLAIN})[0].maps[0]
 
     write(tmp_path, {"checkout/__init__.py": "", "checkout/tasks.py": "N = 1"})
     patch.setattr("dynamo.__file__", str(tmp_path / "checkout/__init__.py"))
@@ -360,7 +364,7 @@ def test_code_digest_includes_the_exception_table() -> None:
 def test_fingerprint_includes_the_hash_seed_only_where_hash_is_called(
     tmp_path: Path, source: str
 ) -> None:
-    [step] = of_source(tmp_path, {"job.py": PLAIN + source})
+    [step] = source_fingerprints(tmp_path, {"job.py": PLAIN + source})
     assert step.maps[0].ingredients["the seed of hash()"] == str(hash("seed"))
     assert step.reduce.ingredients["the seed of hash()"] != str(hash("seed"))
 
@@ -374,7 +378,7 @@ def test_fingerprint_depends_on_hash_randomization(
     for is_random in (0, 1):
         flags = SimpleNamespace(flags=SimpleNamespace(hash_randomization=is_random))
         monkeypatch.setattr(settings, "sys", flags)
-        taken += of_source(tmp_path, {"job.py": PLAIN})
+        taken += source_fingerprints(tmp_path, {"job.py": PLAIN})
     assert taken[1].reduce.changes(taken[0].reduce) == ["the seed of hash() changed"]
 
 
@@ -391,7 +395,7 @@ def test_users_compiled_module_is_fingerprinted_by_its_bytes(tmp_path: Path) -> 
     taken = []
     for ending in (b"", b"rebuilt"):
         (tmp_path / "pack" / compiled.name).write_bytes(compiled.read_bytes() + ending)
-        taken += of_source(tmp_path, files)
+        taken += source_fingerprints(tmp_path, files)
     assert "the compiled module pack._bisect changed" in taken[1].maps[0].changes(taken[0].maps[0])
 
 

@@ -15,13 +15,13 @@ from dynamo.cli.mapreduce import main
 from mapreduce import Job
 from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.local.cache_folder import CacheFolder, Limits
-from tests.mapreduce.features.reuse.here import Here
+from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import ALL, CLASSES, NONE, Failed, Project
 
 
 @pytest.fixture
 def project(tmp_path: Path) -> Project:
-    return Project(tmp_path, Here("--runner", "inline"), CLASSES)
+    return Project(tmp_path, LocalPlace("--runner", "inline"), CLASSES)
 
 
 DAMAGES = {
@@ -165,7 +165,7 @@ def test_concurrent_runs_give_correct_results_while_the_cache_is_cleared(project
 def test_dry_run_reports_which_tasks_would_run_and_changes_nothing(
     tmp_path: Path, cache: Path
 ) -> None:
-    project = Project(tmp_path, Here("--processes", "1"), CLASSES)
+    project = Project(tmp_path, LocalPlace("--processes", "1"), CLASSES)
 
     def dry_run() -> list[str]:
         arguments = "run", project.source, project.inputs, "-o", tmp_path / "dry", "--dry-run"

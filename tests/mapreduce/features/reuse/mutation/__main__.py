@@ -23,13 +23,13 @@ from pathlib import Path
 
 from dynamo.cli.mapreduce import main as command
 from mapreduce.features.reuse.code import libraries
-from tests.mapreduce.features.reuse.here import Here, read
+from tests.mapreduce.features.reuse.here import LocalPlace, read
 from tests.mapreduce.features.reuse.mutation import mutants
 from tests.mapreduce.features.reuse.mutation.projects import INPUT, LATER, PROJECTS
-from tests.mapreduce.features.reuse.rows import Ran
+from tests.mapreduce.features.reuse.rows import RunResult
 
 
-def run(*, reuse: bool) -> Ran | None:
+def run(*, reuse: bool) -> RunResult | None:
     """Run the project in the current folder, and return its result, or None if it fails."""
     shutil.rmtree("out", ignore_errors=True)
     sys.stdout.flush()
@@ -62,7 +62,7 @@ def _run_here(reuse: bool) -> None:
         runpy.run_path("main.py", {"REUSE": reuse}, "__main__")
 
 
-def reused(ran: Ran) -> int:
+def reused(ran: RunResult) -> int:
     stages = (step.get(name, {}) for step in ran.summary["steps"] for name in ("map", "reduce"))
     return sum(stage.get("reused", 0) for stage in stages)
 
@@ -111,7 +111,7 @@ def _warm_up() -> None:
     with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder):
         os.environ["XDG_CACHE_HOME"] = folder
         write({"in.txt": INPUT, "job.py": textwrap.dedent(PROJECTS["pipeline"]["job.py"])})
-        Here("--runner", "inline").run(Path(folder, "job.py"), Path("in.txt"), ["--reuse"])
+        LocalPlace("--runner", "inline").run(Path(folder, "job.py"), Path("in.txt"), ["--reuse"])
     libraries.ingredients(["click"])
 
 
