@@ -336,7 +336,8 @@ def test_only_sidecars_of_the_latest_delta_checkpoint_are_read(table, kind, has_
     path = table / f"_delta_log/{2:020}.checkpoint.80a083e8-7026-4e79-81be-64bd76c43a11.{kind}"
     if kind == "json":
         path.write_text("\n".join(map(json.dumps, checkpoint)))
-    else:  # pyarrow can't infer the protocol's and metadata's types, so they go in a commit
+    else:
+        # Commit the protocol and metadata actions as JSON, because pyarrow can't infer their types.
         commit(table, *checkpoint[1:3])
         rows = pa.array([checkpoint[0], checkpoint[3]])
         pq.write_table(pa.Table.from_struct_array(rows), path)

@@ -232,7 +232,7 @@ def test_reordering_steps_changes_step_numbers_and_seeds_despite_reuse(
     runs: Runs, mapper: type[Mapper]
 ) -> None:
     own = Step(inputs=JOB_INPUTS, mapper=mapper, reducers=0)
-    # This way, step 1 has a mapper in either order.
+    # Both steps use the same mapper, so swapping them does not change the code of step 1.
     other = Step(inputs="range:1", mapper=mapper, reducers=0)
     last = Step(inputs=[own, other], reducers=0)
     assert runs.run(steps=[own, other, last]).files != runs.run(steps=[other, own, last]).files
