@@ -500,11 +500,11 @@ class ReadRows(LineFormat):
             [(repeated, _)] = Counter(names).most_common(1)
             example = ",".join(f"c{at + 1}" for at in range(min(len(names), _MAX_ADVISED_NAMES)))
             raise BadRecord(
-                f"the header of {part.path!r} names a field twice: {shown(repeated)}; rename one "
-                "of those columns in the file, or read all lines as lists with "
-                f"{self.advice(part, header='no')}. If the file has no header, give names, as in "
-                f"{self.advice(part, header=example)}. If the names are in another line, set its "
-                f"number, as in {self.advice(part, header='2')}"
+                f"the header of {part.path!r} names a field twice: {shown(repeated)}; if the file "
+                f"has no header, give names, as in {self.advice(part, header=example)}. If the "
+                f"names are in another line, set its number, as in {self.advice(part, header='2')}"
+                ". Otherwise rename one of those columns in the file, or read all lines as lists "
+                f"with {self.advice(part, header='no')}"
             )
         if part.start == 0:
             batches = itertools.chain([(rows, positions)], batches)
