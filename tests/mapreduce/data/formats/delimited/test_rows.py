@@ -240,7 +240,7 @@ def test_only_formats_without_multiline_fields_are_splittable() -> None:
             "byte 4: the header names 2 .* has 3",
         ),
         ("tsv:header=1", "\na\tb\n1\t2\n", "has no header: its first line is blank"),
-        ("csv:header=yes", "id,a,a\n1,2,3\n", "names a field twice: 'a'; rename"),
+        ("csv:header=yes", "id,a,a\n1,2,3\n", "names a field twice: 'a'; .* rename"),
         ("csv:pairs=yes", "a,b\nc\n", r"byte 4: with pairs=yes a row has at least two .*\['c'\]"),
     ],
 )
