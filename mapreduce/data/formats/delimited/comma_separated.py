@@ -168,7 +168,7 @@ class ReadCsv(ReadRows):
             return self, max(first, 1)
         if self.delimiter is not None or not self.header_line:
             return self, first
-        detected = [delimiter_name(char) for char in self._delimiters_in(lines[first:])]
+        detected = [delimiter_name(char) for char in self._delimiters_in(part, lines[first:])]
         if len(detected) > 1:
             raise BadRecord(
                 f"the header and the rows of {part.path!r} fit several delimiters: read it with "
@@ -176,8 +176,11 @@ class ReadCsv(ReadRows):
             )
         return dataclasses.replace(self, delimiter=detected[0]) if detected else self, first
 
-    def _delimiters_in(self, lines: list[str]) -> list[str]:
-        text = "".join(lines)
+    def _delimiters_in(self, part: Slice, lines: list[str]) -> list[str]:
+        text = "\n".join(lines)
+        if part.is_output and not self.escapes:
+            # A job quotes only whole fields, so its header has the delimiter outside all quotes.
+            text = _QUOTED.sub("", text.lstrip("\n")).partition("\n")[0]
         present = [NAMES[name] for name in OTHERS if NAMES[name] in text]
         if present == [","]:
             return []

@@ -53,6 +53,8 @@ def tables(draw):
 @example(rows=[{"note": ""}, {"note": " "}, {"note": "a"}])
 @example(rows=[{"a;b": "1;2"}, {"a;b": "3;4"}])
 @example(rows=[{"a;b": "1;2", "c;d": "3;4"}])
+@example(rows=[{'"': ",", ";": ""}])
+@example(rows=[{"id": "1|2", 'size "in|cm"': "3"}])
 @example(rows=[{"sep=;": "1"}])
 @example(rows=[{"name": "ann", " ": "bo"}])
 @example(rows=[{"page": "<p>" * 50_000}])
