@@ -17,7 +17,8 @@ def built_in(value: Any) -> Any:
 
     Drivers mishandle some of these silently. For example, sqlite3 stores a NumPy integer as bytes.
     """
-    if isinstance(value, getattr(sys.modules.get("pyarrow"), "Scalar", ())):
+    pyarrow = sys.modules.get("pyarrow")
+    if pyarrow is not None and isinstance(value, pyarrow.Scalar):
         value = value.as_py()
     value = tabular.plain(value)
     if not tabular.is_array(value):
