@@ -14,7 +14,9 @@ details_option = click.option(
 )
 json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 hide_s3_option = click.option(
-    "--hide-s3", is_flag=True, help="Leave out the files of S3 gateways: .s3-folder, .s3-uploads."
+    "--hide-s3",
+    is_flag=True,
+    help="Omit the S3 gateway's internal files (.s3-folder, .s3-uploads).",
 )
 
 

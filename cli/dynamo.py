@@ -40,9 +40,9 @@ MAX_LISTED = 100
 def main() -> None:
     """Use and manage a replicated key-value store.
 
-    A key that begins with / is a file of any size; any other key holds a value of up to 8 MiB.
-    Every command reads the addresses of the nodes from cluster.ini. Start the nodes with `mapreduce
-    up`, or each with `dynamo serve`.
+    A key that begins with / is a file of any size; any other key is a plain key, and holds a value
+    of up to 8 MiB. Every command reads the addresses of the nodes from cluster.ini. Start all nodes
+    with `mapreduce up`, or a single node with `dynamo serve`.
 
     \b
     Try, in a checkout:
@@ -52,8 +52,9 @@ def main() -> None:
       dynamo put -r docs/ /docs
       dynamo ls -l /docs
 
-    Exit codes: 0 success, 1 the cluster failed or Ctrl-C, 2 error in the command or its input, 128
-    + N ended by another signal N. compare-and-set also has 3 and 4.
+    The exit code is 0 on success, 1 if the cluster failed or you pressed Ctrl-C, 2 for an error in
+    the command or its input, and 128 + N if another signal N ended the command. `compare-and-set`
+    also uses the codes 3 and 4.
     """
 
 
@@ -135,7 +136,9 @@ def put(
 @hide_s3_option
 @click.option("--all", "all_siblings", is_flag=True, help="Print all siblings, one per line.")
 @click.option(
-    "--raw", is_flag=True, help="Print the value stored under the key /..., not the file."
+    "--raw",
+    is_flag=True,
+    help="If KEY begins with /, print the key's own value (a file's manifest), not the file.",
 )
 @request_options("resolver", "n", "r", "timeout_s")
 @config_option
@@ -151,9 +154,10 @@ def get(
 ) -> None:
     """Print the value of KEY, or download the file or folder KEY if it begins with /.
 
-    Concurrent writes leave siblings: the newest is printed, with a warning. --resolve chooses one
-    without a warning: FUNCTION gets the values (bytes), newest first, and returns one. The siblings
-    stay in the store until a new put replaces them.
+    After concurrent writes, a key can have several values, called siblings. The command prints the
+    newest sibling with a warning. --resolve chooses a value without a warning: FUNCTION receives
+    the siblings as bytes, newest first, and returns the value to print. The siblings stay in the
+    store until a new put replaces them.
 
     \b
     Examples:
@@ -167,7 +171,10 @@ def get(
     if all_siblings and "resolver" in request:
         raise click.UsageError("give --all or --resolve, not both")
     if recursive and (output is None or not key.startswith("/")):
-        raise click.UsageError("-r downloads a folder, as in: dynamo get /books -r -o books/")
+        raise click.UsageError(
+            "-r needs a folder that begins with /, and a local folder for -o, as in: "
+            "dynamo get /books -r -o books/"
+        )
     if key.startswith("/") and not raw:
         refuse_for_files(request)
     with open_store(config) as store:
@@ -182,7 +189,9 @@ def get(
 @click.command(cls=DashedValues, short_help="Delete a key, a file or a folder.")
 @click.argument("key")
 @click.option("-r", "--recursive", is_flag=True, help="Delete a folder and all files in it.")
-@click.option("--purge", is_flag=True, help="Free the space now; keep no version for undelete.")
+@click.option(
+    "--purge", is_flag=True, help="Free a file's space now, and keep no version of it for undelete."
+)
 @click.option("-y", "--yes", is_flag=True, help="Don't ask before deleting a folder.")
 @request_options("n", "w", "timeout_s")
 @config_option
@@ -207,14 +216,19 @@ def delete(
       dynamo delete --purge /huge.bin
     """
     if recursive and not key.startswith("/"):
-        raise click.UsageError("-r deletes a folder, as in: dynamo delete -r /out/wc")
+        raise click.UsageError(
+            "-r needs a folder that begins with /, as in: dynamo delete -r /out/wc"
+        )
     if key.startswith("/"):
         refuse_for_files(request)
         from dynamo.cli.store.deletion import delete_files
 
         delete_files(config, key, recursive=recursive, purge=purge, ask=not yes)
     elif purge:
-        raise click.UsageError("--purge is for files: a plain key is never kept")
+        raise click.UsageError(
+            "--purge is for files, whose paths begin with /. Other keys are always deleted "
+            "permanently, so leave out --purge"
+        )
     else:
         with open_store(config) as store:
             store.delete(key, **request)
@@ -226,9 +240,10 @@ def delete(
 @json_option
 @config_option
 def locate(key: str, as_json: bool, config: ClusterConfig, request: dict[str, Any]) -> None:
-    """Show which nodes store KEY, the owner of its partition first.
+    """Show which nodes store KEY, starting with the owner of its partition.
 
-    For a file, the first row is its manifest, and the rows `bytes` are its contents.
+    For a file, the first row shows where its manifest (its metadata) is stored. Each row that
+    begins with `bytes` shows where that range of its contents is stored.
 
     \b
     Examples:
@@ -257,7 +272,7 @@ main.add_section(
     ("du", "store.file_commands:du", "Show the sizes of files and folders."),
     ("undelete", "store.deletion:undelete", "Restore deleted or replaced files."),
     ("folder", "store.folder_rules:folder", "Show or set the owners and quotas of folders."),
-    ("check", "store.check:check", "Report damaged files, and unnamed chunks."),
+    ("check", "store.check:check", "Report damaged files and unused chunks."),
 )
 main.add_section(
     "Inspect nodes and replicas",
@@ -270,7 +285,7 @@ main.add_section(
 main.add_section(
     "Change the members",
     ("join", "store.membership:join", "Plan to add a node."),
-    ("leave", "store.membership:leave", "Plan to take a member out."),
+    ("leave", "store.membership:leave", "Plan for a running member to leave the cluster."),
     ("replace", "store.membership:replace", "Plan to replace a member with another node."),
     ("remove", "store.membership:remove", "Plan to remove a member that is permanently lost."),
     ("plan", "store.membership:plan", "Show the planned changes and which data they move."),
@@ -280,10 +295,10 @@ main.add_section(
 main.add_section(
     "Back up and recover",
     ("backup", "store.backup:backup", "Back up keys, files and jobs to a folder or a URL."),
-    ("restore", "store.restore:restore", "Write a backup into the cluster."),
-    ("give-up", "store.give_up:give_up", "Accept the loss of a corrupt value, or of disks."),
-    ("convert", "store.convert:convert", "Copy a node's data to its other storage engine."),
-    ("detach", "store.detach:detach", "Make a copy of a cluster a cluster of its own."),
+    ("restore", "store.restore:restore", "Restore a backup into the cluster."),
+    ("give-up", "store.give_up:give_up", "Accept that corrupt or missing data is lost."),
+    ("convert", "store.convert:convert", "Convert a node's data to another storage engine."),
+    ("detach", "store.detach:detach", "Turn copied data folders into a separate cluster."),
 )
 main.add_section(
     "Single servers",

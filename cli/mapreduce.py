@@ -23,16 +23,16 @@ def main() -> None:
     Without a cluster:
       mapreduce run examples/wordcount.py README.md -o out/
 
-    Exit codes: 0 success, 1 the cluster or the job failed or Ctrl-C, 2 error in the command or its
-    input, 128 + N ended by another signal N.
+    The exit code is 0 on success, 1 if the cluster or the job failed or you pressed Ctrl-C, 2 for
+    an error in the command or its input, and 128 + N if another signal N ended the command.
     """
 
 
 main.add_section(
     "Run jobs",
-    ("run", "jobs.run:run", "Run a job without our cluster: on this machine, or on Spark."),
+    ("run", "jobs.run:run", "Run a job on this machine or on Spark. Needs no cluster.ini."),
     ("submit", "jobs.submit:submit", "Upload inputs, run a job, and fetch its output."),
-    ("new_job", "jobs.submit:new_job", "Create a job: its code, inputs and output."),
+    ("new_job", "jobs.submit:new_job", "Create a job on the cluster, without starting it."),
     ("run_job", "jobs.submit:run_job", "Start a job."),
     ("status", "jobs.control:status", "Show the progress of a job, or the cluster's servers."),
     ("output", "jobs.output:output", "Print the result of a job."),
@@ -41,20 +41,24 @@ main.add_section(
 )
 main.add_section(
     "Start and stop a cluster",
-    ("init", "cluster.init:init", "Write a cluster.ini to begin with."),
+    ("init", "cluster.init:init", "Write a cluster.ini for a new cluster."),
     ("up", "cluster.up_down:up", "Start the servers in cluster.ini."),
     ("down", "cluster.up_down:down", "Stop the servers that `up` started."),
     ("restart", "cluster.restart.command:restart", "Restart the servers host by host."),
-    ("cluster", "cluster.allocation:cluster", "Run a script on all hosts of a Slurm job."),
-    ("keys", "cluster.keys:keys_group", "Decide who may use the cluster."),
+    (
+        "cluster",
+        "cluster.allocation:cluster",
+        "Run a command with a temporary cluster, for example in a Slurm job.",
+    ),
+    ("keys", "cluster.keys:keys_group", "Manage the keys that give access to the cluster."),
 )
 main.add_section(
     "Inspect and manage jobs",
     ("jobs", "jobs.control:jobs", "List jobs."),
-    ("logs", "jobs.control:logs", "Print the output of a job's tasks."),
+    ("logs", "jobs.control:logs", "Print what a job's tasks wrote to stdout and stderr."),
     ("history", "jobs.control:history", "Show past runs of a job, with the time of each task."),
     ("ui", "ui.command:ui", "Show the cluster and its jobs in a browser."),
-    ("replay", "jobs.submit:replay", "Run a task of a job again here, to debug it."),
+    ("replay", "jobs.submit:replay", "Rerun one task on this machine, to debug it."),
     ("pause", "jobs.control:pause", "Pause a job."),
     ("resume", "jobs.control:resume", "Continue a paused job."),
     ("rm", "jobs.control:rm", "Remove jobs and their logs and history."),
@@ -69,7 +73,7 @@ main.add_section(
     (
         "json",
         "jobs.json_commands:json_group",
-        "A master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.",
+        "Run servers that use a simple JSON protocol: see docs/origins/json-protocol.md.",
     ),
 )
 

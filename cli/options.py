@@ -93,7 +93,9 @@ unread_config_option = _config_option()
 """--config, passed as a path. The command calls `load_config` if it needs the file."""
 ready_option = click.option("--ready-fd", type=int, default=None, hidden=True)
 """The pipe on which a server reports to `mapreduce up` that it is ready."""
-ssh_option = click.option("--ssh", "over_ssh", is_flag=True, help="On all hosts, over ssh.")
+ssh_option = click.option(
+    "--ssh", "over_ssh", is_flag=True, help="Do this on all hosts of cluster.ini, over ssh."
+)
 
 
 @contextmanager

@@ -7,7 +7,7 @@ import click
 
 
 @click.command(
-    short_help="Run a script on all hosts of a Slurm job.",
+    short_help="Run a command with a temporary cluster, for example in a Slurm job.",
     context_settings={"allow_interspersed_args": False},
 )
 @click.argument("command", nargs=-1, required=True)
@@ -16,7 +16,7 @@ import click
     # click's readability check is off, because our own error also names the folder's owner.
     type=click.Path(readable=False, path_type=Path),
     metavar="FOLDER",
-    help="Keep finished work in this shared folder, so that jobs with reuse continue next time.",
+    help="Keep finished work in this shared folder, so that later jobs with --reuse can skip it.",
 )
 @click.option("--interface", metavar="NAME", help="The network interface to use, such as ib0.")
 def cluster(command: tuple[str, ...], keep: Path | None, interface: str | None) -> None:

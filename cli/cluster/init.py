@@ -38,15 +38,16 @@ def _meaning(key: Key) -> str:
 @click.command()
 @click.argument("folder", type=click.Path(file_okay=False, path_type=Path), default=".")
 @click.option("--nodes", type=click.IntRange(1), metavar="N",
-              help=f"Store nodes.  [default: {NODES}, and at least one per host]",
+              help=f"Number of store nodes.  [default: {NODES}, and at least one per host]",
 )  # fmt: skip
 @click.option("--workers", type=click.IntRange(1), metavar="N",
-              help="Workers.  [default: one next to each store node]")  # fmt: skip
+              help="Number of workers.  [default: one per store node]")  # fmt: skip
 @click.option("--hosts", metavar="A,B,C", help="Names or IP addresses of the machines.")
 @click.option("--no-keys", is_flag=True,
               help="Require no keys. Allowed on loopback addresses only.")  # fmt: skip
 @click.option("--trusted-network", is_flag=True,
-              help="Require no keys on any address, because only your machines can reach it.",
+              help="Require no keys, on any address. Use this only if no untrusted machine can "
+                   "reach the servers.",
 )  # fmt: skip
 @click.option("--settings", is_flag=True, is_eager=True, expose_value=False,
               callback=_print_settings, help="List all settings of cluster.ini, and exit.",
@@ -65,8 +66,8 @@ def init(
 
     The servers' key is written to FOLDER/keys. An existing cluster.ini is never changed.
 
-    All servers are on this machine, on free ports. With --hosts, nodes and workers are distributed
-    over the hosts in turn, and three hosts or more get three masters.
+    By default, all servers are on this machine, on free ports. With --hosts, nodes and workers are
+    distributed over the hosts in turn, and three hosts or more get three masters.
 
     Servers accept only clients with a key, and encrypt every connection. The servers' key permits
     everything, and commands in FOLDER use it; `mapreduce keys add` makes keys for other users.
@@ -108,7 +109,7 @@ def _check_loopback(hosts: list[new_config.Host]) -> None:
         raise RequestError(
             f"without keys, everyone who reaches the servers on {', '.join(reachable)} can read "
             "and change all data, and run programs there; leave out --no-keys, or add "
-            "--trusted-network if only machines of yours reach them"
+            "--trusted-network if only your own machines can reach them"
         )
 
 

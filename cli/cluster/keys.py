@@ -44,7 +44,7 @@ CELLS: show.Cells = {
 ACCEPTED_S = 10.0
 """How long `add` waits for servers to accept the new key."""
 POLL_S = 0.2
-STILL_OPEN = "the servers still serve everyone: call `mapreduce keys require`"
+STILL_OPEN = "the servers still accept clients without a key: run `mapreduce keys require`"
 NEXT_KEY = "next.key"
 NOTICE_POLL_S = 0.5
 CONTINUE_S = 10.0
@@ -53,7 +53,7 @@ CONTINUE_S = 10.0
 
 @click.group("keys", cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
 def keys_group() -> None:
-    """Decide who may use the cluster.
+    """Manage the keys that give access to the cluster.
 
     Servers with keys encrypt every connection, and accept only users whose key they know.
 
@@ -66,7 +66,8 @@ def keys_group() -> None:
 
 @keys_group.command(short_help="Make the servers' key of an existing cluster.")
 @click.option("--rolling", is_flag=True,
-              help="Serve clients without keys too, until `mapreduce keys require`.")  # fmt: skip
+              help="Also accept clients without a key, until "
+                   "`mapreduce keys require`.")  # fmt: skip
 @unread_config_option
 def init(rolling: bool, config: str) -> None:
     """Make the servers' key of an existing cluster. `mapreduce init` does it for a new one.
@@ -107,7 +108,7 @@ def _make_first_key(config: ClusterConfig, rolling: bool) -> None:
 
 def _new_name(value: str) -> str:
     if value == Role.SERVER:
-        raise click.BadParameter("the servers of the cluster have this name")
+        raise click.BadParameter("this name is reserved for the cluster's servers; choose another")
     try:
         return name_of(value)
     except ValueError as error:
@@ -261,8 +262,8 @@ def revoke(name: str, config: ClusterConfig) -> None:
 def require(over_ssh: bool, config: ClusterConfig) -> None:
     """Refuse clients without a key from now on, after `mapreduce keys init --rolling`.
 
-    All servers must have been restarted since, and must run. If they are on several hosts, --ssh
-    copies the changed `server.key` to them.
+    All servers must be running, and must have been restarted since `keys init`. If they are on
+    several hosts, --ssh copies the changed `server.key` to them.
 
     \b
     Example:
@@ -274,7 +275,12 @@ def require(over_ssh: bool, config: ClusterConfig) -> None:
 
 
 @keys_group.command(short_help="Change the servers' key.")
-@click.option("--now", is_flag=True, help="Switch at once, for example if the old key leaked.")
+@click.option(
+    "--now",
+    is_flag=True,
+    help="Do both steps at once, for example if the old key leaked. All users then need new key "
+    "files.",
+)
 @ssh_option
 @config_file_option
 def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
@@ -282,9 +288,11 @@ def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
 
     The first run announces the new key, which is added to each user's key file when the file is
     next used. The second run switches to the new key. Key files that were not used between the two
-    runs stop working, and their owners need new ones.
+    runs stop working, and their owners need new ones. The second run also revokes all S3
+    credentials.
 
-    All servers must run. If they are on several hosts, --ssh copies the new `server.key` to them.
+    All servers must be running. If they are on several hosts, --ssh copies the new `server.key` to
+    them.
 
     \b
     Examples:
@@ -297,8 +305,8 @@ def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
         rotation.announce()
         if not now:
             click.echo(
-                "the new key is announced; `mapreduce keys rotate` again changes to it. People who "
-                "do not connect before that need a new key file"
+                "the new key is announced; run `mapreduce keys rotate` again to switch to it. "
+                "Users who do not connect before then will need a new key file"
             )
             return
     rotation.finish()

@@ -22,10 +22,11 @@ def scoreboard(watch: bool, as_json: bool, config: ClusterConfig) -> None:
     """Show the state of each worker, its last report to the leading master, and its strikes.
 
     A worker gets a strike for each report that is overdue. With one strike it gets no tasks until
-    it reports again. With two, after five seconds, it is lost and its tasks run on other workers.
-    "done" and "failed" count attempts since this master became leader. The second table shows the
-    store nodes; a strike there is another node that sees the node as down. With --watch --json,
-    prints a line of JSON each second.
+    it reports again. With two strikes, which take five seconds, it is considered lost and its tasks
+    run on other workers. "done" and "failed" count task attempts since this master became leader.
+
+    The second table shows the store nodes. A node gets a strike for each other node that sees it as
+    down. With --watch --json, the command prints a line of JSON each second.
 
     \b
     Examples:

@@ -29,7 +29,9 @@ POLL_S = 0.2
               help="Run N workers on this machine, instead of those in cluster.ini.")  # fmt: skip
 @ssh_option
 @click.option(
-    "--copy", is_flag=True, help="With --ssh: replace a different cluster.ini or key on the hosts."
+    "--copy",
+    is_flag=True,
+    help="With --ssh: overwrite the hosts' cluster.ini and key if they differ from those here.",
 )
 @click.option("--init", is_flag=True, help="Write a cluster.ini for this machine if there is none.")
 @click.option("--with-caller", is_flag=True, hidden=True, help="Stop when stdin ends.")
@@ -216,4 +218,7 @@ def _drain(config: ClusterConfig, workers: list[str]) -> None:
                 return
             time.sleep(POLL_S)
     except DynamoError as error:
-        click.echo(f"not drained, so the running tasks run again elsewhere: {error}", err=True)
+        click.echo(
+            f"the workers were not drained, so their running tasks run again elsewhere: {error}",
+            err=True,
+        )

@@ -44,7 +44,11 @@ def _explained(convert: Callable[[str], object]) -> Callable[[str], object]:
     metavar="ADDRESS[,...]",
     help="Join the master at this host:port, without a cluster.ini.",
 )
-@click.option("--slots", type=click.IntRange(1), help="With --join: parallel tasks; default: CPUs.")
+@click.option(
+    "--slots",
+    type=click.IntRange(1),
+    help="With --join: how many tasks run at once; default: one per CPU.",
+)
 @click.option("--cpus", type=click.IntRange(1), help="With --join: CPUs for tasks; default: all.")
 @click.option(
     "--memory", metavar="SIZE", help="With --join: memory for tasks, such as 64GiB; default: all."
@@ -97,7 +101,10 @@ def worker(
             raise click.UsageError("name a worker of cluster.ini, or give --join ADDRESS")
         if flags or settings:
             options = f"--{next(iter(flags), 'slots')} and --set"
-            raise click.UsageError(f"{options} need --join; else edit [worker {name}]")
+            raise click.UsageError(
+                f"{options} need --join; for a worker of cluster.ini, edit its section "
+                f"[worker {name}] instead"
+            )
         _serve(load_config(ctx, config, needs_file=True), name, idle_exit_s, ready_fd)
         return
     if ctx.get_parameter_source("config") is ParameterSource.COMMANDLINE:

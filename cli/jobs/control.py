@@ -26,7 +26,8 @@ POLL_S = 0.2
 @click.argument("name", required=False)
 @click.option("--wait", is_flag=True, help="Wait until the job has ended.")
 @click.option("--details", is_flag=True,
-              help="Also list the job's store keys; with --wait, show all details.")  # fmt: skip
+              help="Also list the keys under which the job is stored. With --wait, show the "
+                   "stages, usage and all counters at the end.")  # fmt: skip
 @json_option
 @config_option
 def status(
@@ -67,7 +68,7 @@ def status(
 )
 @click.option("--label", "labels", multiple=True, metavar="KEY[=VALUE]",
               help="Only jobs with this label; if repeated, with all of them.")  # fmt: skip
-@click.option("--limit", type=click.IntRange(1), help="Only the newest N.")
+@click.option("--limit", type=click.IntRange(1), help="List at most this many jobs.")
 @click.option("--all", "everything", is_flag=True, help="Include successful Dataset actions.")
 @json_option
 @config_option
@@ -82,8 +83,9 @@ def jobs(
 ) -> None:
     """List jobs, the newest first.
 
-    Actions of a Dataset that have succeeded, and have neither a name nor an output of their own,
-    are listed only with --all, --name, --label or --json.
+    A Dataset action, such as `count()` or `collect()`, also runs as a job. If such a job has
+    succeeded and has neither a name nor an output of its own, it is listed only with --all, --name,
+    --label or --json.
 
     \b
     Examples:
@@ -111,7 +113,9 @@ def _wanted_label(text: str) -> tuple[str, str | None]:
 @click.argument("name")
 @click.argument("task", required=False)
 @click.option("-f", "--follow", is_flag=True, help="Keep printing until the job ends.")
-@click.option("--servers", is_flag=True, help="Print the log of masters and workers about the run.")
+@click.option(
+    "--servers", is_flag=True, help="Print what the masters and workers logged about the job."
+)
 @config_option
 def logs(name: str, task: str | None, follow: bool, servers: bool, config: ClusterConfig) -> None:
     """Print what the tasks of the job NAME wrote to stdout and stderr, or only TASK.
@@ -254,7 +258,7 @@ def kill_job(name: str, task: str | None, config: ClusterConfig) -> None:
 def pause(name: str, config: ClusterConfig) -> None:
     """Start no new tasks of the job NAME until `mapreduce resume`. Running tasks continue.
 
-    Workers get short tasks in advance, and those count as running.
+    Workers receive short tasks in advance, so a few tasks may still start after the pause.
 
     \b
     Example:
@@ -282,7 +286,7 @@ def resume(name: str, config: ClusterConfig) -> None:
 @click.argument("names", nargs=-1, metavar="NAME...")
 @click.option("--output", "with_output", is_flag=True, help="Also delete the output.")
 @click.option(
-    "--uploads", is_flag=True, help="Then delete the inputs uploaded by `submit` that no job uses."
+    "--uploads", is_flag=True, help="Also delete the inputs uploaded by `submit` that no job uses."
 )
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 @config_option
@@ -316,7 +320,7 @@ def rm(
 def _remove(master: Connection, names: Sequence[str], with_output: bool, yes: bool) -> None:
     matching = _matching(master, names)
     if not matching:
-        click.echo("no job has a name like that", err=True)
+        click.echo("no job matches that name or pattern", err=True)
         return
     if not yes and (len(matching) > 1 or list(names) != matching):
         click.echo("\n".join(matching), err=True)

@@ -12,7 +12,9 @@ EXAMPLES = MANUAL / "examples"
 
 @click.command()
 @click.argument("name", required=False)
-@click.option("--docs", is_flag=True, help="Print the folder of the manual; begin with README.md.")
+@click.option(
+    "--docs", is_flag=True, help="Print the path of the manual's folder. Read its README.md first."
+)
 def examples(name: str | None, docs: bool) -> None:
     """List the examples that come with this package, or print the example NAME.
 

@@ -52,7 +52,12 @@ def is_source(first: str, options: Mapping[str, Any]) -> bool:
 
 def check_for_source(options: Mapping[str, Any]) -> None:
     """Raise `RequestError` if a Python job was given options meant for external programs."""
-    _refuse(options, LINES, "is for programs; leave out SOURCE")
+    _refuse(
+        options,
+        LINES,
+        "is for programs, not for a Python SOURCE; remove the option, or leave out SOURCE and "
+        "give --mapper and --reducer as commands",
+    )
 
 
 def executables(inputs: Sequence[str], output: str, options: Mapping[str, Any]) -> JobSpec:
@@ -137,7 +142,7 @@ _INSTEAD: Mapping[str, str] = {
     "mapreduce.input.fileinputformat.split.minsize": "--least-split-mib MIB, or --task-per-file",
     "mapreduce.output.fileoutputformat.compress": "--output-format text:compress=gzip",
     "mapreduce.output.fileoutputformat.compress.codec": "--output-format text:compress=gzip",
-    "mapreduce.output.textoutputformat.separator": "it in the lines that the reducer writes",
+    "mapreduce.output.textoutputformat.separator": "that separator in your reducer's output",
     "textinputformat.record.delimiter": "--input-format whole, and cut records in the mapper",
     "stream.map.output.field.separator": _SEPARATOR,
     "stream.reduce.input.field.separator": _SEPARATOR,

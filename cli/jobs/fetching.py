@@ -24,9 +24,13 @@ from mapreduce.runners.cluster.connections import Connections
 def check(output: str, target: Path, replace: bool) -> None:
     """Check that the output can be downloaded into a new folder, or can replace an older output."""
     if is_url(output):
-        raise RequestError(f"--fetch downloads from the store, but the output is at {output}")
+        raise RequestError(
+            f"--fetch downloads from the store, but the output is at {output}: leave out --fetch"
+        )
     if output.startswith(KEYS):
-        raise RequestError(f"--fetch downloads files, but the output is {output}: leave it out")
+        raise RequestError(
+            f"--fetch downloads files, but the output is {output}: leave out --fetch"
+        )
     if not _replaces_download(target, replace):
         FolderOutput(target).check_absent()
 

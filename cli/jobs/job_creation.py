@@ -194,7 +194,7 @@ def described_again(cluster: Connections, name: str) -> Submission:
     if any(path.startswith(f"{uploads.FOLDER}/") for path in arguments.inputs):
         click.echo(
             f"job {name} keeps its local inputs as they were uploaded; "
-            "`mapreduce submit --replace` takes the present ones",
+            "`mapreduce submit --replace` uploads the current files",
             err=True,
         )
     path = None if arguments.source is None else Path(arguments.source)
@@ -213,7 +213,8 @@ def described_again(cluster: Connections, name: str) -> Submission:
     except FileNotFoundError:
         raise RequestError(
             f"job {name!r} was created in the folder {arguments.folder}, which is not on this "
-            "machine: run the command where it is, or create the job with --replace"
+            "machine: run the command on the machine that has this folder, or create the job "
+            "with --replace"
         ) from None
 
 

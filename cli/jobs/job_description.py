@@ -154,8 +154,8 @@ def _complete_job(
     """
     if own := [option for option in ("own_inputs", *names(StepOptions)) if option in flags]:
         raise RequestError(
-            f"{code.filename} defines a complete job, which sets {flag_of(own[0])} itself: "
-            "leave it out, or make `job` a function with parameters and use --set"
+            f"{code.filename} defines a complete job, which sets {flag_of(own[0])} itself: leave "
+            "out this option, or make `job` a function with parameters and use --set"
         )
     try:
         included = with_sibling_modules(

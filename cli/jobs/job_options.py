@@ -79,7 +79,9 @@ def flag_of(name: str) -> str:
 
 
 dry_run_option = click.option(
-    "--dry-run", is_flag=True, help="Only show which tasks --reuse would skip, and why others run."
+    "--dry-run",
+    is_flag=True,
+    help="Run no tasks. Show which tasks --reuse would skip, and why the others would run.",
 )
 
 
@@ -174,19 +176,21 @@ def _default_text(declared: Declared) -> str:
 
 _RESOLVED_OPTIONS = (
     JobOption("--input-format", topic=options.FILES, metavar="FORMAT",
-              help="text, pairs, tsv, csv, jsonlines, json, whole, files, pickle, parquet, "
-                   "fixed:size=N; with options as in text:errors=replace: "
+              help="One of text, pairs, tsv, csv, jsonlines, json, whole, files, pickle, parquet "
+                   "and fixed:size=N. Options follow a colon, as in text:errors=replace. See "
                    "docs/reference/formats.md.  [default: text]"),
     JobOption("--input-for", "own_inputs", topic=options.FILES, nargs=2, multiple=True,
-              metavar="CLASS PATH", help="Another input with its own mapper in SOURCE, for joins."),
+              metavar="CLASS PATH",
+              help="Read the additional input PATH with the mapper CLASS of SOURCE, as in a join."),
     JobOption("--file", "files", topic=options.CODE, multiple=True, metavar="PATH",
-              help="A side file, available as context.file(NAME)."),
+              help="Send this file to every task. In a task, context.file(NAME) returns the path "
+                   "of the copy, where NAME is the file's base name."),
     JobOption("--module", "modules", topic=options.CODE, multiple=True, metavar="PATH",
               help="A module, package folder or zip that SOURCE imports; modules in the folder of "
                    "SOURCE are included automatically."),
     JobOption("--env", topic=options.NEEDS, multiple=True, metavar="NAME[=VALUE]",
-              help="An environment variable of the tasks; without VALUE, as it is set here. "
-                   "Other users can't see the value."),
+              help="Set an environment variable in the tasks. Without VALUE, its value in your "
+                   "shell is used. Other users can't see the value."),
     JobOption("--requirements", topic=options.NEEDS, metavar="FILE",
               help="A pip requirements file: each worker installs these libraries, once."),
 )  # fmt: skip

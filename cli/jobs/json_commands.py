@@ -42,10 +42,11 @@ heartbeat_option = click.option(
 
 @click.group("json", cls=CommandGroup, context_settings=CONTEXT_SETTINGS)
 def json_group() -> None:
-    """Run a master and workers that exchange JSON over TCP and UDP: docs/origins/json-protocol.md.
+    """Run a master and workers that exchange JSON over TCP and UDP.
 
     Mappers and reducers are executables in any language that read stdin and write stdout. Start all
-    processes in the same folder: paths are relative to it. No cluster is needed.
+    processes in the same folder: paths are relative to it. No cluster is needed. See
+    docs/origins/json-protocol.md.
 
     \b
     Example:
@@ -108,9 +109,16 @@ def worker(master_port: int, worker_port: int, heartbeat_s: float) -> None:
 @click.argument("output_directory", callback=not_empty)
 @click.option("--mapper", required=True, callback=not_empty, metavar="FILE", help="An executable.")
 @click.option("--reducer", required=True, callback=not_empty, metavar="FILE", help="An executable.")
-@click.option("--mappers", type=COUNT, default=2, show_default=True, metavar="N", help="Map tasks.")
 @click.option(
-    "--reducers", type=COUNT, default=1, show_default=True, metavar="N", help="Reduce tasks."
+    "--mappers", type=COUNT, default=2, show_default=True, metavar="N", help="Number of map tasks."
+)
+@click.option(
+    "--reducers",
+    type=COUNT,
+    default=1,
+    show_default=True,
+    metavar="N",
+    help="Number of reduce tasks.",
 )
 def submit(
     master_port: int,

@@ -36,18 +36,18 @@ from mapreduce.terminal import safe_name
 @click.option("-o", "--output", "to", type=click.Path(path_type=Path), metavar="FILE",
               help="Write to a local file; it appears only when complete.")  # fmt: skip
 @click.option("--trust", is_flag=True,
-              help="With --merged, load any objects from the pickles of another user's job. "
-                   "They can run any code here.")  # fmt: skip
+              help="With --merged: unpickle any object in the output of another user's job. This "
+                   "can run arbitrary code on your machine.")  # fmt: skip
 @config_option
 def output(
     name: str, named: str, merged: bool, to: Path | None, trust: bool, config: ClusterConfig
 ) -> None:
     """Print the result of the job NAME: its output files, concatenated.
 
-    Each file has the keys of one reducer, sorted. --merged merges the files: it prints lines `key
-    TAB value`, sorted by key, whatever the job's output format. Memory use does not grow with the
-    size of the output. A job with its own sort_key or group_key also needs total_order or a single
-    reducer, because this command does not run the job's code.
+    Each file has the keys of one reducer, sorted. --merged merges the files: it prints lines
+    `key TAB value`, sorted by key, whatever the job's output format. Memory use does not grow with
+    the size of the output. A job with its own `sort_key` or `group_key` can be merged only if it
+    has `total_order` or a single reducer, because this command does not run the job's code.
 
     The command fails if non-empty files of the main output were deleted or moved, and warns if
     another job has written to the folder since. If the output is replaced while the command runs,
@@ -113,11 +113,14 @@ def _warn(text: str) -> None:
 def _check_printable(record: JobRecord, parts: Iterable[str], has_named_files: bool) -> None:
     remedy = f"`dynamo get -r {record.output} -o DIR` downloads them"
     if has_named_files:
-        raise RequestError(f"job {record.name} has written separate files: {remedy}")
+        raise RequestError(
+            f"job {record.name} has written separate files, which can't be printed as one stream: "
+            f"{remedy}"
+        )
     if any("/" in part for part in parts):
         raise RequestError(
-            f"job {record.name} has columns in the names of its folders, which would be lost here: "
-            f"{remedy}"
+            f"job {record.name} has columns in the names of its folders (see `partition_by`), "
+            f"which printing the files would lose: {remedy}"
         )
 
 
@@ -157,19 +160,23 @@ def check_mergeable(spec: JobSpec) -> None:
             "--merged"
         )
     if not getattr(formats.writing(spec.output_format), "keys", True):
-        raise RequestError(f"the output of job {spec.name}, {spec.output_format}, has no keys")
+        raise RequestError(
+            f"the output format of job {spec.name}, {spec.output_format}, has no keys to merge "
+            "by: print it without --merged"
+        )
     if step.total_order or step.reducers == 1:
         return
     if step.sort_key or step.group_key:
         own = "sort_key" if step.sort_key else "group_key"
         raise RequestError(
-            f"the keys of job {spec.name} are sorted by its own {own}, {getattr(step, own)}, which "
-            "does not run here: give the job total_order or one reducer to get one sorted output"
+            f"the keys of job {spec.name} are sorted by its own `{own}`, {getattr(step, own)}, "
+            "which this command does not run: give the job `total_order` or one reducer to get "
+            "one sorted output"
         )
     if spec.merged:
         raise RequestError(
             f"job {spec.name} has already concatenated the files of its {step.reducers} reducers: "
-            "run it without `merged`, or with total_order too"
+            "to get sorted output, rerun the job without `merged`, or add `total_order`"
         )
 
 
@@ -190,7 +197,7 @@ def _merged(
     if has_several_runs and has_own_order:
         _warn(
             f"{spec.output} has the files of several runs, which are printed one after another, "
-            f"because the sort_key or group_key of job {spec.name} does not run here"
+            f"because this command does not run the `sort_key` or `group_key` of job {spec.name}"
         )
     if has_own_order or ((step.total_order or step.reducers == 1) and not has_several_runs):
         in_order: Iterator[tuple[Any, Any]] = (p for part in parts for p in pairs(part, moved))

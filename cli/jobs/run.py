@@ -17,9 +17,12 @@ from mapreduce.terminal import safe_text
 @click.option(
     "--runner",
     type=click.Choice(["local", "inline", "spark"]),
-    help="inline: in this process, for a debugger; spark: on Apache Spark.  [default: local]",
+    help="Where the tasks run. local: in several processes on this machine; inline: in this "
+    "process, for a debugger; spark: on Apache Spark.  [default: local]",
 )
-@click.option("--limit", type=click.IntRange(1), help="Map at most this many records (inline).")
+@click.option(
+    "--limit", type=click.IntRange(1), help="With --runner inline: map at most this many records."
+)
 @click.option(
     "--processes",
     type=click.IntRange(1),
@@ -28,8 +31,8 @@ from mapreduce.terminal import safe_text
 @click.option(
     "--master",
     metavar="URL",
-    help="Spark: where it runs, as for spark-submit, such as local[4] or spark://HOST:7077.  "
-    "[default: as in Spark's configuration, else this machine]",
+    help="With --runner spark: the master URL, as for spark-submit, such as local[4] or "
+    "spark://HOST:7077.  [default: as in Spark's configuration, else this machine]",
 )
 @click.option(
     "--conf",
@@ -37,7 +40,7 @@ from mapreduce.terminal import safe_text
     multiple=True,
     metavar="NAME=VALUE",
     callback=name_value_pairs,
-    help="Spark: a setting, as for spark-submit.",
+    help="With --runner spark: a Spark setting, as for spark-submit.",
 )
 @details_option
 @dry_run_option
@@ -56,12 +59,13 @@ def run(
     """Run a job over local files, on this machine.
 
     The job runs the Python file SOURCE or, without SOURCE, the programs --mapper and --reducer,
-    which can be in any language.
+    which can be in any language. `mapreduce new_job --help` says what SOURCE must define, and what
+    the programs read and write.
 
     INPUT is a file, a folder, a pattern such as 'books/*.txt', a URL, or - for standard input. The
-    same SOURCE runs on a cluster unchanged: see `mapreduce new_job`.
+    same SOURCE runs on a cluster unchanged: see `mapreduce submit`.
 
-    With --runner spark the job runs on Apache Spark, here or on its cluster.
+    With --runner spark the job runs on Apache Spark, on this machine or on a Spark cluster.
 
     \b
     Examples:

@@ -32,7 +32,7 @@ from mapreduce.runners.cluster import local_inputs, outages, polling
 from mapreduce.terminal import safe_text
 
 trust_option = click.option(
-    "--trust", is_flag=True, help="Let another user's job run code and read files here."
+    "--trust", is_flag=True, help="Let another user's job run code and read files on this machine."
 )
 
 
@@ -64,14 +64,17 @@ def new_job(
 
     The job is checked now; `mapreduce run_job NAME` starts it, and `mapreduce submit` does both.
 
-    SOURCE defines the classes MyMapper, MyReducer, ..., or a complete job: `job = Job(...)`, a
-    pipeline `job = Dataset.read().map(...)`, or a function `job` that returns either and takes the
-    parameters given with --set, such as `def job(rounds: int = 10)`. A mapper program reads lines
-    and writes lines `key TAB value`; a reducer program reads these sorted by key. Files named in
-    the programs' command lines are sent with the job.
+    SOURCE defines either classes such as MyMapper and MyReducer, or a complete job named `job`.
+    That is `job = Job(...)`, a pipeline such as `job = Dataset.read().map(...)`, or a function that
+    returns a Job or a Dataset. The function's parameters, as in `def job(rounds: int = 10)`, are
+    given with --set.
 
-    If SOURCE is an absolute path but not a local file, it is taken from the store. Such a source
-    never runs on this machine, so it must have classes and no `job`.
+    A mapper program reads lines from stdin and writes lines `key TAB value` to stdout. A reducer
+    program reads these lines, sorted by key. Without --reducer or --reducers, only the mapper
+    program runs. Files named in the programs' command lines are sent with the job.
+
+    If SOURCE is an absolute path but not a local file, it is taken from the store. For safety, such
+    a file is never run on this machine, so it must define classes and not `job`.
 
     \b
     Examples:
@@ -143,7 +146,8 @@ def run_job(
     and its output is replaced when the new run succeeds. Local inputs stay as they were uploaded;
     `submit --replace` uploads the current files.
 
-    The --reuse options apply to this run; a job that was created with --reuse always reuses.
+    The --reuse options apply only to this run. A job that was created with --reuse always reuses
+    finished work.
 
     With --wait, Ctrl-C stops waiting, and the job continues; press it again to be asked whether to
     kill the job.
@@ -157,7 +161,9 @@ def run_job(
     cluster = open_cluster(config)
     if update and not trust:
         record = of_reply(cluster.master.job_status(name))
-        _check_own(record, "--update runs and sends the local files that it names")
+        _check_own(
+            record, "--update would run and upload the files on this machine that the job names"
+        )
     reuse_options = [option for option, is_given in reuse.items() if is_given]
     if dry_run:
         job_creation.check_local_source(cluster, name, "--dry-run")
@@ -186,7 +192,7 @@ def _print_preview(lines: list[str]) -> None:
 @click.command()
 @click.argument("name")
 @click.argument("task")
-@click.option("--limit", type=click.IntRange(1), help="Stop after this many pairs.")
+@click.option("--limit", type=click.IntRange(1), help="Stop after this many output pairs.")
 @click.option("--pdb", "debug", is_flag=True, help="Open a debugger where the job's code raises.")
 @trust_option
 @config_option
@@ -216,7 +222,9 @@ def replay(
     task_name = parse_task(task)
     count = 0
     if record.steps > 1 and "/" not in task:
-        click.echo(f"this is {task} of step 1; that of step 2 is 2/{task}", err=True)
+        click.echo(
+            f"replaying {task} of step 1; for the same task in step 2, write 2/{task}", err=True
+        )
     env: dict[str, str] = {}
     try:
         with data_output() as output:
@@ -281,7 +289,7 @@ def _shown(value: Any) -> str:
     metavar="/PATH",
     help="A new folder in the store, a URL, or keys:PREFIX, for the result.",
 )
-@click.option("--name", help="The name of the job.  [default: that of SOURCE, without .py]")
+@click.option("--name", help="The name of the job.  [default: SOURCE's name without .py]")
 @click.option(
     "--replace",
     is_flag=True,

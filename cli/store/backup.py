@@ -75,8 +75,9 @@ def backup(
 ) -> None:
     """Back up all keys, files and jobs to URL, a folder or an fsspec URL, while the cluster runs.
 
-    A backup has every write that was acknowledged before it began. It adds only what earlier
-    backups at URL lack. After an interruption, the same command continues.
+    A backup contains every write that was acknowledged before it began. Backups are incremental:
+    only the data that earlier backups at URL lack is copied. If the command is interrupted, run it
+    again to continue.
 
     --list, --verify and --drop take no backup, and need no cluster.
 
@@ -89,7 +90,9 @@ def backup(
     if sum(map(bool, (keep, lists, verify, drop))) > 1:
         raise click.UsageError("give only one of --keep, --list, --verify and --drop")
     if repair and (lists or verify or drop):
-        raise click.UsageError("--repair takes a backup; give it alone, or with --keep")
+        raise click.UsageError(
+            "--repair makes a new backup, so it can't be combined with --list, --verify or --drop"
+        )
     folder = open_folder(url)
     if lists:
         _list(folder, as_json)
@@ -157,7 +160,10 @@ def warn_of_earlier_cluster(folder: Folder) -> None:
 
 def _other_cluster_warning(backups: Sequence[Backup]) -> str:
     numbers = ", ".join(str(backup.number) for backup in reversed(backups))
-    return f"the latest backup is of another cluster, or of other disks, than these: {numbers}"
+    return (
+        "the latest backup comes from a different cluster, or different disks, than these "
+        f"backups: {numbers}"
+    )
 
 
 def damage_described(damage: Damage) -> dict[str, Any]:
@@ -233,7 +239,10 @@ def _surplus(folder: Folder, keep: int) -> list[int]:
     needed = maintenance.last_whole(folder, own)
     for path, number in needed.items():
         if number in surplus:
-            warn(f"backup {number} is not dropped: it is the last that has {path} whole")
+            warn(
+                f"backup {number} is not dropped: it is the last backup with a complete copy of "
+                f"{path}"
+            )
     return [number for number in surplus if number not in needed.values()]
 
 

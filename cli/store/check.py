@@ -40,9 +40,10 @@ Damaged = dict[str, Problems]
 def check(read: bool, as_json: bool, config: ClusterConfig) -> None:
     """Report files with missing or corrupt chunks, and unused chunks. Changes nothing.
 
-    Without --read it reports only the corruption that nodes have noticed since they started.
-    Unused ("unnamed") chunks are harmless, and are deleted automatically. All nodes must be up.
-    The exit code is 1 if a file or a key can't be read.
+    Without --read it reports only the corruption that nodes have noticed since they started. Large
+    files are stored in chunks. Chunks that belong to no file are listed as "unnamed"; they are
+    harmless, and are deleted automatically. All nodes must be up. The exit code is 1 if a file or a
+    key can't be read.
 
     \b
     Examples:

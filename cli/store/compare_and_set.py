@@ -29,7 +29,8 @@ EXIT_CODES = {"conflict": 3, "unknown": 4}
     "-o",
     "--output",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Write the value to this file, and print only the version. An absent key makes it empty.",
+    help="Write the value to this file, and print only the version. If the key has no value, the "
+    "file is empty.",
 )
 @request_options("timeout_s")
 @json_option
@@ -39,8 +40,10 @@ def get_current(
 ) -> None:
     """Print a line with the version of KEY, for compare-and-set, and then its value.
 
-    A key without a value has the version `absent`. This also settles an earlier compare-and-set
-    whose outcome was unknown. It needs a majority of the key's owners.
+    A key without a value has the version `absent`. A majority of the key's owners must answer.
+
+    Use this command after a compare-and-set whose outcome was unknown. Once the command has
+    returned, that write has either taken effect or never will.
 
     \b
     Examples:
@@ -91,8 +94,9 @@ def compare_and_set(
       mine=$(dynamo compare-and-set lock $mine ann --ttl 30s)
       dynamo compare-and-set lock $mine --delete
 
-    Exit codes: 0 written; 2 error in the command; 3 conflict, nothing was written; 4 the outcome is
-    unknown, as it is after Ctrl-C: get-current settles it.
+    The exit code is 0 if the key was written, 2 for an error in the command, 3 if the key has
+    another version and nothing was written, and 4 if the outcome is unknown. The outcome is also
+    unknown after Ctrl-C. In both cases, run get-current to find out.
     """
     _check_plain(key)
     if version != ABSENT and not is_version(version):
@@ -123,8 +127,8 @@ def _failure(outcome: str, message: str, as_json: bool) -> CommandError:
 def _check_plain(key: str) -> None:
     if key.startswith("/"):
         raise click.UsageError(
-            f"{key!r} names a file, and this is for plain keys; for files, use fsspec's mode x or "
-            "the conditions of S3"
+            f"{key!r} names a file, and this command is for plain keys; to create a file only if "
+            "it is missing, use the mode `xb` in fsspec, or a conditional write in S3"
         )
 
 

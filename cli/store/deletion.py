@@ -113,9 +113,9 @@ def _report_kept_space(store: Store, config: ClusterConfig, purged: Iterable[Man
         silent = node_view.silent(node_view.statuses(store, config))
         waits = f" It needs all nodes, and waits for {listed(silent)}." if silent else ""
         click.echo(
-            f"warning: {show.size(size_bytes)} are not free yet. Files that were in a folder with "
-            "an owner, or were moved or copied, are freed by the collector, once no copy is left."
-            + waits,
+            f"warning: {show.size(size_bytes)} are not free yet. If a file was moved, copied, or "
+            "in a folder with an owner, a background process (the collector) frees its space "
+            "once no copy is left." + waits,
             err=True,
         )
 
@@ -154,9 +154,10 @@ def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -
 @click.argument("path")
 @click.option("-l", "--list", "only_list", is_flag=True, help="Only show what can be restored.")
 @click.option("--version", type=click.IntRange(min=1), default=1,
-              help="Which version of PATH; 1, the default, is the latest.")  # fmt: skip
+              help="The version of PATH to restore; 1, the default, is the latest.")  # fmt: skip
 @click.option("--replace", is_flag=True,
-              help="In a folder, restore replaced files and outputs too.")  # fmt: skip
+              help="For a folder: also restore files and job outputs that newer ones have "
+                   "replaced.")  # fmt: skip
 @click.option("-r", "--recursive", is_flag=True, hidden=True)
 @json_option
 @config_option
@@ -171,10 +172,11 @@ def undelete(
 ) -> None:
     """Restore the deleted or replaced file PATH, or the deleted files of the folder PATH.
 
-    Deleted files are kept until `keep_deleted_s` (in cluster.ini) has passed or space runs out. A
-    file that is now at PATH is replaced, and can be restored in turn. For a folder, the files that
-    existed together before the last delete are restored. Parts from different runs are never mixed
-    in a job's output or in a partition of a table.
+    Deleted files are kept until `keep_deleted_s` (in cluster.ini) has passed or space runs out. If
+    a file exists at PATH, it is replaced, and you can undelete it later.
+
+    For a folder, the command restores the files that existed together before the last delete. It
+    never mixes files from different runs in a job's output or in a partition of a table.
 
     \b
     Examples:
@@ -206,10 +208,10 @@ def undelete(
         show.answer(as_json, {"restored": restored, **answer}, ())
     click.echo(counter, err=True)
     for names, unit, note in (
-        (replaced, "file", "replaced {} of the present state; `undelete --replace` brings it back"),
+        (replaced, "file", "replaced {} in the folder; another `undelete --replace` undoes this"),
         (removed, "file", "deleted {} of another run from the output; `undelete` can restore them"),
-        (plan.left, "path", "left {} with a newer file or output; --replace restores those too"),
-        (plan.earlier, "file", "left {} of other states of the folder; --list shows them"),
+        (plan.left, "path", "skipped {} with a newer file or output; --replace restores those too"),
+        (plan.earlier, "file", "skipped {} from other versions of the folder; --list shows them"),
     ):
         if names:
             click.echo(note.format(show.number_of(len(names), unit)), err=True)
@@ -248,8 +250,9 @@ def _restoration(
     """Plan what to restore. If `path` has been both a file and a folder, the later one wins."""
     if not versions:
         raise RequestError(
-            f"no deleted file is kept of {path!r}; `dynamo undelete --list /` shows all. They are "
-            "dropped after keep_deleted_s, and when space runs out"
+            f"no deleted file is kept at {path!r}; `dynamo undelete --list /` shows what can be "
+            "restored. Deleted files are dropped after `keep_deleted_s` (in cluster.ini), or "
+            "when space runs out"
         )
     if max(versions, key=lambda name: versions[name][0][1].deleted_at) == path:
         chosen = versions[path][version - 1 : version]
@@ -258,7 +261,7 @@ def _restoration(
         inside = {name: kept for name, kept in versions.items() if name != path}
         plan = restoration(inside, _present(store, inside, path, replace), version, replace)
     if plan is None:
-        raise RequestError(f"no version {version} is kept of {path!r}; --list shows the versions")
+        raise RequestError(f"no version {version} of {path!r} is kept; --list shows the versions")
     return plan
 
 

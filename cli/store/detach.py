@@ -1,4 +1,4 @@
-"""The command `dynamo detach`: makes a copy of a cluster a cluster of its own."""
+"""The command `dynamo detach`: turns copied data folders into a separate cluster."""
 
 import click
 
@@ -11,11 +11,14 @@ from dynamo.net.server import relocation
 @click.argument("nodes", nargs=-1, required=True, metavar="NODE...")
 @config_file_option
 def detach(nodes: tuple[str, ...], config: ClusterConfig) -> None:
-    """Let copied data folders start at new addresses, as a cluster of their own.
+    """Turn copies of the nodes' data folders into a separate cluster, at new addresses.
 
-    Use it for a restored backup, or after all nodes have moved. Run it for each node, on its
-    machine, with the same cluster.ini. The data stays as it is. The nodes can never return to the
-    original cluster, and its planned changes of membership are dropped.
+    Use this command after you have copied the data folders or restored them from a disk backup, or
+    after all nodes have moved. Write the new addresses into cluster.ini first. Then run the command
+    for each stopped node, on its machine, with the same cluster.ini.
+
+    The stored data is not changed. The nodes can never rejoin the original cluster, and any planned
+    membership changes are dropped.
 
     \b
     Example:

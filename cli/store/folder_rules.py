@@ -31,7 +31,11 @@ CELLS: show.Cells = {
 @click.option("--owner", metavar="NAME", help="Set the owner; '' removes it.")
 @click.option("--allow", multiple=True, metavar="NAME", help="Add a writer; can be repeated.")
 @click.option("--deny", multiple=True, metavar="NAME", help="Remove a writer; can be repeated.")
-@click.option("--quota", metavar="SIZE", help="A size such as 500GB or 2TiB, or `none`.")
+@click.option(
+    "--quota",
+    metavar="SIZE",
+    help="Limit the folder's size, as in 500GB or 2TiB; `none` removes the limit.",
+)
 @click.option("--clear", is_flag=True, help="Remove the owner, the writers and the quota first.")
 @json_option
 @config_option
@@ -47,9 +51,9 @@ def folder(
 ) -> None:
     """Show the owners, writers and quotas of top-level folders, or change those of FOLDER.
 
-    In a folder with an owner or writers, only these and administrators can write, delete, move and
-    restore. Everyone can read. Other folders are shared by all users. A change needs the role
-    admin; the folder need not exist.
+    If a folder has an owner or writers, only they and administrators can write, delete, move and
+    restore its files. Everyone can read them. Other folders are shared by all users. A change needs
+    the role admin; the folder need not exist.
 
     \b
     Examples:
@@ -115,7 +119,8 @@ def _check_admin(config: ClusterConfig) -> None:
     key = keyfiles.chosen()
     if key is None:
         raise RequestError(
-            f"rules of folders need keys, and {config.path} has none; run `mapreduce keys init`"
+            f"folder owners and quotas need keys, and {config.path} has none; "
+            "run `mapreduce keys init`"
         )
     if not key.role.includes(keyfiles.Role.ADMIN):
         raise NotPermitted(
@@ -138,8 +143,9 @@ def _take_effect(store: Store, name: str) -> None:
         census.take(store, [name])
     except DynamoError as error:
         click.echo(
-            f"warning: the rule is stored, but {name} could not be counted, or the chunks of its "
-            f"files be protected; a node does that as soon as it can: {error}",
+            f"warning: the rule is stored, but the size of {name} could not be measured, or the "
+            "chunks of its files could not be protected; a node will do that as soon as it can: "
+            f"{error}",
             err=True,
         )
     time.sleep(folders.FRESH_S)

@@ -21,18 +21,23 @@ LISTING_TIMEOUT_S = 2.0
 
 @click.command("give-up", cls=DashedValues)
 @click.argument("key", required=False)
-@click.option("--partitions", is_flag=True, help="Accept the loss of data on lost disks. Omit KEY.")
+@click.option(
+    "--partitions", is_flag=True, help="Accept that the data on lost disks is gone. Takes no KEY."
+)
 @click.option("--yes", is_flag=True, help="Confirm that the lost disks will not come back.")
 @config_option
 def give_up(key: str | None, partitions: bool, yes: bool, config: ClusterConfig) -> None:
-    """Accept the loss of a corrupt value or of disks, so that the rest can be used again.
+    """Accept that corrupt or missing data is lost, so that the remaining data can be used again.
 
-    With KEY, drop its value if every copy is corrupt. If a replica has an intact copy, or does not
-    answer, nothing is dropped: the others are repaired from it. `dynamo explain` shows all copies.
+    With KEY, drop its value if every copy is corrupt. Nothing is dropped if a replica does not
+    answer or has an intact copy, because the corrupt copies can be repaired from an intact one.
+    `dynamo explain` shows all copies.
 
-    With --partitions, serve the partitions that `dynamo status` calls unknown, because too many of
-    their owners have started without their data. Without --yes this only says what would be lost.
-    If a disk was merely not mounted, don't give up: mount it, and start its node again.
+    Use --partitions after disks are lost. If too many of a partition's owners have started without
+    their data, `dynamo status` calls the partition "unknown", and reads of its keys fail.
+    --partitions makes these partitions readable again, with whatever data is left. Without --yes,
+    the command only says what would be lost. If a disk was merely not mounted, don't give up: mount
+    it, and start its node again.
 
     \b
     Examples:
@@ -107,7 +112,11 @@ def _losses(unknown: Mapping[int, list[str]], ring: Ring) -> Iterator[str]:
             "lost, for example while it was down"
         )
     yield (
-        "files that lose their name vanish, and the collector deletes their chunks, so a disk that "
-        "returns later may not bring them back; `dynamo check` lists only those that lose chunks"
+        "a file whose manifest is lost will vanish, and the collector deletes its chunks, so a "
+        "disk that returns later may not bring it back; `dynamo check` can't list such files, "
+        "only files that have lost chunks"
     )
-    yield "stop scheduled backups first: with --keep they would drop those that have the lost files"
+    yield (
+        "stop scheduled backups first: with --keep they would drop the older backups that "
+        "contain the lost files"
+    )

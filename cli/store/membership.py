@@ -157,10 +157,11 @@ def plan(clear: bool, as_json: bool, config: ClusterConfig) -> None:
 )
 @config_file_option
 def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
-    """Start the planned changes. If you name a PLAN, it must still be the current plan.
+    """Start the planned changes. PLAN is a plan's name, as printed by `dynamo plan`.
 
-    Returns when all members know of the change. `dynamo transfers` shows its progress. The cluster
-    serves reads and writes during the change.
+    If you give PLAN, the command fails unless that is still the current plan. The command returns
+    when all members know of the change. `dynamo transfers` shows its progress. The cluster serves
+    reads and writes during the change.
 
     \b
     Examples:
@@ -183,7 +184,10 @@ def commit(plan: str | None, timeout_s: float, config: ClusterConfig) -> None:
     committed = admin.commit(survey, ring_state.ring_version, layout=wanted.layout)
     unaware = _wait_until_seen(config, committed.ring_state.ring_version, timeout_s)
     for name, reason in unaware.items():
-        click.echo(f"warning: {name} does not know of the change yet, which waits for it: {reason}")
+        click.echo(
+            f"warning: {name} does not know of the change yet, so the change is waiting for it: "
+            f"{reason}"
+        )
     if not unaware:
         click.echo("committed, all members know of it; `dynamo transfers` shows its progress")
 
@@ -230,7 +234,8 @@ def _stage(config: ClusterConfig, change: Change) -> None:
         _check_joins(survey, change.joins, config)
     if change.kind is ChangeKind.REMOVE and change.node in survey.by_node:
         raise RequestError(
-            f"{change.node} answers, so it is not lost; `dynamo leave {change.node}` loses no data"
+            f"{change.node} answers, so it is not lost; use `dynamo leave {change.node}`, which "
+            "loses no data"
         )
     admin.stage(survey, change)
     click.echo(f"planned: {change}; `dynamo plan` shows its effect, `dynamo commit` starts it")

@@ -90,7 +90,7 @@ REPLICAS = click.IntRange(min=1)
 
 OPTIONS = {
     "n": click.option(
-        "--n", type=REPLICAS, help="Replicas of the key.  [default: replicas in cluster.ini]"
+        "--n", type=REPLICAS, help="Number of replicas.  [default: replicas in cluster.ini]"
     ),
     "r": click.option(
         "--r",
@@ -112,7 +112,7 @@ OPTIONS = {
         "--ephemeral",
         is_flag=True,
         default=None,
-        help="With --ttl: keep no tombstone after expiry.",
+        help="With --ttl: leave no tombstone (deletion record) when the value expires.",
     ),
     "if_absent": click.option(
         "--if-absent",

@@ -77,12 +77,15 @@ def restore(
     as_json: bool,
     config: ClusterConfig,
 ) -> None:
-    """Write a backup from URL into the running cluster, which may have any size and engine.
+    """Restore a backup from URL into the running cluster.
 
-    It first reads and checks the backup. It writes nothing if that is damaged or does not fit, or
-    if the cluster has other contents at one of its keys. Other keys of the cluster stay, except
-    that --overwrite deletes the parts of a job output that it replaces. After an interruption, the
-    same command continues.
+    The cluster may have any number of nodes and any storage engine. The command first reads and
+    checks the backup. By default it writes nothing if the backup is damaged or does not fit, or if
+    a key has different contents in the cluster and in the backup.
+
+    Keys that are not in the backup are kept, with one exception: when --overwrite replaces a job's
+    output, it deletes that output's other part files. If the command is interrupted, run it again
+    to continue.
 
     \b
     Examples:
@@ -129,7 +132,7 @@ def restore(
             deletions = _deletions(survey, "deleted") if overwrite else ""
             _answer(as_json, backup, plan, figures, f"{state}: {_written(counts)}{deletions}")
     if plan.damage:
-        raise CommandError("the backup is damaged, and what it has lost is left out")
+        raise CommandError("the backup is damaged, so only its intact parts are restored")
 
 
 def _answer(
@@ -140,7 +143,10 @@ def _answer(
     if plan.damage:
         value |= {**backups.damage_described(plan.damage), "held_back": sorted(plan.held_back)}
         lines += backups.damage_lines(plan.damage)
-        lines += [f"  left out with it: {key}" for key in sorted(plan.held_back)]
+        lines += [
+            f"  also skipped, because its job or output is damaged: {key}"
+            for key in sorted(plan.held_back)
+        ]
     show.answer(as_json, value, lines)
 
 
@@ -325,7 +331,8 @@ def _remove_output(store: Store, conflict: Conflict) -> None:
     if conflict.foreign:
         warn(
             f"{conflict.folder} keeps {show.number_of(len(conflict.foreign), 'file')} that the "
-            f"backup lacks, such as {min(conflict.foreign)!r}, because only parts are deleted"
+            f"backup lacks, such as {min(conflict.foreign)!r}, because --overwrite deletes only a "
+            "job's part files"
         )
 
 

@@ -101,9 +101,10 @@ def stats(node: str | None, watch: bool, as_json: bool, config: ClusterConfig) -
 
     Latencies are of client requests in the last minute, from arrival at the node until the reply
     was ready. "commit ms" and "writes each" show the median and the 99th percentile of the duration
-    and size of commits to disk. Memory excludes memory-mapped files. A line below the tables names
-    each node that delays bulk work in favour of an application; the latencies exclude these delays.
-    With --watch --json, prints a line of JSON each second.
+    and size of commits to disk. Memory excludes memory-mapped files. A node may delay bulk work,
+    such as a job's reads and writes, to keep an application's requests fast. A line below the
+    tables names each node that does so; the latencies exclude these delays. With --watch --json,
+    prints a line of JSON each second.
 
     \b
     Examples:

@@ -127,7 +127,9 @@ class Guard:
             return PlainTextResponse(f"The dashboard does not answer at {host!r}, {only}.\n", 421)
         origin = f"{self._public.scheme or 'http'}://{self._public.netloc or host}"
         if request.method not in READ_ONLY and request.headers.get("origin") != origin:
-            return PlainTextResponse("Only pages of the dashboard can send this.\n", 403)
+            return PlainTextResponse(
+                "This request is accepted only from the dashboard's own pages.\n", 403
+            )
         return None
 
     def _login(self, request: Request) -> Response | None:

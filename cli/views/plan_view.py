@@ -164,8 +164,8 @@ def replicas_lines(plan: Mapping[str, Any]) -> Iterator[str]:
     before, after = plan["replicas"]
     if before != after and plan["replicas_by_default"]:
         yield (
-            f"each key gets {after} replicas instead of {before}, because cluster.ini names no "
-            f"number; `replicas = {before}` there prevents this"
+            f"each key gets {after} replicas instead of {before}, because cluster.ini does not "
+            f"set `replicas`; set `replicas = {before}` there to prevent this"
         )
 
 
@@ -228,7 +228,8 @@ def _stale_quorums(present: Ring, target: Ring, statuses: Answers, r: int, w: in
     stale = [name for name, (own_r, own_w) in running.items() if own_r < r or own_w < w]
     return (
         f"{', '.join(sorted(stale, key=in_natural_order))} still use quorums with which a get of "
-        f"{target.replicas} replicas could miss a put; restart them one by one with this file"
+        f"{target.replicas} replicas could miss a put; restart them one by one with this "
+        "cluster.ini"
     )
 
 

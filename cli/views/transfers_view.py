@@ -158,7 +158,10 @@ def _node(name: str, survey: ClusterReport, statuses: Answers) -> dict[str, Any]
 def _obstacle(name: str, status: Mapping[str, Any]) -> str:
     """Describe a problem that blocks a node's bootstrap until an operator acts, or return ""."""
     if status.get("read_only"):
-        return f"{status['read_only']}. If its share can't fit, stop it and `dynamo remove {name}`"
+        return (
+            f"{status['read_only']}. If its share of the data can't fit, stop the node and run "
+            f"`dynamo remove {name}`"
+        )
     if unknown := unknown_partitions({name: dict(status)}):
         return f"{describe_unknown(unknown, {name: dict(status)})}; see `dynamo status`"
     return ""

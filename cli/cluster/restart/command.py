@@ -53,8 +53,8 @@ from mapreduce.terminal import safe_text
     "timeout_s",
     type=click.FloatRange(0),
     metavar="SECONDS",
-    help="How long the servers of one step may take to catch up. By default, until repair has "
-    f"made no progress for {STALLED_S:g} s.",
+    help="How long to wait for restarted servers to catch up. By default, the command waits "
+    f"until their repair has made no progress for {STALLED_S:g} s.",
 )
 @json_option
 @click.option("--inventory", is_flag=True, hidden=True, help="See `hosts.inventory_here`.")
@@ -72,15 +72,16 @@ def restart(
     only: tuple[str, ...],
     config: ClusterConfig,
 ) -> None:
-    """Restart the servers host by host with the installed release, while the cluster serves.
+    """Restart the servers host by host with the installed release, while the cluster runs.
 
     Before it stops anything, it checks that the cluster is healthy, and that the installed release
     works with the running nodes. If the cluster can't spare a whole host, as on a single machine,
-    that host's servers are restarted one by one. The leading master comes last, and hands over
-    first.
+    that host's servers are restarted one by one. The leading master is restarted last, after it has
+    handed over to another master.
 
-    If the release has a higher `job` or `worker` protocol number, nodes and gateways come first,
-    and then all masters and workers together. While jobs run, that needs --allow-pause.
+    If the installed release has a higher `job` or `worker` protocol number than the running servers
+    (see `mapreduce --version`), the nodes and gateways are restarted first, and then all masters
+    and workers together. If jobs are running, this needs --allow-pause.
 
     After each step it waits until the nodes have received the writes that they missed, the masters
     follow the leader's log, and the workers are registered. At the first problem it stops, and says

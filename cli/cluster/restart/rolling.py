@@ -86,8 +86,9 @@ class RollingRestart:
                 if (server.kind, server.name) in answering:
                     raise CommandError(
                         f"{server} on {host} was not started by `mapreduce up` with this "
-                        "cluster.ini. Let systemd or Docker restart their servers, and run "
-                        f"`mapreduce restart --check` after each host: see {MANUAL}"
+                        "cluster.ini. If systemd or Docker started it, use them to restart the "
+                        "servers, and run `mapreduce restart --check` after each host: see "
+                        f"{MANUAL}"
                     )
                 raise CommandError(
                     f"{server} on {host} is not running; start it with `mapreduce up`"

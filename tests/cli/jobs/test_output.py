@@ -19,9 +19,9 @@ REFUSED: dict[str, tuple[dict[str, Any], dict[str, Any], str]] = {
     "an order of its own": (
         {"sort_key": "length"},
         {},
-        "its own sort_key, length",
+        "its own `sort_key`, length",
     ),
-    "groups of its own": ({"group_key": "of"}, {}, "its own group_key, of, which does not run"),
+    "groups of its own": ({"group_key": "of"}, {}, "its own `group_key`, of, which this command"),
     "parts in one file": ({}, {"merged": True}, "already concatenated the files"),
     "keys left out": ({}, {"output_format": "text:keys=no"}, "text:keys=no, has no keys"),
 }

@@ -117,7 +117,7 @@ def test_rm_with_a_pattern_asks_for_confirmation(patient: str, mapreduce: Call) 
         assert "remove 1 job?" in result.stderr
     assert "job 'hangs' is running; `mapreduce kill_job hangs` ends it" in result.stderr
     failed(mapreduce("rm", "nobody"), 2, "no job 'nobody'")
-    assert "no job has a name like that" in done(mapreduce("rm", "x*")).stderr
+    assert "no job matches that name" in done(mapreduce("rm", "x*")).stderr
 
 
 @pytest.mark.slow

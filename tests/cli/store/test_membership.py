@@ -194,7 +194,7 @@ def test_plan_warns_that_the_change_will_wait_for_a_node_that_is_down(own: Growi
     assert "n3 does not answer; the change will wait for it, or `dynamo remove n3`" in warnings
     result = own.call("commit", "--timeout", "0")
     assert result.exit_code == 0
-    assert "warning: n3 does not know of the change yet, which waits for it" in result.stdout
+    assert "warning: n3 does not know of the change yet, so the change is waiting" in result.stdout
     told = own.found("transfers")
     assert told["summary"] == (
         "leave n2 is waiting for n3, which does not answer: start it, or if it is lost "

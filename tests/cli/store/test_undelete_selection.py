@@ -108,7 +108,7 @@ def test_undelete_points_out_files_that_were_deleted_much_earlier(dynamo, store)
 def test_undelete_with_replace_swaps_whole_outputs(dynamo, store, runs):
     for expected in runs * 2:
         said = done(dynamo("undelete", "/out", "--replace")).stderr
-        assert "replaced 3 files of the present state" in said
+        assert "replaced 3 files in the folder" in said
         assert contents(store) == expected
 
 

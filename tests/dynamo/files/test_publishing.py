@@ -396,7 +396,7 @@ def test_pruning_keeps_the_last_backup_with_the_complete_output(half_published, 
         back_up(store, folder)
     assert _surplus(folder, 1) == [3, 1]
     assert (
-        "backup 2 is not dropped: it is the last that has /data/out whole"
+        "backup 2 is not dropped: it is the last backup with a complete copy of /data/out"
         in capsys.readouterr().err
     )
     half_published.rest()

@@ -108,7 +108,7 @@ def refusal(config, line):
     ("line", "said"),
     [
         ("s3 ann --bucket reports", "is a user"),
-        ("s3 server --bucket reports", "have this name"),
+        ("s3 server --bucket reports", "name is reserved"),
         ("s3 ann --role reader", "needs --bucket"),
         ("s3 tracker --bucket reports --role user", "keys revoke tracker"),
         ("s3 tracker --bucket reports --bucket runs", "keys revoke tracker"),
