@@ -1,6 +1,10 @@
 """Hadoop's `Mapper` and `Reducer`, and the adapters through which the engine runs them.
 
 A task calls an adapter's `map_all` or `reduce_all` once, and that calls the user's `run`.
+
+`run` writes its pairs to a context object, whereas the engine expects an iterator of pairs. So
+`run` executes in a greenlet, which is suspended after every 1,024 pairs to let the engine consume
+them.
 """
 
 import contextlib

@@ -5,6 +5,16 @@ once a run has ended, no deletion waits for a put. The masters' decision on the 
 tell later leaders that the data is not needed.
 
 These are procedures of a run's `Lifecycle`, so each `yield from requests...` is one piece of I/O.
+
+A killed attempt may have stored data that it never reported. The keys of that data contain the name
+of the run, so the leader searches for them when the run ends, and again after `LATE_CLEANUP_S`. A
+piece that is written even later expires after seven days. If the leader can't be sure that an
+output file was never published, it leaves the file's chunks to the store's collector.
+
+A losing attempt's output is deleted only once the journal names the winner. A previous leader may
+have chosen the other attempt, and its journal entry may arrive late. So if the winning attempt
+began under a previous leader, the current leader records the winner again, which overrides any such
+entry.
 """
 
 import contextlib

@@ -4,6 +4,11 @@ All pieces of a subjob or a run are *dropped* by their key prefix, with one call
 If other pieces with that prefix must be kept, or a node runs release 0.2.0, pieces are *deleted*
 key by key, which costs more than writing them did.
 
+Unlike an ordinary delete, a drop has no timestamp. If a drop arrived late, after a new leader had
+run the subjob again, it would remove the new pieces too. So a leader sends a drop only after the
+subjob's result is stored or the masters have agreed that the run has ended, and after it has
+confirmed its term.
+
 Pieces are ephemeral, so no anti-entropy tells a node what it has missed. Instead the prefix or the
 names are stored as *pending*, and the leading master repeats them. Everything here blocks on the
 store.

@@ -5,6 +5,8 @@ So a task that has waited for `Policy.preempt_after_s` replaces the youngest att
 user with the most slots, as in Hadoop's fair scheduler. That user must be left with at
 least as many slots as the waiting user, so two users never preempt each other back and
 forth. No attempt is killed unless the waiting task can then start.
+
+After a change of master, each waiting task waits the full `preempt_after_s` again.
 """
 
 from collections import Counter

@@ -5,6 +5,10 @@ and `tables` implement it. In this package a *run* is a sorted batch of pairs, a
 external merge sort. Map tasks send pieces to reduce tasks: a `Piece` is the part of a map
 attempt's run that belongs to one partition. Both sides have a memory limit. `blocks`
 describes the stored format, and docs/internals/shuffle.md explains the whole path of a pair.
+
+A *block* is the compressed, checksummed unit in which pieces are stored. A key's *rank* is the
+value by which the key is sorted. To *fold* is to reduce a key's values to a single value, for
+example with a combiner of two arguments.
 """
 
 from importlib import import_module

@@ -6,6 +6,9 @@ the same points.
 
 Python can't see the memory of some objects, such as arrays and data frames. So the estimate
 for an object of an unknown class is at least the size of its pickle.
+
+The estimate is too low for tuples. If all keys are distinct tuples of five short strings, the pairs
+take up to 2.5 times the memory budget.
 """
 
 import contextlib

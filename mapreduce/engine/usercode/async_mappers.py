@@ -6,6 +6,9 @@ takes them in the order of the records.
 If a job can't tell in advance that its mapper is async, the input is divided as for an ordinary
 mapper, and backup attempts stay on until the first async task finishes. If the step also has an
 ordinary mapper, whose tasks finish first, an async task looks slow and can get a backup attempt.
+
+That happens if a factory function returns the mapper, or if a job file imports the mapper and has
+no variable `job`. Setting `concurrency` marks such a mapper as async.
 """
 
 import dataclasses

@@ -17,4 +17,7 @@ counts when they are imported, so only a template without libraries accepts diff
 The executor does not wait for these imports. It sends the file descriptors for the future
 process, and uses its own ends at once. If the template dies before the fork, the slot spawns
 a process instead. If it dies later, its forks are found by `killing.MARK` and killed.
+
+A new template is started when the program's environment variables, current folder, `sys.path`,
+resource limits or installed packages change.
 """

@@ -1,6 +1,7 @@
 """Computing the fingerprints of tasks and subjobs from their ingredients.
 
-Equal fingerprints mean equal results. An empty fingerprint is never reused. The ingredients are:
+An *ingredient* is one input of a fingerprint, and consists of a label and a digest. Equal
+fingerprints mean equal results. An empty fingerprint is never reused. The ingredients are:
 
     whole subjob   code, options, the user's files, the fingerprints of the subjobs that it needs
     map task       its code, options, the versions of its slices

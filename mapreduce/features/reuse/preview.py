@@ -1,4 +1,8 @@
-"""A dry run: what a run would reuse, and why the rest would run. It changes nothing."""
+"""A dry run: what a run would reuse, and why the rest would run. It changes nothing.
+
+A dry run can't count a step's tasks if an earlier step must run again first, or if the step must
+first sample its keys for `total_order`.
+"""
 
 from mapreduce.durations import duration
 from mapreduce.engine.runs import effects

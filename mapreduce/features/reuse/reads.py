@@ -6,6 +6,10 @@ include the maps' reads, and a subjob's reads include those of the subjobs that 
 
 The files exist on the machines where tasks run. So the cache records the paths that each
 version of the code has used, and one task fetches all their versions before any lookup.
+
+A task that has read `context.job` or `context.run` runs again if the job's name or the run's id has
+changed. A task that has skipped records might skip other records with other limits. So it is reused
+only with the same time and memory limits, `memory_bytes`, CPUs, reserved memory and concurrency.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,6 +1,6 @@
 """Finds the records that make a task fail by binary search, and runs the task without them.
 
-A probe runs the task on a range of its records and discards the output. A range that fails is
+A *probe* runs the task on a range of its records and discards the output. A range that fails is
 halved until a single record fails. This takes about two probes for each halving and bad record, and
 it works for every kind of failure: an error, a crash, or a record that takes too long. (Hadoop's
 `SkipBadRecords` narrows the range with each failed attempt; here one attempt finds them all.)

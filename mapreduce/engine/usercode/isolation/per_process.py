@@ -38,6 +38,20 @@ def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
     Changes that tasks make to the object are not undone. Errors are not cached, so the next
     call tries again. Outside of a run, a result lives as long as the function.
 
+    Even with `keep=True`, a result is not kept for later runs in these cases:
+
+    - The function calls `mapreduce.context()`, changes a global variable, or imports one of your
+      modules that was not imported before.
+    - The function accesses more than 20,000 paths, or uses another result that is not kept.
+    - The result refers to a function, class, mutable global or enum member that your code
+      defines, because each run loads your code again.
+    - The result contains an instance of one of your classes, and the function does not mention
+      that class, as is typical of `pickle.load`. Add `assert isinstance(model, Model)`.
+    - On Python 3.11, the result contains a `namedtuple` that is defined in the main program.
+    - A task failed or was interrupted in the process, or other work needs its memory or GPU.
+    - The job uses async functions, input or output URLs, `requirements`, your own compiled
+      modules, or its own version of an installed package.
+
     Args:
         function: The function to decorate. It may be `async`.
         keep: If True, the program's later runs with the "local" runner reuse the result, as

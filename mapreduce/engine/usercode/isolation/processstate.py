@@ -1,4 +1,9 @@
-"""Saving and restoring process-wide state, such as environment variables and signal handlers."""
+"""Saving and restoring process-wide state, such as environment variables and signal handlers.
+
+The state consists of the current folder, the environment, the umask, signal handlers and timers,
+the standard streams, log handlers and warning filters, `sys.path` and `sys.argv`, the locale, the
+decimal context, the recursion limit, the socket timeout and the event loop.
+"""
 
 import _signal  # type: ignore[import-not-found]
 import copy

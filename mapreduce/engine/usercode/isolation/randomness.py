@@ -8,6 +8,10 @@ Each task computes its seed from the job file's name, the job's parameters, the 
 the name of the step's mapper. The seed also includes something that differs between tasks. For a
 reduce task, this is the task's number. For a map task, it is the offset at which the task's input
 begins, plus the file's name if there are several input files.
+
+A function that a program imports with `from random import ...` or `from numpy.random import ...` is
+pickled with a copy of the program's generator. Calling `random.seed` in a task does not affect that
+copy.
 """
 
 import contextlib

@@ -10,6 +10,10 @@ Three kinds of definition need care when they are sent by value:
   before you start the job.
 - A function with `functools.singledispatch` can't be sent by value, so list its module in
   `modules=`.
+
+Tasks receive only the module variables that the code uses. After `from settings import limit`, they
+receive only `limit`. But code that says `settings.limit` uses the module object itself, so the
+tasks receive all variables of `settings`.
 """
 
 import contextlib

@@ -23,6 +23,11 @@ To find the files that a job mentions, reuse examines:
 - The commands and scripts of executables, with the same exception for paths without an extension
   and for logs. Reuse can't tell which files an executable writes, so a script that changes a file
   that it mentions always runs again.
+
+A mentioned folder is ignored if it is or contains the job's input, output or code, the current
+folder, the temporary folder or the home folder. In such a folder, the `**` of a glob matches only
+one level. If the files of a folder or glob add up to more than 16 MiB, only their metadata is
+compared.
 """
 
 import contextlib

@@ -3,6 +3,11 @@
 This covers all values reachable from the stage's code, and every definition whose name occurs
 in them as a variable, as an attribute or inside a string. User code is followed, and a class
 is included with all its methods. For library code, only its name and library are recorded.
+
+If a function contains an `import` statement, the whole imported module is included. If the code
+looks up a computed name with `getattr`, `eval` or `globals()`, all definitions are included. A
+pickle can contain objects of any class, so a stage that loads pickles depends on all of the user's
+classes.
 """
 
 import functools

@@ -3,6 +3,8 @@
 A definition is *claimed* if a stage uses it, if only the main block uses it, or if it defines
 the job. An unclaimed definition may still matter, because it may have side effects or a library
 may discover it.
+
+The same applies to a top-level statement that is not a definition, such as a function call.
 """
 
 from collections.abc import Sequence, Set
