@@ -2,6 +2,8 @@
 
 The estimate assumes that data spreads evenly over the partitions, and ignores the compression
 and overhead of the storage engines.
+
+Copies that `dynamo cp` made of a file over 256 KiB share their chunks, and need no extra space.
 """
 
 from collections import Counter, defaultdict

@@ -1,4 +1,8 @@
-"""Continues a scan behind corrupt blocks, so that they don't hide the intact data after them."""
+"""Continues a scan behind corrupt blocks, so that they don't hide the intact data after them.
+
+Handoff and expiry scan in this way, so a node loses the hints and ephemeral copies in a corrupt
+block. Anti-entropy must not skip keys, and uses `dynamo.protocol.replica.memory_index` instead.
+"""
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator

@@ -105,7 +105,11 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     digests: bytes = b""
     """Internal: the concatenated SHA-256 digests of all chunks; empty in older releases' files."""
     writer: str = ""
-    """The name of the user who wrote the file, or "" if that is not known."""
+    """The name of the user who wrote the file, or "" if that is not known.
+
+    A job's output files name the job's owner. If the output was given as a `dynamo://` URL, its
+    `_SUCCESS` file names "server" instead.
+    """
     etag: str = ""
     """Internal: the file's ETag if an S3 client wrote it, and otherwise ""."""
     headers: Headers = ()

@@ -12,7 +12,9 @@ A run owns the parts that its attempts write. Any master may publish them until 
 that the run has ended, however long that takes.
 
 A full store refuses that record, but accepts deletes. So a run that uses the cache also stores a
-*hold* (`hold_key`), which the leader deletes to tell the collector that the run has ended.
+*hold* (`hold_key`), which the leader deletes to tell the collector that the run has ended. From
+then on, the record protects only the uploads that have no sharing marker. Published files are still
+protected by their paths.
 """
 
 import contextlib

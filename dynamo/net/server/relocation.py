@@ -4,6 +4,8 @@ A node reads its cluster's id and the members' addresses from its disk, so a nod
 that disk would call the original cluster and be accepted. Both a moved and a copied node have
 a new address. But a moved node's cluster.ini still lists another member at its stored
 address, and the node no longer runs at its old address.
+
+The node of a single-node cluster has no other members to call, so it starts even at a new address.
 """
 
 import hashlib

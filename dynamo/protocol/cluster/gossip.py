@@ -16,6 +16,9 @@ disk, so it bootstraps all its partitions from the other replicas. Meanwhile its
 records which disk it *stands in for*. If that disk was merely unmounted and returns, this
 distinguishes it from an old backup, so its data is trusted to lack only recent writes.
 
+If all nodes start with empty folders, they form a new cluster. One node that starts with its data
+prevents that, unless it stopped while the old cluster was first being created.
+
 Sources: the Dynamo paper, sections 4.8.1 and 4.8.2; Demers et al., "Epidemic Algorithms for
 Replicated Database Maintenance" (1987): rumour mongering, backed up by anti-entropy.
 """

@@ -2,6 +2,9 @@
 
 Writing the entries again would not help, because a scan would still meet the block. So the digests
 are computed from the copies, and kept in memory until the node stops or gives the partition away.
+
+If the copies are unreadable too, the node reports the partition as incomplete, so that no bootstrap
+relies on it.
 """
 
 from collections import defaultdict

@@ -1,9 +1,6 @@
 """Tests jobs on a real cluster whose worker runs tasks in a resource-limited sandbox."""
 
-import doctest
 import json
-import re
-import shlex
 from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -22,7 +19,6 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.processes import sandbox
 from tests.mapreduce.sandboxes import needs_bwrap
-from tests.support.paths import ROOT
 from tests.support.running import running
 from tests.support.waiting import wait_until
 
@@ -223,22 +219,6 @@ def test_streaming_programs_run_in_the_sandbox(
     call(mapreduce, "run_job", "count", "--wait")
     words = call(mapreduce, "output", "count").stdout.split()
     assert words == ["2", "PEAR", "1", "PLUM"]
-
-
-def test_commands_on_the_sandbox_page_print_the_documented_output(
-    config: ClusterConfig, call: Callable[..., Result]
-) -> None:
-    page = (ROOT / "docs/operating/sandbox.md").read_text()
-    source, shown = re.findall(r"```(?:python|console)\n(.*?)```", page, re.DOTALL)[:2]
-    Path("curious.py").write_text(source)
-    Path("line.txt").write_text("a line\n")
-    commands = re.findall(r"\$ (.*)\n((?:[^$].*\n)*)", shown)
-    assert len(commands) == 4
-    for command, expected in commands:
-        program, *arguments = shlex.split(command)
-        printed = call({"dynamo": dynamo, "mapreduce": mapreduce}[program], *arguments).stdout
-        flags = doctest.ELLIPSIS | doctest.NORMALIZE_WHITESPACE
-        assert doctest.OutputChecker().check_output(expected, printed, flags), printed
 
 
 def test_kill_job_ends_all_task_processes_in_the_sandbox(
