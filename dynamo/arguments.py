@@ -22,7 +22,7 @@ FOREVER_S = 1e10
 
 def check_key(key: str) -> str:
     if not isinstance(key, str) or not key:
-        raise RequestError(f"a key is a string of 1 to {KEY_LIMIT_BYTES:,} bytes, not {key!r}")
+        raise RequestError(f"a key must be a string of 1 to {KEY_LIMIT_BYTES:,} bytes, not {key!r}")
     if type(key) is str and key.isascii():
         size_bytes = len(key)
     else:
@@ -35,7 +35,7 @@ def check_key(key: str) -> str:
 
 def check_value(value: bytes) -> bytes:
     if not isinstance(value, bytes):
-        raise RequestError(f"a value is bytes, not {type(value).__name__}; encode it first")
+        raise RequestError(f"a value must be bytes, not {type(value).__name__}; encode it first")
     if len(value) > VALUE_LIMIT_BYTES:
         raise TooLarge("value", len(value), VALUE_LIMIT_BYTES)
     return value if type(value) is bytes else bytes(memoryview(value))
@@ -43,7 +43,7 @@ def check_value(value: bytes) -> bytes:
 
 def check_string(name: str, string: str) -> str:
     if not isinstance(string, str):
-        raise RequestError(f"{name} is a string, not {reprlib.repr(string)}")
+        raise RequestError(f"{name} must be a string, not {reprlib.repr(string)}")
     try:
         # `str(string)` would return the name of an enum's member instead of its value.
         return string.encode().decode()
@@ -55,7 +55,8 @@ def check_context(name: str, context: Context) -> Context:
     """Return a copy of `context`, which the caller can't change while its put is in progress."""
     if not isinstance(context, Mapping) or not all(map(_is_integer, context.values())):
         raise RequestError(
-            f"{name} is the attribute `context` of a get's result, not {reprlib.repr(context)}"
+            f"`{name}` must be the `context` attribute of a get's result, not "
+            f"{reprlib.repr(context)}"
         )
     return {check_string(f"a key of {name}", actor): int(count) for actor, count in context.items()}
 
@@ -69,13 +70,15 @@ def check_replicas(name: str, count: int | None) -> int:
         return 0
     number = count.value if isinstance(count, Enum) else count
     if not _is_integer(number):
-        raise RequestError(f"{name} is a number of replicas, not {reprlib.repr(count)}")
+        raise RequestError(f"`{name}` must be a number of replicas, not {reprlib.repr(count)}")
     return int(number)
 
 
 def check_limit(limit: int) -> int:
     if not _is_integer(limit) or limit < 0:
-        raise RequestError(f"limit is a number of keys, 0 or more, not {reprlib.repr(limit)}")
+        raise RequestError(
+            f"`limit` must be a number of keys, 0 or more, not {reprlib.repr(limit)}"
+        )
     return int(limit)
 
 
@@ -84,14 +87,14 @@ def check_timeout(name: str, seconds: float | None) -> float:
     if not seconds:
         return 0.0
     if not _is_real(seconds):
-        raise RequestError(f"{name} is a number of seconds, not {reprlib.repr(seconds)}")
+        raise RequestError(f"`{name}` must be a number of seconds, not {reprlib.repr(seconds)}")
     # A deadline of NaN never passes, so NaN is treated like infinity.
     return float(max(seconds, -FOREVER_S)) if seconds < FOREVER_S else FOREVER_S
 
 
 def check_ttl(ttl_s: float) -> float:
     if not (_is_real(ttl_s) and 0 < ttl_s < FOREVER_S):
-        raise RequestError(f"ttl_s is a number of seconds above 0, not {ttl_s!r}")
+        raise RequestError(f"`ttl_s` must be a number of seconds above 0, not {ttl_s!r}")
     return float(ttl_s)
 
 

@@ -84,7 +84,7 @@ class TooLarge(RequestError):
     def __init__(self, what: str, size_bytes: int, limit_bytes: int) -> None:
         remedies = {
             "key": "shorten the key",
-            "siblings": "get the key and put with its context, which replaces them",
+            "siblings": "get the key and put with its context, which replaces the siblings",
         }
         remedy = remedies.get(what, "store it as a file: `dynamo put PATH /name`")
         super().__init__(
@@ -289,7 +289,11 @@ class OutcomeUnknown(Unreachable):
             "or may come from a faster clock; get the key and decide again, and check the clocks "
             "with `dynamo status`"
         )
-        why = f"{reason}; before any retry, `get_current` settles it" if reason else overtaken
+        why = (
+            f"{reason}; call `get_current` to find out what happened before you retry"
+            if reason
+            else overtaken
+        )
         super().__init__(f"the outcome of the {operation} of {key!r} is unknown: {why}")
         self.operation = operation
         self.key = key

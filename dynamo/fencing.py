@@ -133,8 +133,8 @@ class FencedStore(Store):
 
     def _swap(self, key: str, version: str, value: bytes | None, options: PutOptions) -> str:
         raise RequestError(
-            f"a compare-and-set of {key!r} can't be fenced: its time would exceed all that it has "
-            "read, also the writes of a successor; put the key instead"
+            f"a compare-and-set of {key!r} can't be fenced: its timestamp would be later than "
+            "every write that it has read, including a successor's writes; put the key instead"
         )
 
     def _read_current(

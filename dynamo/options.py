@@ -85,10 +85,12 @@ class PutOptions(msgspec.Struct, frozen=True):
         force_setattr(self, "ephemeral", bool(self.ephemeral))
         force_setattr(self, "if_absent", bool(self.if_absent))
         if self.ephemeral and self.ttl_s is None:
-            raise RequestError("an ephemeral put needs ttl_s, the seconds after which it expires")
+            raise RequestError(
+                "an ephemeral put needs `ttl_s`, the number of seconds after which it expires"
+            )
         conditions = (self.context is not None, self.if_absent, self.if_context is not None)
         if sum(conditions) > 1:
-            raise RequestError("give only one of context, if_absent and if_context")
+            raise RequestError("give only one of `context`, `if_absent` and `if_context`")
 
     @property
     def seen(self) -> Context | None:
@@ -109,5 +111,6 @@ def check_resolver(resolver: Resolver) -> None:
     """Raise `RequestError` if `resolver` is invalid."""
     if resolver not in ("siblings", "last_write") and not callable(resolver):
         raise RequestError(
-            f'a resolver is "siblings", "last_write" or a function of the values, not {resolver!r}'
+            '`resolver` must be "siblings", "last_write" '
+            f"or a function of the values, not {resolver!r}"
         )

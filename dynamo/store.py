@@ -391,8 +391,8 @@ class Store:
             value = check_value(value)
         if version is not None and not register.is_version(version):
             raise RequestError(
-                "a version is None, or a result of compare_and_set, or get_current(key).version, "
-                f"not {version!r}"
+                "`version` must be None, the result of `compare_and_set`, or "
+                f"`get_current(key).version`, not {version!r}"
             )
         options = PutOptions(timeout_s=timeout_s, ttl_s=ttl_s)
         expected = check_string("version", version or register.ABSENT)

@@ -36,7 +36,7 @@ class Damaged(CorruptData):
     def __init__(self, url: str, name: str, problem: str) -> None:
         super().__init__(
             f"the backup is damaged: {name} {problem}; `dynamo backup {url} --verify` lists all "
-            "damage, the files that it hurts, and the backups that are whole"
+            "damage, the affected files, and the backups that are intact"
         )
         self.name = name
         self.problem = problem
@@ -80,7 +80,7 @@ class Folder:
         if not numbers and self.names(LOCKS):
             raise RequestError(
                 f"the only backup at {self.url} is unfinished; `dynamo backup {self.url}` "
-                "continues it, while its cluster runs"
+                "continues it if the cluster is still running"
             )
         if not numbers:
             raise RequestError(f"there is no backup at {self.url}")

@@ -13,7 +13,7 @@ from dynamo.files import index
 from dynamo.files.chunks import Expected, expected_of
 from dynamo.files.manifest import Extent, Manifest, route_of
 
-OTHER_CONTENTS = "has other contents than its file had"
+OTHER_CONTENTS = "does not match the file that was backed up"
 
 Choice = Callable[[list[SavedKey]], list[SavedKey]]
 

@@ -63,8 +63,8 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
     def confirm() -> None:
         if name not in folder.names(LOCKS):
             raise DynamoError(
-                f"another process has taken over {folder.url}, as this one was silent for "
-                f"{STALE_S:g} s; run the command again"
+                f"another process has taken over {folder.url}, because this process did not renew "
+                f"its lock for {STALE_S:g} s; run the command again"
             )
 
     def renew() -> None:
@@ -101,8 +101,8 @@ def _take_over(folder: Folder, own: str) -> None:
         if (holder := _holder_of(folder, name)) and holder.is_active:
             folder.delete([own])
             raise DynamoError(
-                f"process {holder.pid} on {holder.host} is writing to {folder.url}; wait for "
-                f"its end. If it was killed, the folder is free after {STALE_S:g} s"
+                f"process {holder.pid} on {holder.host} is writing to {folder.url}; wait until it "
+                f"has finished. If it was killed, its lock expires after {STALE_S:g} s"
             )
     folder.delete(others)
 

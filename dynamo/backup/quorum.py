@@ -64,7 +64,10 @@ def _awaiting_hints(live: Mapping[str, Status], older_than_s: float) -> set[str]
 
 
 def _unread_warning(names: str) -> str:
-    return f"{names} could not be read in full; writes that no other owner has are missing"
+    return (
+        f"{names} could not be read in full; the backup lacks any writes that no other node has "
+        "stored"
+    )
 
 
 def _quorum(live: Mapping[str, Status], behind: set[str]) -> Quorum:

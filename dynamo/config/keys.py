@@ -257,10 +257,17 @@ CLUSTER_KEYS = (
         "latency_target_ms",
         milliseconds_or_off,
         "100",
-        "bulk work yields to keep 99% of an application's requests below this; 0: off",
+        "bulk work is throttled to keep 99% of an application's requests below this latency; 0: "
+        "off",
     ),
     Key("fsync", yes_or_no, "yes", "yes: a put is on the disk before it is acknowledged"),
-    Key("reserve_mb", count, "64", "MiB kept free on a node's disk; with less it adds no data"),
+    Key(
+        "reserve_mb",
+        count,
+        "64",
+        "MiB kept free on a node's disk; with less free space, the node accepts only reads and "
+        "deletes",
+    ),
     Key("engine", ENGINE, None, "leveldb or rocksdb; default: LevelDB if it is installed"),
     Key(
         "reap_after_s",
@@ -277,7 +284,12 @@ CLUSTER_KEYS = (
         "reap_after_s",
     ),
     Key("cache_mb", count, str(CACHE_MB), "MiB of finished work that is kept for --reuse"),
-    Key("cache_days", count, str(CACHE_DAYS), "days for which it is kept after its last use"),
+    Key(
+        "cache_days",
+        count,
+        str(CACHE_DAYS),
+        "days for which work that is kept for --reuse remains after its last use",
+    ),
     Key(
         "preempt_after_s",
         seconds_or_never,
@@ -305,8 +317,10 @@ NODE_KEYS = (
     Key("address", address, REQUIRED, "host:port at which others call the node"),
     LISTEN,
     Key("host", name_of, None, "the machine it runs on; default: the host of its address"),
-    Key("zone", name_of, None, "what fails together with it: its rack, room or data centre"),
-    Key("capacity", capacity, None, "its space, such as 500 GB, or a weight; default 1"),
+    Key("zone", name_of, None, "the rack, room or data centre whose nodes may fail together"),
+    Key(
+        "capacity", capacity, None, "the node's disk space, such as 500 GB, or a weight; default 1"
+    ),
     Key("data", folder, None, "the node's folder, relative to this file; default data/NAME"),
     Key("engine", ENGINE, None, "leveldb or rocksdb; default: as in [cluster]"),
     METRICS,
@@ -345,7 +359,12 @@ WORKER_KEYS = (
     Key("memory_mb", count, None, "MiB of memory for all its tasks; default: no limit"),
     Key("disk_mb", count, None, "MiB of scratch files for all its tasks; default: no limit"),
     Key("open_files", files, None, "open files of each process of a task; default: no limit"),
-    Key("processes", count, None, "processes of each task, with its own; default: no limit"),
+    Key(
+        "processes",
+        count,
+        None,
+        "processes of each task, including the task's own process; default: no limit",
+    ),
 )
 GATEWAY_KEYS = (
     Key("address", address, REQUIRED, "host:port at which S3 clients call the gateway"),
@@ -355,14 +374,24 @@ GATEWAY_KEYS = (
         "certificate", file, None, "PEM file with its certificates for HTTPS, relative to this file"
     ),
     Key("private_key", file, None, "PEM file with the key of the certificate"),
-    Key("strict_listings", yes_or_no, "no", "listings of half a job's output fail"),
+    Key(
+        "strict_listings",
+        yes_or_no,
+        "no",
+        "yes: listing a folder fails while a job is publishing its output there",
+    ),
     METRICS,
 )
 HOST_KEYS = (
     Key("ssh", ssh_target, None, "its name for ssh, NAME or USER@NAME; default: the host's name"),
     Key("ssh_options", words, None, "further options for ssh, such as -p 2222"),
     Key("folder", folder, None, "the folder of cluster.ini there; default: the same path as here"),
-    Key("python", folder, None, "a Python there with this package; default: run `mapreduce`"),
+    Key(
+        "python",
+        folder,
+        None,
+        "a Python interpreter on that host that has this package; default: run `mapreduce`",
+    ),
 )
 KEYS: Mapping[str, tuple[Key, ...]] = {
     "cluster": CLUSTER_KEYS,

@@ -119,7 +119,9 @@ def _limits(section: Section, slots: int) -> LimitsConfig:
     limits = {key: section.get(key) for key in LIMITS if section.has(key)}
     if limits and mode == "none":
         key = next(iter(limits))
-        raise section.error(key, "it needs a sandbox: add sandbox = limits, or sandbox = bwrap")
+        raise section.error(
+            key, "this limit needs a sandbox: add sandbox = limits, or sandbox = bwrap"
+        )
     if mode == "limits" and not limits:
         raise section.error("sandbox", f"there are no limits; add any of {', '.join(LIMITS)}")
     if section.has("memory") and "memory_mb" in limits:

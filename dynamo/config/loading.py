@@ -140,7 +140,9 @@ def _check_capacities(sections: list[Section]) -> None:
     for section in sections:
         if sized and section not in sized:
             raise section.error(
-                "", f"it needs a capacity such as 500 GB, because {sized[0].title} has a size"
+                "",
+                f"it needs a capacity such as 500 GB, because {sized[0].title} gives its "
+                "capacity as a size",
             )
 
 

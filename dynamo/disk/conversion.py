@@ -59,7 +59,7 @@ def _copy_folder(
         if usage.free_bytes is not None and usage.free_bytes < usage.used_bytes:
             raise ReadOnly(
                 f"a copy of {folder} needs about {usage.used_bytes >> 20:,} MiB, but only "
-                f"{usage.free_bytes >> 20:,} MiB are free there; make room"
+                f"{usage.free_bytes >> 20:,} MiB are free there; free some disk space"
             )
         new = new_disk(target, fsync=True)
         try:

@@ -182,7 +182,9 @@ def locked(folder: Path) -> Iterator[None]:
         try:
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
-            raise NodeFailed(f"{folder} is in use by a node or a conversion: stop that") from error
+            raise NodeFailed(
+                f"{folder} is in use by a node or a conversion: stop that process first"
+            ) from error
         yield
 
 
@@ -207,7 +209,7 @@ class Anchor:
             is_in_place = not isinstance(error, FileNotFoundError | NotADirectoryError)
         if not is_in_place:
             raise NodeFailed(
-                f"the folder {self._folder} has gone away under its node: it was deleted or moved, "
-                "or a disk was mounted or unmounted there; put the disk with the node's data in "
-                "place, and start the node again"
+                f"the folder {self._folder} has gone away while its node was running: it was "
+                "deleted or moved, or a disk was mounted or unmounted there; put the disk with "
+                "the node's data in place, and start the node again"
             )

@@ -22,7 +22,7 @@ That threshold is clamped to the range `LOW_BYTES`.
 """
 RESERVE_INODES = 1024
 """The inodes kept free for the engine's own files, capped at a quarter of all inodes."""
-REMEDY = "delete files or keys, or make room there"
+REMEDY = "delete files or keys, or free other space on that disk"
 
 
 class FreeSpace(NamedTuple):
@@ -62,7 +62,7 @@ class FreeSpace(NamedTuple):
         free_bytes = disk.f_bavail * disk.f_frsize
         if free_bytes < min(MIN_FREE_BYTES, self.reserve_bytes):
             needed_bytes = max(needed_bytes, MIN_FREE_BYTES)
-            remedy = "even deletes need more: make room there"
+            remedy = "even deletes fail until you free other space on that disk"
         if free_bytes < needed_bytes:
             raise ReadOnly(
                 f"the disk of {self.folder} is full: {mib(free_bytes)} are free, "

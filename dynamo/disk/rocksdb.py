@@ -139,7 +139,7 @@ def _batch(writes: Sequence[Write]) -> WriteBatch:
         elif isinstance(value, bytes):
             batch.put(key, value)
         else:
-            raise TypeError(f"a value is bytes, not {type(value).__name__}")
+            raise TypeError(f"a value must be bytes, not {type(value).__name__}")
     return batch
 
 

@@ -94,7 +94,7 @@ def section_in(reading: Reading, wanted: Expected, depth: int) -> Manifest:
         section = msgspec.msgpack.decode(data, type=Manifest)
         if section.depth == depth and _keeps_to_its_owner(wanted, section):
             return section
-    raise CorruptData(f"chunk {wanted.key} is not the part of an index that its file takes it for")
+    raise CorruptData(f"chunk {wanted.key} is not the index section that its file expects")
 
 
 def _keeps_to_its_owner(wanted: Expected, section: Manifest) -> bool:

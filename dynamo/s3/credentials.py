@@ -86,8 +86,8 @@ def issue(store: Store, servers: KeyFile, name: str) -> tuple[Credentials, KeyFi
     ]
     if not own_keys:
         raise RequestError(
-            f"{name} has no valid key; make one with `mapreduce keys add {name}`, or for a tool "
-            "name its buckets with --bucket"
+            f"{name} has no valid key; make one with `mapreduce keys add {name}`, or add --bucket "
+            "to create credentials that are limited to certain buckets"
         )
     return _add(store, servers, name, own_keys[0].role, ())
 
@@ -105,7 +105,8 @@ def issue_for_tool(
             continue
         if not user.buckets:
             raise RequestError(
-                f"{name} is a user, whose key reads everything; give the tool a name of its own"
+                f"{name} is a user, whose key can read all buckets; choose a new name for "
+                "credentials that are limited to certain buckets"
             )
         if (user.role, user.buckets) != (role, wanted):
             raise RequestError(

@@ -299,7 +299,10 @@ def _check(cluster: ClusterState, change: Change, proposer: str) -> None:
     if node in ring_state.dead:
         raise ValueError(f"{node} is already declared dead")
     if change.kind is ChangeKind.REMOVE and node == proposer:
-        raise ValueError(f"{node} answers, so it is not dead; `dynamo leave {node}` loses nothing")
+        raise ValueError(
+            f"{node} answers, so it is not dead; `dynamo leave {node}` removes it without losing "
+            "data"
+        )
     _check_stay(ring_state, (*ring_state.staged, change))
 
 
@@ -314,8 +317,8 @@ def _check_stay(ring_state: RingState, staged: Sequence[Change]) -> None:
     leaves = any(change.kind is ChangeKind.LEAVE for change in gone)
     if leaves and len(gone) > 1 and len(stay) < ring_state.n:
         raise ValueError(
-            f"only {len(stay)} would remain, and each key has {ring_state.n} replicas: "
-            f"below {ring_state.n} members they must leave one at a time"
+            f"only {len(stay)} would remain, and each key has {ring_state.n} replicas: to shrink "
+            f"the cluster below {ring_state.n} members, let the nodes leave one at a time"
         )
 
 

@@ -13,7 +13,7 @@ from dynamo.values.versions import Siblings
 
 ABSENT = ""
 """The version of a key without a value."""
-NOT_EPHEMERAL = "compare-and-set is not for ephemeral keys"
+NOT_EPHEMERAL = "compare-and-set can't be used on a key that has an ephemeral value"
 """The error message for a compare-and-set on an ephemeral key.
 
 Nodes drop ephemeral keys independently, so an old proposal could bring such a key back.

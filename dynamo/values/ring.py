@@ -85,7 +85,7 @@ class Ring:
     def __post_init__(self) -> None:
         count = len(self.owners)
         if count == 0 or count & (count - 1):
-            raise ValueError(f"a ring has a power of two partitions, not {count}")
+            raise ValueError(f"the number of partitions must be a power of two, not {count}")
 
     @cached_property
     def members(self) -> tuple[str, ...]:

@@ -340,7 +340,7 @@ class Connection:
             problem = f"ended before it answered {method}"
         raise Unanswered(
             f"the master at {route.address} {problem}; "
-            "it may still have carried it out: see `mapreduce jobs`"
+            "the call may still have taken effect: see `mapreduce jobs`"
         )
 
     def _call_one(

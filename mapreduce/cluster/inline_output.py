@@ -63,7 +63,7 @@ def read(store: Store, record: JobRecord) -> list[Part]:
     data = sent or store.get(store_keys.inline_output(record.run)).value
     if not data:
         raise JobError(
-            f"the result of job {record.name!r} is gone: that of a small action is kept for "
-            f"{KEPT_S / 3600:g} hours; run the action again"
+            f"the result of job {record.name!r} is gone: small results of dataset actions are "
+            f"kept for only {KEPT_S / 3600:g} hours; run the action again"
         )
     return msgspec.msgpack.decode(data, type=list[Part])

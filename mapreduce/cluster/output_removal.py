@@ -41,8 +41,8 @@ def remove(store: Store, record: JobRecord, spec: JobSpec | None) -> str | None:
         folder.remove(name)
     folder.unmark()
     return (
-        f"{record.output} keeps {', '.join(sorted(foreign))}, which job {record.name} is not "
-        "known to have written"
+        f"{record.output} still contains {', '.join(sorted(foreign))}, which job {record.name} is "
+        "not known to have written"
     )
 
 

@@ -318,7 +318,7 @@ def test_a_plain_value_under_a_path_is_read_with_raw(dynamo: Dynamo, store: Memo
         (("delete", "-r", "colour"), "dynamo delete -r /out/wc"),
         (("get", "k" * 1025), "over the limit of 1,024"),
         (("put", "key", "1", "--ttl", "soon"), "'soon' is not a duration; write 500ms"),
-        (("put", "key", "1", "--ephemeral"), "needs ttl_s"),
+        (("put", "key", "1", "--ephemeral"), "needs `ttl_s`"),
         (("put", "cluster.ini", "/a", "--ttl", "1h"), "--ttl: for plain keys only"),
         (("put", "key", "1", "--w", "0"), "--w"),
         (("ls", "--config", "none.ini"), "none.ini: no such file"),

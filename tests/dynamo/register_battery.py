@@ -55,7 +55,7 @@ class RegisterBattery:
 
     @pytest.mark.parametrize("version", ["", "green", b"0123456789abcdef", {}])
     def test_compare_and_set_rejects_a_malformed_version(self, store, key, version):
-        with pytest.raises(RequestError, match="a version is None, or a result of"):
+        with pytest.raises(RequestError, match="`version` must be None, the result of"):
             store.compare_and_set(key, version, b"value")
 
     @pytest.mark.slow

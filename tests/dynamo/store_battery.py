@@ -85,9 +85,9 @@ class StoreBattery(RegisterBattery):
             assert [member.name for member in result] == ["COLOUR"]
 
     def test_wrong_context_or_prefix_is_refused(self, store: Store, at: str) -> None:
-        with pytest.raises(RequestError, match="the attribute `context` of a get's result"):
+        with pytest.raises(RequestError, match="the `context` attribute of a get's result"):
             store.put(at, b"", context=store.get(at))
-        with pytest.raises(RequestError, match="prefix is a string, not b'cart'"):
+        with pytest.raises(RequestError, match="prefix must be a string, not b'cart'"):
             store.list(b"cart")
         with pytest.raises(RequestError, match="can't be written as UTF-8"):
             store.list(at, after="\ud800")
@@ -176,10 +176,10 @@ class StoreBattery(RegisterBattery):
     @pytest.mark.parametrize(
         ("options", "text"),
         [
-            ({"ttl_s": 0}, "ttl_s is a number of seconds above 0"),
-            ({"ttl_s": -1.0}, "ttl_s is a number of seconds above 0"),
-            ({"ttl_s": float("nan")}, "ttl_s is a number of seconds above 0"),
-            ({"ephemeral": True}, "needs ttl_s"),
+            ({"ttl_s": 0}, "`ttl_s` must be a number of seconds above 0"),
+            ({"ttl_s": -1.0}, "`ttl_s` must be a number of seconds above 0"),
+            ({"ttl_s": float("nan")}, "`ttl_s` must be a number of seconds above 0"),
+            ({"ephemeral": True}, "needs `ttl_s`"),
             ({"if_absent": True, "context": NOTHING_SEEN}, "give only one of"),
             ({"if_absent": True, "if_context": NOTHING_SEEN}, "give only one of"),
         ],
@@ -236,7 +236,7 @@ class StoreBattery(RegisterBattery):
         assert merged.values == (b"eggs milk",)
         store.put(at + "key", b"eggs milk", context=merged.context)
         assert store.get(at + "key").values == (b"eggs milk",)
-        with pytest.raises(RequestError, match="a resolver is"):
+        with pytest.raises(RequestError, match="`resolver` must be"):
             store.get(at + "key", resolver="newest")  # type: ignore[arg-type]
 
     # Deletes ---------------------------------------------------------------------------------
@@ -322,7 +322,7 @@ class StoreBattery(RegisterBattery):
         assert (names(limit=2), names(limit=0)) == (["a", "b|"], [])
         assert names(delimiter="|") == ["a", "b|", "d"]
         assert names(delimiter="|", after=at + "b|") == ["d"]
-        with pytest.raises(RequestError, match="limit is a number of keys"):
+        with pytest.raises(RequestError, match="`limit` must be a number of keys"):
             names(limit=-1)
 
     def test_listing_of_several_pages_is_complete(self, store: Store, at: str) -> None:
@@ -371,7 +371,7 @@ class StoreBattery(RegisterBattery):
 
     @pytest.mark.parametrize("value", ["text", None, 5, bytearray(b"1")])
     def test_non_bytes_value_is_refused(self, store: Store, at: str, value: bytes) -> None:
-        with pytest.raises(RequestError, match="a value is bytes, not"):
+        with pytest.raises(RequestError, match="a value must be bytes, not"):
             store.put(at + "key", value)
         assert store.get(at + "key").values == ()
 
@@ -415,7 +415,7 @@ class StoreBattery(RegisterBattery):
 
     def test_compare_and_set_refuses_an_ephemeral_key(self, store: Store, at: str) -> None:
         store.put(at + "key", b"1", ttl_s=1000, ephemeral=True)
-        with pytest.raises(RequestError, match="not for ephemeral keys"):
+        with pytest.raises(RequestError, match="has an ephemeral value"):
             store.compare_and_set(at + "key", None, b"2")
 
     @pytest.mark.parametrize("ephemeral", [False, True])

@@ -108,8 +108,9 @@ class Folders(NamedTuple):
             return None
         return OverQuota(
             f"{folder} has reached its quota of {_format_size(rule.quota_bytes)}: it had "
-            f"{_format_size(used_bytes)} at the last count; delete files there and wait for the "
-            f"next count, or ask an administrator for `dynamo folder {folder} --quota SIZE`"
+            f"{_format_size(used_bytes)} when it was last measured; delete files there and wait "
+            f"for the next measurement, or ask an administrator for `dynamo folder {folder} "
+            "--quota SIZE`"
         )
 
     def rule_left_behind(self, folder: str, target: str) -> str:
@@ -123,8 +124,8 @@ class Folders(NamedTuple):
         options += [f"--allow {writer}" for writer in rule.writers]
         options += [] if rule.quota_bytes is None else [f"--quota {rule.quota_bytes}"]
         return (
-            f"the rule of {folder} stays with that name; an administrator can give it to {top} "
-            f"with `dynamo folder {top} {' '.join(options)}`"
+            f"the rule of {folder} does not move with the folder; an administrator can set the "
+            f"same rule for {top} with `dynamo folder {top} {' '.join(options)}`"
         )
 
     def warnings(self) -> list[str]:

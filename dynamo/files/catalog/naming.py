@@ -90,7 +90,7 @@ def publish(
     The leases are checked both before and after the puts. Returns the errors by path.
     """
     all_leases = set(map(keys.lease_of, keys.uploads_in(manifests.values())))
-    reason = "its upload was silent for longer than reap_after_s"
+    reason = "its upload was interrupted for longer than `reap_after_s`"
     try:
         held = {path: leases_of(store, manifest) for path, manifest in manifests.items()}
         all_leases.update(*held.values())

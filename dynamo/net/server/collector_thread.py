@@ -2,6 +2,9 @@
 
 The census measures the folders that have rules. Every node has this thread, but it only
 works on one of them: the first by name among the members that are up.
+
+The interval between the collector's rounds is a quarter of `reap_after_s` or of `keep_deleted_s`,
+whichever is shorter. If a census fails, the previous sizes remain in use.
 """
 
 import logging
@@ -142,7 +145,7 @@ class _Service:
 
     def _note_failure(self, error: DynamoError) -> None:
         if not self._is_failing and not self._stopped.is_set():
-            log.warning("unnamed chunks stay until all replicas answer: %s", error)
+            log.warning("unused chunks are not deleted until all replicas answer: %s", error)
         self._is_failing = True
 
     def _connected(self, addresses: list[str]) -> tuple[Client, Collector]:

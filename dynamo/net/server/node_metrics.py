@@ -73,7 +73,8 @@ METRICS = (
     ),
     _gauge(
         "dynamo_bulk_yielding",
-        "1 while that application is late, so that all bulk work on this node yields.",
+        "1 while an application's latency is near its target, so that this node throttles all "
+        "bulk work.",
         lambda s: s["bulk_work"]["yields"],
     ),
     _gauge(
@@ -84,7 +85,7 @@ METRICS = (
     Metric(
         "counter",
         "dynamo_bulk_rest_seconds_total",
-        "The sum of the rests that bulk requests, repairs and sweeps have taken for applications.",
+        "Total time that bulk requests, repairs and sweeps have paused in favour of applications.",
         lambda s: s["bulk_work"]["rested_s"],
     ),
     # The disk
@@ -139,7 +140,7 @@ METRICS = (
     ),
     _gauge(
         "dynamo_partitions_unknown",
-        "Those of them that can't be copied, because too many owners lack their data.",
+        "Partitions that this node can't copy, because too many owners lack their data.",
         lambda s: len(s["anti_entropy"]["unknown"]),
     ),
     _gauge(

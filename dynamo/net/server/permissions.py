@@ -130,7 +130,7 @@ def filter_frame(frame: Frame, refusal: Refusal) -> tuple[Frame, list[Envelope]]
     refused = []
     for envelope in frame.envelopes:
         if envelope.sender != frame.address:
-            reason = "only members of the cluster can send requests in another name"
+            reason = "only members of the cluster can send requests on behalf of another sender"
         else:
             reason = refusal(envelope.message)
         if reason:

@@ -221,7 +221,10 @@ class Connection:
 
         ZeroMQ's I/O thread may have held the monitor's lock at the time of the fork.
         """
-        self.lost = ConnectionLost, f"the connection to {self._address} is of the parent process"
+        self.lost = (
+            ConnectionLost,
+            f"the connection to {self._address} belongs to the parent process",
+        )
         self._close_sockets()
 
     def _close_sockets(self) -> None:

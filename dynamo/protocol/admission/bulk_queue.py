@@ -79,7 +79,10 @@ class BulkQueue:
         request: BulkRequest = envelope.message  # type: ignore[assignment]
         limits = self._settings
         if self.waiting >= limits.pending_limit or self._held_bytes >= limits.pending_bytes:
-            detail = f"{self.waiting:,} bulk requests wait on {envelope.receiver}; send less"
+            detail = (
+                f"{self.waiting:,} bulk requests wait on {envelope.receiver}; send fewer requests "
+                "at a time"
+            )
             return [envelope.decline(ErrorReason.OVERLOADED, detail)]
         if not self._queues:
             self._controller.resume(now)

@@ -153,7 +153,10 @@ class Coordinator(Requester):
     def _on_put(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         put: Put = envelope.message  # type: ignore[assignment]
         if any(item.key.startswith(RECORDS) for item in put.items):
-            return envelope.refuse(ErrorReason.KEY, "the store keeps keys like this for itself")
+            return envelope.refuse(
+                ErrorReason.KEY,
+                "keys with this prefix are reserved for the store; choose another key",
+            )
         if put.round:
             return self._on_round(envelope, put, put.round, now)
         ring = self._view.ring

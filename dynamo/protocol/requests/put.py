@@ -282,4 +282,4 @@ def ephemeral_conflict(copy: Siblings | None) -> tuple[ErrorReason, str] | None:
     if copy is None or not copy.context or is_ephemeral(copy):
         return None
     detail = "the key has, or had, a persistent value; an ephemeral put needs a key of its own"
-    return ErrorReason.KEY, f"{detail}, or put it with ttl_s alone"
+    return ErrorReason.KEY, f"{detail}, or put it with `ttl_s` but without `ephemeral`"

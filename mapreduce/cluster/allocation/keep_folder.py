@@ -35,13 +35,16 @@ class Kept:
         """
         make_private(self._folder)
         if any(self._folder.iterdir()) and not self.lock.exists():
-            raise RequestError(f"{self._folder} has other files: give --keep a new folder")
+            raise RequestError(
+                f"{self._folder} contains unrelated files: pass a new or empty folder to --keep"
+            )
         with self.lock.open("ab") as file:
             try:
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise RequestError(
-                    f"another cluster uses {self._folder}: wait for it, or --keep another folder"
+                    f"another cluster uses {self._folder}: wait until it has ended, or pass "
+                    "another folder to --keep"
                 ) from None
             except OSError as error:
                 raise RequestError(

@@ -43,8 +43,8 @@ def declared(
     if gpu_restriction and gpus[index] and last > len(machine.gpu_devices):
         raise ConfigError(
             f"worker {me.name} does not start: the workers of its machine declare {sum(gpus)} "
-            f"GPUs, but {gpu_restriction} has {len(machine.gpu_devices)}; lower `gpus`, or "
-            "give it more"
+            f"GPUs, but {gpu_restriction} has {len(machine.gpu_devices)}; lower `gpus`, or make "
+            "more GPUs available"
         )
     devices = machine.gpu_devices if gpu_restriction else tuple(map(str, range(last)))
     return {

@@ -9,8 +9,8 @@ from mapreduce.cluster.connection import PATIENCE_S
 LIMIT_S = PATIENCE_S + 60.0
 """A run is abandoned after this long without a poll. The margin covers the client's last try."""
 REASON = (
-    f"no program has waited for its result for {LIMIT_S / 60:g} minutes; a job goes on without its "
-    "program if it has an output, or is submitted"
+    f"no program has waited for its result for {LIMIT_S / 60:g} minutes; to let a job continue "
+    "without its program, give the job an output path, or submit it"
 )
 
 

@@ -53,8 +53,9 @@ class KeyWriter:
         if deleted := self._commit.progress.deleted:
             stale += f" (at least {deleted:,} were deleted)"
         return (
-            f"the job wrote {at_least}{self._commit.progress.written:,} of {self._total:,} keys to "
-            f"{self._run.spec.output}, which stay; running it again writes all{stale}"
+            f"the job wrote {at_least}{self._commit.progress.written:,} of {self._total:,} keys "
+            f"to {self._run.spec.output}, and these keys are not removed; running the job again "
+            f"writes all keys{stale}"
         )
 
     def _reason_to_keep_stale(self) -> str:

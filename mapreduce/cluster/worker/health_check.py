@@ -45,7 +45,8 @@ def _disk_trouble(limits: WorkerLimits) -> str:
             file.write(b"\0")
     except OSError as error:
         return (
-            f"it can't write temporary files ({error}): make room, or start it with another TMPDIR"
+            f"it can't write temporary files ({error}): free some disk space, or start the worker "
+            "with another TMPDIR"
         )
     return ""
 

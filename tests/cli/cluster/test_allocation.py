@@ -55,7 +55,7 @@ def test_keep_option_refuses_a_folder_that_is_locked_or_has_other_files():
     with Kept(Path("kept")).locked():
         assert "another cluster uses" in refusal("--keep", "kept", "true")
     Path("kept/cluster.lock").rename("kept/thesis.tex")
-    assert "has other files" in refusal("--keep", "kept", "true")
+    assert "contains unrelated files" in refusal("--keep", "kept", "true")
 
 
 def test_keep_folder_discards_the_data_of_a_cluster_that_never_formed():

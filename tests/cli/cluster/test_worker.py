@@ -147,7 +147,7 @@ def test_joining_with_a_wrong_setting_a_wrong_address_or_a_user_key_is_refused(s
     join = "worker", "w", "--join", site.address
     monkeypatch.setenv("DYNAMO_KEY", str(site.key))
     refused = CliRunner().invoke(main, [*join, "--set", "memory_mb=512"])
-    failed(refused, 2, "Error: memory_mb = 512 in [worker w]: it needs a sandbox")
+    failed(refused, 2, "Error: memory_mb = 512 in [worker w]: this limit needs a sandbox")
     refused = CliRunner().invoke(main, ["worker", "--join", site.config.nodes[0].address])
     failed(refused, 2, "that is a store node")
     monkeypatch.setenv("DYNAMO_KEY", str(site.folder / "ann.key"))

@@ -49,7 +49,7 @@ def test_an_unknown_outcome_has_its_own_exit_code(dynamo, store):
 
     store._swap = silent
     result = dynamo("compare-and-set", "k", "absent", "v", "--json")
-    failed(result, 4, "n2 and n3 are down; before any retry, `dynamo get-current` settles it")
+    failed(result, 4, "n2 and n3 are down; call `dynamo get-current` to find out")
     assert json.loads(result.stdout) == {"outcome": "unknown"}
 
 

@@ -139,7 +139,7 @@ def test_plan_warns_if_too_few_members_remain_for_all_replicas(cluster: Growing)
     cluster.run("leave", "n2")
     warnings = "\n".join(cluster.found("plan")["warnings"])
     assert "every key has 2 replicas, not 3: only 2 members own partitions" in warnings
-    assert "below 3 members they must leave one at a time" in cluster.call("leave", "n3").output
+    assert "3 members, let the nodes leave one at a time" in cluster.call("leave", "n3").output
 
 
 @pytest.mark.parametrize(

@@ -244,7 +244,7 @@ def test_ring_and_explain_fail_immediately_if_the_cluster_is_down(
     ("arguments", "complaint"),
     [
         (["explain", "k" * 1025], "key of 1,025 bytes is over the limit"),
-        (["explain", ""], "a key is a string"),
+        (["explain", ""], "a key must be a string"),
         (["explain"], "Missing argument 'KEY'"),
         (["ring", "--svg", "."], "is a directory"),
     ],

@@ -201,7 +201,7 @@ def forged(store, upload, extent):
 def test_index_forged_by_a_task_cannot_read_or_delete_foreign_chunks(store):
     secret = write(store, "/secret", DATA[:100])
     file = forged(store, "job-1/4f2a", secret.extents[0])
-    with pytest.raises(CorruptData, match="not the part of an index"):
+    with pytest.raises(CorruptData, match="not the index section"):
         list(files.read_range(store, file, 0, 10))
     files.discard(store, file)
     assert read(store, "/secret") == DATA[:100]

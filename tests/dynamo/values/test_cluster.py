@@ -416,7 +416,7 @@ def test_below_n_members_nodes_leave_one_at_a_time() -> None:
     """With three replicas, a write may be stored only on the two nodes that would leave."""
     three = stable_cluster(NAMES[:3])
     one_leaves = stage(three, Change(ChangeKind.LEAVE, "n2"), "n1")
-    with pytest.raises(ValueError, match="below 3 members they must leave one at a time"):
+    with pytest.raises(ValueError, match="3 members, let the nodes leave one at a time"):
         stage(one_leaves, Change(ChangeKind.LEAVE, "n3"), "n1")
     replaced = Change(ChangeKind.REPLACE, "n3", by="n5", address="n5:1")
     assert stage(stage(three, replaced, "n1"), Change(ChangeKind.JOIN, "n6", address="n6:1"), "n1")

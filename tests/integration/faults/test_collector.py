@@ -211,7 +211,7 @@ def test_expired_upload_is_retried_from_a_file_but_fails_from_a_pipe(
             restart(processes, servers(config))
             wait_for_uploads(store, lambda left: not left, "the collector to give the uploads up")
     assert (file.returncode, bool(piped.returncode)) == (0, True)
-    assert "'/piped' was not written: its upload was silent" in capfd.readouterr().err
+    assert "'/piped' was not written: its upload was interrupted" in capfd.readouterr().err
     assert [b"".join(files.read(store, path)) for path in store.list("/")] == [DATA]
 
 

@@ -415,6 +415,6 @@ def test_moving_a_folder_warns_that_its_access_rule_is_not_moved(team, caplog):
     assert rules["/new"].quota_bytes == rules["/old"].quota_bytes
     assert "rule" not in admin.command("mv", "/new", "/old")
     admin.fs.mv("/old", "/newer", recursive=True)
-    assert "the rule of /old stays with that name" in caplog.text
+    assert "the rule of /old does not move with the folder" in caplog.text
     for folder in "/old", "/new":
         admin.command("folder", folder, "--clear")

@@ -95,7 +95,7 @@ def test_read_only_call_is_retried_if_the_master_exits(connection: Connection) -
 
 
 def test_state_changing_call_is_not_retried_if_the_master_exits(connection: Connection) -> None:
-    with pytest.raises(Unreachable, match="ended before it answered run_job; it may still have"):
+    with pytest.raises(Unreachable, match="ended before it answered run_job; the call may still"):
         connection.run_job("books")
 
 

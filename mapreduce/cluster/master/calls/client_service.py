@@ -249,8 +249,8 @@ class ClientService(Control):
                 continue
             if path.startswith(other_path) or other_path.startswith(path):
                 raise JobError(
-                    f"job {other.name!r} is running and writes to {other.output!r}: name another "
-                    f"output than {job.output!r}, or wait for the end of that job"
+                    f"job {other.name!r} is running and writes to {other.output!r}: choose an "
+                    f"output other than {job.output!r}, or wait until that job has ended"
                 )
 
     def run_job(self, name: str) -> JobRecord:

@@ -89,7 +89,9 @@ class Control(queries.Queries):
             )
         id = TaskId(running[step], wanted.kind, wanted.number)
         if not any(status.attempt.task == id for status in self._scheduler.running(id.job)):
-            raise JobError(f"{id} of job {name!r} is not running; `mapreduce status` shows what is")
+            raise JobError(
+                f"{id} of job {name!r} is not running; `mapreduce status` shows the running tasks"
+            )
         self._dispatcher.handle(events.TaskKilled(id))
         return self.record(name)
 

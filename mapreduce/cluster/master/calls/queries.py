@@ -148,15 +148,15 @@ class Queries:
         """Return the path and files of a job's output."""
         record = self._existing_record(name)
         if record.state is not JobState.SUCCEEDED:
-            kept = f"; what it was to replace stays in {record.output!r}"
+            kept = f"; the output that it would have replaced is still in {record.output!r}"
             raise JobError(
                 f"job {name!r} has no output, it is {record.state.value}"
                 + (kept if record.replaces_output else "")
             )
         if record.has_inline_output:
             raise JobError(
-                f"job {name!r} has no files: its small result went to its program; "
-                f"Cluster(...).job({name!r}).results() reads it"
+                f"job {name!r} has no files: its result was small enough to be returned directly "
+                f"to the program that ran it; Cluster(...).job({name!r}).results() reads it"
             )
         return self._blocking(records.describe_output, self._store, record.output)
 

@@ -121,7 +121,7 @@ def test_error_names_the_bad_argument(store, name, argument):
 
 
 def test_tuple_of_prefixes_is_refused(store):
-    with pytest.raises(RequestError, match="prefix is a string"):
+    with pytest.raises(RequestError, match="prefix must be a string"):
         list(store.list(("a", "b")))
 
 

@@ -111,8 +111,8 @@ def test_locate_returns_the_replicas_of_a_key(client: Client, cluster: ClusterCo
     [
         (lambda c: c.put("k" * 1025, b""), TooLarge, "key of 1,025 bytes is over the limit"),
         (lambda c: c.put("k", bytes((8 << 20) + 1)), TooLarge, "value of 8,388,609 bytes"),
-        (lambda c: c.put("", b""), RequestError, "a key is a string"),
-        (lambda c: c.put("k", "text"), RequestError, "a value is bytes, not str"),
+        (lambda c: c.put("", b""), RequestError, "a key must be a string"),
+        (lambda c: c.put("k", "text"), RequestError, "a value must be bytes, not str"),
         (lambda c: c.put("k", b"", w=4), RequestError, "w=4 of n=3 can't be met"),
         (lambda c: c.get("k", n=2, r=3), RequestError, "r=3 of n=2 can't be met"),
         (lambda c: c.multi_get(["ok", "k" * 2000]), TooLarge, "key"),
@@ -367,12 +367,12 @@ def test_forked_child_reconnects_and_its_exit_does_not_affect_the_parent(
 
 
 def test_write_to_a_reserved_key_is_refused(client: Client) -> None:
-    with pytest.raises(RequestError, match="keeps keys like this for itself"):
+    with pytest.raises(RequestError, match="reserved for the store"):
         client.put(f"{ACCEPTED}colour", b"green")
 
 
 def test_a_compare_and_set_without_an_answer_has_an_unknown_outcome() -> None:
-    said = r"had no answer .* `get_current` settles it"
+    said = r"had no answer .* `get_current` to find out"
     nobody = f"127.0.0.1:{free_ports(1)[0]}"
     with Client(nobody, timeout_s=0.1) as client, pytest.raises(OutcomeUnknown, match=said):
         client.compare_and_set("lock", None, b"ann")

@@ -219,7 +219,7 @@ def test_completely_full_node_accepts_deletes_once_a_little_space_is_free(
         with Client(addresses(config)) as client:
             client.put("key", b"value")
             volume.fill(but_bytes=0)
-            with pytest.raises(ReadOnly, match="even deletes need more"):
+            with pytest.raises(ReadOnly, match="even deletes fail"):
                 client.delete("key")
             volume.make_room()
             volume.fill(but_bytes=4 * MIB)

@@ -43,12 +43,12 @@ def test_zerorpc_put_accepts_a_ttl(plain: zerorpc.Client) -> None:
 @pytest.mark.parametrize(
     ("call", "complaint"),
     [
-        (("put", "key", 5), "a value is bytes, not int"),
-        (("put", 7, b""), "a key is a string"),
-        (("put", "key", b"", "soon"), "ttl_s is a number of seconds above 0, not 'soon'"),
+        (("put", "key", 5), "a value must be bytes, not int"),
+        (("put", 7, b""), "a key must be a string"),
+        (("put", "key", b"", "soon"), "`ttl_s` must be a number of seconds above 0, not 'soon'"),
         (("put", "key"), "missing 1 required positional argument: 'value'"),
-        (("locate", 7), "a key is a string"),
-        (("get", ""), "a key is a string"),
+        (("locate", 7), "a key must be a string"),
+        (("get", ""), "a key must be a string"),
         (("put", "k" * 2000, b""), "over the limit"),
         (("exchange", b"rubbish"), "uses version 114 of the protocol"),
         (("exchange", "text"), "takes one frame of bytes"),

@@ -155,7 +155,7 @@ def test_a_failed_commit_says_how_many_keys_it_wrote(store, tmp_path):
             worker.report(term, Outcome(attempt=task.attempt, result=FullResult(parts=(part,))))
         record = final_record(term)
     assert record.state is JobState.FAILED
-    assert "the job wrote 1 of 2 keys to keys:n:, which stay" in record.error
+    assert "the job wrote 1 of 2 keys to keys:n:, and these keys" in record.error
 
 
 @pytest.mark.parametrize(
