@@ -94,7 +94,7 @@ def test_undelete_skips_a_file_deleted_before_its_folder_was_deleted(dynamo, sto
     write_many(store, dict.fromkeys(["/d/a/lock", "/d/a/all", "/d/b/all"], b"1"))
     for words in ["/d/a/lock"], ["-r", "/d/b"], ["-r", "/d/a"]:
         done(dynamo("delete", *words))
-    assert "left 1 file" in done(dynamo("undelete", "/d")).stderr
+    assert "skipped 1 file" in done(dynamo("undelete", "/d")).stderr
     assert sorted(contents(store)) == ["/d/a/all", "/d/b/all"]
 
 
@@ -124,7 +124,7 @@ def test_undelete_restores_only_files_that_existed_at_the_same_time(dynamo, stor
     write_many(store, last := {"/d/a": b"1", "/d/b": b"2"})
     for path in last:
         done(dynamo("delete", path))
-    assert "left 1 file" in done(dynamo("undelete", "/d")).stderr
+    assert "skipped 1 file" in done(dynamo("undelete", "/d")).stderr
     assert contents(store) == last
 
 
