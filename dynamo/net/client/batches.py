@@ -110,6 +110,11 @@ class CoalescedOperation(Operation):
     def is_large(self) -> bool:
         return len(self.members) >= LARGE_BATCH
 
+    def is_followed(self, key: str) -> bool:
+        # Nodes write only the last of the batch's puts for a key.
+        last = next(member for member in reversed(self.members) if member.key == key)
+        return last.is_followed(key)
+
     def renumber(self, id: int) -> None:
         super().renumber(id)
         for member in self.members:
@@ -190,7 +195,9 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
         return None
     kind = request.durable, request.expires_at, request.ephemeral, request.first_try
     owners = frozenset(ring.preference_list(request.key, min(request.n or n, n)))
-    return *common, owners, request.n, request.w, kind
+    # The timestamp of another key's put could move a followed put past the write that follows it.
+    only_key = request.key if operation.is_followed(request.key) else None
+    return *common, owners, request.n, request.w, kind, only_key
 
 
 def _batch_request(id: int, members: Sequence[Operation]) -> Put | Get:

@@ -12,6 +12,7 @@ from gevent import GreenletExit
 
 from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
 from dynamo.net import wire
+from dynamo.net.client.put_order import PutOrder
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport.failures import failure
 from dynamo.protocol.messages import (
@@ -22,6 +23,7 @@ from dynamo.protocol.messages import (
     GetRing,
     KeyRequest,
     Message,
+    Overtaker,
     Put,
     PutReply,
     Round,
@@ -72,6 +74,7 @@ class Operation:
         "key",
         "may_return",
         "name",
+        "order",
         "overtaken",
         "refusal",
         "request",
@@ -123,6 +126,8 @@ class Operation:
         """The latest reply from a node that declined because it was overloaded or too slow."""
         self.was_delayed = False
         """Whether a slow node delayed the request, so the client's later puts may be ahead."""
+        self.order: PutOrder | None = None
+        """For a `put_async`, the record of whether a later write of its key has begun."""
         self.failed: ErrorReply | None = None
         """The quorum error of the try that came closest to success, if any try had one."""
         self.sent_as = request.id
@@ -165,6 +170,10 @@ class Operation:
         if not isinstance(request, Put):
             return not self.round  # two nodes must not propose with the same Paxos ballot
         return not request.condition and all(item.context is None for item in request.items)
+
+    def is_followed(self, key: str) -> bool:
+        """Return whether this is a `put_async` after which the client has written `key` again."""
+        return self.order is not None and self.order.is_followed(key, self)
 
     def envelope(self, sender: str, node: str, request: ClientRequest) -> Envelope:
         """Wrap `request` in an envelope that tells the node its priority and how long it may wait.
@@ -217,8 +226,9 @@ class Operation:
         If so, `self.request` is now the next request, with the given `id`.
         """
         put: Put = self.request  # type: ignore[assignment]
+        wall = time.time()  # must be read before `is_followed`: see `dynamo.net.client.put_order`
         age_s = time.monotonic() - self.began_at
-        if self.was_delayed and any(write.age_s <= age_s for write in reply.overtakers):
+        if any(self._must_stay_before(write, age_s) for write in reply.overtakers):
             # A repetition keeps its timestamp. A later one could order the put after writes
             # that really followed it.
             put = repeated(put)
@@ -226,12 +236,21 @@ class Operation:
             self.overtaken = OvertakenPut(self.began_at, random.random, self.keeps_time), reply
         rounds, _ = self.overtaken
         rounds.sent_at = self.sent_at
-        following = rounds.next_round(put, reply, time.monotonic(), time.time())
+        following = rounds.next_round(put, reply, time.monotonic(), wall)
         if following is not None:
             self.request = msgspec.structs.replace(following, id=id)
             self.sent_at = 0.0
             self.failed = None
         return following is not None
+
+    def _must_stay_before(self, write: Overtaker, age_s: float) -> bool:
+        """Return whether `write` may be a write that the client began after this put.
+
+        `age_s` is the put's own age. A node that has forgotten a write's age reports infinity.
+        """
+        if write.age_s <= age_s:
+            return self.was_delayed or self.is_followed(write.key)
+        return write.age_s == math.inf and self.is_followed(write.key)
 
     def outcome_after(self, last: Outcome) -> Outcome:
         """Return the outcome of the whole operation, given the outcome of its last request."""
@@ -308,6 +327,8 @@ class Call(Generic[Result]):
         # take half of the client's CPU time.
         for operation in self.operations:
             del operation.call
+            if operation.order:
+                operation.order.remove(operation.key, operation)
         try:
             self._set_future(outcomes)
         except (KeyboardInterrupt, GreenletExit):

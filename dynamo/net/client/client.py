@@ -29,6 +29,7 @@ from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
 from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.flow_control import FIRST_KEYS, Window, WindowCall, WindowSender
+from dynamo.net.client.put_order import PutOrder
 from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
@@ -133,6 +134,7 @@ class Client(Store):
         self._ids = count(1)
         self._dropper = dropping.Dropper()
         self._window_keys = FIRST_KEYS
+        self._put_order = PutOrder()
         self._key = keyfiles.chosen(key)
         next_id = self._ids.__next__
         self._sessions = Sessions(
@@ -302,8 +304,9 @@ class Client(Store):
     ) -> RemoteResult[Written]:
         """Start a `put` without waiting for it.
 
-        `close` and a normal exit of the program wait for unfinished puts. Unfinished puts take
-        effect in any order, so wait for the future before you put or delete the same key again.
+        `close` and a normal exit of the program wait for unfinished puts. If you put or delete
+        the same key again through this client, without a context or condition, the later call
+        wins even if this put has not finished.
 
         Args:
             key: The key to write.
@@ -382,6 +385,7 @@ class Client(Store):
     def _begin_write(
         self, key: str, value: bytes | None, options: PutOptions, is_async: bool = False
     ) -> RemoteResult[Written]:
+        self._put_order.begin_write([key])
         began_at = time.monotonic()
         request = self._put_request({key: value}, [key], options, _time_of(options))
         name = "delete" if value is None else "put"
@@ -496,6 +500,7 @@ class Client(Store):
     ) -> dict[str, Written]:
         kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))), self._in_task)
         tally = _Tally("delete" if None in items.values() else "put", _written, kind)
+        self._put_order.begin_write(items)
         began_at = time.monotonic()
         now = _time_of(options)
         timeout_s = options.timeout_s
@@ -628,6 +633,10 @@ class Client(Store):
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests
         ]
+        if is_async and name == "put":
+            (put,) = operations
+            put.order = self._put_order
+            put.order.add(put.key, put)
         return self._dispatch(Call(operations, finish, is_async, self))
 
     def _limit_s(self, timeout_s: float | None) -> float:
