@@ -4,14 +4,18 @@ Tasks run in separate processes, read parts of an input, and may be retried. So 
 copied to a temporary file.
 """
 
+import codecs
 import contextlib
+import io
 import os
 import sys
 import tempfile
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
+from itertools import chain
 from pathlib import Path
-from typing import IO
+from typing import TextIO
 
 import msgspec
 
@@ -25,7 +29,7 @@ from mapreduce.errors import JobError
 from mapreduce.runners.bars import copy_bar
 
 _BLOCK_BYTES = 1 << 20
-_consumed_stdin: set[IO[bytes]] = set()
+_consumed_stdin: set[TextIO] = set()
 """The stdin streams from which a run has read data."""
 
 
@@ -67,15 +71,19 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
     folder.mkdir()
     name = "stdin" if path == STDIN else Path(path).name
     try:
-        with _opened(path) as pipe, (folder / name).open("wb") as file:
-            block = pipe.read(_BLOCK_BYTES)
-            if path == STDIN:
-                _record_stdin_use(pipe, has_data=bool(block))
-            end = "" if codec_of(name) or archive_of(name) else packed_as(block)
-            while block:
+        with contextlib.closing(_blocks(path)) as blocks, (folder / name).open("wb") as file:
+            first = next(blocks, b"")
+            if _is_stdin(path):
+                _record_stdin_use(path, has_data=bool(first))
+            end = "" if codec_of(name) or archive_of(name) else packed_as(first)
+            for block in chain([first], blocks):
                 file.write(block)
                 moved(len(block))
-                block = pipe.read(_BLOCK_BYTES)
+    except UnicodeError as error:
+        raise JobError(
+            f"the input {path!r} is not {sys.stdin.encoding} text, but your program has begun to "
+            "read stdin as text; use `sys.stdin.buffer` instead of `input` or `sys.stdin`"
+        ) from error
     except OSError as error:
         raise JobError(
             f"the input {path!r} can't be copied to a file in {str(folder.parents[1])!r}: "
@@ -84,21 +92,45 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
     return (folder / name).rename(folder / (name + end))
 
 
-def _record_stdin_use(stdin: IO[bytes], *, has_data: bool) -> None:
+def _record_stdin_use(path: str, *, has_data: bool) -> None:
     """Raise `JobError` if stdin is empty only because an earlier run has consumed its data."""
     if has_data:
-        _consumed_stdin.add(stdin)
-    elif stdin in _consumed_stdin:
+        _consumed_stdin.add(sys.stdin)
+    elif sys.stdin in _consumed_stdin:
         raise JobError(
-            "the input '-' can't be read again, because an earlier run has read all of stdin: "
-            "save the data to a file, and use that file as the input"
+            f"the input {path!r} can't be read again, because an earlier run has read all of "
+            "stdin: save the data to a file, and use that file as the input"
         )
 
 
-@contextlib.contextmanager
-def _opened(path: str) -> Iterator[IO[bytes]]:
+def _is_stdin(path: str) -> bool:
+    """Return whether `path` is `-`, or another name for the pipe that `sys.stdin` reads."""
     if path == STDIN:
-        yield sys.stdin.buffer
-        return
-    with Path(path).open("rb") as pipe:
-        yield pipe
+        return True
+    try:
+        stdin = os.fstat(sys.stdin.fileno())
+    except (AttributeError, OSError, ValueError):  # `sys.stdin` is None, closed or not a file
+        return False
+    return Path(path).is_fifo() and os.path.samestat(Path(path).stat(), stdin)
+
+
+def _blocks(path: str) -> Generator[bytes, None, None]:
+    """Yield the rest of a pipe's data, including what Python has read ahead from stdin."""
+    if not _is_stdin(path):
+        with Path(path).open("rb") as pipe:
+            yield from iter(partial(pipe.read, _BLOCK_BYTES), b"")
+    elif _has_buffered_text(sys.stdin):
+        text = iter(partial(sys.stdin.read, _BLOCK_BYTES), "")
+        yield from codecs.iterencode(text, sys.stdin.encoding, sys.stdin.errors or "strict")
+    else:
+        yield from iter(partial(sys.stdin.buffer.read, _BLOCK_BYTES), b"")
+
+
+def _has_buffered_text(stream: TextIO) -> bool:
+    """Return whether a stream may hold text that it has read ahead, as it does after `input()`."""
+    if isinstance(stream, io.TextIOWrapper):
+        try:
+            stream.reconfigure(errors=stream.errors)  # changes nothing, but is refused after a read
+        except io.UnsupportedOperation:
+            return True
+    return False

@@ -3,6 +3,7 @@
 import gzip
 import io
 import os
+import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -105,3 +106,33 @@ def test_empty_stdin_can_be_read_twice(monkeypatch) -> None:
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO()))
     job = Job("names", mapper=Names, reducers=0)
     assert list(job.run("-", runner="inline")) == list(job.run("-", runner="inline")) == []
+
+
+@pytest.mark.parametrize("name", ["-", "/dev/fd/N"])
+@pytest.mark.parametrize("encoding", ["utf-8", "latin-1", "ascii"])
+@pytest.mark.parametrize(
+    "read_header",
+    [input, lambda: next(sys.stdin), lambda: sys.stdin.buffer.readline()],
+    ids=["input", "next", "buffer"],
+)
+def test_job_reads_the_rest_of_stdin_after_the_program_has_read_a_header(
+    monkeypatch, name, encoding, read_header
+) -> None:
+    lines = [f"Zoë {number}" for number in range(2000)]  # more than Python reads ahead
+    with (
+        pipe("\n".join(["header", *lines]).encode()) as path,
+        Path(path).open(encoding=encoding, errors="surrogateescape", newline="\n") as stdin,
+    ):
+        monkeypatch.setattr("sys.stdin", stdin)
+        read_header()
+        job = Job("names", mapper=Names, reducers=0)
+        result = job.run("-" if name == "-" else path, runner="inline")
+        assert [line for _, line in result] == lines
+
+
+def test_binary_stdin_is_refused_after_the_program_has_read_text_from_it(monkeypatch) -> None:
+    content = b"line\n" * 5000 + b"\xff"
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(content), encoding="utf-8"))
+    input()
+    with pytest.raises(JobError, match=r"is not utf-8 text.*use `sys\.stdin\.buffer`"):
+        Job("names", mapper=Names, reducers=0).run("-", runner="inline")
