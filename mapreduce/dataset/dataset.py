@@ -133,8 +133,8 @@ class Dataset(Computable[T_co]):
         """Create a dataset from the lines or rows of files.
 
         A text file gives a string for each line. CSV and Parquet files give a dict for each row.
-        Unused columns of Parquet files, Delta tables and large CSV or TSV files are skipped: see
-        docs/reference/dataset-methods.md#unused-columns.
+        Unused columns of Parquet files, Delta tables and large CSV or TSV files are skipped, but
+        text and JSON files are read in full: see docs/reference/dataset-methods.md#unused-columns.
 
         Args:
             *paths: Files, folders, globs, URLs or job results. In a job file, omit them to read
@@ -147,7 +147,8 @@ class Dataset(Computable[T_co]):
                 `float`, `bool`, `Decimal`, `date`, `datetime`, `time` (in ISO 8601), `str`, or
                 any function of the string. Without a header, name the fields by their index. An
                 empty field becomes None, except for `str`. `int` also reads "3.0". A string that
-                can't be converted is an error. You can also pass the result of `schema`.
+                can't be converted is an error. You can also pass the result of `schema`; missing
+                values then follow the rules of `infer_types=True`.
             infer_types: True infers the types of the other CSV and TSV fields from a sample of
                 the files: see docs/reference/dataset-methods.md#csv-types. By default these
                 fields are strings, with a warning if they contain numbers. False keeps the
@@ -468,7 +469,7 @@ class Dataset(Computable[T_co]):
                 sql_verbs.filtering(function, values), per_task=per_task, needs=resources
             )
         if values is not None:
-            raise JobError('values is for a condition in SQL, such as "town = $town"')
+            raise JobError('`values` works only with a condition in SQL, such as "town = $town"')
         if conditions.is_expression(function):
             return self._apply(conditions.Where(function), per_task=per_task, needs=resources)
         return self._call(functions.Filter, function, policy, per_task, resources)
@@ -889,7 +890,10 @@ class Dataset(Computable[T_co]):
             return self._map_whole_groups(function, by, sort, format, reducers, per_task, {**needs})
         if needs or per_task is not None or format != "list":
             option = next(iter(needs), "format" if per_task is None else "per_task")
-            raise JobError(f'map_groups takes no {option} for pairs: group rows, as with by="shop"')
+            raise JobError(
+                f"map_groups takes no `{option}` for pairs: remove that argument, or group rows by "
+                'a field, as in by="shop"'
+            )
         before = ExpectPairs("map_groups()")
         after = groups.MapGroups(function)
         order = sort if isinstance(sort, bool) else function_of(sort)
@@ -1207,7 +1211,9 @@ class Dataset(Computable[T_co]):
 
         Returns:
             A dataset with an item for each match. For pairs, that is `(key, (value, other
-            value))`. For rows, it is one row with the fields of both sides.
+            value))`. For rows, it is one row with the fields of both sides. If the keys of two
+            pairs are equal but differ, as 7 and 7.0 do, the result has the left key. It has the
+            right key only in a right join, or if there is no left item.
 
         Examples:
             >>> orders = Dataset.from_items([{"user": "ann", "price": 3}])
@@ -1222,7 +1228,8 @@ class Dataset(Computable[T_co]):
         check_choice("how", how, (*get_args(joins.How), *get_args(joins.Derived)))
         if broadcast and how in ("outer", "right"):
             raise JobError(
-                f"the join {how!r} can't broadcast: no single task knows which keys have no match"
+                f"the join {how!r} can't broadcast, because no single task knows which keys have "
+                "no match: remove `broadcast=True`"
             )
         if on is not None:
             theirs, names = row_joins.with_left_names(_node_of(other), on, how)

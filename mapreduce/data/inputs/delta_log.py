@@ -124,7 +124,7 @@ def _unmet_need(version: _Version) -> str:
         if file.path.startswith(("/", "file:/", "../")) or "://" in file.path:
             return f"files outside its folder, such as {file.path!r}"
         if not _is_in_its_partition(file, version.partition_columns):
-            return f"files whose folders don't tell their partitions, such as {file.path!r}"
+            return f"files whose folder names lack their partition values, such as {file.path!r}"
     return ""
 
 

@@ -49,8 +49,8 @@ def without_notes(names: Sequence[str], read: Iterable[str]) -> list[str]:
 def in_archive(path: str, names: Sequence[str]) -> str:
     """Return the warning that hidden members of an archive were skipped."""
     return (
-        f"in the archive {path!r} the job {_leaves_out(names)}: to read such members, also of "
-        "other archives, rename them, or unpack them and give a glob such as _*"
+        f"in the archive {path!r} the job {_leaves_out(names)}: to read hidden members of this or "
+        "any other archive, rename them, or unpack them and give a glob such as _*"
     )
 
 

@@ -8,6 +8,8 @@ see `Slice.stand_in`.
 A table is recognized by its metadata, which we look for in the input's folder and in the
 folders of its Parquet files. A folder such as tenant=north may be a partition or a table,
 so we check both that folder and its parents.
+
+If deltalake is installed, the columns of a Delta table without rows are taken from its log.
 """
 
 import functools

@@ -202,7 +202,7 @@ def _sources(store: Store, inputs: Sequence[InputSpec]) -> Sources:
 
 def _check_sizes(split_bytes: int, least_split_bytes: int) -> Sizes:
     if split_bytes < 1:
-        raise JobError(f"split_bytes is at least 1, not {split_bytes}")
+        raise JobError(f"`split_bytes` must be at least 1, not {split_bytes}")
     if not 0 <= least_split_bytes <= split_bytes:
         raise JobError(
             f"`least_split_bytes` must be from 0 to `split_bytes` ({split_bytes:,}), "

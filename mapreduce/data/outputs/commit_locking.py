@@ -57,9 +57,9 @@ def commit_lock(folder: Output, run: str) -> Iterator[None]:
         if (begun := begun_in(folder)) and begun.writer != run:
             if not (is_exclusive or folder.is_replaced_by(begun.writer)):
                 raise JobError(
-                    f"another job is committing to {folder}, or has died then, and this file "
-                    "system has no locks that tell which: wait for that job; if it has died, "
-                    f"restore {folder}/_backup-{begun.writer} as in "
+                    f"another job is committing to {folder}, or died during its commit, and this "
+                    "file system has no locks that could show whether that job is alive: wait for "
+                    f"that job; if it has died, restore {folder}/_backup-{begun.writer} as in "
                     "docs/guides/tables.md#after-a-killed-commit"
                 )
             settle(folder, begun)

@@ -9,6 +9,8 @@ new `_SUCCESS` is written.
 
 The marker `_PUBLISHING` is written before the first visible change. Readers refuse a folder
 with that marker and no `_SUCCESS`. It is removed when `commit`, `retract` or `recover` ends.
+
+A partitioned output without rows contains only `_SUCCESS`, and can be read as an empty input.
 """
 
 import contextlib

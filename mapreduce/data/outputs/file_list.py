@@ -83,7 +83,9 @@ def check_room(folder: str, names: Collection[str], staying: Iterable[str]) -> N
     taken = others.union(*map(folders_around, others))
     for name in names:
         if counts[name] > 1:
-            raise JobError(f"{counts[name]} items have the name {name!r}: give each its own")
+            raise JobError(
+                f"{counts[name]} items have the name {name!r}: give each item a unique name"
+            )
         if name in folders:
             raise JobError(f"{name!r} names both a file and a folder of the output: rename one")
         if name in taken or not others.isdisjoint(folders_around(name)):

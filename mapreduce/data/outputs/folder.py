@@ -135,8 +135,8 @@ class FolderOutput(TreeOutput):
             other = first.setdefault(_folded(name), name)
             if other != name and self._confuses(name, other):
                 raise JobError(
-                    f"the disk of {self} takes {name!r} and {other!r} for one name: give them one "
-                    "spelling, as with lower(), or write to another disk"
+                    f"the disk of {self} treats {name!r} and {other!r} as the same name: give them "
+                    "one spelling, as with lower(), or write to another disk"
                 )
 
     def _confuses(self, name: str, other: str) -> bool:

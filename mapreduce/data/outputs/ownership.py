@@ -34,14 +34,17 @@ def check(
             "_delta_log: write to another folder, and add the rows with deltalake or Spark"
         )
     if is_table and listed is not None:
-        raise JobError(f"the output {folder} has the format files, so it is no table: name another")
+        raise JobError(
+            f'the output {folder} was written with the format "files", so it can\'t be updated as '
+            "a table: choose another output"
+        )
     if is_table:  # allow a user's file such as merged.parquet, which no commit deletes
         entries = [name for name in entries if is_part(name) or not holds_output(name)]
     if other := next(foreign(entries) if listed is None else _unlisted(entries, listed), None):
-        does = "a table has only" if is_table else "overwrite replaces only"
+        does = "a table may contain only" if is_table else "overwrite replaces only"
         raise JobError(
-            f"{does} what a job has written, and the output {folder} has {other!r}: name another "
-            "output, or remove that yourself if no other program needs it"
+            f"{does} what a job has written, and the output {folder} has {other!r}: choose another "
+            "output, or remove that entry yourself if no other program needs it"
         )
 
 

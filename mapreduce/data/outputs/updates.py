@@ -128,8 +128,8 @@ class TableUpdate:
     def _check_complete(self) -> None:
         if self.folder.exists(PUBLISHING) and not self.folder.exists(SUCCESS):
             raise JobError(
-                f"another job is publishing its output in {self.folder}, or has died then, so "
-                "files may be missing: wait for that job, or run it again; old files may be in "
+                f"another job is publishing its output in {self.folder}, or died while doing so, "
+                "and files may be missing: wait for that job, or run it again; old files may be in "
                 f"{self.folder}/_backup-* (docs/guides/tables.md#after-a-killed-commit)"
             )
 

@@ -143,7 +143,10 @@ def _remedy(error: Exception, used: Mapping[Path, Any]) -> str:
     has_texts = any(family(kind) == "text" for kind in used.values())
     # Don't suggest try(...) here, because it would make every row null.
     if "convert string" in str(error) and not has_texts:
-        return "; the expression has a misplaced string: a typed field needs no nullif(..., '')"
+        return (
+            "; a string in the expression is used where another type is needed: if a field is not "
+            "a string, remove any nullif(..., '') around it"
+        )
     if not isinstance(error, BinderError):
         return "; try(...) gives null instead" if "Conversion Error" in str(error) else ""
     if "lambda arrow" in str(error):  # the lambda's variable was mistaken for a field

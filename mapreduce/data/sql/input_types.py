@@ -1,4 +1,7 @@
-"""Chooses each field's SQL type: from the input's schema if known, or else from its value."""
+"""Chooses each field's SQL type: from the input's schema if known, or else from its value.
+
+A field that `types` declares as `Decimal` takes its number of decimal places from its values.
+"""
 
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence

@@ -25,9 +25,9 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
         )
     if unknown := sorted(needs.keys() - {"cpus", "memory", "gpus", *also}):
         raise JobError(
-            "an operation takes cpus, memory, gpus, per_task, and with an async function "
-            f"concurrency, but not {unknown[0]}: bind arguments of the function with "
-            "functools.partial"
+            f"this operation has no argument `{unknown[0]}`: to pass an argument to your function, "
+            "bind it with functools.partial; the resource options are `cpus`, `memory`, `gpus` "
+            "and, for an async function, `concurrency`"
         )
     return {name: value for name, value in needs.items() if value}
 

@@ -216,7 +216,10 @@ def check_function(method: str, function: object) -> None:
             'lambda row: row["name"]'
         )
     if is_async(function):
-        raise JobError(f"{method} can't await {place_of(function)}: call it with map first")
+        raise JobError(
+            f"{method} can't await {place_of(function)}: call the async function in an earlier "
+            "`map`, and pass a regular function here"
+        )
 
 
 def label_of(method: str, *arguments: object) -> str:

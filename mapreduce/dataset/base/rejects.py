@@ -2,6 +2,8 @@
 
 When an operation first rejects an item, the exception's traceback is printed while the job runs. On
 Spark, look for the traceback in the executors' logs.
+
+The recorded item of `map_values` is the whole pair. For `map_batches` on tables, it is the bad row.
 """
 
 import sys

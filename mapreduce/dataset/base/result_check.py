@@ -53,9 +53,9 @@ class ResultCheck:
         for name, value in fields.items():
             if _has_nan(value):
                 self._warn(
-                    f"has returned NaN for {name!r}, which SQL takes for the largest number, and "
-                    "which spoils sums: return a DataFrame, as in pandas.DataFrame([row]), whose "
-                    "missing values become None"
+                    f"has returned NaN for {name!r}, which SQL treats as the largest number, and "
+                    "which turns sums into NaN: return a DataFrame, as in pandas.DataFrame([row]), "
+                    "whose missing values become None"
                 )
 
     def _check_index(self, index: Any, columns: Any, *, keeps_named: bool) -> None:

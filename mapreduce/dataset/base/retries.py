@@ -8,6 +8,11 @@ To find the items to reject, a failed batch is halved. The function is called on
 without retries, and a half that fails is halved again. When only one item is left, that item is
 retried up to `retries` times before it is rejected. Finding one bad item in a batch of n takes
 about 2 * log2(n) extra calls, which process 2n items in total.
+
+The spare copy for a retry shares any open file or socket with the original item. Buffers copy such
+objects too, because user code may reuse them. This applies to batches, to the items of async
+functions, and to the results of `flat_map` and `map_batches`. The copy makes a streamed download or
+a lazily opened picture load its data.
 """
 
 import random

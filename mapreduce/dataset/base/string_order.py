@@ -2,6 +2,8 @@
 
 Each task checks its first 1,000 rows, and warns only if comparing their values as numbers would
 give a different order.
+
+Rows are not checked after a shuffle, a join, or a function that returns new rows.
 """
 
 import contextlib

@@ -69,7 +69,7 @@ def taken_from(options: dict[str, Any], output: str) -> Layout:
         f"the output {output}": output.startswith(KEYS),
     }
     if other := next((other for other, is_given in others.items() if is_given), None):
-        raise JobError(f"{name} does not go with {other}: leave one of them out")
+        raise JobError(f"{name} can't be combined with {other}: leave one of them out")
     if files is None:
         return Layout(file_bytes=_file_bytes(size))
     check_count("files", files, 1)

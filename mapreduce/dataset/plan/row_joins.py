@@ -168,8 +168,9 @@ class _AllFieldNames(_FieldNames):
             known = exact_columns.complete_in(types.before.text)
             if not nulls and (not known or NO_TYPE in known.values()):
                 context.warnings.append(
-                    "a side of a join has no rows that could tell its fields or their types, so "
-                    "the result lacks these: name them, as with read(columns=..., types=...)"
+                    "a side of a join has no rows, so its fields or their types are unknown, and "
+                    "are missing from the result: declare them, as with read(columns=..., "
+                    "types=...)"
                 )
             yield nulls or tuple(known)
 

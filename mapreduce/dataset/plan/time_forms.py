@@ -1,4 +1,7 @@
-"""The `times` option of actions, which chooses the Python types for values of time columns."""
+"""The `times` option of actions, which chooses the Python types for values of time columns.
+
+Even with `times="pandas"`, a column with years outside 1 to 9999 becomes strings.
+"""
 
 from dataclasses import replace
 

@@ -87,7 +87,7 @@ def job_of(
             output_format = "parquet"
     if output_format == FILES and files != layout.Layout():
         raise JobError(
-            "the format files writes a file for each item: leave out files=N and file_size"
+            'the format "files" writes a file for each item: leave out `files=N` and `file_size`'
         )
     if output_format == WITH_TABLES:
         # Workers must not write tables if this program lacks pyarrow to read them.
@@ -201,7 +201,10 @@ def prepared(
     """Return a dataset's job, and the keyword arguments for its `run`."""
     for name, value in options.items() if not output else ():
         if name in _OF_WRITE or (name == "files" and layout.is_count(value)):
-            raise JobError(f"{name}={value!r} is an option of write: this action has no files")
+            raise JobError(
+                f"{name}={value!r} is an option of `write`, and this action writes no files: "
+                "remove the option"
+            )
     how = run_options(last, options)
     options = with_inferred_types(last, options)
     of_job = {name: value for name, value in options.items() if name not in _OF_RUN}

@@ -123,8 +123,8 @@ class _Column(NamedTuple):
             )
         if self.fold == "mean" and isinstance(value, (date, timedelta)):
             raise JobError(
-                f"mean needs numbers, not {shown(value)}: make seconds of the field first, as in "
-                'with_columns({"seconds": "epoch(took)"})'
+                f"mean needs numbers, not {shown(value)}: convert the field to seconds first, as "
+                'in with_columns({"seconds": "epoch(took)"})'
             )
         return value if type(value) in IMMUTABLE else snapshot(value)
 
@@ -159,7 +159,9 @@ def operations_for(key: Key, results: Mapping[str, Asked]) -> tuple[Operation, O
     if not results:
         raise JobError('aggregate needs results, as in aggregate("user", total=("price", "sum"))')
     if both := sorted(keys.keys() & results.keys()):
-        raise JobError(f"{both[0]!r} names the key already: give the result another name")
+        raise JobError(
+            f"{both[0]!r} is already the name of a key field: give the result another name"
+        )
     columns = tuple(_column(name, wanted) for name, wanted in results.items())
     for function in (*keys.values(), *(col.of for col in columns if col.of is not None)):
         check_function("aggregate", function)
@@ -183,7 +185,10 @@ def _column(name: str, wanted: Asked) -> _Column:
         case (source, fold):
             pass
         case _:
-            raise JobError(f'{name}={shown(wanted)} is not a result: write {name}=("price", "sum")')
+            raise JobError(
+                f"{name}={shown(wanted)} is not a result that `aggregate` can compute: pass a "
+                f'field and a statistic, as in {name}=("price", "sum")'
+            )
     check_choice(f"the second part of {name}", fold, (*_FOLDS, _QUANTILE))
     return _Column(name, function_of(source), fold)
 

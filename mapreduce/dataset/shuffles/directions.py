@@ -21,8 +21,8 @@ def options_for(key: object, reverse: object) -> dict[str, Any]:
         count = 1
     if not reverse or count not in (None, len(reverse)) or not all(x in (0, 1) for x in reverse):
         raise JobError(
-            'reverse is True or False, or has one of these for each field, as in sort(["shop", '
-            f'"sold"], reverse=[False, True]), not {shown(reverse)}'
+            "`reverse` must be True, False, or a list with one flag for each field, as in "
+            f'sort(["shop", "sold"], reverse=[False, True]), not {shown(reverse)}'
         )
     if len(set(reverse)) == 1:
         return {"descending": bool(reverse[0])}

@@ -53,8 +53,9 @@ def _of_dict(result: dict[str, Any]) -> Any:
         return result or None
     if len(scalars) < len(result):
         raise JobError(
-            f"{shown(result)} has columns, but one value for {scalars[0]!r}: for one row return "
-            "[row], and for several a DataFrame, which repeats the value"
+            f"the result {shown(result)} mixes whole columns with a single value for "
+            f"{scalars[0]!r}: for one row return [row], and for several rows return a DataFrame, "
+            "which repeats the value"
         )
     return [{name: _as_python(value) for name, value in result.items()}]
 

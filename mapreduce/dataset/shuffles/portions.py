@@ -8,6 +8,9 @@ A portion contains items of only one earlier task, and is named after that task'
 other split can affect the portion's boundaries, random numbers or fingerprint for reuse.
 
 With the output format `files`, the tasks of step 2 also write the files, so there is no step 3.
+
+A portion contains Python rows, even if the items were in Arrow tables before. So a group of
+`map_groups` needs more memory with `per_task` than without it.
 """
 
 from collections.abc import Iterator

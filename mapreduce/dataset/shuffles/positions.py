@@ -154,8 +154,9 @@ class ToFiles(Place, KeepsRows):
         files = -(-whole.size_bytes // self.file_bytes)
         if files > FILES_LIMIT:
             raise JobError(
-                f"{whole.size_bytes:,} bytes in files of {self.file_bytes:,} are {files:,} files, "
-                f"and {FILES_LIMIT:,} is the limit: choose a larger file_size"
+                f"writing {whole.size_bytes:,} bytes in files of {self.file_bytes:,} bytes would "
+                f"create {files:,} files, and {FILES_LIMIT:,} is the limit: choose a larger "
+                "`file_size`"
             )
         for run, index, item in placed:
             position = run.start_bytes + index * run.size_bytes // run.count

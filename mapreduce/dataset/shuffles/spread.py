@@ -78,7 +78,7 @@ def _number(result: str, value: Any) -> Any:
     if type(value) not in CANONICAL and not isinstance(value, Decimal):
         value = canonical(value)
     if not isinstance(value, int | float | Decimal | Fraction | None):
-        remedy = "give a function that makes a number of it"
+        remedy = "pass a function that converts the value to a number"
         if isinstance(value, str):
             remedy = "convert strings with read(types=...)"
         raise JobError(f"{result} needs numbers, not {shown(value)}: {remedy}")
@@ -115,8 +115,8 @@ def partial_tally(values: Iterable[Any]) -> Tally:
                 counts[replace_nan(_NAN_MARKER, same) if contains_nan else same] += 1
             except TypeError:
                 raise JobError(
-                    f"values are counted like keys, and {shown(value)} can't be a key: give a "
-                    "function that makes a tuple of it"
+                    f"this statistic needs hashable values, and {shown(value)} is not hashable: "
+                    "pass a function that converts the value to a tuple"
                 ) from None
     return Tally(counts, nans)
 

@@ -99,8 +99,8 @@ class Typed(Operation):
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
             raise JobError(
-                'types has a type or a function for each field, as in {"price": float, "day": '
-                f"datetime.date}}, not {shown(self.types)}"
+                '`types` must be a dict with a type or a function for each field, as in {"price": '
+                f'float, "day": datetime.date}}, not {shown(self.types)}'
             )
 
     @property
@@ -236,12 +236,13 @@ def _reject(row: Any, name: Any) -> None:
 def _remedy(text: str) -> str:
     if _REGIONAL.fullmatch(text.strip()):
         return (
-            "types reads numbers like 1234.5 and dates like 2024-03-01: leave this field out of "
-            "it, and use with_columns: see docs/reference/dataset-methods.md#spreadsheet-exports"
+            "`types` reads only numbers like 1234.5 and dates like 2024-03-01: remove this field "
+            "from `types`, and convert it in `with_columns`; see "
+            "docs/reference/dataset-methods.md#spreadsheet-exports"
         )
     return (
-        "give types a function that reads such strings, list them in nulls, or drop these rows "
-        'with on_error="reject"'
+        "pass a function in `types` that reads such strings, list them in `nulls`, or drop these "
+        'rows with on_error="reject"'
     )
 
 
@@ -251,9 +252,10 @@ def checked_nulls(nulls: Collection[str] | None, *, has_types: bool) -> tuple[st
         return None
     is_list = isinstance(nulls, Collection) and not isinstance(nulls, str)
     if not is_list or not all(isinstance(text, str) for text in nulls):
-        raise JobError(f'nulls is a list of strings, as in ["NA", "-"], not {shown(nulls)}')
+        raise JobError(f'`nulls` must be a list of strings, as in ["NA", "-"], not {shown(nulls)}')
     if nulls and not has_types:
         raise JobError(
-            'nulls is for the fields that types names: add types={"name": str}, or infer_types=True'
+            "`nulls` applies only to fields whose types are declared or inferred: list the fields "
+            'in `types`, as in types={"name": str}, or pass `infer_types=True`'
         )
     return tuple(sorted(nulls))

@@ -108,8 +108,8 @@ class MapGroups(ReturnsMany):
 def _items_of_group(results: Any) -> Iterable[Any]:
     if tabular.fields_of(results) is not None:
         raise JobError(
-            f"map_groups takes all items that its function returns, and {shown(results)} is one "
-            "row: yield it, or return a list or a DataFrame"
+            f"the function of map_groups must return an iterable of items, but {shown(results)} is "
+            "one row: yield it, or return a list or a DataFrame"
         )
     return items_in(results)
 

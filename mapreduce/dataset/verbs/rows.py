@@ -42,7 +42,8 @@ def checked_names(method: str, arguments: Iterable[Any]) -> tuple[str, ...]:
         names = tuple(names[0])
     if not (names and all(isinstance(n, str) for n in names) and len(set(names)) == len(names)):
         raise JobError(
-            f'{method} takes the names of different fields, such as "id", not {shown(list(names))}'
+            f'{method} takes one or more field names without duplicates, such as "id", not '
+            f"{shown(list(names))}"
         )
     return names
 

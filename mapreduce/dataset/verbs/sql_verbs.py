@@ -229,5 +229,7 @@ def adding(columns: Mapping[str, str], values: Values | None) -> WithColumns:
 
 def _parse(text: str, values: Values | None) -> Expression:
     if not isinstance(values, Mapping | None):
-        raise JobError(f'values is a dict, as in {{"town": "Oslo"}} for $town, not {shown(values)}')
+        raise JobError(
+            f'`values` must be a dict, as in {{"town": "Oslo"}} for $town, not {shown(values)}'
+        )
     return sql.parsing.parse(text, values or {})

@@ -210,7 +210,7 @@ def test_partition_names_colliding_on_case_insensitive_disk_fail_the_job(table, 
     monkeypatch.setattr(FolderOutput, "_confuses", lambda *names: True)
     load(table, [{"day": day, "n": 1} for day in first])
     before, how = files_in(table), {"append": True} if first else {"overwrite": True}
-    with pytest.raises(JobFailed, match="'day=mon' and 'day=Mon' for one name"):
+    with pytest.raises(JobFailed, match="'day=mon' and 'day=Mon' as the same name"):
         load(table, [{"day": day, "n": 1} for day in {"Mon", "mon"}.difference(first)], **how)
     assert files_in(table) == before
 

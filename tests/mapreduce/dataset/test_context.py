@@ -104,5 +104,5 @@ def test_rejected_items_are_saved_separately_from_the_output(tmp_path):
 def test_count_prints_reject_counts_and_refuses_rejects_option(capsys):
     assert Dataset.range(4).filter(rejecting).count(**INLINE) == 1
     assert capsys.readouterr().err == "rejected: int 3\n"
-    with pytest.raises(JobError, match="option of write"):
+    with pytest.raises(JobError, match="option of `write`"):
         Dataset.range(4).count(rejects=True)

@@ -149,7 +149,7 @@ def test_unhashable_key_error_names_the_operation() -> None:
             r"no field 'name', only .'value'",
         ),
         (lambda: NUMBERS.aggregate("value"), "needs results"),
-        (lambda: NUMBERS.aggregate("value", value="sum"), "names the key already"),
+        (lambda: NUMBERS.aggregate("value", value="sum"), "already the name of a key field"),
         (lambda: NUMBERS.aggregate(None, total=("sum", "value")), "one of count, sum"),
         (lambda: NUMBERS.aggregate(None, total=sum), "is not a result"),
         (lambda: NUMBERS.map(str).sum(runner="inline"), "needs numbers, not '"),

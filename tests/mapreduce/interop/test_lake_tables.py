@@ -263,8 +263,8 @@ def test_delta_table_with_column_mapping_is_refused(table, with_or_without_delta
     ("path", "reason"),
     [
         ("file:///other/town=a%20b/a.parquet", "outside its folder"),
-        ("x7/a.parquet", "don't tell their partitions"),
-        ("town=a%252520b/a.parquet", "don't tell their partitions"),
+        ("x7/a.parquet", "lack their partition values"),
+        ("town=a%252520b/a.parquet", "lack their partition values"),
     ],
 )
 def test_delta_files_outside_their_partition_folders_are_refused(

@@ -122,5 +122,5 @@ def test_mean_of_durations_fails_and_suggests_epoch():
 
 def test_nullif_error_on_typed_field_says_nullif_is_unnecessary(tmp_path):
     (path := tmp_path / "in.csv").write_text("n\n3\n")
-    with pytest.raises(JobError, match="a typed field needs no nullif"):
+    with pytest.raises(JobError, match="remove any nullif"):
         Dataset.read(path, types={"n": float}).filter("nullif(n, '') > 2").count(**HERE)

@@ -159,5 +159,5 @@ def test_error_points_out_header_differing_only_in_case_or_spaces(name, says, ro
     ("text", "kind"), [("19,99", float), ("1.019,99", Decimal), ("01.03.2024", datetime)]
 )
 def test_error_for_regional_number_or_date_format_links_to_manual(text, kind):
-    with pytest.raises(JobError, match=r"with_columns: see .*methods\.md#spreadsheet-exports"):
+    with pytest.raises(JobError, match=r"`with_columns`; see .*methods\.md#spreadsheet-exports"):
         sales_csv(f'0,0,"{text}",\n', types={"price": kind}).count(**INLINE)

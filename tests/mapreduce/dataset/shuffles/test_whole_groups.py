@@ -140,7 +140,7 @@ def test_map_groups_class_with_memory_request_needs_no_extra_step():
         (lambda frame: frame.rain, "no attribute 'rain'"),
         (lambda frame: frame.max(), "got a Series"),
         (lambda frame: "wet", "got a str"),
-        (lambda frame: {"town": "c", "mm": frame.mm}, "one value for 'town'"),
+        (lambda frame: {"town": "c", "mm": frame.mm}, "single value for 'town'"),
         (lambda frame: frame.assign(mm=[1, "x"]).astype(object), "values of 'mm' don't fit"),
     ],
 )

@@ -72,7 +72,7 @@ def test_nulls_option_applies_only_to_typed_fields(tmp_path):
     ("options", "says"),
     [
         ({"types": {"n": int}, "nulls": "NA"}, "a list of strings"),
-        ({"nulls": ["NA"]}, "add types"),
+        ({"nulls": ["NA"]}, "list the fields in `types`"),
         ({"on_error": "skip"}, "reject"),
     ],
 )

@@ -237,9 +237,9 @@ def test_invalid_sql_operation_arguments_are_refused_immediately():
     for columns in ({}, "a + 1", {"a": 1}, {"a": len}):
         with pytest.raises(JobError, match="an SQL string for each field"):
             rows().with_columns(columns)
-    with pytest.raises(JobError, match="values is a dict"):
+    with pytest.raises(JobError, match="`values` must be a dict"):
         rows().filter("a = $a", values=[1])
-    with pytest.raises(JobError, match="values is for a condition in SQL"):
+    with pytest.raises(JobError, match="`values` works only with a condition in SQL"):
         rows().filter(bool, values={})
 
 
