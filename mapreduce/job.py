@@ -626,7 +626,10 @@ def _refuse_unknown(unknown: Iterable[str]) -> None:
     if names := sorted(unknown):
         meant = options.suggestion(names[0], inspect.signature(Job).parameters.keys() - {"unknown"})
         of_step = sorted(Step.__dataclass_fields__)
-        raise JobError(f"a job has no {', '.join(names)}; its step has {of_step}{meant}")
+        raise JobError(
+            f"a job has no argument {', '.join(names)}; the arguments of a step are "
+            f"{of_step}{meant}"
+        )
 
 
 def _steps(steps: Sequence[Step] | None, arguments: Mapping[str, Any]) -> tuple[Step, ...]:
@@ -635,7 +638,10 @@ def _steps(steps: Sequence[Step] | None, arguments: Mapping[str, Any]) -> tuple[
     if steps is None:
         return (Step(**one_step),)
     if one_step:
-        raise JobError(f"give {', '.join(one_step)} to one of the steps, not beside `steps`")
+        raise JobError(
+            f"{', '.join(one_step)} can't be combined with `steps`: pass such arguments to one of "
+            "the steps"
+        )
     if not steps:
         raise JobError("`steps` is empty, but a job needs at least one step")
     if wrong := [step for step in steps if not isinstance(step, Step)]:

@@ -177,7 +177,8 @@ class PartitionReducer(TaskObject, ABC):
             if returned is not None:
                 raise JobError(
                     f"{place_of(self.reduce)} yields or returns something, but only output() may "
-                    "return pairs: keep results of a piece in self"
+                    "return pairs: store the results in attributes of `self`, and yield them in "
+                    "output()"
                 )
         try:
             return self.output()

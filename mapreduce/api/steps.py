@@ -135,7 +135,7 @@ class Step:
             raise JobError("partitioner and do_hash both choose a key's partition: give only one")
         if self.total_order and (chosen := self.partitioner or self.do_hash) is not None:
             name = "partitioner" if chosen is self.partitioner else "do_hash"
-            raise JobError(f"total_order chooses the partitions itself: give it no {name}")
+            raise JobError(f"`total_order` chooses the partitions itself: leave out `{name}`")
         if self.total_order and self.group_key is not None:
             raise JobError("total_order could split a group: give either group_key or total_order")
         if is_partition_reducer(self.reducer):
@@ -222,9 +222,8 @@ def check_partition_reducer(step: Any, skip_bad_records: int = 0) -> None:
     for name in _KEY_OPTIONS:
         if getattr(step, name):
             raise JobError(
-                f"{name} is about keys and their values, but a PartitionReducer gets whole pieces, "
-                "all pairs of a map task: leave it out, or derive the reducer from "
-                "mapreduce.Reducer"
+                f"`{name}` can't be used with a PartitionReducer, which receives all pairs of a "
+                "map task at once: leave it out, or derive the reducer from mapreduce.Reducer"
             )
     if skip_bad_records:
         raise JobError(

@@ -179,7 +179,7 @@ def overlapping_key_inputs(spec: JobSpec, *, before_persist: bool = True) -> lis
 def _check_update(spec: JobSpec) -> None:
     if spec.overwrite + spec.overwrite_partitions + spec.append > 1:
         raise JobError(
-            "a job replaces the whole output (overwrite), or some partitions, or it appends: give "
+            '`overwrite=True`, `overwrite="partitions"` and `append` can\'t be combined: give '
             "only one of these options"
         )
     if spec.overwrite_partitions and not spec.partition_by:
@@ -193,22 +193,23 @@ def _check_update(spec: JobSpec) -> None:
 def _check_files(spec: JobSpec) -> None:
     if formats.FILES in spec.outputs.values():
         raise JobError(
-            "the format files is for the main output: choose another format for named outputs"
+            "the format `files` works only for the main output: choose another format for named "
+            "outputs"
         )
     if spec.updates_table:
         raise JobError(
-            "an output of files is replaced as a whole: to convert only new files, use overwrite "
-            "and reuse instead of append or partitions"
+            "an output in the format `files` can only be replaced as a whole, so you can't append "
+            "to it or overwrite partitions: to convert only new files, use `overwrite` and `reuse`"
         )
     if spec.partition_by or spec.outputs.keys() - {REJECTED}:
         raise JobError(
-            "the format files takes neither partition_by nor named outputs: put folders into the "
-            "names, as in 'may/a.png'"
+            "the format `files` supports neither `partition_by` nor named outputs: put folders "
+            "into the file names, as in 'may/a.png'"
         )
     if is_url(spec.output) and not spec.output.startswith("file://"):
         raise JobError(
-            f"the format files can't be written to a URL such as {spec.output}: write to a local "
-            "folder or to the cluster's store, and copy the files from there"
+            f"the format `files` can't be written to a URL such as {spec.output}: write to a "
+            "local folder or to the cluster's store, and copy the files from there"
         )
 
 
@@ -230,7 +231,10 @@ def _check_outputs(spec: JobSpec) -> None:
         )
     if spec.partition_by:
         if spec.merged:
-            raise JobError("merged writes one file, and partition_by many: leave one out")
+            raise JobError(
+                "`merged` writes one file, but `partition_by` needs a file for each partition: "
+                "leave one out"
+            )
         partitions.check(spec.partition_by, spec.output_format)
     if spec.merged and not written.mergeable:
         raise JobError(

@@ -206,5 +206,6 @@ def too_large(size_bytes: int, limit_bytes: int) -> str:
     return (
         f"the result of a task has {size_bytes:,} bytes, over the limit of {limit_bytes:,}. It "
         "lists the task's counters, its files and one piece for each reducer: use fewer of these. "
-        "Before an operation with per_task each portion is a file, so raise per_task"
+        "If the next operation has `per_task`, raise that number, because the task writes a file "
+        "for each portion"
     )

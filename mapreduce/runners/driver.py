@@ -151,8 +151,8 @@ class Driver:
             commit_locking.recover(self._output, self.run.unique_id)
         except (OSError, DynamoError) as error:
             error.add_note(
-                f"if {self._output} has no _SUCCESS, it is incomplete, and the files of the old "
-                f"output that it lacks are in its folder _backup-{self.run.unique_id}"
+                f"if {self._output} has no _SUCCESS, it is incomplete, and the missing files of "
+                f"the old output are in its folder _backup-{self.run.unique_id}"
             )
             raise
 

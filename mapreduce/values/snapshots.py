@@ -119,8 +119,9 @@ def copied(value: Any, by_pickle: Callable[[Any], Any], by_deepcopy: Callable[[A
         # damaged data only when it is first decoded, and would then pass as good.
         if not _recurs(error, by_pickle, value):
             error.add_note(
-                f"while a {type(value).__name__} was copied, which made it load its data: load the "
-                'data in the function that opens it, where on_error="reject" can handle this error'
+                f"while a {type(value).__name__} was copied, which loads its data. Load the data "
+                'in the function that opens the object, so that on_error="reject" can handle this '
+                "error"
             )
             raise
     try:

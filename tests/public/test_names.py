@@ -138,7 +138,7 @@ def test_job_with_steps_rejects_a_step_argument_even_at_its_default():
 
 
 def test_a_misspelled_argument_of_job_is_a_job_error():
-    with pytest.raises(JobError, match=r"a job has no maper; its step has .*'mapper'"):
+    with pytest.raises(JobError, match=r"a job has no argument maper; .* of a step are .*'mapper'"):
         Job("job", maper=Mapper)
 
 

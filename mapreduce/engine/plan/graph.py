@@ -36,8 +36,8 @@ def edges_of(steps: Sequence[Step], job_inputs: Sequence[Input], label: Label) -
     for source in job_inputs:
         if isinstance(source.path, Step) or source.path is JOB_INPUTS:
             raise JobError(
-                "the inputs of a job are files or results: give steps and JOB_INPUTS to the step "
-                "that reads them, Step(inputs=[...])"
+                "a Step or JOB_INPUTS can't be an input of the job itself: pass it to the step "
+                "that reads it, as in Step(inputs=[...])"
             )
     if job_inputs and not reads_job_inputs(steps):
         raise JobError(

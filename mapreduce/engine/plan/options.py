@@ -219,8 +219,8 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = 0
 
     reducers: Annotated[int | Literal["auto"], Option(
-        SHUFFLE, "Number of reduce tasks and output files; 0: the output is that of the mappers; "
-        "auto: by the size of the input.", (0, REDUCERS_LIMIT), word="auto",
+        SHUFFLE, "Number of reduce tasks and output files. With 0, the mappers write the output. "
+        "With auto, the number depends on the input size.", (0, REDUCERS_LIMIT), word="auto",
     )] = 1
     partitioner: Annotated[str | None, _code(
         SHUFFLE, "NAME", "Partitioner class in SOURCE.", "MyPartitioner if defined",
@@ -249,7 +249,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = False
 
     cpus: Annotated[int, Option(
-        NEEDS, "CPUs that are reserved for each task, and the threads of its libraries.",
+        NEEDS, "CPUs to reserve for each task. Libraries such as numpy start this many threads.",
         (0, 10_000), default_text="0, those of one slot",
     )] = 0
     memory: Annotated[int, Option(

@@ -227,9 +227,8 @@ def _check_python_starts(allowance: WorkerLimits) -> None:
 def refused(allowance: WorkerLimits, reason: str) -> str:
     """Return the error for a worker whose sandbox is unavailable. End `reason` with a remedy."""
     return (
-        f"worker {allowance.worker} does not start: sandbox = {allowance.sandbox} in its section "
-        f"of cluster.ini, and {reason}; or set sandbox = none if you trust everyone who submits "
-        "jobs"
+        f"worker {allowance.worker} does not start: it has sandbox = {allowance.sandbox} in "
+        f"cluster.ini, but {reason}; or set sandbox = none if you trust everyone who submits jobs"
     )
 
 

@@ -69,7 +69,10 @@ class Listings:
         """Load the listings that an earlier leader stored."""
         for path, files in listed.items():
             if self._kept.setdefault(path, files) != files:
-                raise InputChanged(f"two masters have listed other files of {path!r}: run it again")
+                raise InputChanged(
+                    f"two masters have found different files in {path!r}, so the input has "
+                    "changed: run the job again"
+                )
 
     def check_unchanged(self, store: Store, is_replaced: Choice) -> None:
         """Raise `InputChanged` if the commit would undo a change to an input since its listing.

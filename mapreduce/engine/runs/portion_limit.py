@@ -25,6 +25,7 @@ def refusal(run: Run, subjob: Subjob) -> str:
     # double the item count if it is only an estimate.
     enough = -(-items * (1 if is_exact else 2) // max(1, SPLITS_LIMIT - tasks))
     return (
-        f"per_task={per_task} would give {'' if is_exact else 'about '}{items:,} items more than "
-        f"{SPLITS_LIMIT:,} tasks, which is the limit for a step: choose per_task={enough} or more"
+        f"per_task={per_task} would divide {'' if is_exact else 'about '}{items:,} items into "
+        f"more than {SPLITS_LIMIT:,} tasks, which is the limit for a step: choose "
+        f"per_task={enough} or more"
     )

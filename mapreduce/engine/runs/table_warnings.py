@@ -45,8 +45,9 @@ def shrunk(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     ]
     if losses:
         yield (
-            f"the job has shrunk partitions of {table}: {_brief(losses)}; if it had only late rows "
-            "for them, load them again in full, and add such rows with append=True"
+            f"the job has shrunk partitions of {table}: {_brief(losses)}; if you meant to add "
+            "rows to these partitions, load them again in full, and use append=True for such rows "
+            "in future"
         )
 
 
@@ -74,9 +75,9 @@ def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
     ]
     if twins:
         yield (
-            f"the job has written {_brief(twins)} in {table}, and the rows of both stay: if they "
-            "are one value, delete the new folder and write the value as the table spells it; "
-            "read(types={NAME: str}) keeps that spelling"
+            f"the job has written {_brief(twins)} in {table}, and both folders keep their rows: "
+            "if the names mean the same value, delete the new folder and write the value as the "
+            "table spells it; read(types={NAME: str}) keeps that spelling"
         )
 
 

@@ -265,7 +265,7 @@ class StatusViews:
         workers = self._workers
         request = job.options.request
         if job.is_recovering:
-            return "for workers to tell what they still run"
+            return "for workers to report their running tasks"
         if job.paused:
             return job.options.pause_reason or "the job is paused"
         if stage is not job.current:
@@ -277,7 +277,7 @@ class StatusViews:
         if request and not reservations.capable(job, workers):
             return f"for a worker with {request}: none has that much"
         if self._could_start(job):
-            return "for a worker near its data, or another than it failed on"
+            return "for a worker near its data, or one on which it has not failed"
         wanted = f"for {request} to be free on one worker" if request else "for a free slot"
         return wanted + _holders(job, self._people.values())
 

@@ -123,8 +123,8 @@ class Ordering(NamedTuple):
     def _incomparable(self, keys: Iterable[Any], error: TypeError) -> BadPair:
         key, other = _first_incomparable(keys, self.rank)
         return BadPair(
-            f"the keys {shown(key)} and {shown(other)} can't be compared: {error}; use keys that "
-            "can, or give a Job a sort_key, a function of the key with comparable results"
+            f"the keys {shown(key)} and {shown(other)} can't be compared: {error}; use comparable "
+            "keys, or give the Job a `sort_key` function that returns comparable values"
         ).of_key(other)
 
 

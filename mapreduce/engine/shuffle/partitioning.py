@@ -112,7 +112,7 @@ class HashPartitioner:
         except TypeError:
             raise BadPair(
                 f"do_hash, {place_of(self.do_hash)}, gave {repr(number)[:60]} for the key "
-                f"{repr(key)[:60]}: it must give an int, any int"
+                f"{repr(key)[:60]}: it must return an int"
             ).of_key(key) from None
 
 

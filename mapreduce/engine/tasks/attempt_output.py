@@ -125,7 +125,10 @@ class AttemptOutput:
                 self._write_part(name, portion, make_encoder)
         except BadPair as error:
             if not error.output:
-                error.args = (f"{error}\n  per_task stores a function's items and its results",)
+                error.args = (
+                    f"{error}\n  `per_task` stores a function's items and results, so they must "
+                    "be picklable",
+                )
             raise
 
     def _close_part(self) -> None:

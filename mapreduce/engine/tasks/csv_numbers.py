@@ -77,6 +77,6 @@ def _warning(names: list[FieldName]) -> str:
     listed = ", ".join(map(repr, names[:SHOWN_FIELDS]))
     others = " and other fields" if len(names) > SHOWN_FIELDS else ""
     return (
-        f"the numbers in {listed}{others} are read from CSV as strings: give read "
-        "infer_types=True to convert them, or infer_types=False to keep the strings"
+        f"the numbers in {listed}{others} are read from CSV as strings: pass infer_types=True to "
+        "`read` to convert them, or infer_types=False to keep the strings"
     )

@@ -47,8 +47,9 @@ from mapreduce.engine.tasks.attempt_context import AttemptContext
 _NARROW_FLOAT = re.compile(r"\b(half)?float\b(?!:)")
 """Matches float16 and float32 in a pyarrow type string, which calls float32 "float"."""
 _AS_STRINGS = (
-    "has times that Python can't represent, so in such files and batches they are strings, which "
-    'don\'t compare as times: to group or sort by it, give the action times="pandas"'
+    "has times that Python can't represent, so the files and batches that contain them yield "
+    "strings, which don't compare as times: to group or sort by this column, pass "
+    'times="pandas" to the action'
 )
 
 

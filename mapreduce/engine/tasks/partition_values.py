@@ -24,10 +24,11 @@ def warnings(slices: Sequence[Slice], mapper: OwnMethod) -> Iterator[str]:
     for name, value in false_strings.items():
         yield (
             f"the partition column {name!r} is read as strings, and the string {value!r} is true "
-            f"in a condition: give read types={{{name!r}: bool}}, or str to keep the strings"
+            f"in a condition: pass types={{{name!r}: bool}} to `read`, or use str to keep the "
+            "strings"
         )
     for name in filter(is_seen, sorted({col for part in slices for col in part.widened_columns})):
         yield (
             f"the partition column {name!r} has integers in one input and strings in another, so "
-            f"all are read as strings here: give each read types={{{name!r}: str}}, or int"
+            f"all are read as strings here: pass types={{{name!r}: str}}, or int, to each `read`"
         )

@@ -94,7 +94,10 @@ class FunctionContext:
         the fields "reason" and "item".
         """
         if not isinstance(reason, str) or not reason:
-            raise JobError(f"reject takes an item and then a short string, not {reason!r:.80}")
+            raise JobError(
+                "the second argument of `reject` must be a non-empty string that gives the "
+                f"reason, not {reason!r:.80}"
+            )
         self._reject(item, reason)
 
     def _reject(self, item: Any, reason: str, **details: str) -> None:

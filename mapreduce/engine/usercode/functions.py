@@ -36,8 +36,9 @@ def factory(code: Callable[..., Any], base: type[Mapper] | type[Reducer]) -> Cal
         return code
     if count > 2:
         raise JobError(
-            f"the {base.__name__.lower()} {place_of(code)} takes {inspect.signature(code)}, but "
-            f"a function is called with {_SIGNATURES[base]}: bind others with functools.partial"
+            f"the {base.__name__.lower()} {place_of(code)} takes {inspect.signature(code)}, but a "
+            f"function is called with {_SIGNATURES[base]}: bind the other arguments with "
+            "functools.partial"
         )
     if base is Mapper:
         return functools.partial(_object, Mapper, "map", code if count == 2 else _of_value(code))

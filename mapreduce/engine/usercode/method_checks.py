@@ -57,8 +57,9 @@ def check_has_run(method: Callable[..., Any], returned: object) -> None:
         returned.close()  # This avoids Python's "never awaited" warning.
     if inspect.iscoroutine(returned) or inspect.isasyncgen(returned):
         raise JobError(
-            f"{place_of(method)} is async behind a plain function, so nothing awaits it: in a "
-            "mapper's map, make that function async too; elsewhere call asyncio.run(...) in it"
+            f"{place_of(method)} is a plain function whose result is async, so nothing awaits the "
+            "result: in a mapper's map, make that function async too; elsewhere call "
+            "asyncio.run(...) in it"
         )
 
 

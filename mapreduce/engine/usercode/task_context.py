@@ -118,8 +118,8 @@ def _copy(description: Mapping[str, Any], files: Mapping[str, Path]) -> Context:
 
 def _refuse(*arguments: object) -> NoReturn:
     raise JobError(
-        "emit() and count() have no effect in another process than the task's: return the results "
-        "from that process, and emit or count them in the task"
+        "emit() and count() work only in the task's own process, not in another process: return "
+        "the results to the task, and emit or count them there"
     )
 
 

@@ -41,8 +41,9 @@ _NOT_ASKED = (
 _HAS_LOOP = "the job has async functions, and the result may belong to their event loop"
 _CHANGES_CODE = "it changes a global, or imports a module of yours; do either outside of it"
 _HOLDS_CODE = (
-    "its result holds a function, a class or a global of yours, or an object of a class of yours "
-    "that its code does not name; return only data, or name that class in it"
+    "its result holds a function, class or global that your code defines, or an instance of one "
+    "of your classes that it does not mention; return only data, or mention that class in the "
+    "function"
 )
 _HAS_SOURCES = "files that it has used change while it runs, or are too many to be checked"
 

@@ -89,8 +89,9 @@ def _explain_map(
         csv = _csv_format(largest, inputs)
         if csv and not largest.file_bytes:
             return (
-                f"the CSV file {path} is one task, and held the job up: {took}. Several tasks "
-                f"share it if its format is {csv}:split=yes; without a reducer, each writes a part"
+                f"the CSV file {path} is one task, and held the job up: {took}. To divide it "
+                f"among several tasks, use the format {csv}:split=yes; without a reducer, each "
+                "task then writes its own output file"
             )
         if not (largest.splittable or csv):
             remedy = "smaller row groups" if largest.file_bytes else "plain, uncompressed lines"

@@ -59,8 +59,8 @@ def key_of(spec: JobSpec, *, is_sandboxed: bool = False) -> str:
 
 def cache_error(error: OSError) -> str:
     return (
-        f"the job's requirements can't be installed in {cache_folder()}: {error}; make room there, "
-        "or name another folder in XDG_CACHE_HOME"
+        f"the job's requirements can't be installed in {cache_folder()}: {error}; free some space "
+        "there, or name another folder in XDG_CACHE_HOME"
     )
 
 

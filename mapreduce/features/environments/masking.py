@@ -110,8 +110,9 @@ def counter_warnings(names: Collection[str], env: Mapping[str, str]) -> tuple[No
     if not renamed:
         return ()
     text = (
-        f"names of counters, such as {min(renamed)!r}, had the value of an environment variable, "
-        "and those that are now equal were added up: rename them, or give the value with --set"
+        f"names of counters, such as {min(renamed)!r}, contained the value of an environment "
+        "variable and were masked. Counters whose masked names are equal were added up: rename "
+        "them, or pass the value with --set"
     )
     return (Note(topic="warning", text=text, subject="masked counters"),)
 
@@ -166,9 +167,9 @@ def warn_of_short(env: Mapping[str, str]) -> None:
 @functools.cache
 def _warn_once(name: str) -> None:
     print(
-        f"warning: the value of {name} has fewer than {MIN_LENGTH} characters, so logs, errors and "
-        f"names of counters show {MASK} for every word that equals it, and may give it away by "
-        "that; use a longer value for a secret, and --set for a setting",
+        f"warning: the value of {name} has fewer than {MIN_LENGTH} characters. Logs, errors and "
+        f"counter names show {MASK} for every word that equals it, which may reveal the value; "
+        "use a longer value for a secret, and --set for a setting",
         file=sys.stderr,
     )
 

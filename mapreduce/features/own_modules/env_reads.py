@@ -24,8 +24,8 @@ def warn(modules: Iterable[ModuleType], env: Mapping[str, str]) -> None:
             is_main = module.__name__ == "__main__"
             who = "the main program" if is_main else f"the module {module.__name__}"
             print(
-                f"warning: {who} has read {name} here, so tasks get that value from it, and not "
-                f"the one of env=. Read the variable inside a function, or set it before the "
+                f"warning: {who} has read {name} here, so tasks see that value instead of the "
+                "value in `env`. Read the variable inside a function, or set it before the "
                 f"{'program starts' if is_main else 'import; or name the module in modules='}",
                 file=sys.stderr,
             )

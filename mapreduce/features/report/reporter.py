@@ -65,7 +65,8 @@ def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
         reason = max(rejected, key=rejected.__getitem__).removeprefix(REJECTED_COUNTER)
         text = (
             f"the job has written no row to {run.spec.output}, and has rejected "
-            f"{sum(rejected.values()):,}, mostly for {reason!r}: rejects=True keeps them"
+            f"{sum(rejected.values()):,}, mostly for {reason!r}: pass rejects=True to save the "
+            "rejected items"
         )
         yield Note(topic="warning", text=text)
 

@@ -58,7 +58,10 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
     if (start := meeting.read("stages", "command")) is None:
         raise JobError(f"the cluster of {folder} has ended: unset {inheritance.ALLOCATION}")
     if spec.reuses and not start["is_kept"]:
-        warn_once("the cache for reuse ends with this cluster: give it --keep FOLDER")
+        warn_once(
+            "the cache for reuse ends with this cluster: to keep the cache, pass --keep FOLDER to "
+            "`mapreduce cluster`"
+        )
     check_spec(spec)
     sent = _for_cluster(spec, _caller(meeting, start["variables"], start["is_kept"]))
     leftovers.remove(meeting)

@@ -190,15 +190,16 @@ class JobHandle:
         return as_status(of_reply(self._master.resume_job(self.name)))
 
     def remove(self, output: bool = False) -> None:
-        """Delete the job from the cluster, including its logs and history.
+        """Delete the job from the cluster, including its logs, history and cached tasks.
 
         Args:
             output: Also delete the job's output. If another job or program has written the folder
                 since, its files are kept, with a warning.
 
         Raises:
-            JobError: The job is still running, or does not exist. With `output`, also if the job
-                has written keys or updated a table, because these may include other jobs' data.
+            JobError: The job is still running, or does not exist. Or `output` is true, and the
+                job writes to `keys:PREFIX`, appends to a table or replaces some of a table's
+                partitions. Such an output may contain other data, so nothing is deleted.
             NotPermitted: The job belongs to another user, or you may not delete its output.
 
         Examples:

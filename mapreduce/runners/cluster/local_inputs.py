@@ -58,8 +58,8 @@ def _is_local(path: str, is_in_store: Callable[[str], bool]) -> bool:
     is_there = path.startswith("/") and is_in_store(path)
     if is_here and is_there:
         raise RequestError(
-            f"{path!r} is on this machine and in the store: name the local one "
-            f"{os.path.relpath(path)!r}, or the one in the store --input {path}"
+            f"{path!r} is on this machine and in the store: write {os.path.relpath(path)!r} for "
+            f"the local path, or --input {path} for the path in the store"
         )
     if not is_here and not is_there:
         places = "there is no such local file or folder"

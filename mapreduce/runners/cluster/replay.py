@@ -194,9 +194,10 @@ def _plan(
     for need in Plan(spec).needs(task.step):
         if not files.paths_under(store, step_folder(records.work_folder(record.run), need)):
             raise JobError(
-                f"step {task.step + 1} of job {record.name!r} reads the output of step {need + 1}, "
-                "which was deleted after its last reader: a later step can be replayed only if it "
-                "has failed. To debug this one, run the job with the runner inline"
+                f"step {task.step + 1} of job {record.name!r} reads the output of step "
+                f"{need + 1}, which was deleted when no step needed it any more. Such a step can "
+                "be replayed only if it has failed. To debug it, run the job with the `inline` "
+                "runner"
             )
     reducers = _reducers(store, record.run, spec, task.step, splits)
     count = len(splits) if task.kind == "map" else reducers

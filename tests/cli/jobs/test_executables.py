@@ -169,7 +169,7 @@ def test_file_of_functions_and_non_executable_script_get_different_advice(
     here: Path, options: str
 ) -> None:
     Path("words.py").write_text(FUNCTIONS)
-    failed(run(*options.split(), "book.txt"), 2, "only defines mapper. Give one file")
+    failed(run(*options.split(), "book.txt"), 2, "only defines mapper. Put the mapper")
     Path("words.py").write_text(f"{FUNCTIONS}print(*mapper(0, input()))\n")
     failed(run(*options.split(), "book.txt"), 2, "chmod +x")
 

@@ -217,7 +217,7 @@ def test_input_path_that_exists_both_locally_and_in_the_store_is_refused(
     Path("a.txt").write_text("a\n")
     store, path = MemoryStore(), str(tmp_path / "a.txt")
     store.put(path, b"")
-    with pytest.raises(RequestError, match=f"local one 'a.txt', or .* --input {path}$"):
+    with pytest.raises(RequestError, match=f"write 'a.txt' for .*, or --input {path} for"):
         input_copies.find(store, [path])
     assert input_copies.find(store, ["a.txt"]).copies
 

@@ -252,7 +252,7 @@ def test_sandboxed_worker_refuses_to_start_without_bubblewrap(
     result = CliRunner().invoke(mapreduce, ["worker", "w1", "--config", str(config.path)])
     assert result.exit_code == 1
     assert result.output == (
-        "Error: worker w1 does not start: sandbox = bwrap in its section of cluster.ini, and "
+        "Error: worker w1 does not start: it has sandbox = bwrap in cluster.ini, but "
         "bubblewrap is not installed: apt install bubblewrap; or set sandbox = none if you "
         "trust everyone who submits jobs\n"
     )

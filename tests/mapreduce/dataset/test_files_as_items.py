@@ -161,7 +161,7 @@ def test_options_incompatible_with_files_format_are_refused_early(options):
 
 
 def test_executable_with_files_format_fails_and_suggests_whole_format():
-    with pytest.raises(JobError, match="use the format whole"):
+    with pytest.raises(JobError, match="use the format `whole`"):
         Job("cat", mapper=Executable("cat"), input_format="files", inputs="scans")
 
 

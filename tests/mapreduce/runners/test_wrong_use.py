@@ -301,7 +301,7 @@ WRONG: dict[str, tuple[dict[str, Any], list[str]]] = {
     ),
     "a function that makes a PartitionReducer, with a combiner": (
         {"mapper": Words, "reducer": lambda: TakesPieces(), "combiner": max},
-        ["combiner is about keys", "whole pieces"],
+        ["`combiner` can't be used with a PartitionReducer", "all pairs of a map task"],
     ),
     "setup as a generator": (
         {"mapper": YieldsInSetup, "reducer": Sum},
@@ -449,7 +449,7 @@ class NoMapper:
             lambda: Job("wrong", mapper=TakesOne),
             r"TakesOne.map .* called with a key and a value, and",
         ),
-        (lambda: partition_job(combiner=max), "combiner is about keys .* a PartitionReducer gets"),
+        (lambda: partition_job(combiner=max), "`combiner` can't be used with a PartitionReducer"),
         (lambda: partition_job(group_key=len), "group_key is about keys"),
         (lambda: partition_job(sort_key=len), "sort_key is about keys"),
         (lambda: partition_job(sort_values=True), "sort_values is about keys"),

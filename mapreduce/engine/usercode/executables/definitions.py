@@ -22,8 +22,8 @@ def advice(script: str) -> str:
     if not names or not all(isinstance(node, _DEFINITIONS + _PREPARATIONS) for node in body):
         return ""
     return (
-        f"{script!r} is no program that reads stdin: it only defines {', '.join(names)}. Give one "
-        f"file with the mapper and the reducer as the job's SOURCE, as in `mapreduce run {script} "
-        "INPUT -o OUTPUT`; there --mapper and --reducer name its functions or classes, and "
-        "`mapreduce examples wordcount` prints such a file"
+        f"{script!r} is not a program that reads stdin: it only defines {', '.join(names)}. Put "
+        f"the mapper and the reducer into one file, and run it with `mapreduce run {script} INPUT "
+        "-o OUTPUT`. --mapper and --reducer then name its functions or classes. `mapreduce "
+        "examples wordcount` prints such a file"
     )

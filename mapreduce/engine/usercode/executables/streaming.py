@@ -71,8 +71,8 @@ class Executable:
             raise JobError("the command of an executable is empty")
         if isinstance(self.command, str) and (sign := _for_a_shell(self.command)):
             raise JobError(
-                f"there is no shell for {sign!r} in the command {self.__name__!r}: write "
-                "bash -c '...' around it"
+                f"{sign!r} in the command {self.__name__!r} needs a shell, but commands run "
+                "without one: write bash -c '...' around the command"
             )
         for separator in (self.input_separator, self.output_separator):
             if not separator or "\n" in separator:
@@ -230,8 +230,9 @@ def input_format(mapper: Any, name: str) -> str:
         return name
     if name == "files":
         raise JobError(
-            f"{mapper.__name__!r} reads its standard input, and the format files gives paths: use "
-            "the format whole, or start the program in a Python function (docs/guides/files.md)"
+            f"{mapper.__name__} reads its standard input, but the format `files` yields paths: "
+            "use the format `whole`, or start the program in a Python function "
+            "(docs/guides/files.md)"
         )
     if mapper.whole_files and name == "text":
         name = "whole"

@@ -67,7 +67,9 @@ def per_process(function: Any = _MISSING, *, keep: bool | None = None) -> Any:
     (9, 16)
     """
     if not isinstance(keep, bool | None):
-        raise JobError(f"keep of per_process must be True, False or None, not {keep!r}")
+        raise JobError(
+            f"the `keep` argument of per_process must be True, False or None, not {keep!r}"
+        )
     if function is _MISSING:
         return functools.partial(per_process, keep=keep)
     _check(function)
@@ -102,8 +104,8 @@ def _check(function: Callable[..., Any]) -> None:
         )
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise JobError(
-            f"{place_of(function)} has a yield, so only the first task could read its result: a "
-            "per_process function returns its object"
+            f"{place_of(function)} has a yield, so only the first task could read its result: use "
+            "`return` instead"
         )
     if isinstance(function, FunctionType) and function.__code__.co_varnames[:1] == ("self",):
         raise JobError(

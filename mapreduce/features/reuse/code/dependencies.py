@@ -42,7 +42,9 @@ def _dependency(name: str, value: Any) -> Dependency:
 
 def _digest(name: str, value: Any) -> str:
     if isinstance(value, FunctionType | MethodType):
-        raise JobError(f"depends_on has the function {value.__name__}: give its result")
+        raise JobError(
+            f"`depends_on` contains the function {value.__name__}: call it, and pass its result"
+        )
     try:
         return Digests(_name_of).of("", value)
     except Exception as error:  # Digesting calls the object's methods, which may raise anything.

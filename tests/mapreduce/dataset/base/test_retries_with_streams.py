@@ -73,7 +73,7 @@ def test_read_error_while_copying_an_item_is_raised(paths):
     async def load(lazy):
         return lazy.load()
 
-    with pytest.raises(ValueError, match="load the data in the function that opens it"):
+    with pytest.raises(ValueError, match="Load the data in the function that opens the"):
         paths.map(lambda path: LazyNumber(path.open())).map(load).collect(runner="inline")
 
 

@@ -303,7 +303,7 @@ def test_too_many_tasks_error_suggests_a_per_task_value_that_works(monkeypatch, 
     for module in portion_limit, attempt_output:
         monkeypatch.setattr(module, "SPLITS_LIMIT", 12)
     data = Dataset.range(60, per_task=60 // tasks)
-    with pytest.raises(JobFailed, match=f"would give {items} items more than 12 tasks") as raised:
+    with pytest.raises(JobFailed, match=f"divide {items} items into more than 12 tasks") as raised:
         data.map(abs, per_task=1).collect(**INLINE)
     enough = int(re.findall(r"choose per_task=(\d+)", str(raised.value))[0])
     assert data.map(abs, per_task=enough).collect(**INLINE) == list(range(60))

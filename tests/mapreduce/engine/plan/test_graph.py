@@ -172,7 +172,7 @@ FILES = Step(inputs="/other")
         (lambda: run([PLAIN, Step(inputs=[PLAIN, PLAIN])]), "step 2 reads step 1 twice"),
         (lambda: run([FILES], "/in"), "was given inputs, but each step names other ones"),
         (lambda: run([Step(inputs=[JOB_INPUTS, "/other"])]), "a job needs an input"),
-        (lambda: run([PLAIN], PLAIN), "the inputs of a job are files or results"),
+        (lambda: run([PLAIN], PLAIN), "can't be an input of the job itself"),
         (lambda: run([Words]), "which is not a Step"),
         (lambda: Step(inputs=[]), "the inputs of a step are empty"),
         (lambda: Step(inputs=[3]), "an input is a path, .* not 3"),

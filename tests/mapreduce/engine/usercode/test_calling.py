@@ -219,7 +219,7 @@ DEFERRED_ERRORS: dict[str, tuple[Callable[[str], Any], dict[str, Any], str]] = {
     "a hash that is no int": (
         lambda line: (line, 1),
         {"partition": HashPartitioner(lambda key: len(key) / 2, 4)},
-        r"do_hash, .*gave 2\.5 for the key 'to be': it must give an int, any int",
+        r"do_hash, .*gave 2\.5 for the key 'to be': it must return an int",
     ),
     "combiner changes the key": (
         lambda line: ("k", line),

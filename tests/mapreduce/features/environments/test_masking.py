@@ -124,7 +124,7 @@ def test_masking_a_counter_name_gives_a_warning():
     assert run(A="7") == ({"size 0": 1, "size 1": 1, "size 2": 1}, [])
     sizes, [warning] = run(A="1", B="2")
     assert sizes == {"size 0": 1, "size ***": 2}
-    assert warning.startswith("warning: names of counters, such as 'size ***', had the value")
+    assert warning.startswith("warning: names of counters, such as 'size ***', contained the")
 
 
 def test_secrets_are_masked_in_the_source_lines_of_a_profile():

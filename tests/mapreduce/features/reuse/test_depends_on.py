@@ -73,7 +73,7 @@ def test_pickled_job_checks_its_depends_on_paths_at_run_time():
 
 @pytest.mark.parametrize(
     ("given", "error"),
-    [(reasons, "the function reasons: give its result"), ([1, (n for n in ())], "number 2")],
+    [(reasons, "the function reasons: call it"), ([1, (n for n in ())], "number 2")],
 )
 def test_function_or_generator_in_depends_on_is_refused(given, error):
     with pytest.raises(JobError, match=error):

@@ -395,7 +395,7 @@ def test_failed_step_of_a_multi_step_job_can_be_replayed(cluster, tmp_path):
     record = of_reply(job.record())
     with pytest.raises(ValueError, match="no 'be'"):
         list(replay(cluster.store, record, parse_task("3/map-0")))
-    with pytest.raises(JobError, match="output of step 1, which was deleted after its last reader"):
+    with pytest.raises(JobError, match="output of step 1, which was deleted when no step needed"):
         list(replay(cluster.store, record, parse_task("2/map-0")))
 
 
