@@ -26,10 +26,12 @@ import msgspec
 from mapreduce.api import Pair, exact_columns
 from mapreduce.data import columnar, formats
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown
+from mapreduce.data.formats.tabular import is_missing
 from mapreduce.data.formats.wanted import ALL, ItemBatch, Wanted
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import InputSpec, Partitions, Reader, Slice
 from mapreduce.errors import JobError
+from mapreduce.values.canonical import CANONICAL, canonical
 
 _NULL = "__HIVE_DEFAULT_PARTITION__"
 _SQL_NULL = "NULL"
@@ -51,13 +53,23 @@ def folder(name: str, value: Any) -> str:
     >>> folder("town", "São Paulo"), folder("year", None)
     ('town=São%20Paulo', 'year=__HIVE_DEFAULT_PARTITION__')
     """
+    if type(value) not in CANONICAL and is_missing(value):
+        value = None
     if type(value).__module__ == "numpy" and value.shape == ():
-        value = value.item()
+        value = _from_numpy(value)
     if isinstance(value, bool):
         value = str(value).lower()
     if not isinstance(value, str | numbers.Number | datetime.date | None) or value == _NULL:
         raise ValueError(f"{name} must be a string, a number, a date or None, not {shown(value)}")
     return _folder(name, _NULL if value is None else str(value))
+
+
+def _from_numpy(scalar: Any) -> Any:
+    value = scalar.item()
+    if scalar.dtype.kind == "M" and isinstance(value, int):  # nanoseconds, or a year beyond 9999
+        moment = canonical(scalar[()])
+        return moment if isinstance(moment, datetime.datetime) else str(scalar)
+    return value
 
 
 @functools.lru_cache(maxsize=4096)
@@ -141,7 +153,8 @@ def _spellings(values: Any) -> Iterator[Any]:
         if isinstance(value, float) and value.is_integer() and abs(value) < 2**63:
             yield int(value)  # pyarrow and deltalake name the folder without ".0"
         elif type(value).__name__ == "datetime64":
-            yield str(value)  # `folder` would turn a nanosecond timestamp into an integer
+            yield str(value)  # a month's folder may be named 2024-05
+            yield value.item()  # before 0.7.0, a timestamp in nanoseconds was named as an integer
 
 
 class _Moment(NamedTuple):

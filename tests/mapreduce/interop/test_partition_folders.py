@@ -8,6 +8,7 @@ import pandas
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.data.formats import hive
 from mapreduce.errors import JobError
 
 INLINE = {"runner": "inline"}
@@ -66,6 +67,31 @@ def test_partition_folder_named_null_is_none_only_in_an_integer_column(folders, 
 MAY = "2024-05-01"
 
 
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (numpy.datetime64(MAY, "ns"), f"{MAY} 00:00:00"),
+        (numpy.datetime64(MAY, "us"), f"{MAY} 00:00:00"),
+        (numpy.datetime64(MAY), MAY),
+        (numpy.datetime64(f"{MAY}T00:00:00.000000001"), f"{MAY}T00:00:00.000000001"),
+        (numpy.datetime64("12024-05-01"), "12024-05-01"),
+    ],
+)
+def test_numpy_time_is_named_as_a_time(value, text, tmp_path):
+    write(tmp_path, [{"v": value, "n": 0}])
+    assert read(tmp_path) == read(tmp_path, partitions={"v": value}) == [{"n": 0, "v": text}]
+
+
+@pytest.mark.parametrize("value", [pandas.NaT, pandas.NA, numpy.datetime64("NaT", "ns")])
+def test_missing_value_has_the_folder_of_none(value):
+    assert hive.folder("v", value) == hive.folder("v", None)
+
+
+def test_numpy_time_selects_the_integer_folder_of_release_0_6(tmp_path):
+    table = table_with(tmp_path, [1714521600 * 10**9, 0])
+    assert [row["n"] for row in read(table, partitions={"v": numpy.datetime64(MAY, "ns")})] == [0]
+
+
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
     ("value", "same", "others"),
@@ -74,6 +100,7 @@ MAY = "2024-05-01"
         (date(2024, 5, 1), [MAY, f"{MAY} 00:00:00"], ["2024-05-02", "2024-13-01", "20240501"]),
         (pandas.Timestamp(MAY), [MAY], [f"{MAY} 00:00:00.000000001"]),
         (numpy.datetime64(MAY, "ns"), [MAY], ["2024-05-02"]),
+        (numpy.datetime64("2024-05"), ["2024-05", MAY], ["2024-06"]),
         (datetime(2024, 5, 1, 0, 0, 0, 600), [f"{MAY} 00:00:00.0006"], [MAY]),
         (
             datetime(2024, 5, 1, tzinfo=UTC),
