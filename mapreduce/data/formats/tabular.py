@@ -12,6 +12,7 @@ None of these libraries is imported here: their objects exist only if the progra
 `row_tables` has the conversions that need pyarrow.
 """
 
+import contextlib
 import dataclasses
 import functools
 import sys
@@ -145,6 +146,27 @@ def as_array(value: Any) -> Any:
     return sys.modules["numpy"].asanyarray(on_cpu)
 
 
+def is_polars_series(value: Any) -> bool:
+    return isinstance(value, getattr(sys.modules.get("polars"), "Series", ()))
+
+
+def has_nanoseconds(series: Any) -> bool:
+    """Return whether a Polars series contains times that Python's types would truncate."""
+    unit = "ns" if str(series.dtype) == "Time" else getattr(series.dtype, "time_unit", "")
+    return unit == "ns" and bool((series.to_physical() % 1000).ne(0).any())
+
+
+def polars_values(series: Any) -> list[Any]:
+    """Convert a Polars series to a list, using pandas' types for times with nanoseconds.
+
+    Without pyarrow or pandas, Polars truncates such times to microseconds.
+    """
+    if has_nanoseconds(series):
+        with contextlib.suppress(ImportError, ValueError):
+            return list(series.to_arrow().to_pylist())
+    return list(series.to_list())
+
+
 # Tables ------------------------------------------------------------------------------------------
 
 
@@ -160,8 +182,11 @@ def is_pandas(value: Any) -> bool:
 
 def rows_of(table: Any) -> Iterator[Row]:
     """Return an iterator over a table's rows as dicts."""
+    if hasattr(table, "to_pylist"):
+        return iter(table.to_pylist())
     if not is_pandas(table):
-        return iter(table.to_pylist() if hasattr(table, "to_pylist") else table.to_dicts())
+        names = table.columns
+        return (dict(zip(names, row)) for row in zip(*map(polars_values, table.get_columns())))
     frame = flat_frame(table)
     values = (_values(column) for _, column in frame.items())
     names = list(frame.columns)

@@ -1,0 +1,68 @@
+"""Times with nanoseconds in the Polars objects that a user's function returns."""
+
+import sys
+from datetime import datetime
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.data.formats import tabular
+from tests.mapreduce.data.formats.reads import encoded
+
+polars = pytest.importorskip("polars")
+parquet = pytest.importorskip("pyarrow.parquet")
+pytest.importorskip("pandas")
+
+NANOSECONDS = [1_000, None, 1_001]
+
+
+def times(counts, dtype=None):
+    return polars.Series("value", counts, polars.Int64).cast(dtype or polars.Datetime("ns"))
+
+
+def written(dataset, folder):
+    dataset.write(folder, format="parquet", runner="inline")
+    return parquet.read_table(folder)["value"]
+
+
+@pytest.mark.parametrize(
+    "dtype",
+    [polars.Datetime("ns"), polars.Datetime("ns", "UTC"), polars.Duration("ns"), polars.Time],
+    ids=str,
+)
+def test_column_of_a_batch_keeps_nanoseconds(dtype, tmp_path):
+    dataset = Dataset.from_items(NANOSECONDS, per_task=3).map_batches(
+        lambda batch: {"value": times(batch, dtype)}
+    )
+    assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
+
+
+@pytest.mark.parametrize("per_task", [1, 3])
+@pytest.mark.parametrize(
+    "operation",
+    [
+        lambda counts: counts.map_batches(lambda batch: {"value": times(batch)}, size=1),
+        lambda counts: counts.map_batches(times, size=1),
+        lambda counts: counts.flat_map(lambda count: times([count]).to_frame()),
+    ],
+    ids=["dict", "series", "frame"],
+)
+def test_results_with_and_without_nanoseconds_share_a_column(operation, per_task, tmp_path):
+    column = written(operation(Dataset.from_items(NANOSECONDS, per_task=per_task)), tmp_path)
+    assert str(column.type) == "timestamp[ns]"
+    assert column.cast("int64").to_pylist() == NANOSECONDS
+
+
+def test_text_output_keeps_nanoseconds():
+    assert b"00:00:00.000001001" in encoded("text", [("a", times(NANOSECONDS))])
+
+
+def test_times_without_nanoseconds_are_plain_datetimes():
+    assert [type(value) for value in tabular.polars_values(times([1_000]))] == [datetime]
+
+
+def test_times_are_truncated_if_pyarrow_is_missing(monkeypatch):
+    series = times([1_001])
+    monkeypatch.setattr(polars.Series, "to_arrow", lambda self: __import__("pyarrow"))
+    monkeypatch.setitem(sys.modules, "pyarrow", None)
+    assert tabular.polars_values(series) == [datetime(1970, 1, 1, microsecond=1)]
