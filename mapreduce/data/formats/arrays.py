@@ -10,6 +10,8 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
+from mapreduce.data.formats import tabular
+
 _ROW_BREAK = re.compile(r"(\],?)\n+ +(?=\[)")
 
 
@@ -41,8 +43,8 @@ def in_full() -> Iterator[None]:
 def in_one_line(value: Any) -> Any:
     """Return `str(value)` without the line breaks between the rows of matrices.
 
-    No NumPy option removes those breaks. Arrow arrays and Polars series are printed as lists,
-    because their own `str` omits items. A value that can't contain an array is returned unchanged.
+    No NumPy option removes those breaks. Arrow and Polars objects pass through `with_lists` first.
+    A value that can't contain an array is returned unchanged.
     """
     with contextlib.suppress(RecursionError):  # a list may contain itself
         value = with_lists(value)
@@ -51,15 +53,39 @@ def in_one_line(value: Any) -> Any:
     return value
 
 
+def may_be_abbreviated(text: bytes) -> bool:
+    """Return whether text may contain the printed form of an Arrow table or a Polars object."""
+    return b"pyarrow." in text or b"shape: (" in text
+
+
+def as_field(value: Any) -> Any:
+    """Apply `with_lists` to a CSV or TSV field, unless it is an Arrow array that prints in full."""
+    return value if _is_arrow(value) and not _is_abbreviated(value) else with_lists(value)
+
+
 def with_lists(value: Any) -> Any:
-    """Replace Arrow arrays and Polars series by lists, also inside built-in containers."""
+    """Replace Arrow arrays and Polars series by lists, also inside built-in containers.
+
+    An Arrow table or a Polars data frame becomes a list of rows if its `str` would omit values.
+    """
     kind = type(value)
     if kind is list or kind is tuple:
         return kind(map(with_lists, value))
     if kind is dict:
         return {name: with_lists(part) for name, part in value.items()}
-    if kind.__module__.startswith("pyarrow.") and hasattr(kind, "to_pylist"):
-        return value.to_pylist()
-    if kind.__module__.startswith("polars.") and hasattr(kind, "to_list"):
-        return value.to_list()
-    return value
+    if not kind.__module__.startswith(("pyarrow.", "polars.")):
+        return value
+    if tabular.is_table(value):
+        return list(tabular.rows_of(value)) if _is_abbreviated(value) else value
+    if tabular.is_polars_series(value):
+        return tabular.polars_values(value)
+    return value.to_pylist() if _is_arrow(value) else value
+
+
+def _is_arrow(value: Any) -> bool:
+    return hasattr(type(value), "to_pylist")
+
+
+def _is_abbreviated(value: Any) -> bool:
+    text = str(value)
+    return "..." in text or "…" in text

@@ -19,7 +19,7 @@ from mapreduce.api import Pair
 from mapreduce.data import columnar
 from mapreduce.data.codecs import Compressor
 from mapreduce.data.columnar.tables import Column
-from mapreduce.data.formats.arrays import with_lists
+from mapreduce.data.formats.arrays import as_field, may_be_abbreviated
 from mapreduce.data.formats.contract import (
     BlockEncoder,
     BlockFormat,
@@ -206,8 +206,10 @@ class WriteRows(BlockFormat, ABC):
         if self.formulas == "escape":
             rows = list(map(self.escaped, rows))
         data = encoded(self.lines(rows), pairs, self.errors)
-        if b"[\n" in data or rb"[\n" in data:  # Arrow and Polars print an array's start like this
-            return encoded(self.lines(with_lists(rows)), pairs, self.errors)
+        has_arrow_array = b"[\n" in data or rb"[\n" in data  # TSV escapes the newline
+        if has_arrow_array or may_be_abbreviated(data):
+            rows = [list(map(as_field, row)) for row in rows]
+            return encoded(self.lines(rows), pairs, self.errors)
         return data
 
     @property

@@ -51,8 +51,8 @@ class WriteText(BlockFormat):
 
     def write(self, pairs: list[Pair]) -> bytes:
         data = self._lines(pairs)
-        # NumPy and Arrow indent an array's further lines with spaces, and Polars with tabs.
-        if arrays.may_exist() and (b"\n " in data or b"[\n\t" in data):
+        # NumPy and Arrow indent an array's further lines with spaces.
+        if arrays.may_exist() and (b"\n " in data or arrays.may_be_abbreviated(data)):
             return self._lines([(key, arrays.in_one_line(value)) for key, value in pairs])
         return data
 
