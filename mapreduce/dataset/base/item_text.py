@@ -1,7 +1,9 @@
 """Describes an item by a string that is the same in every process, unlike its `repr` or pickle.
 
 `split`, `sample` and `shuffle` hash this string. It must not change between releases, because
-users rely on a seed to select the same items.
+users rely on a seed to select the same items. So a few equal values, such as the decimals 1.5 and
+1.50, have different strings: normalizing them would move items between the parts of existing
+splits, even in a column where all decimals have the same scale.
 """
 
 import hashlib
