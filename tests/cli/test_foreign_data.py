@@ -137,7 +137,7 @@ def test_removing_a_job_keeps_a_merged_file_of_the_user(config, mapreduce, flags
         put(cluster.store, *foreign[1:])
         done(mapreduce(*submit))
         put(cluster.store, foreign[0])
-        assert "keeps merged.csv" in done(mapreduce("rm", "wordcount", "--output")).stderr
+        assert "contains merged.csv" in done(mapreduce("rm", "wordcount", "--output")).stderr
         assert files.paths_under(cluster.store, folder) == foreign
 
 

@@ -145,7 +145,7 @@ class _Service:
 
     def _note_failure(self, error: DynamoError) -> None:
         if not self._is_failing and not self._stopped.is_set():
-            log.warning("unused chunks are not deleted until all replicas answer: %s", error)
+            log.warning("unnamed chunks are not deleted until all replicas answer: %s", error)
         self._is_failing = True
 
     def _connected(self, addresses: list[str]) -> tuple[Client, Collector]:

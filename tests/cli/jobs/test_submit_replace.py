@@ -41,7 +41,7 @@ def test_failed_job_keeps_the_previous_output_at_a_url(submit, mapreduce, tmp_pa
     options = "-o", f"local://{tmp_path}/out"
     done(submit(2, *options))
     failed(submit(0, *options), 1, "job divides failed")
-    failed(mapreduce("output", "divides"), 2, "stays in")
+    failed(mapreduce("output", "divides"), 2, "is still in")
     assert Path("out/part-00000").read_text() == "quotient\t3\n"
     done(submit(3, *options))
     assert quotient() == 2

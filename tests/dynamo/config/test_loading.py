@@ -204,7 +204,7 @@ MISTAKES = {
     "few open files": (WORKER + "open_files = 10\n", "expected a whole number from 64"),
     "a limit that nothing keeps": (
         WORKER + "disk_mb = 9\n",
-        "disk_mb = 9 in [worker w]: it needs a",
+        "disk_mb = 9 in [worker w]: this limit needs a",
     ),
     "limits without a limit": (WORKER + "sandbox = limits\n", "there are no limits"),
     "too little memory for Python": (
