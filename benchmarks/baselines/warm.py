@@ -17,8 +17,6 @@ from benchmarks.support.measured import measure
 PROCESSES = 2
 LINES = ["to be or not to be"] * 10
 """The input of the tiny word count job."""
-NUMBERS = 4
-"""The number of items that a trivial action maps, each in its own task."""
 WARM = 5
 """The number of warm-up jobs that run before the measured jobs."""
 OTHERS = (

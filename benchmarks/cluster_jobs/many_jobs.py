@@ -11,18 +11,21 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
+from urllib.request import HTTPCookieProcessor, build_opener
 
-from benchmarks.cluster_jobs.dashboard import dashboard
 from benchmarks.data import filled
 from benchmarks.support.cluster import Running, cluster
+from benchmarks.support.measured import ROOT
 from dynamo.cli.options import open_master
 from dynamo.cli.ui.cached_queries import search_jobs
+from dynamo.config import ClusterConfig
 from dynamo.disk.engines import default_engine, disk_class
 from mapreduce import Cluster, Items, Job
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Connection
+from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.engine.plan import store_keys
 
 ORIGINAL = "original"
@@ -110,11 +113,11 @@ def measure(running: Running, count: int, rounds: int) -> dict[str, float]:
         leader = leader_of(master)
         assert leader[0] != name, "the leader was not stopped"
         newest = map(name_of, reversed(range(count)))
-        with dashboard(running.config) as browser:
+        with dashboard(running.config) as load_page:
             operations: dict[str, Callable[[], object]] = {
                 "status NAME": partial(command, "status", ORIGINAL),
                 "jobs --limit 5": partial(command, "jobs", "--limit", "5"),
-                "the dashboard's job list": partial(browser.get, "/jobs"),
+                "the dashboard's job list": partial(load_page, "/jobs"),
                 "its query to the master": partial(search_jobs, master, "", ""),
                 "rm NAME": lambda: command("rm", next(newest)),
             }
@@ -122,6 +125,28 @@ def measure(running: Running, count: int, rounds: int) -> dict[str, float]:
                 seconds[label] = statistics.median(timed(operation) for _ in range(rounds))
         assert leader_of(master) == leader, "the operations have unseated the leader"
     return seconds
+
+
+@contextlib.contextmanager
+def dashboard(config: ClusterConfig) -> Iterator[Callable[[str], None]]:
+    """Run `mapreduce ui`, and yield a function that loads the page at a path."""
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    options = "ui", address, "--config", str(config.path)
+    command = [sys.executable, "-m", "dynamo.cli.mapreduce", *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as process:
+        try:
+            assert process.stdout
+            link = process.stdout.readline().split()[-1].rstrip("/")
+            browser = build_opener(HTTPCookieProcessor())
+
+            def load_page(path: str) -> None:
+                with browser.open(f"{link}{path}", timeout=60) as response:
+                    response.read()
+
+            load_page("/")
+            yield load_page
+        finally:
+            process.terminate()
 
 
 def leader_of(master: Connection) -> tuple[str, int]:

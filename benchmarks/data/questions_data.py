@@ -4,7 +4,6 @@ import gzip
 import shutil
 import subprocess
 import sysconfig
-from collections.abc import Iterable
 from pathlib import Path
 
 import numpy
@@ -15,21 +14,16 @@ import pyarrow.parquet
 FILES = 8
 SHOPS = 10_000
 VISITS_OF_A_USER = 20
-OPTIONAL = ("person", "aisle", "items", "stars", "price")
 
 
-def write_visits(folder: Path, rows: int, gaps: float = 0) -> None:
-    """Write the tables `visits` (nine columns), `payments` (one per visit) and `shops`.
-
-    `gaps` is the fraction of missing values in the `OPTIONAL` columns.
-    """
+def write_visits(folder: Path, rows: int) -> None:
+    """Write the tables `visits` (nine columns), `payments` (one per visit) and `shops`."""
     random = numpy.random.default_rng(1)
     for name in ("visits", "payments", "shops"):
         (folder / name).mkdir(parents=True, exist_ok=True)
     ids, paid = (numpy.array_split(random.permutation(rows), FILES) for _ in range(2))
     for number in range(FILES):
         visits = _visits(random, ids[number], users=max(1, rows // VISITS_OF_A_USER))
-        visits = with_nulls(visits, OPTIONAL, gaps)
         pyarrow.parquet.write_table(visits, folder / f"visits/{number}.parquet")
         size = len(paid[number])
         cards = _names("card", random.integers(0, 20, size))
@@ -38,15 +32,6 @@ def write_visits(folder: Path, rows: int, gaps: float = 0) -> None:
     shops = numpy.arange(SHOPS)
     table = pyarrow.table({"shop": shops, "owner": _names("owner", shops % 700)})
     pyarrow.parquet.write_table(table, folder / "shops/0.parquet")
-
-
-def with_nulls(table: pyarrow.Table, names: Iterable[str], share: float) -> pyarrow.Table:
-    """Return the table with a random `share` of the values in the named columns set to null."""
-    random = numpy.random.default_rng(2)
-    for name in names if share else ():
-        places = pyarrow.array(numpy.arange(len(table)), mask=random.random(len(table)) < share)
-        table = table.set_column(table.column_names.index(name), name, table[name].take(places))
-    return table
 
 
 def _visits(random: numpy.random.Generator, ids: numpy.ndarray, users: int) -> pyarrow.Table:

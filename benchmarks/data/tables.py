@@ -10,7 +10,6 @@ from benchmarks.support import cache
 KEY_CHARACTERS = 10
 RECORD_BYTES = 100
 ORDERS_OF_A_CUSTOMER = 5
-EVENTS_OF_A_USER = 20
 KNOWN_CUSTOMERS = 0.9
 """The share of orders whose customer is in the table of customers."""
 _SYMBOLS = string.digits + string.ascii_letters
@@ -64,17 +63,6 @@ def orders(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
             yield f"{customer:08d}\t{number:08d} {generator.randrange(1, 100_000)}\n"
 
     return _made(f"orders-{count}-{seed}.txt", lines, seed, folder)
-
-
-def events(count: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
-    """Generate an unsorted log with three tab-separated fields: user, unique time and page."""
-
-    def lines(generator: random.Random) -> Iterator[str]:
-        for time in generator.sample(range(1_700_000_000, 1_800_000_000), count):
-            user = generator.randrange(max(1, count // EVENTS_OF_A_USER))
-            yield f"user{user:06d}\t{time}\t/{''.join(generator.choices(_SYLLABLES, k=2))}\n"
-
-    return _made(f"events-{count}-{seed}.txt", lines, seed, folder)
 
 
 def _made(name: str, lines: Lines, seed: int, folder: Path) -> Path:

@@ -18,19 +18,16 @@ _SCATTER = 2_654_435_761
 """A multiplier that scrambles 32-bit numbers. It is odd, so distinct numbers remain distinct."""
 
 
-def text(
-    size_bytes: int, seed: int = 1, folder: Path = cache.FOLDER, vocabulary: int = VOCABULARY
-) -> Path:
+def text(size_bytes: int, seed: int = 1, folder: Path = cache.FOLDER) -> Path:
     """Generate a text file of at least `size_bytes`, and return its path.
 
-    Each line contains twelve words, drawn from `vocabulary` distinct words.
+    Each line contains twelve words, drawn from `VOCABULARY` distinct words.
     """
 
     def write(path: Path) -> None:
-        _write(path, size_bytes, _lines(random.Random(seed), WORDS_IN_LINE, vocabulary))
+        _write(path, size_bytes, _lines(random.Random(seed), WORDS_IN_LINE))
 
-    of_many = "" if vocabulary == VOCABULARY else f"-{vocabulary}"
-    return cache.made(f"zipf-{size_bytes}-{seed}{of_many}.txt", write, folder)
+    return cache.made(f"zipf-{size_bytes}-{seed}.txt", write, folder)
 
 
 def texts(size_bytes: int, files: int, vocabulary: int, folder: Path = cache.FOLDER) -> Path:

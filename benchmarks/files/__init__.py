@@ -1,1 +1,1 @@
-"""Benchmarks of files, S3 and slow links. The results are in files.md."""
+"""Benchmarks of files and of the S3 gateway. The results are in files.md."""

@@ -5,7 +5,6 @@ from benchmarks.support.contest import (
     PROCESSES,
     Aim,
     Contestant,
-    mrjob,
     ours,
     pipeline,
     python,
@@ -27,7 +26,6 @@ OTHERS = (
     Contestant("PySpark, DataFrame", python("with_pyspark", "index-frame"), ("pyspark", "java")),
     Contestant("PySpark, RDD", python("with_pyspark", "index"), ("pyspark", "java")),
     Contestant("Dask, bag", python("with_dask", "index"), ("dask",)),
-    Contestant("mrjob", mrjob("mrjob_index"), ("mrjob",)),
 )
 
 

@@ -1,7 +1,7 @@
 """Measures joining a million orders with their customers. A tenth of the orders have no match."""
 
 from benchmarks.data import tables
-from benchmarks.support.contest import Aim, Contestant, mrjob, ours, pipeline, python, run_contest
+from benchmarks.support.contest import Aim, Contestant, ours, pipeline, python, run_contest
 
 ORDERS = 1_000_000
 UNIX = """sort "$2" > "$1/customers"; sort "$3" > "$1/orders"
@@ -14,7 +14,6 @@ OTHERS = (
     Contestant("PySpark, DataFrame", python("with_pyspark", "join-frame"), ("pyspark", "java")),
     Contestant("PySpark, RDD", python("with_pyspark", "join"), ("pyspark", "java")),
     Contestant("Dask, bag", python("with_dask", "join"), ("dask",)),
-    Contestant("mrjob", mrjob("mrjob_join"), ("mrjob",)),
 )
 
 

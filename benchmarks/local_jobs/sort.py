@@ -6,7 +6,6 @@ from benchmarks.support.contest import (
     Aim,
     Contestant,
     in_order,
-    mrjob,
     ours,
     pipeline,
     python,
@@ -24,8 +23,6 @@ OTHERS = (
     Contestant("DuckDB", python("with_duckdb", "sort"), ("duckdb",)),
     FRAME,
     RDD,
-    # Use one reducer, because mrjob can't sort across reducers.
-    Contestant("mrjob", mrjob("mrjob_sort", "--jobconf", "mapreduce.job.reduces=1"), ("mrjob",)),
 )
 
 

@@ -7,7 +7,7 @@ map_table    a mapper that divides a table of lines into words with pyarrow
 """
 
 from benchmarks.data import zipf
-from benchmarks.support.contest import Aim, Contestant, mrjob, ours, pipeline, python, run_contest
+from benchmarks.support.contest import Aim, Contestant, ours, pipeline, python, run_contest
 
 SIZE_BYTES = 128 << 20
 MANY_WORDS = 200_000
@@ -20,7 +20,7 @@ BY_HAND = Contestant("by hand, multiprocessing", python("handwritten_words"))
 NATURAL = Contestant("`local` runner, natural", ours("words"))
 FOLDING = Contestant("`local` runner, folding", ours("words-folding"))
 BATCHES = Contestant("`local` runner, map_batch", ours("words-batches"))
-COLUMNS = Contestant("`local` runner, map_table", python("our_columns", "words"), ("pyarrow",))
+COLUMNS = Contestant("`local` runner, map_table", python("our_columns"), ("pyarrow",))
 OTHERS = (
     Contestant("Unix: tr, sort, uniq", pipeline(COUNT), ("tr", "sort", "uniq", "awk")),
     Contestant("DuckDB", python("with_duckdb", "words"), ("duckdb",)),
@@ -28,7 +28,6 @@ OTHERS = (
     Contestant("PySpark, RDD", python("with_pyspark", "words"), ("pyspark", "java")),
     Contestant("natural, on PySpark", python("our_jobs_on_spark", "words"), ("pyspark", "java")),
     Contestant("Dask, bag", python("with_dask", "words"), ("dask",)),
-    Contestant("mrjob", mrjob("mrjob_words"), ("mrjob",)),
 )
 AIMS = (
     Aim(NATURAL.name, BY_HAND.name, 0.95),

@@ -1,7 +1,6 @@
-"""Columnar workloads on the `local` runner. Unlike `our_jobs`, they need pyarrow."""
+"""A columnar word count on the `local` runner. Unlike `our_jobs`, it needs pyarrow."""
 
 import sys
-from pathlib import Path
 
 import pyarrow
 import pyarrow.compute as pc
@@ -18,32 +17,9 @@ class Words(Mapper):
         return pyarrow.table([words, words], ["key", "value"])
 
 
-class Rows(Mapper):
-    def map_table(self, table):
-        return table
-
-
-def words(text: str) -> Job:
-    return Job("words", mapper=Words, reducer="count", reducers=4)
-
-
-def sums(table: str) -> Job:
-    return Job(
-        "sums",
-        mapper=Rows,
-        combiner="sum",
-        reducer="sum",
-        reducers=4,
-        input_format="parquet:columns=key,value:split=yes",
-        split_bytes=Path(table).stat().st_size // PROCESSES + 1,
-    )
-
-
-JOBS = {"words": words, "sums": sums}
-
-
-def run(name: str, output: str, path: str) -> None:
-    JOBS[name](path).run(path, output=output, processes=PROCESSES)
+def run(output: str, path: str) -> None:
+    job = Job("words", mapper=Words, reducer="count", reducers=4)
+    job.run(path, output=output, processes=PROCESSES)
 
 
 if __name__ == "__main__":

@@ -63,17 +63,6 @@ class NamedOrders(Reducer):
                 yield key, f"{name}\t{order}"
 
 
-class Events(Mapper):
-    def map(self, key, value):
-        user, time, page = value.split("\t")
-        yield (user, int(time)), page
-
-
-class Pages(Reducer):
-    def reduce(self, key, values):
-        yield key, " ".join(values)
-
-
 def words(text: str) -> Job:
     return Job("words", inputs=[text], mapper=Words, combiner=Sum, reducer=Sum, reducers=REDUCERS)
 
@@ -115,17 +104,6 @@ def join(customers: str, orders: str) -> Job:
     return Job("join", inputs=inputs, reducer=NamedOrders, reducers=REDUCERS)
 
 
-def events(log: str) -> Job:
-    return Job(
-        "events",
-        inputs=[log],
-        mapper=Events,
-        reducer=Pages,
-        reducers=REDUCERS,
-        group_key=lambda key: key[0],
-    )
-
-
 JOBS = {
     "words": words,
     "words-folding": words_folding,
@@ -133,7 +111,6 @@ JOBS = {
     "sort": sort,
     "index": index,
     "join": join,
-    "events": events,
 }
 
 

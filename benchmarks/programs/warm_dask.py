@@ -8,7 +8,7 @@ import sys
 from dask import bag
 from distributed import Client
 
-from benchmarks.baselines.warm import LINES, NUMBERS, PROCESSES, report_seconds
+from benchmarks.baselines.warm import LINES, PROCESSES, report_seconds
 
 
 def nothing(number: int) -> None:
@@ -25,15 +25,7 @@ def main(*arguments: str) -> None:
         def tasks(number: int) -> None:
             client.gather(client.map(nothing, range(number), pure=False))
 
-        def action() -> None:
-            numbers = bag.range(NUMBERS, npartitions=NUMBERS).map(lambda number: number + 1)
-            assert len(numbers.compute()) == NUMBERS
-
-        what, number = arguments
-        if what == "action":
-            report_seconds(action, tasks, "tiny", number)
-        else:
-            report_seconds(tiny, tasks, what, number)
+        report_seconds(tiny, tasks, *arguments)
 
 
 if __name__ == "__main__":

@@ -30,21 +30,6 @@ def join(customers: str, orders: str) -> bag.Bag:
     return joined.map(lambda rows: (*rows[0], rows[1][1]))
 
 
-def events(log: str) -> bag.Bag:
-    rows = bag.read_text(log, blocksize=BLOCK).map(_event)
-    return rows.groupby(lambda row: row[0]).map(_pages)
-
-
-def _event(line: str) -> tuple[str, int, str]:
-    user, time, page = line.rstrip("\n").split("\t")
-    return user, int(time), page
-
-
-def _pages(group: tuple[str, list[tuple[str, int, str]]]) -> Fields:
-    user, rows = group
-    return user, " ".join(page for _, _, page in sorted(rows))
-
-
 def _table(path: str, block: str | None = BLOCK) -> bag.Bag:
     """Read a file as (key, rest) pairs, splitting each line at its first tab."""
     return bag.read_text(path, blocksize=block).map(_fields)
@@ -70,7 +55,7 @@ def _extend(names: list[str], more: list[str]) -> list[str]:
     return names
 
 
-WORKLOADS = {"words": words, "index": index, "join": join, "events": events}
+WORKLOADS = {"words": words, "index": index, "join": join}
 
 
 def run(name: str, output: str, *inputs: str) -> None:

@@ -23,16 +23,7 @@ INDEX = f"""
 JOIN = f"""
     SELECT key, customers.rest, orders.rest
     FROM {TABLE} AS customers JOIN {TABLE} AS orders USING (key)"""
-SUMS = "SELECT key, sum(value) FROM read_parquet('{}') GROUP BY key"
-AGGREGATE = "SELECT key, sum(value), count(*) FROM read_parquet('{}') GROUP BY key"
-QUERIES = {
-    "words": WORDS,
-    "sort": SORT,
-    "index": INDEX,
-    "join": JOIN,
-    "sums": SUMS,
-    "aggregate": AGGREGATE,
-}
+QUERIES = {"words": WORDS, "sort": SORT, "index": INDEX, "join": JOIN}
 
 
 def run(name: str, output: str, *inputs: str) -> None:

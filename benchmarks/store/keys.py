@@ -12,8 +12,7 @@ from functools import partial
 from statistics import median
 
 from benchmarks.store import store
-from benchmarks.store.growth import processor_s
-from benchmarks.support.cluster import Running, cluster
+from benchmarks.support.cluster import Running, cluster, nodes_cpu_s
 from dynamo import files
 from mapreduce import Job, Mapper, Reducer
 from mapreduce.cluster.launch.cluster_keys import SETTING
@@ -62,9 +61,9 @@ def _row(what: str, plain: Running, keyed: Running, cost: Callable[[Running, int
 
 def _processor_s(running: Running, work: Callable[[], object]) -> float:
     """Return the CPU time that the nodes and this process use during `work`."""
-    before = processor_s(running.client) + time.process_time()
+    before = nodes_cpu_s(running.client) + time.process_time()
     work()
-    return processor_s(running.client) + time.process_time() - before
+    return nodes_cpu_s(running.client) + time.process_time() - before
 
 
 def _put(running: Running, number: int, callers: int) -> float:

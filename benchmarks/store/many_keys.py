@@ -35,8 +35,8 @@ import psutil
 from benchmarks.data import filled
 from benchmarks.faults import failures
 from benchmarks.programs.neighbours import SPARE
-from benchmarks.store import growth, serving
-from benchmarks.support.cluster import Running
+from benchmarks.store import serving
+from benchmarks.support.cluster import Running, node_processes, nodes_cpu_s
 from dynamo.config import ClusterConfig, load
 from dynamo.disk import record
 from dynamo.disk.conversion import stored_bytes
@@ -127,11 +127,11 @@ def _beside_application(
 
 
 def steady(running: Running, options: argparse.Namespace) -> Figures:
-    before_s, before_bytes = growth.processor_s(running.client), _written_bytes(running)
+    before_s, before_bytes = nodes_cpu_s(running.client), _written_bytes(running)
     time.sleep(options.seconds)
-    used_s = growth.processor_s(running.client) - before_s
+    used_s = nodes_cpu_s(running.client) - before_s
     written_bytes = _written_bytes(running) - before_bytes
-    nodes = growth.processes(running.client)
+    nodes = node_processes(running.client)
     return {
         "a node's share of a core, %": 100 * used_s / len(nodes) / options.seconds,
         "a node's writes, kB/s": written_bytes / 1000 / len(nodes) / options.seconds,
@@ -187,7 +187,7 @@ def join(database: Path, keys: int) -> None:
             seconds = serving.timed(partial(serving.run_program, running.folder, "join", 1.0))
             return {
                 "seconds": seconds,
-                "the old nodes' processor s": growth.processor_s(running.client),
+                "the old nodes' processor s": nodes_cpu_s(running.client),
             }
 
         for row, figure in _beside_application(running, keys, "join", work).items():

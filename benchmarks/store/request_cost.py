@@ -11,8 +11,7 @@ from itertools import product
 from statistics import median
 
 from benchmarks.store import store
-from benchmarks.store.growth import processor_s
-from benchmarks.support.cluster import cluster
+from benchmarks.support.cluster import cluster, nodes_cpu_s
 
 CALLERS = (1, 100)
 REQUESTS = {"put": store.puts, "get": store.gets}
@@ -23,11 +22,11 @@ def main(rounds: int = 3) -> None:
     for _ in range(rounds):
         with cluster() as running:
             for callers, name in product(CALLERS, REQUESTS):
-                nodes_before_s = processor_s(running.client)
+                nodes_before_s = nodes_cpu_s(running.client)
                 client_before_s = time.process_time()
                 count = len(REQUESTS[name](running, callers))
                 client_s = time.process_time() - client_before_s
-                nodes_s = processor_s(running.client) - nodes_before_s
+                nodes_s = nodes_cpu_s(running.client) - nodes_before_s
                 costs[name, callers].append((nodes_s / count, client_s / count))
 
     print("| request | callers | all three nodes, CPU ms | client, CPU ms |")

@@ -1,4 +1,4 @@
-"""Helpers that start a cluster for a benchmark and send requests to it in closed loops."""
+"""Helpers that start a cluster, send requests to it in closed loops, and read its CPU time."""
 
 import contextlib
 import tempfile
@@ -15,6 +15,8 @@ from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
+
+STATUS_TIMEOUT_S = 60.0
 
 Latencies = list[float]
 """The duration of each completed operation, in seconds."""
@@ -38,7 +40,6 @@ def cluster(
     workers: int = 0,
     slots: int | None = None,
     settings: str = "",
-    processes: type[ClusterProcesses] = ClusterProcesses,
 ) -> Iterator[Running]:
     """Run a new cluster and a client for the duration of the `with` block.
 
@@ -54,7 +55,7 @@ def cluster(
             slots=slots,
             settings=settings,
         )
-        servers = processes(config)
+        servers = ClusterProcesses(config)
         servers.up(say=lambda line: None)
         try:
             key = keyfiles.of_cluster(config.keys)
@@ -63,6 +64,16 @@ def cluster(
                 yield Running(folder, config, servers, client)
         finally:
             servers.down(say=lambda line: None)
+
+
+def node_processes(client: Client) -> list[dict[str, float]]:
+    """Return the resource use that each node reports for its process."""
+    return [status["process"] for status in client.status(STATUS_TIMEOUT_S).values()]  # type: ignore[index]
+
+
+def nodes_cpu_s(client: Client) -> float:
+    """Return the total CPU time that the nodes have used so far."""
+    return sum(process["processor_s"] for process in node_processes(client))
 
 
 def closed_loops(

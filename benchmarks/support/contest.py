@@ -16,7 +16,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.support.measured import ROOT, Measure, measure
+from benchmarks.support.measured import Measure, measure
 
 PROCESSES = 2
 """The number of processes per program. It is fixed so that machines can be compared."""
@@ -81,16 +81,6 @@ def on_ray(name: str, program: str, *arguments: str) -> Contestant:
     return Contestant(name, command, ("ray", "unshare", "ip"), rounds=1)
 
 
-def mrjob(program: str, *options: str) -> tuple[str, ...]:
-    """Return the command that runs an mrjob script locally. mrjob needs a file, not a module."""
-    path = ROOT / "benchmarks" / "programs" / f"{program}.py"
-    cores = str(PROCESSES)
-    return (
-        *(sys.executable, str(path), "--runner", "local", "--num-cores", cores, "--quiet"),
-        *("--no-cat-output", *options, "--output-dir"),
-    )
-
-
 def pipeline(script: str) -> tuple[str, ...]:
     """Return a command for a shell script, where $1 is the output folder and $2... are inputs."""
     return "sh", "-ec", f'mkdir "$1"; export LC_ALL=C; {script}', "sh"
@@ -137,7 +127,7 @@ def run_contest(
     inputs: Sequence[Path],
     aims: Sequence[Aim] = (),
     check: Check = any_order,
-) -> Results:
+) -> None:
     """Run the installed contestants, and print a table of their times relative to the first."""
     warm_page_cache(inputs)
     results = run_rounds([each for each in contestants if not each.missing], inputs, check)
@@ -148,7 +138,6 @@ def run_contest(
     print()
     for aim in aims:
         _print_aim(aim, {each.name: measures for each, measures in results.items()})
-    return results
 
 
 def warm_page_cache(inputs: Sequence[Path]) -> None:

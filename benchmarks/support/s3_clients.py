@@ -1,4 +1,4 @@
-"""Helpers for the S3 benchmarks: a launcher for our gateway, and a lightweight client."""
+"""Helpers for the `objects` benchmark: a launcher for our gateway, and a lightweight client."""
 
 from collections.abc import Sequence
 from contextlib import closing

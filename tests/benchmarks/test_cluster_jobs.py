@@ -4,26 +4,21 @@ import sys
 
 import pytest
 
-from benchmarks import releases
 from benchmarks.baselines import warm
 from benchmarks.cluster_jobs import (
-    dashboard,
     jobs,
     large_plan,
     many_jobs,
-    pieces,
     real_sorts,
     scans,
     tasks,
     tiny,
 )
 from benchmarks.data import filled, tables, zipf
-from benchmarks.faults import deaths, lost_pieces, straggler
+from benchmarks.faults import deaths, straggler
 from benchmarks.store import many_keys, request_cost, serving, store
-from benchmarks.support import cache
 from benchmarks.support.cluster import cluster
 from benchmarks.support.contest import Contestant, any_order, in_order
-from mapreduce import Cluster
 from tests.dynamo.disk.engines import ENGINES, engine_named
 
 pytestmark = pytest.mark.slow
@@ -45,15 +40,6 @@ def test_scans_benchmark_measures_scan_and_keys_inputs(running):
     running.client.multi_put(dict.fromkeys(map(filled.key_of, range(50)), filled.VALUE))
     assert scans.row(running, "scan:", 50).endswith("| 100% |")
     assert scans.row(running, "keys:", 50).startswith("| `keys:` | 50 | 3 |")
-
-
-def test_maps_whose_pieces_are_lost_run_again_together(running, monkeypatch):
-    monkeypatch.setattr(lost_pieces, "MAPS", 20)
-    lost_pieces.run(running, loses=True)
-    with Cluster(running.config.path) as ours:
-        [status] = [one.status() for one in ours.jobs("sizes*")]
-    assert status.map.lost_attempts == 20
-    assert status.reduce.lost_attempts <= 2 * lost_pieces.REDUCERS
 
 
 @pytest.mark.long
@@ -86,14 +72,6 @@ def test_large_sort_benchmarks_run_on_small_inputs(running, monkeypatch, tmp_pat
     printed = capsys.readouterr().out
     assert "3 x 8 tasks" in printed
     assert "cluster / local: " in printed
-
-
-def test_pieces_benchmark_fails_unless_all_pieces_are_deleted(running, monkeypatch):
-    assert min(pieces.measure(running, maps=1)) > 0
-    with monkeypatch.context() as patch, pytest.raises(SystemExit, match="pieces are left"):
-        patch.setattr(pieces.records, "clean_up", lambda store, run: None)
-        pieces.measure(running, maps=1)
-    pieces.records.clean_up(running.client, pieces.RUN)
 
 
 def test_jobs_benchmark_stops_if_local_and_cluster_outputs_differ(running, monkeypatch, tmp_path):
@@ -134,38 +112,6 @@ def test_tasks_benchmark_lists_installed_and_missing_frameworks(monkeypatch, cap
         "| absent | not installed: no_such_program | | |",
     ]
     assert warm.tail(warm.reported_seconds(INSTALLED, "tiny", 3)) == (2.0, 2.0)
-
-
-@pytest.mark.long
-def test_dashboard_benchmark_reports_each_page_and_master_cpu_time(monkeypatch, capsys):
-    monkeypatch.setattr(dashboard, "PAUSE_S", 0.1)
-    dashboard.measure(tasks=200, size=4, loads=1, turns=1, turn_s=0.5)
-    lines = capsys.readouterr().out.splitlines()
-    pages = {line[:34].strip(): float(line.split()[-1]) for line in lines[1:7]}
-    assert min(pages.values()) > 0
-    assert {"the running job", "4 nodes and workers", "its past runs"} <= pages.keys()
-    assert lines[-1].startswith("the master's CPU time: ")
-
-
-@pytest.mark.long
-def test_releases_benchmark_reports_a_ratio_for_every_row(monkeypatch, tmp_path, capsys):
-    monkeypatch.setattr(cache, "FOLDER", tmp_path)
-    releases.main([sys.executable, "--scale", "0.001", "--rounds", "1"])
-    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:-2]]
-    assert [float(row[3].rstrip("|")) > 0 for row in rows] == [True] * len(releases.ROWS)
-
-
-def test_releases_benchmark_reports_lower_throughput_as_a_ratio_above_one(capsys):
-    releases.report([{"tasks": 80.0}], [{"tasks": 100.0}])
-    assert "| 80.0 | 100.0 | 1.25 |" in capsys.readouterr().out
-
-
-def test_releases_are_compared_only_if_their_outputs_are_equal(capsys):
-    ours = [{"sort": 7.0, "checksum": 1}, {"sort": 9.0, "checksum": 1}]
-    releases.report(ours, [{"sort": 10.0, "checksum": 1}])
-    assert "| 8.0 | 10.0 | 0.80 |" in capsys.readouterr().out
-    with pytest.raises(SystemExit, match="the outputs of the sorts differ"):
-        releases.report(ours, [{"sort": 10.0, "checksum": 2}])
 
 
 @pytest.mark.long

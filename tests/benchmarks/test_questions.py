@@ -5,6 +5,8 @@ The queries must run on columns, without falling back to row-by-row processing.
 
 from concurrent.futures import ThreadPoolExecutor
 
+import numpy
+import pyarrow.parquet
 import pytest
 
 from benchmarks.data import questions_data
@@ -20,10 +22,22 @@ pytestmark = pytest.mark.slow
 OF_PARQUET = list(questions.OF_PARQUET)
 
 
+def add_missing_values(path):
+    """Replace about 3% of the values in five columns of a `visits` file with nulls."""
+    random = numpy.random.default_rng(2)
+    table = pyarrow.parquet.read_table(path)
+    for name in ("person", "aisle", "items", "stars", "price"):
+        indices = pyarrow.array(numpy.arange(len(table)), mask=random.random(len(table)) < 0.03)
+        table = table.set_column(table.column_names.index(name), name, table[name].take(indices))
+    pyarrow.parquet.write_table(table, path)
+
+
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tables")
-    questions_data.write_visits(folder, 2000, gaps=0.03)
+    questions_data.write_visits(folder, 2000)
+    for path in folder.glob("visits/*.parquet"):
+        add_missing_values(path)
     questions_data.write_tpch(folder, 0.002, for_pandas=False)
     return folder
 

@@ -9,7 +9,6 @@ from benchmarks.programs import (
     handwritten_sort,
     handwritten_words,
     our_jobs,
-    our_pipelines,
 )
 from benchmarks.support.contest import any_order, in_order
 
@@ -46,7 +45,7 @@ def by_hand(data, tmp_path_factory):
 
 @pytest.mark.max_cases(slow=2)
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in our_jobs.JOBS if name != "events"])
+@pytest.mark.parametrize("name", our_jobs.JOBS)
 def test_job_output_matches_the_handwritten_program(name, data, by_hand, tmp_path):
     workload = name.partition("-")[0]
     inputs = map(str, data[workload])
@@ -58,26 +57,7 @@ def test_job_output_matches_the_handwritten_program(name, data, by_hand, tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", our_pipelines.PIPELINES)
-def test_pipeline_output_matches_the_handwritten_program(name, data, by_hand, tmp_path):
-    workload = name.partition("-")[0]
-    our_pipelines.PIPELINES[name](*data[workload]).write(tmp_path / "ours", runner="inline")
-    assert any_order(tmp_path / "ours") == any_order(by_hand / workload)
-
-
-@pytest.mark.slow
 def test_generated_benchmark_data_is_deterministic(data, tmp_path):
     for name, makers in MAKERS.items():
         for made, make in zip(data[name], makers):
             assert make(tmp_path).read_bytes() == made.read_bytes()
-
-
-@pytest.mark.slow
-def test_events_job_lists_each_users_pages_in_time_order(tmp_path):
-    log = tables.events(5000, folder=tmp_path)
-    pages = {}
-    for user, _, page in sorted(line.split("\t") for line in log.read_text().splitlines()):
-        pages.setdefault(user, []).append(page)
-    our_jobs.events(str(log)).run(output=tmp_path / "out", runner="inline")
-    lines = [line for part in tmp_path.glob("out/part-*") for line in part.read_text().splitlines()]
-    assert sorted(lines) == [f"{user}\t{' '.join(some)}" for user, some in pages.items()]

@@ -11,10 +11,9 @@ import duckdb
 import pyarrow.parquet
 import pytest
 
-from benchmarks.local_jobs import examples as benchmark
-from benchmarks.support.contest import any_order, python
 from examples import clean_corpus, near_duplicates, shop_trends
 from mapreduce import Dataset
+from tests.examples.random_inputs import write_documents, write_log, write_users
 from tests.examples.running import EXAMPLES, run
 
 pytestmark = pytest.mark.slow
@@ -33,7 +32,7 @@ VISITS = """
 
 
 def test_visits_example_matches_duckdb(tmp_path: Path) -> None:
-    log, users = benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)
+    log, users = write_log(tmp_path), write_users(tmp_path)
     with log.open("a") as file:  # add unordered and simultaneous clicks, and gaps near 1800 s
         file.writelines(f"user000001\t{time}\t/\n" for time in (3601, 0, 1800, 0))
     ran = run(
@@ -80,18 +79,28 @@ def test_the_command_of_near_duplicates_works(tmp_path: Path) -> None:
     assert sorted(Dataset.read(tmp_path / "out").collect(runner="inline")) == ["a\ta", "b\ta"]
 
 
+def lines_from_dask(example: str, output: Path, *inputs: Path) -> list[str]:
+    """Run the Dask version of an example, and return its sorted output lines."""
+    command = [sys.executable, "-m", f"tests.examples.dask_{example}", output, *inputs]
+    subprocess.run(command, cwd=EXAMPLES.parent, check=True)
+    return sorted(line for part in output.glob("part-*") for line in part.read_text().splitlines())
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["visits", "near_duplicates"])
-def test_dask_version_of_an_example_has_the_same_output_and_is_no_shorter(
-    name: str, tmp_path: Path
-) -> None:
-    inputs = [benchmark.log(3000, tmp_path), benchmark.users(3000, tmp_path)]
-    inputs = inputs if name == "visits" else [benchmark.texts(200, tmp_path)]
-    for who, program in (("ours", python("our_examples", name)), ("dask", python(f"dask_{name}"))):
-        subprocess.run([*program, tmp_path / who, *inputs], cwd=EXAMPLES.parent, check=True)
-    assert any_order(tmp_path / "ours") == any_order(tmp_path / "dask") != (0, 0)
-    dask_program = EXAMPLES.parent / "benchmarks" / "programs" / f"dask_{name}.py"
-    assert benchmark.lines_of_code(EXAMPLES / f"{name}.py") <= benchmark.lines_of_code(dask_program)
+def test_visits_example_matches_dask(tmp_path: Path) -> None:
+    log, users = write_log(tmp_path), write_users(tmp_path)
+    ran = run(
+        "visits", log, output=tmp_path / "out", split_bytes=20_000, params={"users": str(users)}
+    )
+    assert sorted(ran.lines) == lines_from_dask("visits", tmp_path / "dask", log, users) != []
+
+
+@pytest.mark.long
+def test_near_duplicates_example_matches_dask(tmp_path: Path) -> None:
+    documents = write_documents(tmp_path)
+    groups = near_duplicates.groups(Dataset.read(documents, format="text"), processes=2)
+    lines = sorted(map("\t".join, groups.collect()))
+    assert lines == lines_from_dask("near_duplicates", tmp_path / "dask", documents) != []
 
 
 def test_a_corpus_is_cleaned_into_four_files(tmp_path: Path) -> None:

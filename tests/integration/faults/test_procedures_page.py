@@ -17,7 +17,6 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.programs.slow_disk import SlowDiskProcesses, delay_fsync
 from dynamo import keyfiles
 from dynamo.config import load
 from dynamo.errors import QuorumFailed
@@ -30,6 +29,7 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.pages import blocks, commands
 from tests.dynamo.backup.stores import MIB, contents, write
 from tests.support.paths import ROOT
+from tests.support.slow_disk import SlowDiskProcesses, delay_fsync
 from tests.support.volumes import Volume
 from tests.support.waiting import DEADLINE_S, wait_until
 

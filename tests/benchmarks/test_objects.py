@@ -1,8 +1,8 @@
-"""Tests that the S3 gateway's benchmarks run to completion with little data."""
+"""Tests that the S3 gateway's benchmark runs to completion with little data."""
 
 import pytest
 
-from benchmarks.files import objects, s3
+from benchmarks.files import objects
 
 pytestmark = pytest.mark.long
 
@@ -17,8 +17,3 @@ def test_objects_benchmark_runs_when_garage_is_not_installed(monkeypatch, capsys
     rows = {row[0]: row[1:] for row in rows_in(capsys.readouterr().out)}
     assert len(rows) == 4
     assert rows["HEAD, 16 clients"][2:5] == ["1", "", ""]
-
-
-def test_s3_benchmark_measures_large_and_stalled_transfers(capsys):
-    s3.main(size_mb=2, large_mb=2, many=1, waiting=4)
-    assert all(float(row[1]) > 0 for row in rows_in(capsys.readouterr().out))

@@ -1,6 +1,6 @@
-"""examples/near_duplicates.py with Dask's bags, in two processes.
+"""A reference implementation of examples/near_duplicates.py with Dask bags.
 
-`python -m benchmarks.programs.dask_near_duplicates OUTPUT TEXTS`
+`python -m tests.examples.dask_near_duplicates OUTPUT TEXTS`
 
 A bag can be joined only with what fits into memory, so the labels are a list in this process.
 """

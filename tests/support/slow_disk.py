@@ -1,6 +1,6 @@
 """Runs a server whose disk can be slowed down.
 
-    python -m benchmarks.programs.slow_disk MODULE ARGUMENTS...    # for `python -m MODULE ...`
+    python -m tests.support.slow_disk MODULE ARGUMENTS...    # for `python -m MODULE ...`
 
 If a file FOLDER.fsync exists next to a node's folder, each commit with fsync is delayed by the
 number of seconds in that file. With `inf`, the commit hangs until the file changes.
@@ -25,7 +25,7 @@ class SlowDiskProcesses(ClusterProcesses):
     def command(self, server: Server) -> list[str]:
         command = super().command(server)
         place = command.index("-m") + 1
-        return [*command[:place], "benchmarks.programs.slow_disk", *command[place:]]
+        return [*command[:place], "tests.support.slow_disk", *command[place:]]
 
 
 def delay_fsync(folder: Path, fsync_s: float) -> None:

@@ -1,6 +1,6 @@
-"""examples/visits.py with Dask's bags, in two processes.
+"""A reference implementation of examples/visits.py with Dask bags.
 
-`python -m benchmarks.programs.dask_visits OUTPUT LOG USERS`
+`python -m tests.examples.dask_visits OUTPUT LOG USERS`
 """
 
 import sys
