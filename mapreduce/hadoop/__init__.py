@@ -1,7 +1,7 @@
 """Hadoop's MapReduce classes on top of `mapreduce.Job`, for porting programs from Hadoop.
 
-Methods have Hadoop's names, in snake_case. docs/guides/hadoop.md shows two ported programs, and
-docs/reference/hadoop-classes.md lists the differences and the supported properties.
+Methods have Hadoop's names, in snake_case. docs/guides/hadoop.md shows a ported program and links
+to another. docs/reference/hadoop-classes.md lists the differences and the supported properties.
 
 In the source, read `job.py` first, and then `setup.py`, which converts a Hadoop-style job to
 an ordinary job with one step.
