@@ -450,15 +450,15 @@ class NoMapper:
             r"TakesOne.map .* called with a key and a value, and",
         ),
         (lambda: partition_job(combiner=max), "`combiner` can't be used with a PartitionReducer"),
-        (lambda: partition_job(group_key=len), "group_key is about keys"),
-        (lambda: partition_job(sort_key=len), "sort_key is about keys"),
-        (lambda: partition_job(sort_values=True), "sort_values is about keys"),
-        (lambda: partition_job(descending=True), "descending is about keys"),
-        (lambda: partition_job(total_order=True), "total_order is about keys"),
+        (lambda: partition_job(group_key=len), "`group_key` can't be used"),
+        (lambda: partition_job(sort_key=len), "`sort_key` can't be used"),
+        (lambda: partition_job(sort_values=True), "`sort_values` can't be used"),
+        (lambda: partition_job(descending=True), "`descending` can't be used"),
+        (lambda: partition_job(total_order=True), "`total_order` can't be used"),
         (lambda: partition_job(skip_bad_records=1), "skip_bad_records would skip the whole output"),
         (
             lambda: partition_job(reducer=functools.partial(TakesPieces), combiner=max),
-            "combiner is",
+            "`combiner` can't be used",
         ),
     ],
 )
@@ -483,8 +483,8 @@ class MyReducer(Base):
     ("more", "options", "said"),
     [
         ("", {"skip_bad_records": 1}, "skip_bad_records would skip the whole output"),
-        ("MyCombiner = max\n", {}, "combiner is about keys"),
-        ("", {"descending": True}, "descending is about keys"),
+        ("MyCombiner = max\n", {}, "`combiner` can't be used"),
+        ("", {"descending": True}, "`descending` can't be used"),
         (
             "job = Job('whole', mapper=MyMapper, reducer=MyReducer)\n",
             {"skip_bad_records": 1},
