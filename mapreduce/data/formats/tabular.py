@@ -150,21 +150,21 @@ def is_polars_series(value: Any) -> bool:
     return isinstance(value, getattr(sys.modules.get("polars"), "Series", ()))
 
 
-def has_nanoseconds(series: Any) -> bool:
+def has_nanoseconds(column: Any) -> bool:
     """Return whether a Polars series contains times that Python's types would truncate."""
-    unit = "ns" if str(series.dtype) == "Time" else getattr(series.dtype, "time_unit", "")
-    return unit == "ns" and bool((series.to_physical() % 1000).ne(0).any())
+    unit = "ns" if str(column.dtype) == "Time" else getattr(column.dtype, "time_unit", "")
+    return unit == "ns" and bool((column.to_physical() % 1000).ne(0).any())
 
 
-def polars_values(series: Any) -> list[Any]:
+def polars_values(column: Any) -> list[Any]:
     """Convert a Polars series to a list, using pandas' types for times with nanoseconds.
 
     Without pyarrow or pandas, Polars truncates such times to microseconds.
     """
-    if has_nanoseconds(series):
+    if has_nanoseconds(column):
         with contextlib.suppress(ImportError, ValueError):
-            return list(series.to_arrow().to_pylist())
-    return list(series.to_list())
+            return list(column.to_arrow().to_pylist())
+    return list(column.to_list())
 
 
 # Tables ------------------------------------------------------------------------------------------
