@@ -6,7 +6,9 @@
 An array is read element by element, so it need not fit in memory.
 
 Many programs name files of JSON lines ".json" too. With lines=yes these are read as "jsonlines",
-and may be split. The first slice of any other file reads all of it.
+and may be split. They are recognized by having several lines, of which the first is a complete JSON
+value. The first slice of any other file reads all of it. So if a file's only line is an array, each
+element is a record, whereas "jsonlines" reads the whole array as one record.
 """
 
 import dataclasses

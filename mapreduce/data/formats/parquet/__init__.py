@@ -19,7 +19,8 @@ It needs pyarrow, which is in the extra "parquet". Read `reading.py` or `writing
               refused.
 
 `compress` is the codec inside the file. Files can't be concatenated.
-`mapreduce.engine.runs.schemas` gives all parts of an output one schema.
+`mapreduce.engine.runs.schemas` gives all parts of an output one schema. Each named output has its
+own schema.
 """
 
 from dataclasses import dataclass
