@@ -161,7 +161,9 @@ def encode(
     if rest := encoder.finish():
         yield rest, 0
     if getattr(encoder, "restarts", ()):
-        raise JobError(f"the columns have changed after the first rows: give {name} their types")
+        raise JobError(
+            f"the columns have changed after the first rows: add the option `types` to {name}"
+        )
 
 
 def decode_output(name: str, blocks: Iterable[bytes], part_name: str) -> Iterator[Pair]:

@@ -23,7 +23,7 @@ class ReadFixed(ReadFormat):
 
     def __post_init__(self) -> None:
         if self.size < 1:
-            raise ValueError(f"size is at least 1 byte, not {self.size}")
+            raise ValueError(f"`size` must be at least 1 byte, not {self.size}")
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         size = self.size

@@ -202,9 +202,9 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
         texts = _folder_values(path) if chosen else {}
         if lacking := sorted(chosen.keys() - texts.keys()):
             raise JobError(
-                f"partitions names the column {lacking[0]!r}, but {path!r} is not in a folder "
+                f"`partitions` names the column {lacking[0]!r}, but {path!r} is not in a folder "
                 f"{lacking[0]}=...: move a stray file away, or choose rows by their other "
-                "fields with filter"
+                "fields with `filter`"
             )
         return all(_parse_if_time(texts[name]) in accepted for name, accepted in chosen.items())
 
@@ -238,8 +238,8 @@ def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[objec
     if (wanted := have_zones(chosen)) and (present := have_zones(in_folders)) and wanted - present:
         has, zone = ("a", "UTC") if True in present else ("no", "None")
         raise JobError(
-            f"the folders {name}=... have {has} time zone, unlike a value in partitions: give a "
-            f"datetime like theirs, as with replace(tzinfo={zone})"
+            f"the folders {name}=... have {has} time zone, unlike a value in `partitions`: "
+            f"convert that value, as with `replace(tzinfo={zone})`"
         )
 
 

@@ -39,13 +39,13 @@ def check(partition_by: str, output_format: str) -> None:
     written = formats.writing(output_format)
     if len(set(columns)) < len(columns) or not all(map(_COLUMN.fullmatch, columns)):
         raise JobError(
-            f"partition_by names different columns, such as year,town, not {partition_by!r}; a "
-            "name begins with a letter or digit, and may also have _, - and spaces"
+            f"`partition_by` must list different columns, such as year,town, not {partition_by!r}; "
+            "a name must begin with a letter or digit, and may also contain _, - and spaces"
         )
     has_names = getattr(written, "has_header", True)
     if Spelling.of(output_format).name not in _FORMATS or vars(written)["keys"] or not has_names:
         raise JobError(
-            "partition_by writes the values, which are dicts, as rows: choose the output format "
+            "`partition_by` writes only the values, as named fields: choose the output format "
             "parquet:keys=no, jsonlines:keys=no, or csv or tsv with keys=no:header=NAME,NAME, "
             f"not {output_format}"
         )
@@ -108,8 +108,8 @@ def _add_table(waiting: "_Waiting", columns: Sequence[str], pairs: ItemTable) ->
 def _check_count(folders: int) -> None:
     if folders > FOLDERS_LIMIT:
         raise JobError(
-            f"partition_by gives one task more than {FOLDERS_LIMIT:,} folders: choose columns "
-            "with fewer values, such as the month instead of the time"
+            f"with this `partition_by`, a task would write more than {FOLDERS_LIMIT:,} folders: "
+            "choose columns with fewer values, such as the month instead of the time"
         )
 
 
@@ -118,14 +118,14 @@ def _placed(pair: Any, columns: Sequence[str]) -> tuple[str, dict[str, Any]]:
     if not is_pair(pair):
         raise NotAPair(pair)
     if not isinstance(pair[1], dict):
-        raise BadPair(f"partition_by needs dicts as values, but the pair is {shown(pair)}")
+        raise BadPair(f"`partition_by` needs dicts as values, but the pair is {shown(pair)}")
     row = dict(pair[1])
     try:
         return "/".join([hive.folder(name, row.pop(name)) for name in columns]), row
     except KeyError as missing:
         raise BadPair(f"the row {shown(pair[1])} lacks the partition column {missing}") from None
     except ValueError as error:
-        raise BadPair(f"the row {shown(pair[1])} has no folder: {error}") from None
+        raise BadPair(f"the row {shown(pair[1])} has no valid folder name: {error}") from None
 
 
 def _fields(row: dict[str, Any], header: Sequence[str]) -> list[Any]:

@@ -118,7 +118,7 @@ def test_partition_filter_matches_every_spelling_of_its_value(value, same, other
 
 @pytest.mark.parametrize(("folder", "zone"), [(MAY, UTC), (f"{MAY} 00:00:00Z", None)])
 def test_partition_filter_refuses_to_compare_naive_and_aware_times(folder, zone, tmp_path):
-    with pytest.raises(JobError, match="time zone, unlike a value in partitions"):
+    with pytest.raises(JobError, match="time zone, unlike a value in `partitions`"):
         read(table_with(tmp_path, [folder]), partitions={"v": datetime(2024, 5, 1, tzinfo=zone)})
 
 

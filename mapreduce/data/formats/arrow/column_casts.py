@@ -61,7 +61,7 @@ def check_known(names: Iterable[str], schema: Schema) -> None:
     """Raise TypeError for a field that is not in `schema` and so would be dropped."""
     for name in names:
         if name not in schema:
-            raise TypeError(f"there is a field {name!r} besides {', '.join(schema)}")
+            raise TypeError(f"the field {name!r} is not one of the fields {', '.join(schema)}")
 
 
 def _cast_lists(column: Any, kind: Any) -> Any:

@@ -117,8 +117,8 @@ def line_for(fields: Iterable[Any], texts: Collection[str] = ()) -> Line:
             schema[field.name] = canonical(field.type)
         if extension := _extension(field):
             losses[field.name] = (
-                f"has the type {extension}, and its rows have only what that stores: convert it "
-                "first, as with astype(str) in pandas"
+                f"has the type {extension}, but rows contain only the underlying values: convert "
+                "the column first, as with `astype(str)` in pandas"
             )
     in_utc = naive_utc.columns_in(schema)
     schema |= {name: naive_utc.with_zone(kind, None) for name, kind in in_utc.items()}

@@ -76,7 +76,7 @@ class ReadCsv(ReadRows):
         super().__post_init__()
         _delimiter(self.delimiter)
         if self.escapes and not self.quotes:
-            raise ValueError("escapes=yes is for quoted fields, and with quotes=no there are none")
+            raise ValueError("`escapes=yes` applies only to quoted fields: omit it or `quotes=no`")
 
     @property
     def splittable(self) -> bool:

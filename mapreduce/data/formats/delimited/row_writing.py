@@ -117,7 +117,7 @@ class WriteRows(BlockFormat, ABC):
         check_key_fields(self.key_fields)
         if self.dicts and (self.keys or self.header not in ("", "no")):
             raise ValueError(
-                "dicts=yes takes the header from the values: add keys=no, and leave header out"
+                "`dicts=yes` takes the header from the values: add `keys=no`, and omit `header`"
             )
 
     @property

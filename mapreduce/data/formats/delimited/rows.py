@@ -97,7 +97,7 @@ class ReadRows(LineFormat):
             )
         names = self.given_names
         if not all(names) or len(set(names)) < len(names):
-            raise ValueError("the names in header must differ, and can't be empty")
+            raise ValueError("the names in `header` must differ, and can't be empty")
         if self.pad and not self.header:
             raise ValueError("pad=yes fills rows up to the length of the header: add header=yes")
 
