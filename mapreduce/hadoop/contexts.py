@@ -19,7 +19,7 @@ from mapreduce.engine.shuffle.ordering import call_for
 from mapreduce.engine.usercode.executables.environment import properties
 from mapreduce.errors import JobError
 from mapreduce.hadoop.settings import Configuration, PairPartitioner, Settings
-from mapreduce.hadoop.writables import Writable, reader_of, wrapped
+from mapreduce.hadoop.writables import Writable, reader_of, text_output, wrapped
 from mapreduce.values.snapshots import snapshot
 
 BATCH_PAIRS = 1024
@@ -167,8 +167,10 @@ class TaskContext:
         self._declare("output", settings.output_key, settings.output_value)
         if settings.as_objects:
             self._pair_of = _copied
+        elif settings.bare_key:
+            self._pair_of = _key_as_value
         else:
-            self._pair_of = _key_as_value if settings.bare_key else _as_text
+            self._pair_of = _as_text if "" in settings.text_outputs else _as_values
 
     def _declare(self, which: str, key: type[Writable], value: type[Writable]) -> None:
         self._which = which
@@ -199,12 +201,16 @@ def _copied(key: Any, value: Any) -> Pair:
 
 
 def _as_text(key: Any, value: Any) -> Pair:
+    return text_output(key), text_output(value)
+
+
+def _as_values(key: Any, value: Any) -> Pair:
     return key.output(), value.output()
 
 
 def _key_as_value(key: Any, value: Any) -> Pair:
     """Return a pair with the key as its value, for an output format that writes only values."""
-    return None, key.output()
+    return None, text_output(key)
 
 
 class MapContext(TaskContext):
@@ -315,7 +321,8 @@ class MultipleOutputs:
 
     def write(self, name: str, key: Any, value: Any) -> None:
         """Write a pair of any Writables to the output `name`, in files such as `NAME-r-00000`."""
-        self._context.context.emit(key.output(), value.output(), to=name)
+        pair_of = _as_text if name in self._context.settings.text_outputs else _as_values
+        self._context.context.emit(*pair_of(key, value), to=name)
 
     def close(self) -> None:
         """Do nothing, because the outputs are closed at the end of the task."""

@@ -142,6 +142,8 @@ class Settings:
     """Whether the output format stores the Writables themselves, instead of their text."""
     bare_key: bool = False
     """Whether the text output contains only keys, because the value class is NullWritable."""
+    text_outputs: frozenset[str] = frozenset()
+    """The names of the outputs that have the format `text`. The main output's name is ""."""
 
     def sort_rank(self) -> Rank | None:
         """Return the sort key function for serialized keys, or None for their natural order."""

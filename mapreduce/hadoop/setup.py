@@ -280,10 +280,16 @@ class JobSetup:
         without_key = text_only and classes["output_key"] is NullWritable
         without_value = text_only and classes["output_value"] is NullWritable
         partitioner = classes["partitioner"]
+        outputs = {name: self._output_format_of(spec) for name, spec in self.named_outputs.items()}
         settings = Settings(
             **{**classes, "partitioner": _pair_partitioner(partitioner)},
             as_objects=kind == "pickle",
             bare_key=without_value,
+            text_outputs=frozenset(
+                name
+                for name, spec in {"": output_format, **outputs}.items()
+                if spec.partition(":")[0] == "text"
+            ),
         )
         bare = ":keys=no" if without_key or without_value else ""
         return engine.Job(
@@ -299,10 +305,7 @@ class JobSetup:
             ],
             input_format=self._input_format_of(self._input_format),
             output_format=output_format + bare,
-            outputs={
-                name: self._output_format_of(format_name)
-                for name, format_name in self.named_outputs.items()
-            },
+            outputs=outputs,
             files=self.files,
             modules=self.modules,
             params=self.configuration,

@@ -223,8 +223,7 @@ class _Box(WritableComparable):
         return cls(written)
 
     def output(self) -> Any:
-        has_own_text = type(self).__str__ not in (_Box.__str__, NullWritable.__str__)
-        return str(self) if has_own_text else self.write()
+        return self.write()
 
     def _raise_wrong_value(self, wanted: str) -> typing.NoReturn:
         kind = type(self).__name__
@@ -310,6 +309,9 @@ class BooleanWritable(_Box):
     default = False
     holds = bool
 
+    def output(self) -> Any:
+        return str(self)
+
     def __str__(self) -> str:
         return "true" if self.value else "false"
 
@@ -335,6 +337,18 @@ class NullWritable(_Box):
 
     def __str__(self) -> str:
         return "(null)"
+
+
+def text_output(writable: Writable) -> Any:
+    """Return the value that the format `text` writes for an object.
+
+    As in Hadoop, a subclass of a built-in Writable may define its own text with `__str__`. Other
+    formats store the wrapped value, so they call `output` directly.
+    """
+    kind = type(writable)
+    if kind.output is _Box.output and kind.__str__ not in (_Box.__str__, NullWritable.__str__):
+        return str(writable)
+    return writable.output()
 
 
 _NULL = NullWritable()

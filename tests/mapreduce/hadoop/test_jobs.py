@@ -1,6 +1,7 @@
 """Tests complete jobs that use the Hadoop-style API."""
 
 import itertools
+import json
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -643,3 +644,33 @@ def test_second_pass_over_values_is_counted_and_warns_once(book: Path, capsys) -
     output(job)
     assert job.get_counters()["empty_second_passes"] == len(COUNTS)
     assert capsys.readouterr().err.count("reads them again") == 1
+
+
+@pytest.mark.parametrize(("main", "named"), [("text", "jsonlines"), ("jsonlines", "text")])
+def test_only_text_outputs_use_the_str_method_of_a_subclass(tmp_path: Path, main, named) -> None:
+    class Cents(IntWritable):
+        def __str__(self):
+            return f"${self.get() / 100}"
+
+    class Prices(Mapper):
+        def map(self, key, value, context):
+            context.write(value, Cents(5))
+            MultipleOutputs(context).write("copy", value, Cents(5))
+
+    (tmp_path / "items").write_text("tea\n")
+    job = Job(runner="inline")
+    job.set_mapper_class(Prices)
+    job.set_num_reduce_tasks(0)
+    job.set_output_key_class(Text)
+    job.set_output_value_class(Cents)
+    job.set_output_format_class(main)
+    MultipleOutputs.add_named_output(job, "copy", named)
+    job.add_input_path(tmp_path / "items")
+    job.set_output_path(tmp_path / "out")
+    assert job.wait_for_completion()
+    written = {
+        name: next(tmp_path.glob(f"out/{prefix}-*")).read_text()
+        for name, prefix in ((main, "part"), (named, "copy"))
+    }
+    assert written["text"] == "tea\t$0.05\n"
+    assert json.loads(written["jsonlines"]) == ["tea", 5]

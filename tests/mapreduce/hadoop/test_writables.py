@@ -19,7 +19,7 @@ from mapreduce.hadoop import (
     Writable,
     WritableComparable,
 )
-from mapreduce.hadoop.writables import rank_of, reader_of
+from mapreduce.hadoop.writables import rank_of, reader_of, text_output
 from mapreduce.values.portable_hash import partition_of
 
 HELD = {
@@ -135,6 +135,11 @@ def test_text_output_uses_the_str_method_of_a_subclass() -> None:
         def __str__(self):
             return f"{self.value:.2f}"
 
-    assert Price(1 / 3).output() == "0.33"
-    assert DoubleWritable(0.5).output() == 0.5
-    assert NullWritable.get().output() is None
+    class Labelled(Price):
+        def output(self):
+            return "its own output"
+
+    assert text_output(Price(1 / 3)) == "0.33"
+    assert text_output(Labelled(1 / 3)) == "its own output"
+    assert text_output(DoubleWritable(0.5)) == 0.5
+    assert text_output(NullWritable.get()) is None
