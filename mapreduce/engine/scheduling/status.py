@@ -43,7 +43,10 @@ class StageStatus(msgspec.Struct, frozen=True, kw_only=True):
     seconds: float | None = None
     """The stage's duration so far, or None if it has not started."""
     waits: dict[str, int] = {}
-    """The number of waiting tasks for each reason, such as "for a free slot"."""
+    """The number of waiting tasks for each reason, such as "for a free slot".
+
+    The reasons are keys in the output of `--json`, so their wording must not change.
+    """
     rate: float = 0.0
     """Finished tasks per second, measured recently."""
     seconds_left: float | None = None
@@ -265,7 +268,7 @@ class StatusViews:
         workers = self._workers
         request = job.options.request
         if job.is_recovering:
-            return "for workers to report their running tasks"
+            return "for workers to tell what they still run"
         if job.paused:
             return job.options.pause_reason or "the job is paused"
         if stage is not job.current:
@@ -277,7 +280,7 @@ class StatusViews:
         if request and not reservations.capable(job, workers):
             return f"for a worker with {request}: none has that much"
         if self._could_start(job):
-            return "for a worker near its data, or one on which it has not failed"
+            return "for a worker near its data, or another than it failed on"
         wanted = f"for {request} to be free on one worker" if request else "for a free slot"
         return wanted + _holders(job, self._people.values())
 

@@ -80,12 +80,12 @@ class TestWhyTasksWait:
     def test_status_reports_waiting_for_a_data_local_worker(self):
         s = with_workers("w1", "w2")
         s.handle(JobStarted("job", (("n1",), ("n1",)), ()), 0.0)
-        assert waits(s) == {"for a worker near its data, or one on which it has not failed": 1}
+        assert waits(s) == {"for a worker near its data, or another than it failed on": 1}
 
     def test_status_reports_waiting_for_workers_after_a_leader_change(self):
         s = with_workers("w1")
         s.handle(JobStarted("job", ((),), (), resumed=True, first_attempt=101), 0.0)
-        assert waits(s) == {"for workers to report their running tasks": 1}
+        assert waits(s) == {"for workers to tell what they still run": 1}
 
     def test_killed_job_has_no_wait_reasons_or_time_estimate(self):
         s = with_workers("w1")
