@@ -80,7 +80,7 @@ def _with_clear_errors(name: str, function: Callable[[Sequence[bytes]], Any]) ->
         except Exception as error:
             raise RequestError(f"{name} failed: {type(error).__name__}: {error}") from error
         if not isinstance(value, bytes):
-            raise RequestError(f"{name} returned {type(value).__name__}; a value is bytes")
+            raise RequestError(f"{name} returned {type(value).__name__}, but must return bytes")
         return value
 
     return resolve
@@ -139,6 +139,8 @@ def request_options(*names: str) -> Callable[[Command], Command]:
         def gather(**arguments: Any) -> Any:
             request = {name: arguments.pop(name) for name in names}
             specified = {name: value for name, value in request.items() if value is not None}
+            if "ephemeral" in specified and "ttl_s" not in specified:
+                raise RequestError("--ephemeral needs --ttl, the time after which the key expires")
             return command(request=specified, **arguments)
 
         decorated: Command = gather

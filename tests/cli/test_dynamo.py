@@ -103,7 +103,7 @@ def test_siblings_are_resolved_by_a_function_of_the_user(
         ("carts.py:merge", "carts.py has no function merge"),
         ("broken.py:union", "broken.py can't be run: SyntaxError"),
         ("carts.py:fails", "carts.py:fails failed: ValueError: no carts today"),
-        ("carts.py:counts", "carts.py:counts returned int; a value is bytes"),
+        ("carts.py:counts", "carts.py:counts returned int, but must return bytes"),
     ],
 )
 def test_invalid_or_failing_resolver_is_reported(
@@ -318,7 +318,7 @@ def test_a_plain_value_under_a_path_is_read_with_raw(dynamo: Dynamo, store: Memo
         (("delete", "-r", "colour"), "dynamo delete -r /out/wc"),
         (("get", "k" * 1025), "over the limit of 1,024"),
         (("put", "key", "1", "--ttl", "soon"), "'soon' is not a duration; write 500ms"),
-        (("put", "key", "1", "--ephemeral"), "needs `ttl_s`"),
+        (("put", "key", "1", "--ephemeral"), "needs --ttl"),
         (("put", "cluster.ini", "/a", "--ttl", "1h"), "--ttl: for plain keys only"),
         (("put", "key", "1", "--w", "0"), "--w"),
         (("ls", "--config", "none.ini"), "none.ini: no such file"),

@@ -93,8 +93,8 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of a job as a whole. Sizes are in bytes."""
 
     output_format: Annotated[str, Option(
-        FILES, "text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet, files; with "
-        "options as in text:compress=gzip.", metavar="FORMAT",
+        FILES, "One of text (key TAB value), tsv, csv, jsonlines, pickle, raw, parquet and files. "
+        "Options follow a colon, as in text:compress=gzip.", metavar="FORMAT",
     )] = "text"
     outputs: Annotated[dict[str, str], Option(
         FILES, "Further outputs with their formats, for context.emit(..., to=NAME).",
@@ -143,7 +143,7 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = 256 * MIB
 
     max_attempts: Annotated[int, Option(
-        FAILURES, "Failed attempts of a task before the job fails.", (1, 100),
+        FAILURES, "Fail the job when a task has failed this many times.", (1, 100),
     )] = 4
     time_limit_s: Annotated[float, Option(
         FAILURES, "An attempt fails if it runs longer than this.", (0, 10**9),
@@ -158,7 +158,7 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         (0, 10**9),
     )] = 0
     max_rejects: Annotated[int | None, Option(
-        FAILURES, "The job fails if it rejects or skips more items than this in all.",
+        FAILURES, "Fail the job if it rejects or skips more than this many items in total.",
         (0, 10**18), default_text="no limit",
     )] = None
 
@@ -167,10 +167,12 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         "keep new results for later runs.",
     )] = False
     reuse_despite_changes: Annotated[bool, Option(
-        REUSE, "Like --reuse, and also keep the tasks that the last run finished with other code.",
+        REUSE, "Like --reuse, but also skip the tasks that the last run finished, even though the "
+        "code has changed.",
     )] = False
     reuse_check: Annotated[bool, Option(
-        REUSE, "Like --reuse, but run a sample of those tasks again, and fail if a result differs.",
+        REUSE, "Like --reuse, but rerun a sample of the skipped tasks, and fail if a result "
+        "differs.",
     )] = False
 
     labels: Annotated[dict[str, str], Option(
@@ -210,7 +212,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = None
     combiner: Annotated[str | None, _code(
         CODE, "NAME|COMMAND",
-        "Combiner in SOURCE: a class, or a function of two values; without SOURCE a program.",
+        "A class in SOURCE, or a function that combines two values. Without SOURCE, a program.",
         "MyCombiner if defined",
     )] = None
     concurrency: Annotated[int, Option(
@@ -245,7 +247,8 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
         default_text="0, all",
     )] = 0
     stable_splits: Annotated[bool, Option(
-        TASKS, "Split the output of earlier steps at boundaries that don't depend on its size.",
+        TASKS, "Split the output of earlier steps at boundaries that don't depend on its size, so "
+        "that --reuse can skip more tasks.",
     )] = False
 
     cpus: Annotated[int, Option(

@@ -181,9 +181,9 @@ class AttemptOutput:
         """Open a part of a named output. Returns None while sampling, which writes no output."""
         format_names = self._subjob.spec.outputs
         if name not in format_names:
-            known = ", ".join(format_names) or "none"
+            known = f", only {', '.join(format_names)}" if format_names else ""
             raise JobError(
-                f"the job has no named output {name!r}, only {known}: add it to outputs={{...}} "
+                f"the job has no named output {name!r}{known}: add it to outputs={{...}} "
                 "with its format"
             )
         if self._subjob.sampling:

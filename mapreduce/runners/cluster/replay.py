@@ -184,7 +184,9 @@ def _plan(
     if not record.run:
         raise JobError(f"job {record.name!r} has not run yet; `mapreduce run_job` starts it")
     if task.step >= len(spec.steps):
-        raise JobError(f"job {record.name!r} has {len(spec.steps)} steps, not {task.step + 1}")
+        raise JobError(
+            f"job {record.name!r} has no step {task.step + 1}; its last is step {len(spec.steps)}"
+        )
     splits = saved_subjobs.find_splits(store, store_keys.subjob(record.run, task.step))
     if not splits:
         raise JobError(

@@ -417,7 +417,7 @@ def test_replay_explains_why_a_task_name_is_invalid(cluster):
     job.wait(DEADLINE_S)
     for task, says in (
         ("map", "is not a task name"),
-        ("2/map-0", "has 1 steps, not 2"),
+        ("2/map-0", "has no step 2; its last is step 1"),
         ("map-7", "has 1 map tasks, numbered from 0; there is no 7"),
         ("reduce-1", "has 1 reduce tasks"),
     ):
