@@ -11,7 +11,6 @@ blocks one destination, and disabling a switch port isolates a host.
 
 import contextlib
 import ctypes
-import json
 import os
 import shutil
 import subprocess
@@ -127,11 +126,6 @@ class Network:
             finally:
                 link("set", f"to-{host}", "master", "bridge")
                 link("delete", outer)
-
-    def sent_to(self, host: str) -> int:
-        """Return the number of bytes that `host` has received, including packet headers."""
-        shown = _ip("-netns", self._namespace(host), "-json", "-stats", "link", "show", "eth0")
-        return json.loads(shown)[0]["stats64"]["rx"]["bytes"]
 
     def heal(self) -> None:
         """Restore connectivity between all hosts."""

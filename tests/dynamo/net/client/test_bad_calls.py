@@ -4,10 +4,9 @@ import asyncio
 import inspect
 import logging
 import math
-import threading
 from collections.abc import Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 
 import numpy
 import pytest
@@ -23,6 +22,7 @@ from dynamo.net.transport.link import Link
 from dynamo.protocol.messages import ListKeys, ListKeysReply
 from dynamo.store import Reading
 from mapreduce.cluster.launch.ports import free_ports
+from tests.dynamo.net.client.pausing import sent_together
 from tests.dynamo.net.conftest import addresses
 from tests.support.waiting import DEADLINE_S, FOREVER_S
 
@@ -67,16 +67,6 @@ def store(cluster):
     with Client(addresses(cluster), timeout_s=FOREVER_S) as client:
         client.put("plain key", b"value")
         yield client
-
-
-@contextmanager
-def sent_together(client):
-    may_continue = threading.Event()
-    client._hub.post(may_continue.wait)
-    try:
-        yield
-    finally:
-        may_continue.set()
 
 
 def assert_get_succeeds(client):

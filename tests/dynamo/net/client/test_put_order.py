@@ -1,9 +1,7 @@
 """A client's last write of a key wins over its earlier `put_async` calls, even unfinished ones."""
 
 import math
-import threading
 import time
-from contextlib import contextmanager
 
 import pytest
 
@@ -11,21 +9,10 @@ from dynamo.net.client.batches import SMALL_BYTES, CoalescedOperation
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.put_order import PutOrder
 from dynamo.protocol.messages import Item, Overtaker, Put, PutReply
+from tests.dynamo.net.client.pausing import sent_together
 from tests.support.waiting import DEADLINE_S, wait_until
 
 LARGE = b"x" * (SMALL_BYTES + 1)
-
-
-@contextmanager
-def sent_together(client):
-    """Stop the client's thread, so that it finds all calls of the `with` block at once."""
-    client.get("connected")
-    resume = threading.Event()
-    client._hub.post(lambda: resume.wait(DEADLINE_S))
-    try:
-        yield
-    finally:
-        resume.set()
 
 
 @pytest.mark.parametrize(
@@ -35,6 +22,7 @@ def sent_together(client):
 )
 def test_put_is_not_moved_past_the_next_put_by_sharing_a_batch(client, request, value, options):
     key = f"{{order}}{request.node.name}"
+    client.get(key)  # a client coalesces puts only after it has learned the ring
     with sent_together(client):
         puts = [
             client.put_async(key, b"first"),
