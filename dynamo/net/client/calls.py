@@ -23,7 +23,6 @@ from dynamo.protocol.messages import (
     GetRing,
     KeyRequest,
     Message,
-    Overtaker,
     Put,
     PutReply,
     Round,
@@ -61,6 +60,7 @@ class Operation:
     """
 
     __slots__ = (
+        "__weakref__",
         "again_at",
         "asked",
         "began_at",
@@ -127,7 +127,7 @@ class Operation:
         self.was_delayed = False
         """Whether a slow node delayed the request, so the client's later puts may be ahead."""
         self.order: PutOrder | None = None
-        """For a `put_async`, the record of whether a later write of its key has begun."""
+        """For a blind `put_async`, the record of whether a later write of its key has begun."""
         self.failed: ErrorReply | None = None
         """The quorum error of the try that came closest to success, if any try had one."""
         self.sent_as = request.id
@@ -227,8 +227,10 @@ class Operation:
         """
         put: Put = self.request  # type: ignore[assignment]
         wall = time.time()  # must be read before `is_followed`: see `dynamo.net.client.put_order`
+        overtakers = tuple(write for write in reply.overtakers if not self.is_followed(write.key))
+        reply = msgspec.structs.replace(reply, overtakers=overtakers)
         age_s = time.monotonic() - self.began_at
-        if any(self._must_stay_before(write, age_s) for write in reply.overtakers):
+        if self.was_delayed and any(write.age_s <= age_s for write in overtakers):
             # A repetition keeps its timestamp. A later one could order the put after writes
             # that really followed it.
             put = repeated(put)
@@ -242,15 +244,6 @@ class Operation:
             self.sent_at = 0.0
             self.failed = None
         return following is not None
-
-    def _must_stay_before(self, write: Overtaker, age_s: float) -> bool:
-        """Return whether `write` may be a write that the client began after this put.
-
-        `age_s` is the put's own age. A node that has forgotten a write's age reports infinity.
-        """
-        if write.age_s <= age_s:
-            return self.was_delayed or self.is_followed(write.key)
-        return write.age_s == math.inf and self.is_followed(write.key)
 
     def outcome_after(self, last: Outcome) -> Outcome:
         """Return the outcome of the whole operation, given the outcome of its last request."""
@@ -327,8 +320,6 @@ class Call(Generic[Result]):
         # take half of the client's CPU time.
         for operation in self.operations:
             del operation.call
-            if operation.order:
-                operation.order.remove(operation.key, operation)
         try:
             self._set_future(outcomes)
         except (KeyboardInterrupt, GreenletExit):

@@ -304,9 +304,10 @@ class Client(Store):
     ) -> RemoteResult[Written]:
         """Start a `put` without waiting for it.
 
-        `close` and a normal exit of the program wait for unfinished puts. If you put or delete
-        the same key again through this client, without a context or condition, the later call
-        wins even if this put has not finished.
+        `close` and a normal exit of the program wait for unfinished puts. You need not wait
+        before you put or delete the same key again through this client: the later call wins, if
+        neither call has a context or a condition. For a rare exception, see
+        docs/reference/consistency.md#writers-whose-clocks-differ.
 
         Args:
             key: The key to write.
@@ -385,7 +386,9 @@ class Client(Store):
     def _begin_write(
         self, key: str, value: bytes | None, options: PutOptions, is_async: bool = False
     ) -> RemoteResult[Written]:
-        self._put_order.begin_write([key])
+        is_blind = _is_blind(options)
+        if is_blind:
+            self._put_order.begin_write([key])
         began_at = time.monotonic()
         request = self._put_request({key: value}, [key], options, _time_of(options))
         name = "delete" if value is None else "put"
@@ -398,6 +401,7 @@ class Client(Store):
             began_at,
             bool(options.written_at),
             is_async,
+            is_ordered=is_async and is_blind,
         ).future
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
@@ -500,7 +504,8 @@ class Client(Store):
     ) -> dict[str, Written]:
         kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))), self._in_task)
         tally = _Tally("delete" if None in items.values() else "put", _written, kind)
-        self._put_order.begin_write(items)
+        if _is_blind(options):
+            self._put_order.begin_write(items)
         began_at = time.monotonic()
         now = _time_of(options)
         timeout_s = options.timeout_s
@@ -621,11 +626,12 @@ class Client(Store):
         began_at: float = 0.0,
         keeps_time: bool = False,
         is_async: bool = False,
+        is_ordered: bool = False,
     ) -> Call[Result]:
         """Hand requests to the socket thread, which completes the call's future by its deadline.
 
         `finish` turns the outcomes into the future's result. Only writes need `began_at` and
-        `keeps_time`: see `Operation`.
+        `keeps_time`: see `Operation`. `is_ordered` adds a single put to the client's `PutOrder`.
         """
         limit_s = self._limit_s(timeout_s)
         is_strict = bool(timeout_s) or self._is_strict
@@ -633,7 +639,7 @@ class Client(Store):
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests
         ]
-        if is_async and name == "put":
+        if is_ordered:
             (put,) = operations
             put.order = self._put_order
             put.order.add(put.key, put)
@@ -725,6 +731,11 @@ def _condition(options: PutOptions) -> Condition:
     if options.if_absent:
         return Condition.ABSENT
     return Condition.NONE if options.if_context is None else Condition.UNCHANGED
+
+
+def _is_blind(options: PutOptions) -> bool:
+    """Return whether a write replaces everything that was written before the call."""
+    return options.seen is None and not options.if_absent and not options.written_at
 
 
 def _unknown_size(key: str) -> int:

@@ -22,7 +22,7 @@ from dynamo.net.transport.link import Link
 from dynamo.protocol.messages import ListKeys, ListKeysReply
 from dynamo.store import Reading
 from mapreduce.cluster.launch.ports import free_ports
-from tests.dynamo.net.client.pausing import sent_together
+from tests.dynamo.net.client.faults import sent_together
 from tests.dynamo.net.conftest import addresses
 from tests.support.waiting import DEADLINE_S, FOREVER_S
 

@@ -3,7 +3,7 @@
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
@@ -17,6 +17,7 @@ from dynamo.net.client.calls import Operation
 from dynamo.net.transport import link
 from dynamo.protocol.messages import ErrorReason, ErrorReply, Item, Overtaker, Put, PutReply
 from dynamo.values.contexts import clock_time, newest_blind
+from tests.dynamo.net.client.faults import clock_ahead
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
 from tests.support.waiting import DEADLINE_S, FOREVER_S, wait_until
@@ -30,14 +31,6 @@ def connect(monkeypatch, no_hedged_requests):
         yield lambda config, node: stack.enter_context(
             Client(addresses(config), prefer=node, timeout_s=DEADLINE_S)
         )
-
-
-@contextmanager
-def clock_ahead(module="dynamo.net.client.client", by_s=3600.0):
-    clock = SimpleNamespace(time=lambda: time.time() + by_s, monotonic=time.monotonic)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(f"{module}.time", clock)
-        yield
 
 
 def values(store, keys, r=2):

@@ -9,10 +9,17 @@ from dynamo.net.client.batches import SMALL_BYTES, CoalescedOperation
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.put_order import PutOrder
 from dynamo.protocol.messages import Item, Overtaker, Put, PutReply
-from tests.dynamo.net.client.pausing import sent_together
+from tests.dynamo.net.client.faults import clock_ahead, sent_together
 from tests.support.waiting import DEADLINE_S, wait_until
 
 LARGE = b"x" * (SMALL_BYTES + 1)
+
+
+def hold_back(client, patch):
+    """Delay the calls that begin while `patch` is active. Return a function that sends them."""
+    calls = []
+    patch.setattr(client._router, "dispatch", calls.append)
+    return lambda: client._hub.post(lambda: [client._router.dispatch(call) for call in calls])
 
 
 @pytest.mark.parametrize(
@@ -34,7 +41,6 @@ def test_put_is_not_moved_past_the_next_put_by_sharing_a_batch(client, request, 
     assert client.get(key).values == (value,)
 
 
-@pytest.mark.parametrize("slow_options", [{}, {"context": {}}], ids=["blind", "with a context"])
 @pytest.mark.parametrize(
     ("write", "expected"),
     [
@@ -46,14 +52,14 @@ def test_put_is_not_moved_past_the_next_put_by_sharing_a_batch(client, request, 
     ],
 )
 def test_put_that_arrives_after_the_next_write_does_not_replace_it(
-    client, request, monkeypatch, no_hedged_requests, slow_options, write, expected
+    client, request, monkeypatch, no_hedged_requests, write, expected
 ):
-    key, router, delayed = request.node.name, client._router, []
+    key = request.node.name
     with monkeypatch.context() as patch:
-        patch.setattr(router, "dispatch", delayed.append)
-        slow = client.put_async(key, b"first", **slow_options)
+        send = hold_back(client, patch)
+        slow = client.put_async(key, b"first")
     write(client, key)
-    client._hub.post(lambda: router.dispatch(*delayed))
+    send()
     slow.result()
     assert client.get(key).values == expected
 
@@ -71,26 +77,41 @@ def test_keys_keep_the_last_of_many_unawaited_puts(client):
     wait_until(lambda: not client._put_order._last, "the client to forget the finished puts")
 
 
-@pytest.mark.parametrize("in_a_batch", [False, True])
-@pytest.mark.parametrize(
-    ("is_followed", "other_age_s", "is_rewritten"),
-    [
-        (True, 0.0, False),
-        (True, math.inf, False),  # the node has forgotten, so it may be the following write
-        (True, 86400.0, True),  # the other write is older, so the client's clock is slow
-        (False, 0.0, True),
-        (False, math.inf, True),
-    ],
-)
-def test_followed_put_is_rewritten_only_after_a_write_that_preceded_it(
-    in_a_batch, is_followed, other_age_s, is_rewritten
+def test_only_one_of_several_delayed_conditional_puts_succeeds(
+    client, monkeypatch, no_hedged_requests
 ):
-    now, order = time.time(), PutOrder()
-    put = Operation("put", "a", Put(1, (Item("a", b""),), now, first_try=True), DEADLINE_S)
-    put.order = order
-    order.add("a", put)
-    operation = CoalescedOperation(2, [put]) if in_a_batch else put
-    order.begin_write(["a" if is_followed else "b"])
-    reply = PutReply(1, ("n1",), (Overtaker("a", now + 1, other_age_s),), rejected=("a",))
-    assert operation.next_round(reply, id=3)
-    assert (operation.request.written_at > now) == is_rewritten
+    with monkeypatch.context() as patch:
+        send = hold_back(client, patch)
+        puts = [client.put_async("lock", b"%d" % number, if_absent=True) for number in range(3)]
+    client.delete("lock")
+    send()
+    winners = [b"%d" % number for number, put in enumerate(puts) if not put.exception()]
+    assert set(winners) == set(client.get("lock").values)
+
+
+def test_last_put_wins_without_errors_after_a_writer_with_a_fast_clock(client, no_hedged_requests):
+    with clock_ahead():
+        client.put("skewed", b"from the future", w=3)
+    with sent_together(client):
+        puts = [client.put_async("skewed", value) for value in (b"first", b"last")]
+    for put in puts:
+        put.result()
+    assert client.get("skewed").values == (b"last",)
+
+
+@pytest.mark.parametrize("other_age_s", [0.0, 86400.0, math.inf], ids=["new", "old", "forgotten"])
+def test_overtaken_batch_rewrites_only_the_puts_that_are_not_followed(other_age_s):
+    now, order, puts = time.time(), PutOrder(), []
+    for key in "ab":
+        put = Operation("put", key, Put(1, (Item(key, b""),), now, first_try=True), DEADLINE_S)
+        put.order = order
+        order.add(key, put)
+        puts.append(put)
+    batch = CoalescedOperation(2, puts)
+    order.begin_write(["a"])
+    overtakers = tuple(Overtaker(key, now + 1, other_age_s) for key in "ab")
+    assert batch.next_round(PutReply(2, ("n1",), overtakers, rejected=("a", "b")), id=3)
+    assert batch.request.keys == ("b",)
+    assert batch.request.written_at > now + 1
+    assert not batch.next_round(PutReply(3, ("n1",)), id=4)
+    assert isinstance(batch.outcome_after(PutReply(3, ("n1",))), PutReply)
