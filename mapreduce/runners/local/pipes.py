@@ -108,8 +108,8 @@ def _is_stdin(path: str) -> bool:
     if path == STDIN:
         return True
     try:
-        stdin = os.fstat(sys.stdin.fileno())
-    except (AttributeError, OSError, ValueError):  # `sys.stdin` is None, closed or not a file
+        stdin = os.fstat(sys.stdin.buffer.fileno())
+    except (AttributeError, OSError, ValueError):  # `sys.stdin` is None, closed or replaced
         return False
     return Path(path).is_fifo() and os.path.samestat(Path(path).stat(), stdin)
 
@@ -119,18 +119,33 @@ def _blocks(path: str) -> Generator[bytes, None, None]:
     if not _is_stdin(path):
         with Path(path).open("rb") as pipe:
             yield from iter(partial(pipe.read, _BLOCK_BYTES), b"")
-    elif _has_buffered_text(sys.stdin):
-        text = iter(partial(sys.stdin.read, _BLOCK_BYTES), "")
-        yield from codecs.iterencode(text, sys.stdin.encoding, sys.stdin.errors or "strict")
-    else:
-        yield from iter(partial(sys.stdin.buffer.read, _BLOCK_BYTES), b"")
+        return
+    with _blocking(sys.stdin):
+        if _has_buffered_text(sys.stdin):
+            # Encoding restores the original bytes, unless the program has made stdin translate
+            # newlines or replace invalid characters.
+            text = iter(partial(sys.stdin.read, _BLOCK_BYTES), "")
+            yield from codecs.iterencode(text, sys.stdin.encoding, sys.stdin.errors or "strict")
+        else:
+            yield from iter(partial(sys.stdin.buffer.read, _BLOCK_BYTES), b"")
+
+
+@contextlib.contextmanager
+def _blocking(stream: TextIO) -> Iterator[None]:
+    """Make reads wait for data. A non-blocking pipe would seem to end when its writer pauses."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.suppress(io.UnsupportedOperation):  # the stream is in memory
+            descriptor = stream.fileno()
+            stack.callback(os.set_blocking, descriptor, os.get_blocking(descriptor))
+            os.set_blocking(descriptor, True)
+        yield
 
 
 def _has_buffered_text(stream: TextIO) -> bool:
     """Return whether a stream may hold text that it has read ahead, as it does after `input()`."""
     if isinstance(stream, io.TextIOWrapper):
         try:
-            stream.reconfigure(errors=stream.errors)  # changes nothing, but is refused after a read
+            stream.reconfigure(errors=stream.errors)  # a no-op, but refused after a text read
         except io.UnsupportedOperation:
             return True
     return False

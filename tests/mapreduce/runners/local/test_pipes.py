@@ -1,11 +1,13 @@
 """Job input from pipes and stdin, which can be read only once."""
 
+import codecs
 import gzip
 import io
 import os
 import sys
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -18,6 +20,7 @@ from mapreduce import Job, Mapper
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec
 from mapreduce.errors import JobError
+from tests.support.waiting import wait_until
 
 
 class Names(Mapper):
@@ -136,3 +139,28 @@ def test_binary_stdin_is_refused_after_the_program_has_read_text_from_it(monkeyp
     input()
     with pytest.raises(JobError, match=r"is not utf-8 text.*use `sys\.stdin\.buffer`"):
         Job("names", mapper=Names, reducers=0).run("-", runner="inline")
+
+
+def test_job_waits_for_the_rest_of_a_non_blocking_stdin(monkeypatch) -> None:
+    reading, writing = os.pipe()
+    os.write(writing, b"early\n")
+    os.set_blocking(reading, False)
+
+    def write_late():
+        with os.fdopen(writing, "wb") as file:
+            wait_until(lambda: os.get_blocking(reading), "the job to wait for its input")
+            file.write(b"late\n")
+
+    with os.fdopen(reading) as stdin, ThreadPoolExecutor(1) as pool:
+        monkeypatch.setattr("sys.stdin", stdin)
+        pool.submit(write_late)
+        result = Job("names", mapper=Names, reducers=0).run("-", runner="inline")
+        assert [line for _, line in result] == ["early", "late"]
+        assert not os.get_blocking(reading)
+
+
+def test_pipe_is_opened_by_its_path_if_the_program_has_wrapped_stdin(monkeypatch) -> None:
+    with pipe(b"to be\n") as path, Path(path).open("rb") as binary:
+        monkeypatch.setattr("sys.stdin", codecs.getreader("utf-8")(binary))
+        result = Job("names", mapper=Names, reducers=0).run(path, runner="inline")
+        assert [line for _, line in result] == ["to be"]
