@@ -36,6 +36,7 @@ BENCHMARKS = {
     "tiny": "a tiny job on a warm cluster, against PySpark, Dask and Ray",
     "jobs": "word count and sort on a cluster of three nodes, against the local runner",
     "sizing": "the calculated throughput and bottleneck of ten machines",
+    "unit_costs": "the CPU time per MB of files and pieces, from which `sizing` calculates",
     "deaths": "a word count during which a worker, a node or the leading master is killed",
     "scans": "a job that reads many keys with scan: and with keys:, and how scans scale",
     "promises": "the time to elect a new leader, and to clean up a killed job",

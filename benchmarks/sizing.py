@@ -11,14 +11,22 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple
 
-# CPU milliseconds per MB, measured for release 0.2.0 with encryption on one slow core.
-STORE_MS, STORE_OTHER_THREADS_MS = 4.5, 5.4
-SERVE_MS, SERVE_OTHER_THREADS_MS = 3.5, 2.4
-TASK_READ_MS, TASK_WRITE_MS = 8.5, 11.0
-TASK_PIECES_MS = 15.3
-"""A task's CPU time to write a MB of pieces and to read it back."""
-PIECE_KEYS_MS = 4.2
-"""The nodes' CPU time for the keys of pieces, scaled to a terabyte sort's 5.7 million pieces."""
+
+class Cost(NamedTuple):
+    """The CPU milliseconds that it takes to transfer one MB. A write includes all three copies."""
+
+    node_ms: float
+    """The time in the nodes' main threads. A node has only one such thread."""
+    other_threads_ms: float
+    task_ms: float
+
+
+# These are the results of `python -m benchmarks unit_costs`.
+WRITE_FILE = Cost(6.1, 14.4, 8.1)
+READ_FILE = Cost(1.8, 1.8, 6.2)
+WRITE_PIECES = Cost(9.6, 17.7, 4.7)
+READ_PIECES = Cost(2.8, 2.0, 2.9)
+SORT_MS = 86.9
 
 # The following values are assumed, not measured.
 COPIES = 3
@@ -47,7 +55,7 @@ class Machines(NamedTuple):
 
 
 JOBS = {
-    "sort": Work(68, 0.755, 1),  # measured, whereas the two map jobs are assumed
+    "sort": Work(SORT_MS, 1, 1),
     "light map": Work(20, 0, 1),
     "heavy map": Work(200, 0, 1),
 }
@@ -60,11 +68,16 @@ def rates_mb_s(work: Work, machines: Machines) -> dict[str, float]:
     # Each machine stores this share of all data. Reducers run where their pieces are stored.
     local_share = COPIES / machines.number
     sent_mb = (1 - local_share) + stored_mb * (1 - 1 / machines.number)
-    node_ms = stored_mb * STORE_MS + served_mb * SERVE_MS + bool(work.pieces_mb) * PIECE_KEYS_MS
-    threads_ms = stored_mb * STORE_OTHER_THREADS_MS + served_mb * SERVE_OTHER_THREADS_MS
-    task_ms = TASK_READ_MS + work.pieces_mb * TASK_PIECES_MS + work.output_mb * TASK_WRITE_MS
+    transfers = [
+        (READ_FILE, 1),
+        (WRITE_PIECES, work.pieces_mb),
+        (READ_PIECES, work.pieces_mb),
+        (WRITE_FILE, work.output_mb),
+    ]
+    node_ms = sum(cost.node_ms * size_mb for cost, size_mb in transfers)
+    all_ms = work.own_ms + sum(sum(cost) * size_mb for cost, size_mb in transfers)
     of_one = {
-        "cores": machines.cores * 1000 / (work.own_ms + task_ms + node_ms + threads_ms),
+        "cores": machines.cores * 1000 / all_ms,
         "nodes": machines.nodes * 1000 / node_ms / SKEW,
         "network": machines.gbit_s * MB_S_OF_A_GBIT / sent_mb / SKEW,
         "disks": machines.disk_mb_s / (stored_mb + served_mb) / SKEW,

@@ -1,8 +1,11 @@
 """Tests for the sizing model, which calculates a cluster's speed, and its table in the manual."""
 
+from functools import partial
+
 import pytest
 
-from benchmarks import sizing
+from benchmarks import sizing, unit_costs
+from benchmarks.cluster_jobs import real_sorts
 from benchmarks.support.measured import ROOT
 
 
@@ -30,3 +33,13 @@ def test_sizing_command_rejects_out_of_range_arguments(capsys, argument, says):
     with pytest.raises(SystemExit):
         sizing.main([argument])
     assert says in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_unit_costs_reports_each_input_of_the_sizing_model(capsys, monkeypatch, tmp_path):
+    monkeypatch.setattr(real_sorts, "unsorted", partial(real_sorts.unsorted, folder=tmp_path))
+    monkeypatch.setattr(unit_costs, "SETTLE_S", 0)
+    unit_costs.main(size_mb=2, rounds=1)
+    rows = [line.split(" | ") for line in capsys.readouterr().out.splitlines()[2:]]
+    assert len(rows) == 5
+    assert all(float(row[-1].strip(" |")) > 0 for row in rows)
