@@ -128,12 +128,12 @@ def test_job_has_a_parameter_for_each_field_of_a_step():
 def test_job_forwards_step_argument_and_rejects_it_together_with_steps(name):
     given = {"reducer": Reducer, name: STEP_ARGUMENTS[name]}
     assert Job("job", **given).steps == (Step(**given),)
-    with pytest.raises(JobError, match=f"give {name} to one of the steps"):
+    with pytest.raises(JobError, match=f"{name} can't be combined with `steps`"):
         Job("job", steps=[Step(mapper=Mapper)], **{name: STEP_ARGUMENTS[name]})
 
 
 def test_job_with_steps_rejects_a_step_argument_even_at_its_default():
-    with pytest.raises(JobError, match="give reducers to one of the steps"):
+    with pytest.raises(JobError, match="reducers can't be combined with `steps`"):
         Job("job", steps=[Step(reducer=Reducer, reducers=4)], reducers=1)
 
 
