@@ -139,7 +139,7 @@ def request_options(*names: str) -> Callable[[Command], Command]:
         def gather(**arguments: Any) -> Any:
             request = {name: arguments.pop(name) for name in names}
             specified = {name: value for name, value in request.items() if value is not None}
-            if "ephemeral" in specified and "ttl_s" not in specified:
+            if specified.get("ephemeral") and "ttl_s" not in specified:
                 raise RequestError("--ephemeral needs --ttl, the time after which the key expires")
             return command(request=specified, **arguments)
 

@@ -68,7 +68,7 @@ def _from_numpy(scalar: Any) -> Any:
     value = scalar.item()
     if scalar.dtype.kind == "M" and isinstance(value, int):  # nanoseconds, or a year beyond 9999
         moment = canonical(scalar[()])
-        return moment if isinstance(moment, datetime.datetime) else str(scalar)
+        return moment if isinstance(moment, datetime.datetime) else str(scalar).replace("T", " ")
     return value
 
 
@@ -155,6 +155,8 @@ def _spellings(values: Any) -> Iterator[Any]:
         elif type(value).__name__ == "datetime64":
             yield str(value)  # a month's folder may be named 2024-05
             yield value.item()  # before 0.7.0, a timestamp in nanoseconds was named as an integer
+        elif type(value).__name__ == "NaTType":
+            yield "NaT"  # before 0.7.0, a `Job` did not treat pandas.NaT as a missing value
 
 
 class _Moment(NamedTuple):

@@ -193,6 +193,6 @@ def watched(
 
 def items_in(results: Any) -> Iterable[Any]:
     """Return the items in a function's result: for a table, its rows rather than its columns."""
-    if tabular.is_polars_series(results):
+    if tabular.is_polars_series(results) and tabular.has_nanoseconds(results):
         return tabular.polars_values(results)
     return tabular.rows_of(results) if tabular.is_table(results) else guarded(results)

@@ -73,7 +73,7 @@ MAY = "2024-05-01"
         (numpy.datetime64(MAY, "ns"), f"{MAY} 00:00:00"),
         (numpy.datetime64(MAY, "us"), f"{MAY} 00:00:00"),
         (numpy.datetime64(MAY), MAY),
-        (numpy.datetime64(f"{MAY}T00:00:00.000000001"), f"{MAY}T00:00:00.000000001"),
+        (numpy.datetime64(f"{MAY}T00:00:00.000000001"), f"{MAY} 00:00:00.000000001"),
         (numpy.datetime64("12024-05-01"), "12024-05-01"),
     ],
 )
@@ -85,6 +85,11 @@ def test_numpy_time_is_named_as_a_time(value, text, tmp_path):
 @pytest.mark.parametrize("value", [pandas.NaT, pandas.NA, numpy.datetime64("NaT", "ns")])
 def test_missing_value_has_the_folder_of_none(value):
     assert hive.folder("v", value) == hive.folder("v", None)
+
+
+def test_missing_time_selects_the_nat_folder_of_release_0_6(tmp_path):
+    table = table_with(tmp_path, ["NaT", MAY])
+    assert [row["n"] for row in read(table, partitions={"v": [pandas.NaT]})] == [0]
 
 
 def test_numpy_time_selects_the_integer_folder_of_release_0_6(tmp_path):

@@ -266,8 +266,6 @@ def as_table(value: Any, like: Any = None) -> Any:
 def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
     if isinstance(values, pyarrow.Array | pyarrow.ChunkedArray):
         return values
-    if tabular.is_polars_series(values) and tabular.has_nanoseconds(values):
-        return values.to_arrow()  # `pyarrow.array` would iterate over Python's times
     if isinstance(values, str | bytes | Mapping) or not hasattr(values, "__iter__"):
         raise TypeError(f"{shown(values)} is a single value, but a column must be a list or array")
     values = tabular.as_array(values) if tabular.is_array(values) else values

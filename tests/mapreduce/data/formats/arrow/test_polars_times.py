@@ -30,9 +30,9 @@ def written(dataset, folder):
     [polars.Datetime("ns"), polars.Datetime("ns", "UTC"), polars.Duration("ns"), polars.Time],
     ids=str,
 )
-def test_column_of_a_batch_keeps_nanoseconds(dtype, tmp_path):
+def test_returned_frame_keeps_nanoseconds(dtype, tmp_path):
     dataset = Dataset.from_items(NANOSECONDS, per_task=3).map_batches(
-        lambda batch: {"value": times(batch, dtype)}
+        lambda batch: times(batch, dtype).to_frame()
     )
     assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
 
@@ -41,16 +41,25 @@ def test_column_of_a_batch_keeps_nanoseconds(dtype, tmp_path):
 @pytest.mark.parametrize(
     "operation",
     [
-        lambda counts: counts.map_batches(lambda batch: {"value": times(batch)}, size=1),
         lambda counts: counts.map_batches(times, size=1),
         lambda counts: counts.flat_map(lambda count: times([count]).to_frame()),
     ],
-    ids=["dict", "series", "frame"],
+    ids=["series", "frame"],
 )
 def test_results_with_and_without_nanoseconds_share_a_column(operation, per_task, tmp_path):
     column = written(operation(Dataset.from_items(NANOSECONDS, per_task=per_task)), tmp_path)
     assert str(column.type) == "timestamp[ns]"
     assert column.cast("int64").to_pylist() == NANOSECONDS
+
+
+def test_times_in_a_dict_of_series_reach_the_next_function_as_datetimes():
+    rows = Dataset.from_items([1_001]).map_batches(lambda batch: {"value": times(batch)})
+    assert rows.map(lambda row: row["value"].year).collect(runner="inline") == [1970]
+
+
+def test_items_of_a_series_of_lists_are_series():
+    vectors = Dataset.from_items([1]).map_batches(lambda batch: polars.Series([[1.0, 2.0]]))
+    assert vectors.map(lambda vector: list(vector * 2)).collect(runner="inline") == [[2.0, 4.0]]
 
 
 def test_text_output_keeps_nanoseconds():
