@@ -106,7 +106,7 @@ def test_get_succeeds_after_calls_with_arbitrary_arguments(client, caplog, monke
     [("n", "3"), ("w", 1.5), ("w", 2**64), ("timeout_s", "5"), ("context", Reading((), {}))],
 )
 def test_error_names_the_bad_argument(store, name, argument):
-    with pytest.raises(RequestError, match=f"^{name} is "):
+    with pytest.raises(RequestError, match=f"^`{name}` must be "):
         store.put_async("any", b"", **{name: argument})
 
 
