@@ -166,7 +166,7 @@ def test_inline_output_expires_after_a_day(masters, store):
     yield_until(lambda: holders() == [store_keys.inline_output(action.run)], "the journal's end")
     store._clock = lambda: time.time() + inline_output.KEPT_S + 1
     assert holders() == []
-    with pytest.raises(JobError, match="kept for 24 hours; run the action again"):
+    with pytest.raises(JobError, match="kept for only 24 hours; run the action again"):
         texts_in(store, answer_of(action.term))
 
 
