@@ -34,11 +34,9 @@ BENCHMARKS = {
     "tasks": "the throughput and CPU time of 10,000 empty tasks on a warm cluster",
     "many_jobs": "commands, the dashboard and a takeover with 100 and with 100,000 kept jobs",
     "tiny": "a tiny job on a warm cluster, against PySpark, Dask and Ray",
-    "jobs": "word count and sort on a cluster of three nodes, against the local runner",
     "sizing": "the calculated throughput and bottleneck of ten machines",
     "unit_costs": "the CPU time per MB of files and pieces, from which `sizing` calculates",
     "deaths": "a word count during which a worker, a node or the leading master is killed",
-    "scans": "a job that reads many keys with scan: and with keys:, and how scans scale",
     "promises": "the time to elect a new leader, and to clean up a killed job",
     "straggler": "a job with one worker ten times slower, with and without backup tasks",
     "words": "word count in four styles, against a handwritten program and other tools",
@@ -50,8 +48,7 @@ BENCHMARKS = {
     "join": "a join of two tables, against a handwritten program and other tools",
     "everyday": "eight everyday pipelines, against handwritten programs, Polars and Ray Data",
     "shapes": "the plan of a sort of 1 TB, large rows, and real sorts of up to 10 GB",
-    "reuse": "the overhead and savings of --reuse, and the time to plan 100,000 files",
-    "cores": "how many of 64 slots a slow function uses with per_task; the cost of a portion",
+    "cores": "how many cores one node, and eight nodes, can serve in a shuffle",
 }
 
 

@@ -5,14 +5,15 @@ replicas of the input, the pieces and the output. Each output's order and line c
 """
 
 import random
+import resource
 import statistics
 import string
 import tempfile
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import NamedTuple
 
-from benchmarks.cluster_jobs.jobs import KINDS, Timing, own_cpu_s
 from benchmarks.cluster_jobs.tasks import cpu_seconds
 from benchmarks.data import tables
 from benchmarks.support import cache
@@ -26,6 +27,17 @@ GROWTH_AIM, RATIO_AIM = 1.25, 2.5
 BLOCK_RECORDS = 10_000
 SORT = Job("sort", input_format="pairs", reducer=Reducer, reducers="auto", total_order=True)
 _SYMBOLS = ((string.digits + string.ascii_letters) * 5).encode()[:256]
+
+
+class Timing(NamedTuple):
+    """Wall time, and CPU seconds by kind of process."""
+
+    seconds: float
+    processor_s: dict[str, float]
+
+    @property
+    def all_s(self) -> float:
+        return sum(self.processor_s.values())
 
 
 def unsorted(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
@@ -47,12 +59,18 @@ def unsorted(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
 
 def locally(source: Path) -> Timing:
     with tempfile.TemporaryDirectory(prefix="benchmark-") as name:
-        before_s, began = own_cpu_s(), time.perf_counter()
+        before_s, began = _own_cpu_s(), time.perf_counter()
         SORT.run(source, output=f"{name}/out", processes=PROCESSES)
         end_processes()  # a child's CPU time is only reported after it exits
-        took = Timing(time.perf_counter() - began, {"all": own_cpu_s() - before_s})
+        took = Timing(time.perf_counter() - began, {"all": _own_cpu_s() - before_s})
         _check(source, map(Path.read_bytes, sorted(Path(name).glob("out/part-*"))))
     return took
+
+
+def _own_cpu_s() -> float:
+    """Return the CPU time of this process and its terminated children."""
+    usages = map(resource.getrusage, (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN))
+    return sum(usage.ru_utime + usage.ru_stime for usage in usages)
 
 
 def on_the_cluster(running: Running, source: Path) -> Timing:
@@ -73,7 +91,7 @@ def on_the_cluster(running: Running, source: Path) -> Timing:
         files.remove(store, one, purge=True)
     while not ((record := records.read(store, job.name)) and record.state.ended):
         time.sleep(0.2)
-    return Timing(seconds, {kind: after[kind] - before[kind] for kind in KINDS})
+    return Timing(seconds, {kind: after[kind] - before[kind] for kind in after})
 
 
 def _check(source: Path, parts: Iterable[bytes]) -> None:

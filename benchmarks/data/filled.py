@@ -96,25 +96,26 @@ def _put(disk: Disk, writes: list[Write]) -> None:
 
 
 def copy(filled: Path, target: Path) -> None:
-    """Copy a database within its file system. Sorted files never change, so they are linked."""
+    """Copy a database within its file system, linking the sorted files that never change.
+
+    A sorted file that is newer than the log may be the unfinished output of a compaction. The
+    engine overwrites such a file in place, which would corrupt every copy that links to it.
+    """
     target.mkdir(parents=True)
+    log_number = max(int(path.stem) for path in filled.glob("*.log"))
     for path in filled.iterdir():
-        if path.suffix in (".ldb", ".sst"):
+        if path.suffix in (".ldb", ".sst") and int(path.stem) < log_number:
             os.link(path, target / path.name)
         elif path.is_file():
             shutil.copy(path, target)
 
 
 @contextlib.contextmanager
-def cluster(
-    filled: Path, *, masters: int = 0, workers: int = 0, settings: str = ""
-) -> Iterator[Running]:
+def cluster(filled: Path) -> Iterator[Running]:
     """Start three nodes on copies of `filled`, like `benchmarks.support.cluster.cluster`."""
     with tempfile.TemporaryDirectory(dir=filled.parent) as name:
-        settings = f"engine = {engine_of(filled)}\npartitions = {PARTITIONS}\n{settings}"
-        config = write_config(
-            Path(name), nodes=3, masters=masters, workers=workers, settings=settings
-        )
+        settings = f"engine = {engine_of(filled)}\npartitions = {PARTITIONS}\n"
+        config = write_config(Path(name), nodes=3, masters=0, workers=0, settings=settings)
         for node in config.nodes:
             copy(filled, node.data)
         servers = ClusterProcesses(config)

@@ -24,7 +24,7 @@ from mapreduce import Dataset, RunResult
 
 ROWS_PER_MB = 12_000
 IDLE_S = 15.0
-JOBS = 5
+JOBS = 3
 
 
 def sort() -> Dataset:

@@ -1,24 +1,16 @@
 """Tests that the cluster benchmarks run to completion on a small cluster with little data."""
 
+import re
 import sys
 
 import pytest
 
 from benchmarks.baselines import warm
-from benchmarks.cluster_jobs import (
-    jobs,
-    large_plan,
-    many_jobs,
-    real_sorts,
-    scans,
-    tasks,
-    tiny,
-)
-from benchmarks.data import filled, tables, zipf
+from benchmarks.cluster_jobs import cores, large_plan, many_jobs, real_sorts, tasks, tiny
 from benchmarks.faults import deaths, straggler
 from benchmarks.store import many_keys, request_cost, serving, store
 from benchmarks.support.cluster import cluster
-from benchmarks.support.contest import Contestant, any_order, in_order
+from benchmarks.support.contest import Contestant
 from tests.dynamo.disk.engines import ENGINES, engine_named
 
 pytestmark = pytest.mark.slow
@@ -36,12 +28,6 @@ def running():
         yield running
 
 
-def test_scans_benchmark_measures_scan_and_keys_inputs(running):
-    running.client.multi_put(dict.fromkeys(map(filled.key_of, range(50)), filled.VALUE))
-    assert scans.row(running, "scan:", 50).endswith("| 100% |")
-    assert scans.row(running, "keys:", 50).startswith("| `keys:` | 50 | 3 |")
-
-
 @pytest.mark.long
 def test_tiny_benchmark_times_each_step_of_a_job(running, monkeypatch):
     monkeypatch.setattr(warm, "WARM", 0)
@@ -49,19 +35,6 @@ def test_tiny_benchmark_times_each_step_of_a_job(running, monkeypatch):
     assert len(steps) == len(tiny.STEPS)
     assert len(tiny.actions(running.config.path, 1)) == 1
     assert all(seconds > 0 for seconds in steps)
-
-
-@pytest.mark.long
-def test_jobs_benchmark_reports_word_count_and_sort(running, monkeypatch, tmp_path, capsys):
-    monkeypatch.setattr(jobs, "ROUNDS", 1)
-    loads = (
-        jobs.Workload("words", lambda: zipf.text(50_000, folder=tmp_path), any_order),
-        jobs.Workload("sort", lambda: tables.records(1000, folder=tmp_path), in_order),
-    )
-    jobs.report([(load, *jobs.rounds(running, load)) for load in loads])
-    lines = capsys.readouterr().out.splitlines()
-    assert [line.split(" | ")[0] for line in lines[2:4]] == ["| words", "| sort"]
-    assert lines[4:6][1].startswith("words: CPU seconds on the cluster: child ")
 
 
 @pytest.mark.long
@@ -74,14 +47,12 @@ def test_large_sort_benchmarks_run_on_small_inputs(running, monkeypatch, tmp_pat
     assert "cluster / local: " in printed
 
 
-def test_jobs_benchmark_stops_if_local_and_cluster_outputs_differ(running, monkeypatch, tmp_path):
-    monkeypatch.setattr(jobs, "ROUNDS", 1)
-    differs = iter([(1, 1), (2, 2)])
-    load = jobs.Workload(
-        "words", lambda: zipf.text(50_000, folder=tmp_path), lambda folder: next(differs)
-    )
-    with pytest.raises(SystemExit, match="words: the cluster's output is not the local one"):
-        jobs.rounds(running, load)
+@pytest.mark.long
+def test_cores_benchmark_measures_shuffles_with_one_and_default_node_count(capsys):
+    cores.main(["--shuffle-mb", "2", "--slots", "16"])
+    rows = re.findall(r"\| ([12]) \| (\w+) of .* \| \d+ \| ([\d.]+) \|", capsys.readouterr().out)
+    assert rows[:2] == [("1", "sort", "1.00"), ("1", "join", "1.00")]
+    assert [job for _, job, _ in rows[2:]] == ["sort", "join"]
 
 
 def test_deaths_benchmark_reports_the_ratio_of_median_times(capsys):

@@ -1,6 +1,5 @@
 """The chart, the README and the benchmark pages agree with each other."""
 
-import re
 from xml.etree import ElementTree
 
 import pytest
@@ -9,7 +8,6 @@ from benchmarks import chart
 from benchmarks.support.measured import ROOT
 
 SUMMARY = ROOT / "benchmarks/README.md"
-TOPICS = sorted(set(SUMMARY.parent.glob("*.md")) - {SUMMARY})
 
 
 @pytest.fixture
@@ -41,10 +39,3 @@ def test_chart_rejects_a_ratio_outside_its_axis():
 def test_readme_speed_rows_match_the_benchmark_summary(rows):
     summary = chart.comparisons(SUMMARY.read_text("utf-8"), "Compared with other tools")
     assert set(rows) <= set(summary)
-
-
-@pytest.mark.parametrize("page", TOPICS, ids=lambda page: page.name)
-def test_each_results_table_names_the_measured_release(page):
-    for section in page.read_text("utf-8").split("\n## "):
-        if "\n|---" in section:
-            assert re.search(r"Measured for \d+\.\d+\.\d+", section), section.splitlines()[0]

@@ -146,7 +146,6 @@ def test_adding_a_file_leaves_nearly_all_splits_unchanged(tmp_path, kind, split_
 
 @pytest.mark.long
 def test_changing_one_of_100_files_affects_at_most_a_tenth_of_the_bytes(tmp_path):
-    """The file sizes resemble those in benchmarks/local_jobs/reuse.py."""
     folder, rng = tmp_path / "in", random.Random(0)
     sizes = {f"{number:03}.txt": rng.randrange(960_000, 980_000) for number in range(100)}
     before = set(planned(folder, sizes))
