@@ -26,19 +26,22 @@ SHOWN_FIELDS = 8
 
 
 class _Field(NamedTuple):
-    """The distinct values of a field so far, and the first file in which the field had a value."""
+    """The distinct values of a field so far, and the first file in which the field had a value.
+
+    Only the values' hashes are kept, because a value may take megabytes.
+    """
 
     path: str
-    strings: set[str]
-    odd: set[str]
+    hashes: set[int]
+    odd_hashes: set[int]
 
     def add(self, strings: set[str]) -> None:
-        self.strings.update(strings)
-        self.odd.update(nearly_numeric.odd_values(strings))
+        self.hashes.update(map(hash, strings))
+        self.odd_hashes.update(map(hash, nearly_numeric.odd_values(strings)))
 
     @property
     def holds_numbers(self) -> bool:
-        return nearly_numeric.is_tolerated(len(self.odd), len(self.strings))
+        return nearly_numeric.is_tolerated(len(self.odd_hashes), len(self.hashes))
 
 
 def watch(task: AttemptContext, batches: Iterator[Batch], wanted: Wanted) -> Iterator[Batch]:

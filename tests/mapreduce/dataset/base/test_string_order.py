@@ -1,6 +1,7 @@
 """Untyped CSV fields are strings, so reading or ordering numeric-looking fields warns."""
 
 import re
+import tracemalloc
 from datetime import timedelta
 
 import pandas
@@ -58,6 +59,24 @@ def test_nearly_numeric_field_warns_and_names_its_file(path, warnings_of, number
     path.write_text("\n".join(["price", "#N/A", *map(str, range(numbers))]))
     warnings = warnings_of(Dataset.read(path.parent))
     assert ["'price'" in text and "in.csv" in text for text in warnings] == [True] * warns
+
+
+@pytest.mark.slow
+def test_looking_for_untyped_numbers_does_not_keep_the_rows(tmp_path):
+    rows, row_bytes = 40, 100_000
+    for number in range(rows):  # each file is a batch of its own
+        (tmp_path / f"{number}.csv").write_text(f"text\n{number:x<{row_bytes}}\n")
+
+    def bytes_at_last_row(**options):
+        used = Dataset.read(tmp_path, **options).map(lambda _: tracemalloc.get_traced_memory()[0])
+        tracemalloc.start()
+        try:
+            return used.collect(**HERE, split_bytes=1 << 30)[-1]
+        finally:
+            tracemalloc.stop()
+
+    bytes_at_last_row(infer_types=False)  # the first run imports modules
+    assert bytes_at_last_row() - bytes_at_last_row(infer_types=False) < rows * row_bytes / 4
 
 
 def test_take_warns_about_untyped_csv_numbers(path, capsys):
