@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator
 from typing import Any
 
-from mapreduce.data.formats import tabular
+from mapreduce.data.formats.tabular import is_polars_series, is_table, polars_values, rows_of
 
 _ROW_BREAK = re.compile(r"(\],?)\n+ +(?=\[)")
 
@@ -75,10 +75,10 @@ def with_lists(value: Any) -> Any:
         return {name: with_lists(part) for name, part in value.items()}
     if not kind.__module__.startswith(("pyarrow.", "polars.")):
         return value
-    if tabular.is_table(value):
-        return list(tabular.rows_of(value)) if _is_abbreviated(value) else value
-    if tabular.is_polars_series(value):
-        return tabular.polars_values(value)
+    if is_table(value):
+        return list(rows_of(value)) if _is_abbreviated(value) else value
+    if is_polars_series(value):
+        return polars_values(value)
     return value.to_pylist() if _is_arrow(value) else value
 
 
