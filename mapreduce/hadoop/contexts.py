@@ -184,10 +184,11 @@ class TaskContext:
         ):
             if type(written) is not declared:
                 kind = type(written).__name__
+                # An example in the manual of 0.1.0 expects exactly this message.
                 raise JobError(
-                    f"{self._user} wrote the {part} {repr(written)[:80]} of the class {kind}, but "
-                    f"the job's {self._which} {part} class is {declared.__name__}: write an "
-                    f"object of that class, or declare another with set_{self._which}_{part}_class"
+                    f"{self._user} wrote the {part} {repr(written)[:80]}, {kind}, "
+                    f"and the job's {self._which} {part} class is {declared.__name__}: write that, "
+                    f"or declare it with set_{self._which}_{part}_class"
                 )
 
 

@@ -369,7 +369,7 @@ def test_mutating_a_writable_after_context_write_does_not_change_the_output() ->
 WRONG_WRITES: dict[str, tuple[Callable[[Any], None], str]] = {
     "the key": (
         lambda context: context.write(IntWritable(1), IntWritable(1)),
-        r"wrote the key IntWritable\(1\) of the class IntWritable, .* map_output key class is Text",
+        r"wrote the key IntWritable\(1\), IntWritable, and .* map_output key class is Text",
     ),
     "the value": (lambda context: context.write(Text("a"), Text("b")), r"the value Text\('b'\)"),
     "no Writable": (
