@@ -374,7 +374,7 @@ WRONG_WRITES: dict[str, tuple[Callable[[Any], None], str]] = {
     "the value": (lambda context: context.write(Text("a"), Text("b")), r"the value Text\('b'\)"),
     "no Writable": (
         lambda context: context.write("a", IntWritable(1)),
-        r"the key 'a' of the class str",
+        r"the key 'a', str",
     ),
     "what it holds": (
         lambda context: context.write(Text("a"), IntWritable("b")),
