@@ -12,9 +12,8 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import NamedTuple
 
-from benchmarks.cluster_jobs.tasks import cpu_seconds
+from benchmarks.cluster_jobs.tasks import Timing, cpu_seconds
 from benchmarks.data import tables
 from benchmarks.support import cache
 from benchmarks.support.cluster import Running
@@ -27,17 +26,6 @@ GROWTH_AIM, RATIO_AIM = 1.25, 2.5
 BLOCK_RECORDS = 10_000
 SORT = Job("sort", input_format="pairs", reducer=Reducer, reducers="auto", total_order=True)
 _SYMBOLS = ((string.digits + string.ascii_letters) * 5).encode()[:256]
-
-
-class Timing(NamedTuple):
-    """Wall time, and CPU seconds by kind of process."""
-
-    seconds: float
-    processor_s: dict[str, float]
-
-    @property
-    def all_s(self) -> float:
-        return sum(self.processor_s.values())
 
 
 def unsorted(size_bytes: int, folder: Path = cache.FOLDER) -> Path:
@@ -122,5 +110,5 @@ def report_ratio(running: Running, source: Path, rounds: int) -> None:
         ratios.append(there.seconds / here.seconds)
         shares = ", ".join(f"{kind} {used:.1f}" for kind, used in there.processor_s.items())
         print(f"local {here.seconds:.1f} s, cluster {there.seconds:.1f} s", end="; ")
-        print(f"CPU seconds: local {here.all_s:.1f}, {shares}", flush=True)
+        print(f"CPU seconds: local {here.processor_s['all']:.1f}, {shares}", flush=True)
     print(f"cluster / local: {statistics.median(ratios):.2f} (aim: at most {RATIO_AIM})")

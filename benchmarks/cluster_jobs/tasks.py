@@ -29,7 +29,7 @@ class Nothing(Mapper):
 
 
 class Timing(NamedTuple):
-    """The wall time of a job's map stage, and the job's CPU seconds by kind of process."""
+    """Wall time, and CPU seconds by kind of process."""
 
     seconds: float
     processor_s: dict[str, float]
@@ -66,7 +66,7 @@ def compare(seconds: float, tasks: int) -> None:
 
 
 def run(config: ClusterConfig, processes: ClusterProcesses, tasks: int) -> Timing:
-    """Run and time a job with `tasks` empty tasks."""
+    """Run a job with `tasks` empty tasks. The returned wall time covers only its map stage."""
     before = cpu_seconds(config, processes)
     job = Job("empty", mapper=Nothing, reducer=Reducer)
     result = job.run(f"range:{tasks}", runner="cluster", cluster=config.path)
