@@ -42,7 +42,7 @@ def main(size_mb: int = SIZE_MB, rounds: int = ROUNDS) -> None:
     for name, samples in costs.items():
         cells = (f"{statistics.median(column):.1f}" for column in zip(*samples))
         print(f"| {name} | {' | '.join(cells)} |")
-    sort_s = statistics.median(real_sorts.locally(source).all_s for _ in range(rounds))
+    sort_s = statistics.median(real_sorts.locally(source).processor_s["all"] for _ in range(rounds))
     print(f"| sorting with the `local` runner | | | {1000 * sort_s / size_mb:.1f} |")
 
 
