@@ -26,9 +26,10 @@ SHOWN_FIELDS = 8
 
 
 class _Field(NamedTuple):
-    """The distinct values of a field so far, and the first file in which the field had a value.
+    """The hashes of a field's distinct values, and the first file in which the field had a value.
 
-    Only the values' hashes are kept, because a value may take megabytes.
+    The values themselves are not kept, because one may take megabytes. `odd_hashes` covers only
+    the values that are not numbers.
     """
 
     path: str

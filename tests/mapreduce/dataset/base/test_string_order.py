@@ -71,7 +71,7 @@ def test_looking_for_untyped_numbers_does_not_keep_the_rows(tmp_path):
         used = Dataset.read(tmp_path, **options).map(lambda _: tracemalloc.get_traced_memory()[0])
         tracemalloc.start()
         try:
-            return used.collect(**HERE, split_bytes=1 << 30)[-1]
+            return used.collect(**HERE, split_bytes=1 << 30)[-1]  # one task reads all files
         finally:
             tracemalloc.stop()
 
