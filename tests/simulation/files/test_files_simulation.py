@@ -24,7 +24,7 @@ FIRST_SEEDS = {
     "a stopped process loses its lease": 468,
     "a witness that has restarted is believed": 366,
     "no upload waits for its connections": 414,
-    "a small upload is not repeated": 505,
+    "a small upload is not repeated": 1021,
 }
 """The first seed to try for each bug that only a few seeds expose."""
 
