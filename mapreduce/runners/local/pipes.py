@@ -15,7 +15,7 @@ from collections.abc import Callable, Generator, Iterator
 from functools import partial
 from itertools import chain
 from pathlib import Path
-from typing import TextIO
+from typing import BinaryIO, TextIO
 
 import msgspec
 
@@ -29,7 +29,7 @@ from mapreduce.errors import JobError
 from mapreduce.runners.bars import copy_bar
 
 _BLOCK_BYTES = 1 << 20
-_consumed_stdin: set[TextIO] = set()
+_consumed_stdin: set[BinaryIO] = set()
 """The stdin streams from which a run has read data."""
 
 
@@ -95,8 +95,8 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
 def _record_stdin_use(path: str, *, has_data: bool) -> None:
     """Raise `JobError` if stdin is empty only because an earlier run has consumed its data."""
     if has_data:
-        _consumed_stdin.add(sys.stdin)
-    elif sys.stdin in _consumed_stdin:
+        _consumed_stdin.add(sys.stdin.buffer)
+    elif sys.stdin.buffer in _consumed_stdin:
         raise JobError(
             f"the input {path!r} can't be read again, because an earlier run has read all of "
             "stdin: save the data to a file, and use that file as the input"
@@ -120,7 +120,7 @@ def _blocks(path: str) -> Generator[bytes, None, None]:
         with Path(path).open("rb") as pipe:
             yield from iter(partial(pipe.read, _BLOCK_BYTES), b"")
         return
-    with _blocking(sys.stdin):
+    with _blocking(sys.stdin.buffer):
         if _has_buffered_text(sys.stdin):
             # Encoding restores the original bytes, unless the program has made stdin translate
             # newlines or replace invalid characters.
@@ -131,7 +131,7 @@ def _blocks(path: str) -> Generator[bytes, None, None]:
 
 
 @contextlib.contextmanager
-def _blocking(stream: TextIO) -> Iterator[None]:
+def _blocking(stream: BinaryIO) -> Iterator[None]:
     """Make reads wait for data. A non-blocking pipe would seem to end when its writer pauses."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(io.UnsupportedOperation):  # the stream is in memory

@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from click.testing import CliRunner
@@ -164,3 +166,10 @@ def test_pipe_is_opened_by_its_path_if_the_program_has_wrapped_stdin(monkeypatch
         monkeypatch.setattr("sys.stdin", codecs.getreader("utf-8")(binary))
         result = Job("names", mapper=Names, reducers=0).run(path, runner="inline")
         assert [line for _, line in result] == ["to be"]
+
+
+@pytest.mark.parametrize("substitute", [SimpleNamespace, mock.Mock])
+def test_job_reads_a_substitute_for_stdin_that_only_has_a_buffer(substitute, monkeypatch) -> None:
+    monkeypatch.setattr("sys.stdin", substitute(buffer=io.BytesIO(b"to be\n")))
+    result = Job("names", mapper=Names, reducers=0).run("-", runner="inline")
+    assert [line for _, line in result] == ["to be"]
