@@ -242,7 +242,11 @@ def fail_at_table(function: object, error: Exception, table: Any, context: Conte
 
 def materialize(results: Any) -> Any:
     """Read a lazy result such as a generator into a list, so that a failed call yields nothing."""
-    is_complete = isinstance(results, (list, tuple, Mapping)) or tabular.is_table(results)
+    is_complete = (
+        isinstance(results, (list, tuple, Mapping))
+        or tabular.is_table(results)
+        or tabular.is_polars_series(results)
+    )
     if is_complete or not isinstance(results, Iterable):
         return results
     return list(map(snapshot, guarded(results)))

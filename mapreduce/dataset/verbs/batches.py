@@ -28,7 +28,7 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.base.retries import Retryable, fail_at_table, materialize
-from mapreduce.dataset.verbs.functions import watched
+from mapreduce.dataset.verbs.functions import items_in, watched
 from mapreduce.engine.shuffle.columns import Results
 
 DEFAULT_SIZE = 1024
@@ -52,7 +52,7 @@ def lists(items: Items, size: int, budget_bytes: int = 0) -> Iterator[list[Any]]
 def items_of(returned: Any) -> Any:
     """Return a batch function's result as items, converting a table or dict of columns to rows."""
     table = _table_in(returned)
-    return returned if table is None else row_tables().rows_of(table)
+    return items_in(returned) if table is None else row_tables().rows_of(table)
 
 
 def _table_in(returned: Any) -> Any:

@@ -52,6 +52,19 @@ def test_results_with_and_without_nanoseconds_share_a_column(operation, per_task
     assert column.cast("int64").to_pylist() == NANOSECONDS
 
 
+async def awaited_times(counts):
+    return times(counts)
+
+
+@pytest.mark.parametrize("policy", [{}, {"retries": 1}, {"on_error": "reject"}], ids=str)
+@pytest.mark.parametrize("function", [times, awaited_times])
+@pytest.mark.parametrize("method", ["flat_map", "map_batches"])
+def test_series_keeps_nanoseconds_in_every_kind_of_call(method, function, policy, tmp_path):
+    items = [NANOSECONDS] if method == "flat_map" else NANOSECONDS
+    dataset = getattr(Dataset.from_items(items, per_task=3), method)(function, **policy)
+    assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
+
+
 def test_times_in_a_dict_of_series_reach_the_next_function_as_datetimes():
     rows = Dataset.from_items([1_001]).map_batches(lambda batch: {"value": times(batch)})
     assert rows.map(lambda row: row["value"].year).collect(runner="inline") == [1970]
