@@ -4,6 +4,7 @@ Every output must equal that of a fresh run, despite dying masters, evictions an
 simulation must also detect bugs that are injected into the real code.
 """
 
+import contextlib
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
@@ -12,6 +13,7 @@ from typing import NamedTuple
 
 import pytest
 
+from dynamo.errors import CorruptData
 from dynamo.files.catalog import jobs, sharing
 from mapreduce.cluster.master.stored import runs
 from mapreduce.engine.runs.requests import SaveWhole
@@ -128,4 +130,6 @@ def test_simulation_detects_bugs_injected_into_result_reuse(
         ((case, case.run()) for case in CASES.values()),
         ((whole, run) for run in whole.cut(deposes=False, every=5)),
     )
-    assert not all(case.is_right(run) for case, run in runs)
+    # A new leader may detect the bug itself, when it finds that the stored run is incomplete.
+    with contextlib.suppress(CorruptData):
+        assert not all(case.is_right(run) for case, run in runs)
