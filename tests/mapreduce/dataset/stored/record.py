@@ -127,7 +127,7 @@ ACTIONS = {
         numbers.shuffle(1).split([0.5, 0.5], seed=3)[0]
         numbers.shuffle(1).sample(0.5, seed=3)
     """,
-    "0.7.0.dev0": """
+    "0.7.0": """
         names.join(pairs)
     """,
 }
