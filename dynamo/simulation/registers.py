@@ -94,8 +94,8 @@ class RegisterClient:
         self._on_reply: dict[int, Callable[[object], None]] = {}
         world.network.receivers[name] = self._receive
 
-    def read(self, key: str, via: str = "") -> None:
-        self._call(Get(0, (key,)), "", via)
+    def read(self, key: str, via: str = "", settle: bool = False) -> None:
+        self._call(Get(0, (key,)), "", via, settle)
 
     def write(self, key: str, version: str, value: State, ttl_s: float = 0, via: str = "") -> None:
         """Start a compare-and-set, through the node `via` or else through random nodes."""
@@ -125,10 +125,11 @@ class RegisterClient:
 
     # One call ------------------------------------------------------------------------------------
 
-    def _call(self, request: KeyRequest, version: str, via: str) -> None:
+    def _call(self, request: KeyRequest, version: str, via: str, settle: bool = False) -> None:
         clock = self._world.clock
         self.verdict = None
-        call = Call(request, version, next(self._seen.ids), self._doubts, self._wall, self._now)
+        call_id = next(self._seen.ids)
+        call = Call(request, version, call_id, self._doubts, self._wall, self._now, settle)
         written = request.items[0].value if isinstance(request, Put) else None
         transition = Transition(clock.now, self._seen.values.get(version, b"unknown"), written)
         if isinstance(request, Put):
@@ -267,13 +268,14 @@ def _lone_caller_succeeds(world: World, seen: Registers, key: str) -> bool:
     """Return whether a client without competitors can delete, write and again delete `key`.
 
     The client has the slowest allowed clock, and writes through the key's first owner, as the
-    real client does.
+    real client does. It first settles the key, because another client's write with an unknown
+    outcome could still take effect, and would then be a competitor.
     """
     caller = RegisterClient("lone", world, seen)
     caller.skew_s = -world.plan.clock_skew_s
     caller.timeout_s = caller.patience_s = CALM_S
     world.clock.run(for_s=CALM_S)
-    caller.read(key)
+    caller.read(key, settle=True)
     world.clock.run(until=lambda: caller.verdict is not None)
     for value in None, b"lone", None:
         caller.write(key, caller.versions[key], value, via=world.owners(key)[0])

@@ -508,6 +508,16 @@ def test_read_can_complete_another_clients_open_proposal():
         assert ask(stage, "n1", call.next_request(1 + settle)).copy.values == values
 
 
+def test_simulation_does_not_blame_the_lone_caller_for_an_open_proposal():
+    stage = Stage()
+    stage.is_lost = lambda envelope: isinstance(envelope.message, Accept)
+    assert stage.create(stage.ann, via=stage.world.owners(KEY)[0]) is Verdict.AGAIN
+    stage.wait(10.0)
+    stage.is_lost = lambda envelope: False
+    assert registers._lone_caller_succeeds(stage.world, stage.seen, KEY)
+    assert not stage.seen.violations(stage.world)
+
+
 def test_highest_ballot_that_a_node_accepts_can_still_be_outbid():
     stage = Stage()
     highest = BALLOT_LEAD + int((stage.world.wall - 1) * BALLOTS_PER_S)
