@@ -29,7 +29,7 @@ from mapreduce.errors import JobError
 from mapreduce.runners.bars import copy_bar
 
 _BLOCK_BYTES = 1 << 20
-_consumed_stdin: set[BinaryIO] = set()
+_consumed_stdin: list[BinaryIO] = []
 """The stdin streams from which a run has read data."""
 
 
@@ -95,7 +95,7 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
 def _record_stdin_use(path: str, *, has_data: bool) -> None:
     """Raise `JobError` if stdin is empty only because an earlier run has consumed its data."""
     if has_data:
-        _consumed_stdin.add(sys.stdin.buffer)
+        _consumed_stdin.append(sys.stdin.buffer)
     elif sys.stdin.buffer in _consumed_stdin:
         raise JobError(
             f"the input {path!r} can't be read again, because an earlier run has read all of "
@@ -134,7 +134,8 @@ def _blocks(path: str) -> Generator[bytes, None, None]:
 def _blocking(stream: BinaryIO) -> Iterator[None]:
     """Make reads wait for data. A non-blocking pipe would seem to end when its writer pauses."""
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(io.UnsupportedOperation):  # the stream is in memory
+        # A program may have replaced stdin with an object that has no file descriptor.
+        with contextlib.suppress(AttributeError, TypeError, io.UnsupportedOperation):
             descriptor = stream.fileno()
             stack.callback(os.set_blocking, descriptor, os.get_blocking(descriptor))
             os.set_blocking(descriptor, True)

@@ -5,6 +5,7 @@ import gzip
 import io
 import os
 import sys
+import tarfile
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -173,3 +174,30 @@ def test_job_reads_a_substitute_for_stdin_that_only_has_a_buffer(substitute, mon
     monkeypatch.setattr("sys.stdin", substitute(buffer=io.BytesIO(b"to be\n")))
     result = Job("names", mapper=Names, reducers=0).run("-", runner="inline")
     assert [line for _, line in result] == ["to be"]
+
+
+def tar_member(data):
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w") as tar:
+        member = tarfile.TarInfo("book")
+        member.size = len(data)
+        tar.addfile(member, io.BytesIO(data))
+    archive.seek(0)
+    return tarfile.TarFile(fileobj=archive).extractfile("book")
+
+
+@pytest.mark.parametrize(
+    "buffer_of",
+    [
+        tar_member,
+        lambda data: SimpleNamespace(read=io.BytesIO(data).read),
+        lambda data: mock.Mock(read=io.BytesIO(data).read),
+    ],
+    ids=["tar member", "only read", "mock"],
+)
+def test_job_reads_a_substitute_for_stdin_without_a_file_descriptor(buffer_of, monkeypatch) -> None:
+    monkeypatch.setattr("sys.stdin", SimpleNamespace(buffer=buffer_of(b"to be\n")))
+    job = Job("names", mapper=Names, reducers=0)
+    assert [line for _, line in job.run("-", runner="inline")] == ["to be"]
+    with pytest.raises(JobError, match="an earlier run has read all of stdin"):
+        job.run("-", runner="inline")
