@@ -7,7 +7,7 @@ Stored jobs contain pickled operations, so their classes and fields can't be ren
 """
 
 import enum
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
@@ -16,12 +16,14 @@ from mapreduce.api.exact_columns import UNKNOWN, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
+from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.data.outputs.parts import portion_id
 from mapreduce.dataset.base.fields import Field
 from mapreduce.engine.usercode.awaiting import is_async
+from mapreduce.engine.usercode.stop_iteration import guarded
 from mapreduce.errors import JobError, place_of, raised_by
 
 Items = Iterator[Any]
@@ -237,6 +239,13 @@ def _name(argument: object) -> str:
     function = getattr(argument, "func", argument)  # unwrap a `functools.partial`
     name: str = getattr(function, "__qualname__", type(function).__name__)
     return name.rpartition("<locals>.")[2].strip("<>")
+
+
+def items_in(results: Any) -> Iterable[Any]:
+    """Return the items in a function's result: for a table, its rows rather than its columns."""
+    if tabular.is_polars_series(results) and tabular.has_nanoseconds(results):
+        return tabular.polars_values(results)
+    return tabular.rows_of(results) if tabular.is_table(results) else guarded(results)
 
 
 def fail(

@@ -25,12 +25,11 @@ from mapreduce.api import Context
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.arguments import check_choice, check_count
 from mapreduce.dataset.base.batch_formats import row_tables
-from mapreduce.dataset.base.operations import Function, Items, Operation, fail
+from mapreduce.dataset.base.operations import Function, Items, Operation, fail, items_in
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
 from mapreduce.engine.plan.reject_limit import TooManyRejects
 from mapreduce.engine.usercode import awaiting, frames
 from mapreduce.engine.usercode.current import RETRIES_COUNTER
-from mapreduce.engine.usercode.stop_iteration import guarded
 from mapreduce.values.snapshots import snapshot
 from mapreduce.values.spare_copies import spare_copy
 
@@ -242,14 +241,10 @@ def fail_at_table(function: object, error: Exception, table: Any, context: Conte
 
 def materialize(results: Any) -> Any:
     """Read a lazy result such as a generator into a list, so that a failed call yields nothing."""
-    is_complete = (
-        isinstance(results, (list, tuple, Mapping))
-        or tabular.is_table(results)
-        or tabular.is_polars_series(results)
-    )
+    is_complete = isinstance(results, (list, tuple, Mapping)) or tabular.is_table(results)
     if is_complete or not isinstance(results, Iterable):
         return results
-    return list(map(snapshot, guarded(results)))
+    return list(map(snapshot, items_in(results)))
 
 
 def _with_jitter(delay_s: float) -> float:

@@ -11,6 +11,7 @@ from mapreduce.api import Context
 from mapreduce.dataset.base.operations import (
     Items,
     fail,
+    items_in,
     label_of,
     not_a_pair,
 )
@@ -18,7 +19,6 @@ from mapreduce.dataset.base.rejects import Outcome
 from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.base.retries import Retrier, Retryable, Unit, materialize
 from mapreduce.dataset.verbs.batches import items_of, lists
-from mapreduce.dataset.verbs.functions import items_in
 from mapreduce.engine.usercode import awaiting
 from mapreduce.errors import is_pair
 from mapreduce.values.snapshots import snapshot

@@ -25,10 +25,11 @@ from mapreduce.dataset.base.operations import (
     Operation,
     TypesAround,
     fail,
+    items_in,
 )
 from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.base.retries import Retryable, fail_at_table, materialize
-from mapreduce.dataset.verbs.functions import items_in, watched
+from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
 
 DEFAULT_SIZE = 1024

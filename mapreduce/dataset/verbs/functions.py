@@ -24,10 +24,11 @@ from mapreduce.dataset.base.operations import (
     KeepsRows,
     TypesAround,
     fail,
+    items_in,
     not_a_pair,
 )
 from mapreduce.dataset.base.retries import Retryable, materialize
-from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES, guarded
+from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
 from mapreduce.errors import JobError
 
 
@@ -189,10 +190,3 @@ def watched(
         yield from results if type(results) in SAFE_TYPES else items_in(results)
     except Exception as error:
         fail(function, error, item, context, noun)
-
-
-def items_in(results: Any) -> Iterable[Any]:
-    """Return the items in a function's result: for a table, its rows rather than its columns."""
-    if tabular.is_polars_series(results) and tabular.has_nanoseconds(results):
-        return tabular.polars_values(results)
-    return tabular.rows_of(results) if tabular.is_table(results) else guarded(results)

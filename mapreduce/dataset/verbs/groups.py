@@ -27,9 +27,10 @@ from mapreduce.dataset.base.operations import (
     Operation,
     TypesAround,
     fail,
+    items_in,
 )
 from mapreduce.dataset.base.result_check import ResultCheck
-from mapreduce.dataset.verbs.functions import ReturnsMany, items_in
+from mapreduce.dataset.verbs.functions import ReturnsMany
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
 from mapreduce.errors import JobError

@@ -1,7 +1,7 @@
 """Times with nanoseconds in the Polars objects that a user's function returns."""
 
 import sys
-from datetime import datetime
+from datetime import date, datetime, timedelta
 
 import pytest
 
@@ -63,6 +63,30 @@ def test_series_keeps_nanoseconds_in_every_kind_of_call(method, function, policy
     items = [NANOSECONDS] if method == "flat_map" else NANOSECONDS
     dataset = getattr(Dataset.from_items(items, per_task=3), method)(function, **policy)
     assert written(dataset, tmp_path).cast("int64").to_pylist() == NANOSECONDS
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+@pytest.mark.parametrize("method", ["flat_map", "map_batches"])
+@pytest.mark.parametrize(
+    ("dtype", "too_large", "first"),
+    [
+        (polars.Datetime("ms"), 10**15, datetime(1970, 1, 1)),
+        (polars.Date, 20240501, date(1970, 1, 1)),
+        (polars.Duration("ms"), 2**62, timedelta(0)),
+    ],
+    ids=["datetime", "date", "duration"],
+)
+def test_item_is_rejected_if_its_series_is_out_of_range(dtype, too_large, first, method, is_async):
+    def convert(counts):
+        return times(counts, dtype)
+
+    async def awaited(counts):
+        return convert(counts)
+
+    items = [[0], [too_large], [0]] if method == "flat_map" else [0, too_large, 0]
+    operation = getattr(Dataset.from_items(items, per_task=3), method)
+    dataset = operation(awaited if is_async else convert, on_error="reject")
+    assert dataset.collect(runner="inline") == [first, first]
 
 
 def test_times_in_a_dict_of_series_reach_the_next_function_as_datetimes():
