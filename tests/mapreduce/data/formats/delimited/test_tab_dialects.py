@@ -29,6 +29,17 @@ def suggested_formats(error):
     return re.search(r'format="(\S+)", or with format="(\S+)" if', str(error)).groups()
 
 
+def values_following_advice(name, content):
+    """Read a quoted TSV file that has no title, with the format that each refusal suggests."""
+    try:
+        return values(name, content)
+    except BadRecord as error:
+        # Quoted tabs make a row look wider than the header, which then resembles a title.
+        if without_title := re.search(r'title.*, or with format="(\S+)"', str(error)):
+            return values_following_advice(without_title[1], content)
+        return values(suggested_formats(error)[0], content)
+
+
 @pytest.mark.max_cases(slow=3)
 @pytest.mark.slow
 @pytest.mark.parametrize("cell", CELLS)
@@ -61,11 +72,11 @@ def test_tsv_from_the_csv_module_is_read_correctly_or_refused(name, quoting, wid
     reader = csv.DictReader if "header" in name else csv.reader
     wanted = list(reader(io.StringIO(file.getvalue()), delimiter="\t"))
     content = file.getvalue().encode()
-    try:
-        found = values(name, content)
-    except BadRecord as error:
-        found = values(suggested_formats(error)[0], content)
-    assert found == wanted
+    assert values_following_advice(name, content) == wanted
+
+
+def test_single_column_with_a_quoted_tab_is_read_after_following_the_advice():
+    assert values_following_advice("tsv:header=yes", b'x\r\n"a\tb"\r\n') == [{"x": "a\tb"}]
 
 
 @pytest.mark.parametrize(
