@@ -14,6 +14,9 @@ parquet = pytest.importorskip("pyarrow.parquet")
 pytest.importorskip("pandas")
 
 NANOSECONDS = [1_000, None, 1_001]
+NEEDS_POLARS_2 = pytest.mark.skipif(
+    polars.__version__.startswith("1."), reason="older versions panic instead of raising an error"
+)
 
 
 def times(counts, dtype=None):
@@ -70,7 +73,7 @@ def test_series_keeps_nanoseconds_in_every_kind_of_call(method, function, policy
 @pytest.mark.parametrize(
     ("dtype", "too_large", "first"),
     [
-        (polars.Datetime("ms"), 10**15, datetime(1970, 1, 1)),
+        pytest.param(polars.Datetime("ms"), 10**15, datetime(1970, 1, 1), marks=NEEDS_POLARS_2),
         (polars.Date, 20240501, date(1970, 1, 1)),
         (polars.Duration("ms"), 2**62, timedelta(0)),
     ],
