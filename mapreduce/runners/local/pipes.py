@@ -109,7 +109,7 @@ def _is_stdin(path: str) -> bool:
         return True
     try:
         stdin = os.fstat(sys.stdin.buffer.fileno())
-    except (AttributeError, OSError, ValueError):  # `sys.stdin` is None, closed or replaced
+    except (AttributeError, OSError, TypeError, ValueError):  # stdin is None, closed or replaced
         return False
     return Path(path).is_fifo() and os.path.samestat(Path(path).stat(), stdin)
 

@@ -169,6 +169,13 @@ def test_pipe_is_opened_by_its_path_if_the_program_has_wrapped_stdin(monkeypatch
         assert [line for _, line in result] == ["to be"]
 
 
+def test_pipe_is_opened_by_its_path_if_stdin_is_a_mock(monkeypatch) -> None:
+    monkeypatch.setattr("sys.stdin", mock.Mock())
+    with pipe(b"to be\n") as path:
+        result = Job("names", mapper=Names, reducers=0).run(path, runner="inline")
+        assert [line for _, line in result] == ["to be"]
+
+
 @pytest.mark.parametrize("substitute", [SimpleNamespace, mock.Mock])
 def test_job_reads_a_substitute_for_stdin_that_only_has_a_buffer(substitute, monkeypatch) -> None:
     monkeypatch.setattr("sys.stdin", substitute(buffer=io.BytesIO(b"to be\n")))
