@@ -7,4 +7,5 @@ resources   finds how many CPUs and how much memory this process may use
 open_files  reads and raises the limit on open files
 malloc      tunes the C library's allocator
 atomic      writes local files atomically
+lookup      looks up local paths, and never mistakes an error for a missing file
 """
