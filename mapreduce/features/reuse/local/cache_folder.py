@@ -55,7 +55,7 @@ class Usage(NamedTuple):
 
 
 class CacheFolder:
-    """A size-limited folder of checksummed cache files. The first write creates the folder.
+    """A size-limited folder of checksummed cache files. A write creates the folder if needed.
 
     To free space it removes the least recently used files, except those that this object used.
     """
@@ -103,7 +103,18 @@ class CacheFolder:
         self, name: str, job: str, frames: Iterable[bytes], size_bytes: int, ttl_s: float | None
     ) -> bool:
         """Add or replace a file of about `size_bytes`. Return False if it does not fit."""
-        if self._others is None:
+        try:
+            return self._write(name, job, frames, size_bytes, ttl_s)
+        except FileNotFoundError as error:
+            if not Path(error.filename or "").is_relative_to(self.path):
+                raise
+            # The user deleted the cache meanwhile. The effect is the same as just after the write.
+            return True
+
+    def _write(
+        self, name: str, job: str, frames: Iterable[bytes], size_bytes: int, ttl_s: float | None
+    ) -> bool:
+        if self._others is None or not self.path.is_dir():
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.trim()
         self._used.add(name)
@@ -113,12 +124,12 @@ class CacheFolder:
             return False
         seed = crc32(name.encode())
         handle, writing = tempfile.mkstemp(prefix=_WRITING, dir=self.path)
-        with atomic.replacing(self.path / name, Path(writing)):
-            with os.fdopen(handle, "wb") as file:
-                for data in (frame for group in ([job.encode()], frames) for frame in group):
-                    file.writelines((_HEAD.pack(len(data), crc32(data, seed)), data))
-                self._size_bytes += file.tell()
-            self._set_expiry(writing, ttl_s)
+        with atomic.replacing(self.path / name, Path(writing)), os.fdopen(handle, "wb") as file:
+            for data in (frame for group in ([job.encode()], frames) for frame in group):
+                file.writelines((_HEAD.pack(len(data), crc32(data, seed)), data))
+            self._size_bytes += file.tell()
+            file.flush()  # A later write would overwrite the expiry time.
+            self._set_expiry(handle, ttl_s)
         return True
 
     def touch(self, name: str) -> None:
@@ -131,9 +142,9 @@ class CacheFolder:
         with contextlib.suppress(OSError):
             (self.path / name).unlink()
 
-    def _set_expiry(self, path: str, ttl_s: float | None) -> None:
+    def _set_expiry(self, file: str | int, ttl_s: float | None) -> None:
         now = time.time()
-        os.utime(path, (now, now + (ttl_s or self.limits.age_s)))
+        os.utime(file, (now, now + (ttl_s or self.limits.age_s)))
 
     # Limits --------------------------------------------------------------------------------------
 

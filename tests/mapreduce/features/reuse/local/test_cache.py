@@ -114,6 +114,33 @@ def test_open_cache_file_remains_readable_after_removal(cache: Path) -> None:
     assert [usage.job for usage in folder.usage()] == ["other"]
 
 
+@pytest.mark.parametrize("levels_above", [0, 2])
+def test_deleted_cache_folder_is_created_again_with_all_its_capacity(cache, levels_above):
+    folder = CacheFolder(cache, Limits(size_bytes=1500))
+    assert folder.write(digest("a"), "job", [bytes(1000)], 1000, None)
+    shutil.rmtree([cache, *cache.parents][levels_above])
+    assert folder.write(digest("b"), "job", [bytes(1000)], 1000, None)
+    assert list(folder.read(digest("b"))) == [bytes(1000)]
+    assert cache.stat().st_mode & 0o777 == 0o700
+
+
+def test_deleting_the_cache_folder_during_a_write_loses_only_that_file(cache):
+    def frames():
+        shutil.rmtree(cache)
+        yield b"lost"
+
+    folder = CacheFolder(cache, Limits())
+    folder.write(digest("a"), "job", frames(), 4, None)
+    assert folder.write(digest("b"), "job", [b"data"], 4, None)
+    assert [file.name for file in cache.iterdir()] == [digest("b")]
+
+
+def test_missing_source_of_a_cache_file_is_an_error(cache, tmp_path):
+    frames = map(Path.read_bytes, [tmp_path / "missing"])
+    with pytest.raises(FileNotFoundError):
+        CacheFolder(cache, Limits()).write(digest("a"), "job", frames, 4, None)
+
+
 def test_run_succeeds_and_warns_if_the_cache_is_too_small(
     project: Project, monkeypatch: pytest.MonkeyPatch
 ) -> None:
