@@ -17,7 +17,7 @@ from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
 from dynamo.files.publishing import Markers, marked, outputs_of
 from dynamo.store import Store
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from mapreduce.data.inputs import publishing
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, transfer
@@ -35,11 +35,11 @@ def plan_uploads(sources: Sequence[str], target: str, *, recursive: bool) -> lis
     inside = len(sources) > 1 or target.endswith("/")
     for source in map(Path, sources):
         folder = target.rstrip("/")
-        if source.is_dir():
+        if lookup.is_dir(source):
             if not recursive:
                 raise RequestError(f"{source} is a folder; store all in it with `dynamo put -r`")
             uploads += _folder(source, f"{folder}/{source.name}" if len(sources) > 1 else folder)
-        elif source.is_file():
+        elif lookup.is_file(source):
             uploads.append(_upload(source, f"{folder}/{source.name}" if inside else target))
         else:
             raise RequestError(f"no such file or folder: {source}")
@@ -57,9 +57,9 @@ def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator
         click.echo(f"warning: skipped {source}, a link to a folder that contains it", err=True)
         return
     for path in sorted(source.iterdir()):
-        if path.is_file():
+        if lookup.is_file(path):
             yield _upload(path, f"{target}/{path.name}")
-        elif path.is_dir():
+        elif lookup.is_dir(path):
             yield from _folder(path, f"{target}/{path.name}", (*above, real))
         else:
             click.echo(f"warning: skipped {path}, which is neither a file nor a folder", err=True)

@@ -15,7 +15,7 @@ import click
 
 from dynamo.errors import RequestError
 from dynamo.options import Resolver
-from dynamo.system import shutdown
+from dynamo.system import lookup, shutdown
 
 Command = Callable[..., Any]
 
@@ -53,7 +53,7 @@ class ResolverType(click.ParamType):  # type: ignore[type-arg]  # click 8.1's ha
         file, colon, name = str(value).rpartition(":")
         if not (colon and file and name.isidentifier()):
             self.fail(f"{value!r} is neither {LAST_WRITE} nor FILE.py:FUNCTION", param, ctx)
-        if not Path(file).is_file():
+        if not lookup.is_file(file):
             self.fail(f"no such file: {file}", param, ctx)
         function = self._functions_of(file, param, ctx).get(name)
         if not callable(function):

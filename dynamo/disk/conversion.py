@@ -18,6 +18,7 @@ from dynamo.disk.folder import (
     prepare_conversion,
 )
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
+from dynamo.system import lookup
 
 BATCH_BYTES = 4 << 20
 """How much data is copied to the new database in one commit."""
@@ -44,8 +45,8 @@ def convert(folder: Path, engine: str, copied: Callable[[int], object]) -> bool:
 
 def stored_bytes(folder: Path) -> int:
     """Return the total size of the database in `folder`, or 0 if there is none."""
-    paths = (below for path in database_files(folder) for below in (path, *path.rglob("*")))
-    return sum(path.stat().st_size for path in paths if path.is_file())
+    paths = (below for path in database_files(folder) for below in (path, *lookup.tree(path)))
+    return sum(path.stat().st_size for path in paths if lookup.is_file(path))
 
 
 def _copy_folder(

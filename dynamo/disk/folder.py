@@ -31,6 +31,7 @@ from pathlib import Path
 from dynamo.disk import value_files
 from dynamo.disk.value_files import ValueFiles, sync_folder
 from dynamo.errors import NodeFailed
+from dynamo.system import lookup
 
 log = logging.getLogger("dynamo.disk")
 
@@ -53,15 +54,14 @@ def database_files(folder: Path) -> list[Path]:
     The folder of large records comes first, and the engine's data files last. After a crash
     midway, the remainder is then recognized as a damaged database.
     """
-    paths = folder.iterdir() if folder.is_dir() else ()
-    own = [path for path in paths if _DATABASE_NAMES.fullmatch(path.name)]
+    own = [path for path in lookup.entries(folder) if _DATABASE_NAMES.fullmatch(path.name)]
     return sorted(own, key=lambda p: (p.name != value_files.FOLDER, p.suffix in DATA_SUFFIXES))
 
 
 def new_subfolder(folder: Path, kind: str) -> Path:
     """Create and return a subfolder named `KIND-TIME`, with a suffix if that name is taken."""
     name = time.strftime(f"{kind}-%Y%m%dT%H%M%S")
-    while (folder / name).exists():
+    while lookup.exists(folder / name):
         name += "+"
     (folder / name).mkdir()
     return folder / name
@@ -85,7 +85,7 @@ def prepare_conversion(folder: Path) -> None:
     copy = folder / CONVERTING
     own = {copy / LOCK, *database_files(copy)}
     for subfolder in (copy, folder / CONVERTED, folder / ARRIVING):
-        if subfolder.is_file() or not own.issuperset(subfolder.glob("*")):
+        if lookup.is_file(subfolder) or not own.issuperset(lookup.entries(subfolder)):
             raise NodeFailed(
                 f"a conversion needs the path {subfolder}, which contains other data: move it away"
             )
@@ -109,7 +109,7 @@ def finish_conversion(folder: Path) -> None:
     converted = folder / CONVERTED
     arriving = folder / ARRIVING
     # The lock file is the last to leave `arriving`, so it identifies that folder until the end.
-    if not (_has_database(converted) or (arriving / LOCK).exists()):
+    if not (_has_database(converted) or lookup.exists(arriving / LOCK)):
         return
     with locked(folder):
         if _has_database(converted):
@@ -117,7 +117,7 @@ def finish_conversion(folder: Path) -> None:
             sync_folder(folder)
             converted.rename(arriving)
             sync_folder(folder)
-        if (arriving / LOCK).exists():
+        if lookup.exists(arriving / LOCK):
             for path in database_files(arriving):
                 _move_into(folder, path)
             sync_folder(folder)
@@ -125,7 +125,7 @@ def finish_conversion(folder: Path) -> None:
 
 
 def _has_database(folder: Path) -> bool:
-    return (folder / CURRENT).exists() and (folder / LOCK).exists()
+    return lookup.exists(folder / CURRENT) and lookup.exists(folder / LOCK)
 
 
 def _delete_database(folder: Path) -> None:
@@ -143,7 +143,7 @@ def _delete_database(folder: Path) -> None:
 def _move_into(folder: Path, path: Path) -> None:
     """Move `path` into `folder`, merging it with any subfolder of the same name."""
     target = folder / path.name
-    if target.is_dir():
+    if lookup.is_dir(target):
         for child in list(path.iterdir()):
             _move_into(target, child)
         sync_folder(target)
@@ -168,7 +168,7 @@ def _finish_renames(folder: Path) -> None:
     Those releases wrote the copy next to the folder, and could crash between their two renames.
     """
     copy, replaced = (folder.parent / f"{folder.name}.{end}" for end in (CONVERTING, "replaced"))
-    if not folder.exists() and _has_database(replaced) and _has_database(copy):
+    if not lookup.exists(folder) and _has_database(replaced) and _has_database(copy):
         copy.rename(folder)
         sync_folder(folder.parent)
         _delete_database(replaced)

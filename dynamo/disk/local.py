@@ -37,6 +37,7 @@ from dynamo.disk.ledger import FORMAT_KEY, KNOWN_FORMATS, OWN_KEYS, Change, Inve
 from dynamo.disk.unreadable import Unreadable, raise_if_transient
 from dynamo.disk.value_files import Reference, ValueFiles, reference_in
 from dynamo.errors import CorruptData, NodeFailed, ReadOnly
+from dynamo.system import lookup
 
 log = logging.getLogger("dynamo.disk")
 
@@ -412,7 +413,7 @@ class LocalDisk(ABC):
 
     def _open(self) -> None:
         """Open the database; create it if the folder has none."""
-        create = not (self._folder / CURRENT).exists()
+        create = not lookup.exists(self._folder / CURRENT)
         if create and any(path.suffix in DATA_SUFFIXES for path in database_files(self._folder)):
             raise EngineCorrupt("Corruption: the file CURRENT is missing")
         self._check_for_missing_part()

@@ -14,6 +14,7 @@ from pathlib import Path
 from dynamo.disk.folder import CURRENT, database_files, new_subfolder
 from dynamo.disk.free_space import mib
 from dynamo.disk.value_files import ValueFiles, sync_folder
+from dynamo.system import lookup
 
 log = logging.getLogger("dynamo.disk")
 
@@ -27,7 +28,7 @@ def missing_part(folder: Path, files: ValueFiles) -> str:
     current = folder / CURRENT
     if any(path.suffix == ".log" for path in database_files(folder)):
         return ""
-    if current.exists() and current.read_bytes() != _BEING_CREATED:
+    if lookup.exists(current) and current.read_bytes() != _BEING_CREATED:
         return "its write-ahead log, NUMBER.log, is missing"
     if next(files.numbers(), None) is not None:
         return "only its value files are left"
@@ -40,7 +41,7 @@ def remember(folder: Path) -> None:
 
 
 def is_remembered(folder: Path) -> bool:
-    return (folder / MARKER).exists()
+    return lookup.exists(folder / MARKER)
 
 
 def forget(folder: Path) -> None:

@@ -25,6 +25,7 @@ from typing import NamedTuple
 
 from dynamo import foreign
 from dynamo.disk.unreadable import raise_if_transient
+from dynamo.system import lookup
 
 FOLDER = "values"
 FILES_PER_FOLDER = 1024
@@ -91,7 +92,7 @@ class ValueFiles:
         numbers = list(records)
         folders = self._folders_of(numbers)
         for folder in (self._root, *folders):
-            if not folder.is_dir():
+            if not lookup.is_dir(folder):
                 folder.mkdir()
                 # Sync even without `sync`, because later files in this folder may be durable.
                 self._sync(folder.parent)

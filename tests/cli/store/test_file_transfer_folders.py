@@ -1,5 +1,8 @@
 """`dynamo put -r` and `dynamo get -r` copy all files of a folder, and touch nothing else."""
 
+import errno
+import os
+
 import pytest
 
 from tests.cli.conftest import done, failed
@@ -46,6 +49,20 @@ def test_upload_follows_symlinks_and_reports_loops_and_broken_links(dynamo, stor
     warnings = done(dynamo("put", "-r", "tree", "/")).stderr
     assert list(store.list("/")) == ["/linked/inner", "/" + "n" * 255, "/sub/inner", "/top"]
     assert "skipped tree/sub/loop" in warnings and "skipped tree/broken" in warnings
+
+
+@pytest.mark.parametrize("name", ["tree", "tree/sub", "tree/sub/inner"])
+def test_upload_fails_if_a_path_cannot_be_looked_up(dynamo, store, tree, monkeypatch, name):
+    real_stat = os.stat
+
+    def stat(path, **options):
+        if str(path) == name:
+            raise OSError(errno.EIO, os.strerror(errno.EIO), name)
+        return real_stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", stat)
+    failed(dynamo("put", "-r", "tree", "/"), 2, f"{name}: {os.strerror(errno.EIO)}")
+    assert contents(store) == {}
 
 
 @pytest.mark.slow
