@@ -129,6 +129,7 @@ ACTIONS = {
     """,
     "0.7.0": """
         names.join(pairs)
+        key_filtered(table.filter("cents > 7").join(table.select("shop"), on="shop"))
     """,
 }
 OF_EARLIER_RELEASES = {"Keys"}
@@ -177,6 +178,16 @@ def folds(*names):
     return {name: ("cents", name) for name in names}
 
 
+def key_filtered(join):
+    """Run a tiny join with the key filter that normally only large joins receive."""
+    plan = "mapreduce.dataset.plan"
+    with (
+        mock.patch(f"{plan}.sizes.SMALL_BYTES", -1),
+        mock.patch(f"{plan}.filtered_joins._pays", return_value=True),
+    ):
+        return join.collect(**HERE)
+
+
 def sources():
     Path("book.txt").write_text("to be or not to be\nthat is it\n")
     FRAME.to_csv("sales.csv", index=False)
@@ -203,13 +214,13 @@ def item_of(record):
     return record[1] if type(record) is tuple and record[0] == b"\0mapreduce item" else record
 
 
-def without_paths(code):
-    """Mask the package's folder in pickled code, so that tracebacks don't show the folder.
+def without_paths(data):
+    """Mask the package's folder in a spec or in pickled code, so that messages don't show it.
 
-    The replacement has the same length, which keeps the pickle valid.
+    The replacement has the same length, which keeps the encoding valid.
     """
     folder = bytes(Path(mapreduce.__file__).parents[1])
-    return code.replace(folder, b"_" * len(folder))
+    return data.replace(folder, b"_" * len(folder))
 
 
 class Recorder:
@@ -240,7 +251,8 @@ class Recorder:
         self.files |= {str(file): text(file.read_bytes()) for file in files}
         self.names |= {value for _, value, _ in pickletools.genops(code) if isinstance(value, str)}
         result = self._run(spec, code, **options)
-        stored = {"spec": text(msgspec.msgpack.encode(spec)), "code": text(without_paths(code))}
+        encoded = {"spec": msgspec.msgpack.encode(spec), "code": code}
+        stored = {name: text(without_paths(data)) for name, data in encoded.items()}
         self._jobs.append(stored | {"records": [repr(item_of(one)) for one in result]})
         return result
 
