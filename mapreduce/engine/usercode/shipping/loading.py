@@ -19,6 +19,7 @@ from mapreduce.engine.plan.graph import mappers_of
 from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
 from mapreduce.engine.usercode.executables import streaming
 from mapreduce.engine.usercode.shipping import log_levels, stored_code
+from mapreduce.engine.usercode.shipping.arguments import converted
 from mapreduce.engine.usercode.shipping.source_check import NAMED
 from mapreduce.errors import NO_MODULE, JobError, SourceError
 from mapreduce.old_names import current_global
@@ -182,24 +183,18 @@ def _call(make: Callable[..., Any], code: Code, params: Mapping[str, str]) -> An
 
 def _parameter(signature: inspect.Signature, code: Code, name: str, text: str) -> Any:
     """Convert a parameter to its type in the function's signature, if that has one."""
-    parameter = signature.parameters.get(name)
-    convert = _TYPES.get(parameter.annotation if parameter else str, str)
+    parameters = signature.parameters
+    keywords = (p for p in parameters.values() if p.kind is p.VAR_KEYWORD)
+    parameter = parameters.get(name) or next(keywords)
     try:
-        return convert(text)
-    except (KeyError, ValueError):
-        kind = "yes or no" if parameter and parameter.annotation is bool else convert.__name__
+        return converted(text, parameter.annotation)
+    except ValueError as valid:
+        if parameter.kind is parameter.VAR_KEYWORD:
+            return text  # In tasks, `**options` also receives the parameters that the job adds.
         raise SourceError(
-            f"{code.filename}: the parameter {name} of {code.job}{signature} must be {kind}, "
+            f"{code.filename}: the parameter {name} of {code.job}{signature} must be {valid}, "
             f"not {text!r}"
         ) from None
-
-
-_TYPES: Mapping[Any, Callable[[str], Any]] = {
-    int: int,
-    float: float,
-    bool: {"yes": True, "no": False, "True": True, "False": False}.__getitem__,
-}
-"""The parser for `--set` values of each type. "True" and "False" come from `Job(params=...)`."""
 
 
 def _unpickled(spec: JobSpec, data: bytes, unpickler: type[pickle.Unpickler]) -> Program:

@@ -183,6 +183,61 @@ def test_invalid_job_function_parameters_are_refused(params: dict[str, str], mes
         loading.job_in(module, code, params)
 
 
+def received(parameter, text):
+    """Return the argument that `--set x=TEXT` passes to a job function with this parameter."""
+    source = (
+        "from pathlib import Path\n"
+        "from typing import *\n"
+        "from typing_extensions import TypeAliasType\n"
+        "from mapreduce import Job, Mapper\n"
+        f"def job({parameter}):\n"
+        "    global argument\n"
+        "    argument = x\n"
+        "    return Job('job', mapper=Mapper)\n"
+    )
+    module = loading.load_source(source.encode(), "job.py", "parametrised")
+    loading.job_in(module, Code(filename="job.py", job="job"), {"x": text})
+    return module.argument
+
+
+@pytest.mark.parametrize(
+    ("parameter", "text", "expected"),
+    [
+        ("x: bool | None = None", "no", False),
+        ("x: bool | None = None", "1", True),
+        ("x: bool | None = True", "None", None),
+        ("x: 'Optional[bool]'", "false", False),
+        ("x: Annotated[bool, ['a remark']]", "no", False),
+        ("x: TypeAliasType('Switch', bool | None)", "no", False),
+        ("x: bool | Literal['auto']", "no", False),
+        ("x: bool | Literal['auto']", "auto", "auto"),
+        ("**x: bool", "no", {"x": False}),
+        ("**x: bool", "other", {"x": "other"}),
+        ("x: int | None", "0", 0),
+        ("x: int | None", "", None),
+        ("x: NewType('Count', int)", "3", 3),
+        ("x: float | int", "3", 3),
+        ("x: float | int", "0.5", 0.5),
+        ("x: int | str", "007", "007"),
+        ("x: str | None", "None", "None"),
+        ("x: Path | None", "", ""),
+    ],
+)
+def test_job_function_parameters_are_converted_through_unions_and_aliases(
+    parameter, text, expected
+):
+    assert repr(received(parameter, text)) == repr(expected)
+
+
+@pytest.mark.parametrize(
+    ("parameter", "valid"),
+    [("x: bool | None", "yes or no or None"), ("x: int | float", "int or float")],
+)
+def test_argument_that_fits_no_member_of_a_union_is_refused(parameter, valid):
+    with pytest.raises(SourceError, match=f"x of .* must be {valid}, not 'maybe'"):
+        received(parameter, "maybe")
+
+
 @pytest.mark.parametrize(
     ("parameter", "params"),
     [
