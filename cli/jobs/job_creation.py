@@ -24,6 +24,7 @@ from mapreduce.data.inputs import uploads
 from mapreduce.data.locations import is_uploaded
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.shipping.modules import package_files
 from mapreduce.features.environments import variables
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import input_copies, outages, transfers
@@ -99,7 +100,9 @@ def _local_files(spec: JobSpec, source: Path | StoredSource | None) -> Iterator[
         yield source.absolute()
     for path in (Path(side.path) for side in spec.files + spec.modules if side.content is None):
         if path.is_dir():
-            yield from (file for file in sorted(path.rglob("*.py")) if file.is_file())
+            yield from (
+                file for file in package_files(path, code_only=False) if file.suffix == ".py"
+            )
         else:
             yield path
 

@@ -16,7 +16,7 @@ from mapreduce.engine.usercode.shipping.sidefiles import importable, unpacked
 from mapreduce.errors import JobError
 
 DATA_BYTES = 16 << 20
-"""A package beside the source file is sent with its data files unless it is larger than this."""
+"""The size above which a sibling package or a linked folder is sent without its data files."""
 _ARCHIVES = (".zip", ".whl", ".egg")
 _CODE = (*SOURCE_SUFFIXES, *EXTENSION_SUFFIXES)
 
@@ -69,22 +69,40 @@ def _zipped(module: SideFile, folder: Path) -> SideFile:
     path = Path(module.path)
     if path.suffix in _ARCHIVES and zipfile.is_zipfile(path):
         return module
-    if path.is_file() and not path.name.endswith(_CODE):
+    # `path` is the target of a symbolic link, but code imports the name of the link.
+    name = module.name if _is_importable(module.name, path) else path.name
+    if path.is_file() and not name.endswith(_CODE):
         raise JobError(
             f"{module.path!r} is not a module: give a .py file, the folder of a package, or a zip"
         )
-    archive = folder / f"{path.name}.zip"
+    archive = folder / f"{name}.zip"
     # In container images and reproducible builds, files may have dates that a zip can't store.
     with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as written:
-        for file in [path] if path.is_file() else sorted(path.rglob("*")):
-            inner = file.relative_to(path.parent)
-            if file.is_file() and _belongs(inner, module.code_only):
-                written.write(file, inner)
+        for file in [path] if path.is_file() else package_files(path, module.code_only):
+            written.write(file, name / file.relative_to(path))
     return SideFile(name=archive.name, path=str(archive))
 
 
-def _belongs(file: Path, code_only: bool) -> bool:
-    if "__pycache__" in file.parts:
-        return False
-    is_hidden = any(part.startswith(".") for part in file.parts)  # such as the folder .venv
-    return not code_only or (file.name.endswith(_CODE) and not is_hidden)
+def _is_importable(name: str, target: Path) -> bool:
+    return name.endswith(_CODE) if target.is_file() else name.isidentifier()
+
+
+def package_files(folder: Path, code_only: bool, above: tuple[Path, ...] = ()) -> Iterator[Path]:
+    """Yield the files that are sent with a package, including those in linked folders.
+
+    `above` contains the real paths of the folders through which `folder` was reached.
+    """
+    above = (*above, folder.resolve())
+    for path in sorted(folder.glob("*")):
+        if path.name == "__pycache__" or (code_only and path.name.startswith(".")):  # as in .venv
+            continue
+        if not path.is_dir():
+            if path.is_file() and (path.name.endswith(_CODE) or not code_only):
+                yield path
+        elif not path.is_symlink():
+            yield from package_files(path, code_only, above)
+        elif not any(parent.is_relative_to(path.resolve()) for parent in above):  # not a cycle
+            # A link may lead to a huge data set, which must be neither sent nor searched for code.
+            is_large = _is_large(path)
+            if not is_large or (path / "__init__.py").exists():
+                yield from package_files(path, code_only or is_large, above)

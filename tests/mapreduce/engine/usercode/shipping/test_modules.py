@@ -68,3 +68,75 @@ def test_shipping_a_non_module_file_as_a_module_is_refused(tmp_path: Path) -> No
             modules.importable_here(sidefiles.from_paths([tmp_path / name])),
         ):
             pass
+
+
+def create(folder, *names):
+    for name in names:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text("'ten bytes'")
+
+
+def sent_files(sent):
+    """Return the paths of the files that tasks receive for one module."""
+    with modules.importable_here(sent):
+        folder = Path(sys.path[0])
+        return {str(file.relative_to(folder)) for file in folder.rglob("*") if file.is_file()}
+
+
+@pytest.mark.parametrize(
+    ("link", "target", "expected"),
+    [
+        ("config.py", "real/production.py", "config.py"),
+        ("config.py", "real/config.production", "config.py"),
+        ("rates", "real/rates_2", "rates/__init__.py"),
+        # Python could not import the names of these links.
+        ("latest", "real/production.py", "production.py"),
+        ("latest-rates", "real/rates_2", "rates_2/__init__.py"),
+    ],
+)
+def test_linked_module_is_sent_under_the_name_of_the_link(tmp_path, link, target, expected):
+    create(tmp_path / "real", "production.py", "config.production", "rates_2/__init__.py")
+    (tmp_path / link).symlink_to(target)
+    assert sent_files(sidefiles.from_paths([tmp_path / link])) == {expected}
+
+
+@pytest.mark.parametrize("path", [".", "inner/.."])
+def test_package_that_is_given_as_dots_is_sent_under_its_own_name(tmp_path, monkeypatch, path):
+    create(tmp_path, "shop/inner/part.py")
+    monkeypatch.chdir(tmp_path / "shop")
+    assert sent_files(sidefiles.from_paths([path])) == {"shop/inner/part.py"}
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_linked_folders_in_a_package_are_sent_but_cycles_are_not_followed(tmp_path, is_listed):
+    create(tmp_path, "shop/__init__.py", "common/taxes/__init__.py", "common/tables/rates.txt")
+    links = {
+        "shop/taxes": "common/taxes",
+        "shop/duties": "common/taxes",
+        "common/taxes/data": "common/tables",
+        "common/taxes/back": "shop",
+        "shop/project": ".",
+        "shop/broken": "missing",
+    }
+    for link, target in links.items():
+        (tmp_path / link).symlink_to(tmp_path / target)
+    sent = shipped_modules(tmp_path, b"import shop", *[tmp_path / "shop"] * is_listed)
+    assert sent_files(sent) == {
+        "shop/__init__.py",
+        "shop/taxes/__init__.py",
+        "shop/taxes/data/rates.txt",
+        "shop/duties/__init__.py",
+        "shop/duties/data/rates.txt",
+    }
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_data_in_a_large_linked_folder_is_not_sent(tmp_path, monkeypatch, is_listed):
+    monkeypatch.setattr(modules, "DATA_BYTES", 25)
+    create(tmp_path / "shop", "__init__.py", "words.txt")
+    create(tmp_path / "models", "__init__.py", "a.bin", "b.bin")
+    create(tmp_path / "photos", "resize.py", "a.jpg", "b.jpg")
+    for name in ("models", "photos"):
+        (tmp_path / "shop" / name).symlink_to(tmp_path / name)
+    sent = shipped_modules(tmp_path, b"import shop", *[tmp_path / "shop"] * is_listed)
+    assert sent_files(sent) == {"shop/__init__.py", "shop/words.txt", "shop/models/__init__.py"}
