@@ -15,7 +15,8 @@ Replicas report how long ago they acknowledged a newer write, so no two clocks n
 If that write was complete before the put began, W replicas had acknowledged it by then, and
 with 2 W > N at least one of them is in the put's quorum.
 
-A put that must keep its timestamp (`dynamo.fencing`) is refused instead of being rewritten.
+A put that must keep its timestamp (`dynamo.fencing`) is refused instead of being rewritten. Nor is
+a key rewritten once its client has begun the next write of that key. The other rows then decide.
 
 A coordinator rejects the overtaken keys of a first try (`Put.first_try`) without writing them,
 which is how the client knows that no node has written an item. A put that was sent to two
@@ -23,7 +24,7 @@ nodes is rewritten only if both have rejected it.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from enum import Enum, auto
 
 import msgspec
@@ -67,6 +68,10 @@ class OvertakenPut:
 
         A client that queues requests should raise it, because a tighter bound saves rounds.
         """
+        self.followed: Container[str] = ()
+        """The keys that must not be rewritten, because the client has written them again."""
+        self.rewritten_at = 0.0
+        """The latest timestamp that a rewritten item has received."""
         self._chance = chance
         self.rounds = 0
         """The number of replies received so far."""
@@ -109,13 +114,12 @@ class OvertakenPut:
         self, put: Put, item: Item, reply: PutReply, overtakers: Sequence[Overtaker], now: float
     ) -> Verdict:
         rejected = item.key in reply.rejected
+        may_rewrite = rejected and put.first_try and item.key not in self.followed
         # If the item's own context contains a newer blind write, no node ever stores the item,
         # however often it was sent.
-        if (rejected and put.first_try) or overtaken_by(
-            EMPTY, item.context, item.value, put.written_at
-        ):
+        if may_rewrite or overtaken_by(EMPTY, item.context, item.value, put.written_at):
             return Verdict.REWRITE
-        if rejected:  # the first try was rejected, but a later try may have been written
+        if rejected:  # only a try that is not rejected shows whether a newer write came first
             return Verdict.REPEAT
         if has_later_mark(item.context or {}, put.written_at):
             return Verdict.UNKNOWN  # the writer has read a newer write, which may have survived
@@ -129,11 +133,16 @@ class OvertakenPut:
             return Verdict.DONE
         return Verdict.UNKNOWN if self.rounds >= ROUNDS else Verdict.REPEAT
 
+    def later_than(self, written_at: float, wall: float) -> float:
+        """Return a timestamp that is later than `written_at`: `wall`, if that is late enough."""
+        earliest = written_at + 2e-6
+        # Random jitter gives different timestamps to puts that the same write has overtaken.
+        return wall if wall > earliest else earliest + 1e-3 * self._chance()
+
     def _rewritten(self, put: Put, items: Sequence[Item], after: float, wall: float) -> Put:
         """Return a put of `items` with a timestamp later than `after`."""
-        earliest = after + 2e-6
-        # Random jitter gives different timestamps to puts that the same write has overtaken.
-        written_at = wall if wall > earliest else earliest + 1e-3 * self._chance()
+        written_at = self.later_than(after, wall)
+        self.rewritten_at = max(self.rewritten_at, written_at)
         return msgspec.structs.replace(
             put, items=tuple(items), written_at=written_at, first_try=self.rounds < REWRITES
         )

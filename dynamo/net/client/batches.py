@@ -14,7 +14,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 
 import msgspec
 
-from dynamo.net.client.calls import Operation, Outcome, PartlyWritten
+from dynamo.net.client.calls import Operation, Outcome, PartlyWritten, share_of
 from dynamo.protocol.messages import ErrorReply, Get, GetReply, Put
 from dynamo.values.ring import Ring
 
@@ -92,7 +92,7 @@ def _cut(keys: Sequence[str], size_bytes: SizeBytes, max_keys: int) -> Iterator[
 class CoalescedOperation(Operation):
     """One request that carries the puts, or the gets, of several callers: its `members`."""
 
-    __slots__ = ("members",)
+    __slots__ = ("_writers", "members")
 
     def __init__(self, id: int, members: Sequence[Operation]) -> None:
         first = members[0]
@@ -103,6 +103,9 @@ class CoalescedOperation(Operation):
         for member in members:
             member.sent_as = id
             member.sent_at = member.began_at
+            if member.orders:
+                member.orders[member.key].note(self.request.written_at)  # type: ignore[union-attr]
+        self._writers: dict[str, Operation] = {}
         self.began_at = max(member.began_at for member in members)
         self.deadline = max(member.deadline for member in members) + LATER_S
 
@@ -110,10 +113,10 @@ class CoalescedOperation(Operation):
     def is_large(self) -> bool:
         return len(self.members) >= LARGE_BATCH
 
-    def is_followed(self, key: str) -> bool:
+    def writer_of(self, key: str) -> Operation:
         # Nodes write only the last of the batch's puts for a key.
-        last = next(member for member in reversed(self.members) if member.key == key)
-        return last.is_followed(key)
+        self._writers = self._writers or {member.key: member for member in self.members}
+        return self._writers[key]
 
     def renumber(self, id: int) -> None:
         super().renumber(id)
@@ -140,7 +143,7 @@ class CoalescedOperation(Operation):
                 yield member, None
         elif isinstance(outcome, PartlyWritten):
             for member in self.members:
-                yield member, outcome.failed.get(member.key, outcome.reply)
+                yield member, share_of(outcome, member.key)
         else:
             again = isinstance(outcome, ErrorReply) and outcome.concerns_one_key
             if again:
@@ -196,7 +199,8 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     kind = request.durable, request.expires_at, request.ephemeral, request.first_try
     owners = frozenset(ring.preference_list(request.key, min(request.n or n, n)))
     # The timestamp of another key's put could move a followed put past the write that follows it.
-    only_key = request.key if operation.is_followed(request.key) else None
+    # And a timestamp that is ahead of the clock must not spread to other keys.
+    only_key = request.key if operation.is_ahead or operation.is_followed else None
     return *common, owners, request.n, request.w, kind, only_key
 
 

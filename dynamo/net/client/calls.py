@@ -12,7 +12,7 @@ from gevent import GreenletExit
 
 from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
 from dynamo.net import wire
-from dynamo.net.client.put_order import PutOrder
+from dynamo.net.client.put_order import STEP_S, KeyOrder
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport.failures import failure
 from dynamo.protocol.messages import (
@@ -51,6 +51,8 @@ Result = TypeVar("Result")
 RACING_BYTES = 64 << 10
 """The maximum size of a hedged request. A larger request may be slow just because of its size."""
 
+NO_ORDERS: Mapping[str, KeyOrder] = {}
+
 
 class Operation:
     """One request in progress, with the state of its retries.
@@ -68,13 +70,14 @@ class Operation:
         "deadline",
         "ends_by",
         "failed",
+        "is_ahead",
         "is_moving",
         "is_strict",
         "keeps_time",
         "key",
         "may_return",
         "name",
-        "order",
+        "orders",
         "overtaken",
         "refusal",
         "request",
@@ -83,6 +86,8 @@ class Operation:
         "timeout_s",
         "traffic",
         "tried",
+        "turn",
+        "unknown",
         "was_delayed",
         "weight",
     )
@@ -126,8 +131,14 @@ class Operation:
         """The latest reply from a node that declined because it was overloaded or too slow."""
         self.was_delayed = False
         """Whether a slow node delayed the request, so the client's later puts may be ahead."""
-        self.order: PutOrder | None = None
-        """For a blind `put_async`, the record of whether a later write of its key has begun."""
+        self.orders = NO_ORDERS
+        """For a blind write, the order of each key that overlapping writes of the client share."""
+        self.turn = 0
+        """The write's place in its `orders`. It is also an unused request id."""
+        self.is_ahead = False
+        """Whether `orders` made the write's timestamp later than the client's clock reading."""
+        self.unknown: OutcomeUnknown | None = None
+        """While a followed put waits for a later write, its error in case none succeeds."""
         self.failed: ErrorReply | None = None
         """The quorum error of the try that came closest to success, if any try had one."""
         self.sent_as = request.id
@@ -171,9 +182,37 @@ class Operation:
             return not self.round  # two nodes must not propose with the same Paxos ballot
         return not request.condition and all(item.context is None for item in request.items)
 
-    def is_followed(self, key: str) -> bool:
-        """Return whether this is a `put_async` after which the client has written `key` again."""
-        return self.order is not None and self.order.is_followed(key, self)
+    @property
+    def is_followed(self) -> bool:
+        """Whether this is a write of one key, after which the client has written that key again."""
+        order = self.orders.get(self.key)
+        return order is not None and order.last_turn > self.turn and not self.has_many_keys
+
+    def writer_of(self, key: str) -> "Operation":
+        """Return the caller's operation whose value this put writes to `key`."""
+        return self
+
+    def take_turn(self, turn: int) -> None:
+        """Place this write after the client's earlier writes of its keys."""
+        put: Put = self.request  # type: ignore[assignment]
+        written_at = put.written_at
+        for order in self.orders.values():
+            written_at = max(written_at, order.latest_at + STEP_S)
+        if written_at > put.written_at:
+            self.request = msgspec.structs.replace(put, written_at=written_at)
+            self.is_ahead = True
+        self.turn = turn
+        for order in self.orders.values():
+            order.begin(turn, written_at)
+
+    def await_follower(self, unknown: OutcomeUnknown) -> None:
+        """End the requests of a followed put, and make it wait under the id `turn`."""
+        self.orders[self.key].wait(self.turn)
+        self.orders = NO_ORDERS
+        self.unknown = unknown
+        self.overtaken = None
+        self.asked.clear()
+        self.renumber(self.turn)
 
     def envelope(self, sender: str, node: str, request: ClientRequest) -> Envelope:
         """Wrap `request` in an envelope that tells the node its priority and how long it may wait.
@@ -226,11 +265,9 @@ class Operation:
         If so, `self.request` is now the next request, with the given `id`.
         """
         put: Put = self.request  # type: ignore[assignment]
-        wall = time.time()  # must be read before `is_followed`: see `dynamo.net.client.put_order`
-        overtakers = tuple(write for write in reply.overtakers if not self.is_followed(write.key))
-        reply = msgspec.structs.replace(reply, overtakers=overtakers)
+        wall = time.time()
         age_s = time.monotonic() - self.began_at
-        if self.was_delayed and any(write.age_s <= age_s for write in overtakers):
+        if self.was_delayed and any(write.age_s <= age_s for write in reply.overtakers):
             # A repetition keeps its timestamp. A later one could order the put after writes
             # that really followed it.
             put = repeated(put)
@@ -238,7 +275,13 @@ class Operation:
             self.overtaken = OvertakenPut(self.began_at, random.random, self.keeps_time), reply
         rounds, _ = self.overtaken
         rounds.sent_at = self.sent_at
+        writers = {write.key: self.writer_of(write.key) for write in reply.overtakers}
+        rounds.followed = {key for key, writer in writers.items() if writer.is_followed}
         following = rounds.next_round(put, reply, time.monotonic(), wall)
+        for write in reply.overtakers:
+            if order := writers[write.key].orders.get(write.key):
+                order.note(rounds.later_than(write.written_at, wall))
+                order.note(rounds.rewritten_at)
         if following is not None:
             self.request = msgspec.structs.replace(following, id=id)
             self.sent_at = 0.0
@@ -261,6 +304,13 @@ class Operation:
             failed.update({key: last for left in (put, *rounds.waiting) for key in left.keys})
         reply = last if isinstance(last, PutReply) else reply
         return PartlyWritten(reply, failed) if failed else reply
+
+
+def share_of(outcome: Outcome, key: str) -> Message | DynamoError:
+    """Return the part of a put's outcome that concerns `key`."""
+    if isinstance(outcome, PartlyWritten):
+        return outcome.failed.get(key, outcome.reply)
+    return outcome
 
 
 def _has_written_nothing(request: ClientRequest, reply: Message | None) -> bool:

@@ -26,10 +26,10 @@ from dynamo.addresses import check_all
 from dynamo.arguments import check_key, check_replicas, check_string, check_timeout, check_value
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
 from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
-from dynamo.net.client.calls import Call, Operation, Outcome, PartlyWritten
+from dynamo.net.client.calls import NO_ORDERS, Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.flow_control import FIRST_KEYS, Window, WindowCall, WindowSender
-from dynamo.net.client.put_order import PutOrder
+from dynamo.net.client.put_order import KeyOrder
 from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
@@ -134,7 +134,6 @@ class Client(Store):
         self._ids = count(1)
         self._dropper = dropping.Dropper()
         self._window_keys = FIRST_KEYS
-        self._put_order = PutOrder()
         self._key = keyfiles.chosen(key)
         next_id = self._ids.__next__
         self._sessions = Sessions(
@@ -306,8 +305,7 @@ class Client(Store):
 
         `close` and a normal exit of the program wait for unfinished puts. You need not wait
         before you put or delete the same key again through this client: the later call wins, if
-        neither call has a context or a condition. For a rare exception, see
-        docs/reference/consistency.md#writers-whose-clocks-differ.
+        neither call has a context or a condition.
 
         Args:
             key: The key to write.
@@ -386,9 +384,10 @@ class Client(Store):
     def _begin_write(
         self, key: str, value: bytes | None, options: PutOptions, is_async: bool = False
     ) -> RemoteResult[Written]:
-        is_blind = _is_blind(options)
-        if is_blind:
-            self._put_order.begin_write([key])
+        orders = NO_ORDERS
+        if _is_blind(options):
+            order = self._sessions.here().put_order
+            orders = order.for_async_put(key) if is_async else order.for_awaited_write([key])
         began_at = time.monotonic()
         request = self._put_request({key: value}, [key], options, _time_of(options))
         name = "delete" if value is None else "put"
@@ -401,7 +400,7 @@ class Client(Store):
             began_at,
             bool(options.written_at),
             is_async,
-            is_ordered=is_async and is_blind,
+            orders,
         ).future
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
@@ -504,8 +503,9 @@ class Client(Store):
     ) -> dict[str, Written]:
         kind = traffic.of_keys(items, sum(map(len, filter(None, items.values()))), self._in_task)
         tally = _Tally("delete" if None in items.values() else "put", _written, kind)
-        if _is_blind(options):
-            self._put_order.begin_write(items)
+        orders = NO_ORDERS
+        if items and _is_blind(options):
+            orders = self._sessions.here().put_order.for_awaited_write(items)
         began_at = time.monotonic()
         now = _time_of(options)
         timeout_s = options.timeout_s
@@ -518,7 +518,7 @@ class Client(Store):
 
         batches = self._batches(tally.operation, list(items), size_bytes, timeout_s)
         keeps_time = bool(options.written_at)
-        self._send_all(tally, batches, size_bytes, request, timeout_s, began_at, keeps_time)
+        self._send_all(tally, batches, size_bytes, request, timeout_s, began_at, keeps_time, orders)
         return tally.result(items)
 
     def _get_request(self, batch: Batch, options: ReadOptions) -> Get:
@@ -560,6 +560,7 @@ class Client(Store):
         timeout_s: float | None,
         began_at: float = 0.0,
         keeps_time: bool = False,
+        orders: Mapping[str, KeyOrder] = NO_ORDERS,
     ) -> None:
         """Send a request for each batch; add the outcomes to `tally`.
 
@@ -578,6 +579,7 @@ class Client(Store):
                 tally.kind,
                 began_at,
                 keeps_time,
+                orders=orders,
             )
 
         known = self._router.known if batches else None
@@ -626,12 +628,12 @@ class Client(Store):
         began_at: float = 0.0,
         keeps_time: bool = False,
         is_async: bool = False,
-        is_ordered: bool = False,
+        orders: Mapping[str, KeyOrder] = NO_ORDERS,
     ) -> Call[Result]:
         """Hand requests to the socket thread, which completes the call's future by its deadline.
 
-        `finish` turns the outcomes into the future's result. Only writes need `began_at` and
-        `keeps_time`: see `Operation`. `is_ordered` adds a single put to the client's `PutOrder`.
+        `finish` turns the outcomes into the future's result. Only writes need `began_at`,
+        `keeps_time` and `orders`: see `Operation`.
         """
         limit_s = self._limit_s(timeout_s)
         is_strict = bool(timeout_s) or self._is_strict
@@ -639,10 +641,9 @@ class Client(Store):
             Operation(name, key, request, limit_s, began_at, keeps_time, is_strict, kind)
             for key, request in requests
         ]
-        if is_ordered:
-            (put,) = operations
-            put.order = self._put_order
-            put.order.add(put.key, put)
+        for write in operations if orders else ():
+            items = cast(Put, write.request).items
+            write.orders = {item.key: orders[item.key] for item in items if item.key in orders}
         return self._dispatch(Call(operations, finish, is_async, self))
 
     def _limit_s(self, timeout_s: float | None) -> float:

@@ -1,39 +1,96 @@
-"""Keeps an unfinished `put_async` from replacing the same client's later write of its key.
+"""Orders a client's writes of one key, so that they can overlap and the last one still wins.
 
 Only blind writes take part: puts and deletes without a context or a condition. Timestamps order
-these writes, and each call reads the clock. But a put can move to a later timestamp while it is in
-progress: when it is coalesced with newer puts, and when it is rewritten after it has met a newer
-write (`dynamo.protocol.overtaken`).
+these writes. But a put can move to a later timestamp while it is in progress: when it is coalesced
+with newer puts, and when it is rewritten after it has met a newer write
+(`dynamo.protocol.overtaken`). Three rules keep the order all the same:
 
-A put is *followed* once its client has begun another write of the same key. A followed put is not
-coalesced with other keys. If it meets a newer write, it is done instead of being rewritten, because
-the following write would replace it anyway.
+1. A new write receives a later timestamp than the client's earlier writes of the key, and than the
+   writes that those have met.
+2. A put is *followed* once the next write of its key has begun. A followed put keeps its timestamp.
+3. So a followed put may be unable to replace a write that came from a faster clock. It then waits,
+   and succeeds only when a later write of the client does.
 
-No write waits for another, and no lock is needed. A caller reports its write before it reads the
-clock. The client's thread chooses a put's new timestamp before it asks whether the put is followed.
-So if the put is not followed yet, any write that follows it has a later timestamp.
+No write waits for an earlier one.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from heapq import heappop, heappush
+from threading import RLock
 from weakref import WeakValueDictionary
+
+from dynamo.protocol.messages import PutReply
+
+STEP_S = 2e-6
+"""The minimum difference between the timestamps of two writes. Nodes compare whole microseconds."""
+
+
+class KeyOrder:
+    """The order of a client's overlapping writes of one key. Only the router may use it.
+
+    Each write has a *turn*, a number that is higher for later writes.
+    """
+
+    __slots__ = ("__weakref__", "_running", "_stored", "_waiting", "last_turn", "latest_at")
+
+    def __init__(self) -> None:
+        self.last_turn = 0
+        self.latest_at = 0.0
+        """The timestamp that the next write must exceed."""
+        self._running = 0
+        self._stored: tuple[int, PutReply | None] = 0, None
+        """The turn of the last write that has succeeded, and its reply."""
+        self._waiting: list[int] = []
+        """A heap of the turns of the puts that wait for a later write."""
+
+    def begin(self, turn: int, written_at: float) -> None:
+        self._running += 1
+        self.last_turn = turn
+        self.note(written_at)
+
+    def note(self, written_at: float) -> None:
+        """Make all further writes later than this timestamp."""
+        if written_at > self.latest_at:
+            self.latest_at = written_at
+
+    def wait(self, turn: int) -> None:
+        """Make a followed put depend on the later writes. Call `end` for the put next."""
+        heappush(self._waiting, turn)
+
+    def end(self, turn: int, reply: PutReply | None) -> Iterator[tuple[int, PutReply | None]]:
+        """Record the reply to a successful write, or None for any other end.
+
+        Yields:
+            The turn of each waiting put that is now decided, with the reply to the later write
+            that has replaced it, or with None if no such write is left.
+        """
+        self._running -= 1
+        if reply is not None and turn > self._stored[0]:
+            self._stored = turn, reply
+        while self._waiting and self._waiting[0] < self._stored[0]:
+            yield heappop(self._waiting), self._stored[1]
+        while self._waiting and not self._running:
+            yield heappop(self._waiting), None
 
 
 class PutOrder:
-    """Tracks which of a client's asynchronous puts are followed. It is thread-safe."""
+    """Finds the `KeyOrder` of each key with an unfinished `put_async`. It is thread-safe.
+
+    An order lasts while any write refers to it. A caller must look it up before it reads the clock
+    for its write, because an earlier put may move to a later timestamp and end at any moment.
+    """
 
     def __init__(self) -> None:
-        self._last: WeakValueDictionary[str, object] = WeakValueDictionary()
-        """For each key, the unfinished put that no other write has followed."""
+        self._orders: WeakValueDictionary[str, KeyOrder] = WeakValueDictionary()
+        self._lock = RLock()
 
-    def begin_write(self, keys: Iterable[str]) -> None:
-        """Mark the unfinished puts of `keys` as followed. Call this before you read the clock."""
-        if self._last:
-            for key in keys:
-                self._last.pop(key, None)
+    def for_async_put(self, key: str) -> dict[str, KeyOrder]:
+        """Return the order of `key`, and create it if necessary."""
+        with self._lock:
+            return {key: self._orders.setdefault(key, KeyOrder())}
 
-    def add(self, key: str, put: object) -> None:
-        """Track `put` until it is garbage-collected."""
-        self._last[key] = put
-
-    def is_followed(self, key: str, put: object) -> bool:
-        return self._last.get(key) is not put
+    def for_awaited_write(self, keys: Iterable[str]) -> dict[str, KeyOrder]:
+        """Return the existing orders of `keys`. The caller waits, so it needs no new ones."""
+        if not self._orders:
+            return {}
+        return {key: order for key in keys if (order := self._orders.get(key))}

@@ -24,10 +24,17 @@ import gevent
 import gevent.event
 import msgspec
 
-from dynamo.errors import DynamoError, NotPermitted, Overloaded, RequestError, Unreachable
+from dynamo.errors import (
+    DynamoError,
+    NotPermitted,
+    OutcomeUnknown,
+    Overloaded,
+    RequestError,
+    Unreachable,
+)
 from dynamo.host_names import problems
 from dynamo.net.client.batches import CoalescedOperation, coalesce
-from dynamo.net.client.calls import Call, Operation, Outcome
+from dynamo.net.client.calls import Call, Operation, Outcome, share_of
 from dynamo.net.client.direct_reads import DirectReads
 from dynamo.net.client.hedged_requests import BURST, HedgedRequests
 from dynamo.net.client.node_choice import candidates_for, choose
@@ -164,6 +171,8 @@ class Router:
         now = time.monotonic()
         for operation in call.operations:
             operation.deadline = now + operation.timeout_s
+            if operation.orders:
+                operation.take_turn(self._next_id())
             self._open[operation.request.id] = operation
         self._arrived += call.operations
         self._work.set()
@@ -339,12 +348,32 @@ class Router:
         outcome = operation.outcome_after(outcome)
         if isinstance(operation, CoalescedOperation):
             self._share(operation, outcome)
+            return
+        self._window.release(operation)
+        if self._window.waiting:
+            self._work.set()
+        if operation.orders:
+            self._end_turn(operation, outcome)
         else:
-            self._async_bytes -= operation.weight if operation.call.is_async else 0
-            self._window.release(operation)
-            if self._window.waiting:
-                self._work.set()
-            operation.call.settle(operation, outcome)
+            self._complete(operation, outcome)
+
+    def _complete(self, operation: Operation, outcome: Outcome) -> None:
+        self._async_bytes -= operation.weight if operation.call.is_async else 0
+        operation.call.settle(operation, outcome)
+
+    def _end_turn(self, write: Operation, outcome: Outcome) -> None:
+        """Complete a write and the puts that waited for it, or let it wait for a later write."""
+        orders = write.orders
+        if write.is_followed and isinstance(error := share_of(outcome, write.key), OutcomeUnknown):
+            write.await_follower(error)
+            self._open[write.turn] = write
+        else:
+            self._complete(write, outcome)
+        for key, order in orders.items():
+            share = share_of(outcome, key)
+            for turn, reply in order.end(write.turn, share if type(share) is PutReply else None):
+                if (waiting := self._open.get(turn)) and waiting.unknown:
+                    self._settle(turn, reply or waiting.unknown)
 
     def _share(self, batch: CoalescedOperation, outcome: Outcome) -> None:
         """Pass a batch's outcome on to its operations, and resend those that it doesn't cover."""
@@ -358,6 +387,8 @@ class Router:
 
     def _timeout_outcome(self, operation: Operation) -> Message | DynamoError:
         """Return the error that best explains why an operation has reached its deadline."""
+        if operation.unknown:
+            return operation.unknown
         carrier = self._open.get(operation.sent_as, operation)
         if failed := operation.failed or carrier.failed:
             return failed

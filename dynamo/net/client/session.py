@@ -22,6 +22,7 @@ from gevent.monkey import is_module_patched
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.file_limit as file_limit
 from dynamo.errors import Unreachable
+from dynamo.net.client.put_order import PutOrder
 from dynamo.net.client.rounds import Rounds
 from dynamo.net.client.router import Router
 from dynamo.net.identity import Identity
@@ -57,6 +58,7 @@ class Session:
         file_limit.ensure_free_descriptors()
         self.id = f"client-{uuid4().hex}"
         self.rounds = Rounds(next_id)
+        self.put_order = PutOrder()
         self._last_puts: KeyByPut = {}
         self.context = SocketContext(key, Identity(cluster), may_be_stale=True)
         self.hub = HubThread("dynamo-client", self.context)

@@ -2,9 +2,11 @@
 
 import math
 import time
+from itertools import count
 
 import pytest
 
+from dynamo.errors import OutcomeUnknown, RequestError
 from dynamo.net.client.batches import SMALL_BYTES, CoalescedOperation
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.put_order import PutOrder
@@ -16,10 +18,14 @@ LARGE = b"x" * (SMALL_BYTES + 1)
 
 
 def hold_back(client, patch):
-    """Delay the calls that begin while `patch` is active. Return a function that sends them."""
-    calls = []
-    patch.setattr(client._router, "dispatch", calls.append)
-    return lambda: client._hub.post(lambda: [client._router.dispatch(call) for call in calls])
+    """Delay the requests that are routed while `patch` is active.
+
+    Return a list of the delayed operations, and a function that sends them.
+    """
+    operations = []
+    client.get("any")  # wait for the ring
+    patch.setattr(client._router, "_coalesced", lambda arrived: operations.extend(arrived) or [])
+    return operations, lambda: client._hub.post(lambda: client._router._send(operations))
 
 
 @pytest.mark.parametrize(
@@ -56,8 +62,9 @@ def test_put_that_arrives_after_the_next_write_does_not_replace_it(
 ):
     key = request.node.name
     with monkeypatch.context() as patch:
-        send = hold_back(client, patch)
+        delayed, send = hold_back(client, patch)
         slow = client.put_async(key, b"first")
+        wait_until(lambda: delayed, "the put to be routed")
     write(client, key)
     send()
     slow.result()
@@ -74,15 +81,17 @@ def test_keys_keep_the_last_of_many_unawaited_puts(client):
     for put in puts:
         put.result()
     assert {key: client.get(key).value for key in keys} == last
-    wait_until(lambda: not client._put_order._last, "the client to forget the finished puts")
+    orders = client._sessions.here().put_order._orders
+    wait_until(lambda: not orders, "the client to forget the finished puts")
 
 
 def test_only_one_of_several_delayed_conditional_puts_succeeds(
     client, monkeypatch, no_hedged_requests
 ):
     with monkeypatch.context() as patch:
-        send = hold_back(client, patch)
+        delayed, send = hold_back(client, patch)
         puts = [client.put_async("lock", b"%d" % number, if_absent=True) for number in range(3)]
+        wait_until(lambda: len(delayed) == 3, "the puts to be routed")
     client.delete("lock")
     send()
     winners = [b"%d" % number for number, put in enumerate(puts) if not put.exception()]
@@ -99,19 +108,56 @@ def test_last_put_wins_without_errors_after_a_writer_with_a_fast_clock(client, n
     assert client.get("skewed").values == (b"last",)
 
 
+def test_stream_of_puts_is_visible_while_it_lasts_despite_a_fast_clock(client, no_hedged_requests):
+    with clock_ahead():
+        client.put("stream", b"-1", w=3)
+    numbers = count()
+    puts = [client.put_async("stream", b"%d" % next(numbers)) for _ in range(8)]
+    for number in range(30):
+        puts[number].result()
+        puts.append(client.put_async("stream", b"%d" % next(numbers)))
+        assert int(client.get("stream").value) >= number
+
+
+def test_put_behind_a_fast_clock_succeeds_only_with_the_write_that_follows_it(
+    client, no_hedged_requests
+):
+    with clock_ahead():
+        client.put("unreplaced", b"from the future", w=3)
+    with sent_together(client):
+        first = client.put_async("unreplaced", b"first")
+        refused = client.put_async("unreplaced", b"last", ephemeral=True, ttl_s=60)
+    assert isinstance(refused.exception(), RequestError)
+    assert isinstance(first.exception(), OutcomeUnknown)
+    assert client.get("unreplaced").values == (b"from the future",)
+
+
+def ordered_put(order, key, written_at, turn):
+    request = Put(turn, (Item(key, b""),), written_at, first_try=True)
+    put = Operation("put", key, request, DEADLINE_S)
+    put.orders = order.for_async_put(key)
+    put.take_turn(turn)
+    return put
+
+
 @pytest.mark.parametrize("other_age_s", [0.0, 86400.0, math.inf], ids=["new", "old", "forgotten"])
 def test_overtaken_batch_rewrites_only_the_puts_that_are_not_followed(other_age_s):
-    now, order, puts = time.time(), PutOrder(), []
-    for key in "ab":
-        put = Operation("put", key, Put(1, (Item(key, b""),), now, first_try=True), DEADLINE_S)
-        put.order = order
-        order.add(key, put)
-        puts.append(put)
-    batch = CoalescedOperation(2, puts)
-    order.begin_write(["a"])
+    now, order = time.time(), PutOrder()
+    batch = CoalescedOperation(
+        3, [ordered_put(order, "a", now, 1), ordered_put(order, "b", now, 2)]
+    )
+    ordered_put(order, "a", now, 4)
     overtakers = tuple(Overtaker(key, now + 1, other_age_s) for key in "ab")
-    assert batch.next_round(PutReply(2, ("n1",), overtakers, rejected=("a", "b")), id=3)
+    assert batch.next_round(PutReply(3, ("n1",), overtakers, rejected=("a", "b")), id=5)
     assert batch.request.keys == ("b",)
     assert batch.request.written_at > now + 1
-    assert not batch.next_round(PutReply(3, ("n1",)), id=4)
-    assert isinstance(batch.outcome_after(PutReply(3, ("n1",))), PutReply)
+    assert ordered_put(order, "b", now, 6).request.written_at > batch.request.written_at
+    assert batch.next_round(PutReply(5, ("n1",)), id=7)
+    assert (batch.request.keys, batch.request.written_at) == (("a",), now)
+    assert ordered_put(order, "a", now, 8).request.written_at > now + 1
+
+
+def test_later_put_has_a_later_timestamp_even_if_the_clock_was_set_back():
+    order = PutOrder()
+    first = ordered_put(order, "a", 100.0, 1)
+    assert ordered_put(order, "a", 50.0, 2).request.written_at > first.request.written_at
