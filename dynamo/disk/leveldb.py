@@ -1,12 +1,14 @@
 """A `Disk` in LevelDB. Only this module uses plyvel."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 import plyvel
 
 from dynamo.disk.contract import Write
 from dynamo.disk.local import WRITE_BUFFER_BYTES, EngineCorrupt, EngineError, LocalDisk
+from dynamo.disk.readable import CorruptBlock
 
 OPTIONS: dict[str, Any] = {
     "write_buffer_size": WRITE_BUFFER_BYTES,
@@ -34,6 +36,7 @@ class LevelDisk(LocalDisk):
         return value
 
     def _scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
+        item = None
         try:
             for item in self._db.iterator(start=start, verify_checksums=True):
                 if item[0] >= stop:
@@ -41,7 +44,17 @@ class LevelDisk(LocalDisk):
                 yield item
             self._check_end()
         except plyvel.Error as error:
-            raise self._unreadable(_reason(error)) from error
+            message = str(self._unreadable(_reason(error)))
+            failed_at = item[0] + b"\0" if item else start
+            raise CorruptBlock(message, self._first_intact_key(failed_at, stop)) from error
+
+    def _first_intact_key(self, start: bytes, stop: bytes) -> bytes:
+        """Return the first key from `start` on that is in an intact block, or else `stop`."""
+        with self._db.raw_iterator(verify_checksums=True) as iterator:
+            with suppress(plyvel.Error):  # LevelDB has moved past the corrupt blocks all the same
+                iterator.seek(start)
+            key: bytes = iterator.key() if iterator.valid() else stop
+        return key
 
     def _check_end(self) -> None:
         """Raise if a scan to the end of the data may have stopped before it.
