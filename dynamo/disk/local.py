@@ -440,7 +440,7 @@ class LocalDisk(ABC):
         self.records_lost = True
         log.warning(
             "%s in %s %s: writes may be missing here until this node has copied them from the "
-            "other nodes",
+            "other nodes, and deleted values may come back; see docs/operating/disks.md",
             self.title,
             self._folder,
             description,

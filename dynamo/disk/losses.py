@@ -5,6 +5,9 @@ a new one. So a marker file is synced first. The marker is deleted when the node
 start of its bootstrap (`dynamo.protocol.replica.bootstrap`).
 
 A truncated log is not detected, because a power failure leaves the same traces.
+
+The remaining records are kept and spread like any others, because one of them may be the only copy
+of a write. So a value comes back if its delete is among the lost records and was already reaped.
 """
 
 import logging
