@@ -12,10 +12,10 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import Any, NamedTuple
 
 from dynamo.store import MemoryStore, Store
+from dynamo.system import lookup
 from mapreduce.api import JOB_INPUTS, Input
 from mapreduce.data import columnar, formats, inputs
 from mapreduce.data.formats import hive
@@ -232,7 +232,7 @@ def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[
     kind, spec = sources.locate(job_input, store)
     if is_scan(spec.path):
         return [], []
-    if is_open_file(spec.path) or (kind == "local" and Path(spec.path).is_fifo()):
+    if is_open_file(spec.path) or (kind == "local" and lookup.is_fifo(spec.path)):
         raise JobError(
             f"infer_types=True can't sample {spec.path!r}, because a pipe can be read only once: "
             f"save its data as a file, or {_USE_TYPES}"

@@ -15,6 +15,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from dynamo.store import MemoryStore
+from dynamo.system import lookup
 from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
 from mapreduce.cluster.allocation import leftovers
@@ -98,7 +99,7 @@ def _caller(meeting: Rendezvous, at_start: Mapping[str, str], is_kept: bool) -> 
     """Describe the calling program, so that tasks can inherit its folder and environment."""
     # The file is named by a hash, so jobs with equal environments share template processes.
     name = hashlib.sha256(ascii(launching.here()).encode()).hexdigest()
-    if not (file := meeting.folder / "inheritances" / name).exists():
+    if not lookup.exists(file := meeting.folder / "inheritances" / name):
         meeting.post("inheritances", name, inheritance.for_other_hosts(at_start))
     return Caller(str(Path.cwd()), str(file), time.time_ns(), keeps_cache=is_kept)
 

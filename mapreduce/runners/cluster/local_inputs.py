@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from dynamo.errors import RequestError
 from dynamo.store import Store
+from dynamo.system import lookup
 from mapreduce.data.inputs import hidden_files, lake_tables
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
@@ -54,7 +55,7 @@ def _is_local(path: str, is_in_store: Callable[[str], bool]) -> bool:
         raise RequestError(
             f"{path!r} can be read only once: store it first, as in `dynamo put - /input.txt`"
         )
-    is_here = os.path.lexists(path) or any(glob.iglob(path, recursive=True))  # noqa: PTH207
+    is_here = lookup.lexists(path) or any(glob.iglob(path, recursive=True))  # noqa: PTH207
     is_there = path.startswith("/") and is_in_store(path)
     if is_here and is_there:
         raise RequestError(
@@ -103,8 +104,8 @@ def group(path: str) -> Group:
         log.warning("%s: %s", path, lake_tables.warning(inputs[0].table_format))
     listed = {file.name or Path(path).name: file for file in inputs}
     files = {name: Path(file.path) for name, file in listed.items()}
-    if Path(path).is_file():
+    if lookup.is_file(path):
         return Group(None, files, listed)
-    folder, _ = split_glob(path, os.path.lexists)
+    folder, _ = split_glob(path, lookup.lexists)
     name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its name
     return Group(name, files, listed)

@@ -1,12 +1,12 @@
 """Asks the hosts of `mapreduce cluster` whether they see a job's files as its program does."""
 
 import contextlib
-import os
 import secrets
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from dynamo.system import lookup
 from mapreduce.cluster.allocation.rendezvous import SILENCE_S, Rendezvous, version_of
 from mapreduce.cluster.launch.processes import wait_for
 from mapreduce.data.inputs.local_files import LocalSource
@@ -66,7 +66,7 @@ def _copy_warnings(files: Sequence[Path], views: Sequence[tuple[str, _View]]) ->
 
 
 def _root(path: str) -> Path:
-    return Path(split_glob(path, os.path.lexists)[0]).absolute()
+    return Path(split_glob(path, lookup.lexists)[0]).absolute()
 
 
 def _first_file(path: str) -> Path | None:
@@ -87,7 +87,7 @@ def _marked(output: str) -> Iterator[dict[Path, str]]:
         yield {}
         return
     folder = Path(output.removeprefix(_FILE))
-    above = next(path for path in (folder, *folder.parents) if path.exists())
+    above = next(path for path in (folder, *folder.parents) if lookup.exists(path))
     with tempfile.NamedTemporaryFile(dir=above, prefix=".marker-") as marker:
         yield {Path(marker.name): f"the output {folder}"}
 

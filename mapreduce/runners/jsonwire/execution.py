@@ -21,7 +21,7 @@ from contextlib import asynccontextmanager, contextmanager
 from pathlib import Path
 from typing import IO, Any, BinaryIO
 
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from mapreduce.engine.processes import killing
 from mapreduce.engine.usercode.executables.piping import why_not
 from mapreduce.errors import ProgramFailed
@@ -158,7 +158,7 @@ class Executor:
 
         The `sort` command uses bounded memory, and spills to temporary files near the output.
         """
-        present = [file for file in task.input_files if Path(file).is_file()]
+        present = [file for file in task.input_files if lookup.is_file(file)]
         for missing in sorted(set(task.input_files) - set(present)):
             self._log(f"{missing} does not exist; it is sorted as an empty file")
         with scratch(Path(task.output_file)) as part:

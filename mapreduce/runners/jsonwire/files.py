@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from mapreduce.errors import JobError
 from mapreduce.runners.jsonwire import actions
 from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment
@@ -30,19 +30,19 @@ def make_var() -> None:
             f"the master would delete the folder {VAR.absolute()}, but {file.parent} contains a "
             "cluster's data: start the master in another folder"
         )
-    if VAR.is_symlink() or VAR.is_file():
+    if lookup.is_symlink(VAR) or lookup.is_file(VAR):
         VAR.unlink()
-    elif VAR.exists():
+    elif lookup.exists(VAR):
         shutil.rmtree(VAR)
     VAR.mkdir()
 
 
 def _find_server_file(top: Path) -> Path | None:
-    for folder, subfolders, names in os.walk(top):
-        paths = [Path(folder, name) for name in names]
+    for entry in lookup.tree(top):
+        paths = [] if lookup.is_dir(entry) else [entry]
         # A server whose folder is a link to another disk would start empty without that link.
-        for link in filter(Path.is_symlink, (Path(folder, name) for name in subfolders)):
-            paths += link.glob("*")
+        if lookup.is_symlink(entry):
+            paths += lookup.entries(entry)
         if file := next((path for path in paths if _SERVER_FILE.fullmatch(path.name)), None):
             return file
     return None
@@ -82,7 +82,7 @@ def input_files(folder: str) -> list[str]:
     """
     names = [name for name in sorted(os.listdir(folder)) if not name.startswith(".")]  # noqa: PTH208
     paths = (os.path.join(folder, name) for name in names)  # noqa: PTH118
-    files = [path for path in paths if Path(path).is_file()]
+    files = [path for path in paths if lookup.is_file(path)]
     for file in files:
         try:
             file.encode()
@@ -93,7 +93,7 @@ def input_files(folder: str) -> list[str]:
 
 def program(executable: str) -> str:
     """Return the absolute path of `executable` if it is a file, else its name for a PATH search."""
-    return os.path.abspath(executable) if Path(executable).is_file() else executable  # noqa: PTH100
+    return os.path.abspath(executable) if lookup.is_file(executable) else executable  # noqa: PTH100
 
 
 def copy(files: list[str], folder: Path) -> None:
@@ -107,11 +107,12 @@ def copy(files: list[str], folder: Path) -> None:
 def older(files: list[str], folder: Path) -> tuple[str, ...]:
     """Return the names of the outputs that an earlier job with more reducers left in `folder`."""
     current = {Path(file).name for file in files}
-    return tuple(sorted(path.name for path in folder.glob("input_*") if path.name not in current))
+    names = (path.name for path in lookup.entries(folder))
+    return tuple(name for name in names if name.startswith("input_") and name not in current)
 
 
 def _split_missing(files: list[str]) -> tuple[list[str], tuple[str, ...]]:
-    present = [file for file in files if Path(file).is_file()]
+    present = [file for file in files if lookup.is_file(file)]
     return present, tuple(sorted(set(files) - set(present)))
 
 

@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 from dynamo.errors import Conflict, RequestError
 from dynamo.options import PutOptions, ReadOptions
 from dynamo.store import Reading, Store, Written, check_key
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 
 _NAME_CHARACTERS = 200
 """The maximum length of a path component. Longer keys are divided into nested folders.
@@ -97,7 +97,8 @@ class FolderStore(Store):
             yield
 
     def _list(self, prefix: str, after: str, options: ReadOptions) -> Iterator[str]:
-        keys = (_key(path.relative_to(self._folder)) for path in self._folder.rglob("=*"))
+        paths = (path for path in lookup.tree(self._folder) if path.name.startswith("="))
+        keys = (_key(path.relative_to(self._folder)) for path in paths)
         return iter(sorted(key for key in keys if key.startswith(prefix) and key > after))
 
     def _write_file(self, path: Path, data: bytes) -> None:

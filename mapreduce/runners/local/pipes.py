@@ -20,6 +20,7 @@ from typing import BinaryIO, TextIO
 import msgspec
 
 from dynamo.store import MemoryStore
+from dynamo.system import lookup
 from mapreduce.data import outputs
 from mapreduce.data.codecs import archive_of, codec_of, packed_as
 from mapreduce.data.locations import STDIN, is_open_file
@@ -59,8 +60,8 @@ def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
 
 def _is_pipe(path: str) -> bool:
     if path == STDIN:
-        return not os.path.lexists(path)  # "-" may also be the name of a file
-    return is_open_file(path) or Path(path).is_fifo()
+        return not lookup.lexists(path)  # "-" may also be the name of a file
+    return is_open_file(path) or lookup.is_fifo(path)
 
 
 def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
@@ -111,7 +112,7 @@ def _is_stdin(path: str) -> bool:
         stdin = os.fstat(sys.stdin.buffer.fileno())
     except (AttributeError, OSError, TypeError, ValueError):  # stdin is None, closed or replaced
         return False
-    return Path(path).is_fifo() and os.path.samestat(Path(path).stat(), stdin)
+    return lookup.is_fifo(path) and os.path.samestat(Path(path).stat(), stdin)
 
 
 def _blocks(path: str) -> Generator[bytes, None, None]:

@@ -21,7 +21,7 @@ import msgspec
 import mapreduce.runners.spark.context as spark_context
 import mapreduce.runners.spark.tasks as spark_tasks
 from dynamo.store import MemoryStore
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs.parts import tag_for
@@ -258,7 +258,7 @@ def _add_file(spark: "SparkContext", path: Path) -> str:
     with path.open("rb") as file:
         name = hashlib.file_digest(file, "sha256").hexdigest()
     copy = Path(SparkFiles.getRootDirectory(), "side-files", name).absolute()
-    if not copy.exists():
+    if not lookup.exists(copy):
         copy.parent.mkdir(exist_ok=True)
         with atomic.replacing(copy) as partial:
             shutil.copy(path, partial)

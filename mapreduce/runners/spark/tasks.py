@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from dynamo.store import MemoryStore
+from dynamo.system import lookup
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.reject_limit import TooManyRejects, rejects_in
 from mapreduce.engine.plan.specs import ReduceTask, SideFile, SubjobSpec, Task, TaskSpec, slices_of
@@ -237,7 +238,7 @@ class _Attempt:
 def check_paths(output: str, task_spec: Task) -> None:
     """Raise `JobError` if this machine does not have the job's local files."""
     for path in (output, *(part.path for part in slices_of(task_spec) if part.source == "local")):
-        if path and not Path(path).exists():
+        if path and not lookup.exists(path):
             raise JobError(
                 f"{path} is missing on {socket.gethostname()}: if Spark runs on several machines, "
                 "use URLs (s3://, hdfs://, dynamo://), or a file system that all have mounted"
@@ -292,7 +293,7 @@ def _fetched(sides: Sequence[SideFile]) -> tuple[SideFile, ...]:
     fetched = []
     for side in sides:
         link = _process_folder() / side.path / side.name  # user code may look at the name
-        if not link.is_symlink():
+        if not lookup.is_symlink(link):
             link.parent.mkdir(exist_ok=True)
             link.symlink_to(SparkFiles.get(side.path))
         fetched.append(msgspec.structs.replace(side, path=str(link)))
