@@ -220,6 +220,15 @@ class Dispatcher:
                 return self.threads.call(records.save, self.store, record)
         return False
 
+    def save_later(self, name: str) -> None:
+        """Call `save` in the background, and repeat the call until the store accepts the record."""
+
+        def save() -> None:
+            with contextlib.suppress(DynamoError):
+                retry(lambda: self.save(name), is_outage, RESTART_S)
+
+        self.spawn(save)
+
     def save_end(self, record: JobRecord, write: Callable[[], object]) -> None:
         """Call `write` in a thread to store the end of a run, unless its job was removed.
 

@@ -1,8 +1,11 @@
 """Lets the runs that update one table commit one after the other.
 
-A run holds the table's *turn*, a lock, from before its commit is decided until its final record is
-stored. The turn itself need not be stored, because a new leader can infer it: a run holds the turn
-if its commit is decided and its record still says that it is running.
+A run holds the table's *turn*, a lock, from before its commit is decided until its cleanup has
+left the table. The turn does not last until the final record is stored, because on a full store
+that record may need the space of a run that waits for the turn.
+
+The turn itself need not be stored, because a new leader can infer it: a run holds the turn if its
+commit is decided and its record still says that it is running.
 """
 
 import gevent
@@ -44,6 +47,6 @@ class TableTurns:
         self._holders.append(run)
 
     def _holder(self, run: Run) -> Run | None:
-        self._holders = [r for r in self._holders if not r.is_closed]
+        self._holders = [r for r in self._holders if not r.is_swept]
         table = run.spec.output.rstrip("/")
         return next((r for r in self._holders if r.spec.output.rstrip("/") == table), None)

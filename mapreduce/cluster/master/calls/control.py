@@ -106,13 +106,29 @@ class Control(queries.Queries):
         return self._set_paused(name, False)
 
     def _set_paused(self, name: str, paused: bool) -> JobRecord:
-        record = self._checked_running(name)
-        self._records[name] = msgspec.structs.replace(record, paused=paused)
+        """Pause or resume a job, or raise and leave the job as it was.
+
+        This succeeds on a full store, because a user may pause a job in order to free space.
+        """
+        before = self._checked_running(name)
+        self._apply_pause(before, paused)
+        try:
+            self._dispatcher.save(name)
+        except DynamoError as error:
+            # Even a failed put may have reached a replica, so the record is saved in both cases.
+            self._dispatcher.save_later(name)
+            if not is_full(error):
+                record = self._records.get(name)
+                if record and record.run == before.run and not record.state.ended:
+                    self._apply_pause(record, before.paused)
+                raise
+        return self.record(name)
+
+    def _apply_pause(self, record: JobRecord, paused: bool) -> None:
+        self._records[record.name] = msgspec.structs.replace(record, paused=paused)
         # A run that is still being planned is not tracked yet, and reads `paused` later.
         if run := self._tracker.run(record.run):
             self._dispatcher.handle(RunEvent(run, lifecycle.Pause(paused)))
-        self._dispatcher.save(name)
-        return self.record(name)
 
     def remove_job(self, name: str, with_output: bool) -> str | None:
         """Delete a job that is not running, and optionally its output.

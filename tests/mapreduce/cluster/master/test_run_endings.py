@@ -5,7 +5,7 @@ from fsspec.implementations.memory import MemoryFileSystem
 from msgspec.structs import replace
 
 from dynamo import files
-from dynamo.errors import DynamoError
+from dynamo.errors import DynamoError, Unreachable
 from mapreduce.cluster import records
 from mapreduce.cluster.master.stored import saved_subjobs
 from mapreduce.engine.plan import store_keys
@@ -261,3 +261,43 @@ def test_first_tasks_of_a_job_with_reuse_continue_after_a_takeover(masters, stor
     term = take_over(masters)
     work_until(lambda: term.requests.record("wc").state is JobState.SUCCEEDED)
     assert len(maps()) == 1
+
+
+def test_pause_on_a_full_store_succeeds_and_is_stored_later(masters, store, monkeypatch):
+    monkeypatch.setattr("mapreduce.cluster.master.dispatcher.RESTART_S", 0.01)
+    start(term := masters.lead(), TaskServer(slots=1))
+    store.is_full = True
+    assert term.requests.pause_job("wc").paused
+    assert not term.requests.resume_job("wc").paused
+    assert term.requests.pause_job("wc").paused
+    assert term.requests.record("wc").map.waits
+    assert TaskServer(name="w2").report(term).run == ()
+    store.is_full = False
+    yield_until(lambda: records.read(store, "wc").paused, "the stored pause")
+
+
+def test_pause_that_reports_an_error_leaves_the_job_running(masters, store, monkeypatch):
+    def time_out(*_):
+        raise Unreachable("no node answers")
+
+    start(term := masters.lead(), TaskServer(slots=1))
+    monkeypatch.setattr(records, "save", time_out)
+    with pytest.raises(Unreachable):
+        term.requests.pause_job("wc")
+    assert not term.requests.record("wc").paused
+    worker = TaskServer(name="w2")
+    yield_until(lambda: worker.report(term).run, "the second task")
+
+
+def test_append_that_has_ended_on_a_full_store_lets_the_next_append_commit(masters, store):
+    term, worker = masters.lead(), TaskServer(slots=4)
+    names = "first", "second"
+    for name in names:
+        start(term, worker, name, append=True)
+    outcomes = [ended(store, attempt, TEXT) for attempt in worker.running]
+    assert len(outcomes) == 4
+    store.is_full = True
+    worker.report(term, *outcomes)
+    for name in names:
+        yield_until(lambda name=name: term.requests.record(name).state.ended, f"the end of {name}")
+        assert "is full" in term.requests.record(name).error
