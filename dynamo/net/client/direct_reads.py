@@ -17,10 +17,10 @@ import msgspec
 
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.hedged_requests import MIN_WAIT_S
-from dynamo.net.client.node_choice import candidates_for
+from dynamo.net.client.node_choice import candidates_for, is_arriving
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.traffic import Traffic
-from dynamo.protocol.messages import Get, GetReply, Message
+from dynamo.protocol.messages import Get, GetReply, Message, Progress
 from dynamo.values.versions import without_values
 
 COORDINATED_EVERY = 20
@@ -29,6 +29,8 @@ MAX_OPEN = 8
 """The number of unfinished operations above which a client is too busy for direct reads."""
 MAX_EXTRA_DELAY_S = 0.005
 """An owner is not asked if its round trip exceeds those of R other owners by more than this."""
+VALUE_WAIT_S = 2 * MIN_WAIT_S
+"""How long the owner that sends the value may be silent. The value may be large."""
 MIN_REST_S = 0.25
 MAX_REST_S = 10.0
 """The bounds of the time for which an owner is not asked after it was slow or refused.
@@ -71,7 +73,8 @@ class DirectReads:
         self._replies: dict[str, GetReply | None] = {}
         self._gets = count()
         self._turns = count()
-        self._began_at = -math.inf
+        self._heard_at = -math.inf
+        """When the read in progress began, or one of its replies was last seen arriving."""
         self._rests: dict[str, _Rest] = {}
 
     def begin(self, operation: Operation, unfinished: Collection[Operation], now: float) -> bool:
@@ -82,7 +85,7 @@ class DirectReads:
         get = operation.request
         if type(get) is not Get or len(get.keys) > 1 or get.n or get.round or self.id:
             return False
-        # Bulk values may take so long that they would be fetched again through a coordinator.
+        # Bulk values are large, and are fetched twice if the owners disagree.
         if operation.traffic is Traffic.BULK or not _is_solitary(operation, unfinished):
             return False
         if next(self._gets) % COORDINATED_EVERY == 0:
@@ -97,7 +100,7 @@ class DirectReads:
         asked = (first, *(others[turn:] + others[:turn])[: r - 1])
         self.id = self._next_id()
         self._operation = operation
-        self._began_at = now
+        self._heard_at = now
         self._replies = dict.fromkeys(asked)
         request = msgspec.structs.replace(get, id=self.id, asked=asked)
         for node in asked:
@@ -118,6 +121,9 @@ class DirectReads:
 
     def on_reply(self, node: str, reply: Message | None, now: float) -> None:
         """Record an owner's reply, or None for a lost request. Finish when all have answered."""
+        if type(reply) is Progress:
+            self._operation.on_progress(now)
+            return
         if not isinstance(reply, GetReply) or not reply.siblings:
             self._give_up([node], now)
             return
@@ -134,11 +140,18 @@ class DirectReads:
             self._hand_over([self._operation])
 
     def check(self, now: float) -> None:
-        """Give up the read in progress if an owner is slow."""
-        if self.id and now - self._began_at > MIN_WAIT_S:
-            silent = [node for node, reply in self._replies.items() if reply is None]
-            self._operation.tried.add(silent[0])  # so that another node coordinates the get
-            self._give_up(silent, now)
+        """Give up the read in progress if an owner is slow, unless a reply is arriving."""
+        if not self.id:
+            return
+        silent = [node for node, reply in self._replies.items() if reply is None]
+        lacks_only_value = silent == list(self._replies)[:1]
+        if now - self._heard_at <= (VALUE_WAIT_S if lacks_only_value else MIN_WAIT_S):
+            return
+        if is_arriving(self.id, silent, self._nodes):
+            self._heard_at = now  # the other replies may be queued behind that one
+            return
+        self._operation.tried.add(silent[0])  # so that another node coordinates the get
+        self._give_up(silent, now)
 
     def _give_up(self, failed_nodes: list[str], now: float) -> None:
         self.id = None

@@ -1,6 +1,6 @@
 """Chooses the node to which a client sends a request."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.hedged_requests import HedgedRequests
@@ -51,6 +51,12 @@ def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) 
     else:
         candidates = [node for node in usable if node in owners]
     return candidates or (usable if forwards else [])
+
+
+def is_arriving(id: int, asked: Iterable[str], nodes: RingRefresh) -> bool:
+    """Return whether a reply to the request `id` may be arriving from one of the `asked` nodes."""
+    links = nodes.links
+    return any(links[node].is_receiving(id) for node in asked if node in links)
 
 
 def choose(

@@ -37,7 +37,7 @@ from dynamo.net.client.batches import CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation, Outcome, share_of
 from dynamo.net.client.direct_reads import DirectReads
 from dynamo.net.client.hedged_requests import BURST, HedgedRequests
-from dynamo.net.client.node_choice import candidates_for, choose
+from dynamo.net.client.node_choice import candidates_for, choose, is_arriving
 from dynamo.net.client.presence import Presence
 from dynamo.net.client.ring_refresh import RingRefresh
 from dynamo.net.client.write_window import WriteWindow
@@ -284,6 +284,8 @@ class Router:
         """Send the oldest operations to a second node, if they have waited unusually long."""
         racing = (op for op in self._open.values() if op.may_race and not self._may_wait(op))
         for operation in list(islice(racing, BURST)):
+            if is_arriving(operation.request.id, operation.asked, self._ring_refresh):
+                continue
             [asked_at] = operation.asked.values()
             owners = candidates_for(operation, self._ring_refresh, forwards=False)
             nodes = self._second.quick(owners, now)

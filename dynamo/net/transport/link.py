@@ -33,6 +33,7 @@ import dynamo.release as release
 from dynamo.errors import CorruptData, DynamoError, Overloaded, RequestError, Unreachable
 from dynamo.net import wire
 from dynamo.net.identity import Incompatible, other_node, refused
+from dynamo.net.transport import tcp
 from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolved
 from dynamo.net.transport.queue import EnvelopeQueue
 from dynamo.net.transport.sockets import SocketContext
@@ -55,6 +56,8 @@ PROGRESS_S = 0.25
 """The interval between `Progress` reports for the pending requests during a slow transfer."""
 PROGRESS_REQUESTS = 2000
 """How many of the oldest requests receive a `Progress` report. A full queue would cost too much."""
+STALL_S = 0.25
+"""How long an answer that has begun to arrive may pause, and still count as arriving."""
 IN_FLIGHT_LIMIT_BYTES = 128 << 20
 """Size of the unanswered requests above which no more are sent."""
 SILENCE_S = 2.0
@@ -158,6 +161,8 @@ class Link:
         self._patience = Patience()
         self._heard_at = self._reported_at = self._longest_silence_s = 0.0
         """The current exchange's last activity, last progress report and longest silence."""
+        self._began_at = math.inf
+        """When the current exchange began, or infinity between exchanges."""
         self._me = me
         self._on_replies = on_replies
         self._on_lost = on_lost
@@ -227,6 +232,17 @@ class Link:
     def has_queued(self, id: int) -> bool:
         """Return whether the request with this id is still waiting to be sent."""
         return id in self._waiting
+
+    def is_receiving(self, id: int) -> bool:
+        """Return whether an answer is arriving that may contain the reply to this request.
+
+        ZeroMQ shows only whole messages and parts, so the kernel is asked too.
+        """
+        if id not in self._open or self._connection is None:
+            return False
+        now = time.monotonic()
+        heard_at = max(self._heard_at, now - tcp.quiet_s(self._connection.fd) - tcp.KERNEL_TICK_S)
+        return heard_at > max(self._began_at, now - STALL_S)
 
     def close(self) -> None:
         self._greenlet.kill()
@@ -328,11 +344,12 @@ class Link:
         encoded = self._encode(batch)
         min_silence_s = SILENCE_S if self._silence_s is None else self._silence_s
         timeout_s = HOLD_S + max(min_silence_s, self._patience.expected_s)
-        began_at = self._heard_at = self._reported_at = time.monotonic()
+        began_at = self._began_at = self._heard_at = self._reported_at = time.monotonic()
         self._longest_silence_s = 0.0
         try:
             answer = connection("exchange", encoded, timeout_s=timeout_s, protocols=self._protocols)
         finally:  # record timeouts too, so that the adaptive timeout grows after them
+            self._began_at = math.inf
             self._end_silence()
             self._patience.took(self._longest_silence_s)
         frame = wire.decode(answer)

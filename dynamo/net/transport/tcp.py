@@ -1,11 +1,18 @@
 """Direct access to the TCP connections beneath ZeroMQ, for operations that its API lacks."""
 
+import math
 import os
 import select
 import socket
+import sys
 
 PROBE_S = 60.0
 """The maximum interval between keepalive probes, because routers forget idle connections."""
+KERNEL_TICK_S = 0.01
+"""The maximum error of `quiet_s`."""
+
+_LAST_DATA_RECEIVED = slice(52, 56)
+"""The position of `tcpi_last_data_recv`, in milliseconds, in Linux's `struct tcp_info`."""
 
 
 def duplicate(fd: int) -> socket.socket:
@@ -31,6 +38,23 @@ def ends_of(fd: int) -> tuple[object, object] | None:
             return connection.getsockname(), connection.getpeername()
     except OSError:
         return None
+
+
+def quiet_s(fd: int) -> float:
+    """Return how long ago the connection `fd` last received data, or infinity if that is unknown.
+
+    Only Linux tells, and only for TCP connections.
+    """
+    if sys.platform != "linux":
+        return math.inf
+    try:
+        with duplicate(fd) as connection:
+            info = connection.getsockopt(
+                socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA_RECEIVED.stop
+            )
+    except OSError:
+        return math.inf
+    return int.from_bytes(info[_LAST_DATA_RECEIVED], sys.byteorder) / 1000
 
 
 def keep_alive(connection: socket.socket, timeout_s: float) -> None:

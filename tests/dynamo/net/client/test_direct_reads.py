@@ -30,7 +30,13 @@ class Reader:
             r=2,
             favourites=self.owners,
             links={
-                name: SimpleNamespace(up=True, idle=True, round_trip_s=0.0, send=self._send)
+                name: SimpleNamespace(
+                    up=True,
+                    idle=True,
+                    round_trip_s=0.0,
+                    send=self._send,
+                    is_receiving=lambda id: False,
+                )
                 for name in world.machines
             },
         )
@@ -94,6 +100,15 @@ def test_direct_reads_back_off_from_an_unresponsive_replica():
     for outcome in "handed over", (), "handed over":
         reader.world.clock.run(for_s=1.1 * direct_reads.MIN_REST_S)
         assert reader.get(1) == [outcome]
+
+
+def test_direct_read_waits_for_a_reply_that_is_arriving():
+    reader = Reader()
+    first = reader.world.machines[reader.owners[0]]
+    first.pause()
+    reader.world.clock.after(1.0, first.resume)
+    reader.nodes.links[first.name].is_receiving = lambda id: True
+    assert reader.get(2) == ["not begun", ()]
 
 
 @pytest.mark.parametrize("state", [{"idle": False}, {"round_trip_s": 0.3}])

@@ -49,6 +49,7 @@ class Nodes:
                 unanswered=0,
                 send=self._send,
                 has_queued=lambda id: False,
+                is_receiving=lambda id: False,
             )
             for name in RING.members
         }
@@ -152,6 +153,16 @@ def test_slow_get_is_hedged_and_the_slow_node_is_avoided_for_a_while(nodes):
     nodes.wait(hedged_requests.AVOID_S)
     nodes.get()
     assert nodes.asked == ["n1", "n1"]
+
+
+def test_get_is_not_hedged_while_its_reply_is_arriving(nodes):
+    nodes.get()
+    nodes.links["n1"].is_receiving = lambda id: True
+    nodes.wait(0.2)
+    assert nodes.asked == ["n1"]
+    nodes.links["n1"].is_receiving = lambda id: False
+    nodes.wait(0.05)
+    assert nodes.asked == ["n1", "n2"]
 
 
 def test_hedged_requests_are_limited_when_all_nodes_are_slow(nodes):

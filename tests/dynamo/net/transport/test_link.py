@@ -3,6 +3,7 @@
 import errno
 import gc
 import socket
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -16,9 +17,10 @@ from dynamo.net import wire
 from dynamo.net.transport import link, queue, rpc
 from dynamo.net.transport.link import Link, PeerStopped, Prepare
 from dynamo.net.transport.sockets import SocketContext
-from dynamo.protocol.messages import Envelope, Progress, StoreCopiesReply
+from dynamo.protocol.messages import Envelope, GetReply, Progress, StoreCopiesReply
 from dynamo.values import versions
 from mapreduce.cluster.launch.ports import free_ports
+from tests.dynamo.net.tunnel import Tunnel
 from tests.dynamo.protocol.records import store_copies
 from tests.support.waiting import stall, yield_until
 
@@ -325,3 +327,28 @@ def test_link_recovers_after_running_out_of_sockets(
     yield_until(lambda: caller.link.up, "the next try")
     caller.send(2)
     yield_until(lambda: caller.replies == [2], "the answer")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports when data last arrived")
+def test_link_notices_an_answer_that_is_arriving_in_one_piece(server: Server) -> None:
+    copy = versions.update(versions.EMPTY, None, "a", bytes(90_000), 1.0)
+    with Tunnel(server.address) as tunnel:
+        caller = Caller(tunnel.address)
+        try:
+            caller.send(1)
+            yield_until(lambda: caller.replies == [1], "the first reply")
+            server.may_answer.clear()
+            server.answers = lambda requests: wire.encode(
+                wire.Frame("n2", 0, [requests[0].reply(GetReply(2, (copy,), ()))])
+            )
+            caller.send(2)
+            yield_until(lambda: [2] in server.frames, "the second request")
+            assert not caller.link.is_receiving(2)
+            tunnel.bytes_per_s = 200_000
+            server.may_answer.set()
+            yield_until(lambda: caller.link.is_receiving(2), "the first bytes")
+            assert not caller.link.is_receiving(3)
+            yield_until(lambda: 2 in caller.replies, "the last bytes")
+            assert not caller.link.is_receiving(2)
+        finally:
+            caller.close()
