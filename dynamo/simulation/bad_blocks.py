@@ -59,4 +59,4 @@ class BadBlocks:
         end = min([stop, *(first for first, last in self.ranges if start <= last)])
         yield from (item for item in items if item[0] < end)
         if end < stop:
-            raise CorruptData("block checksum mismatch")
+            raise CorruptData(f"block checksum mismatch in the block that begins at {end!r}")
