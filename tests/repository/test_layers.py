@@ -22,7 +22,7 @@ STORE = named(
     "dynamo",
     """release errors system sizes crc asgi addresses host_names own_keys foreign keyfiles inifile
     config values disk protocol arguments options store update users files manifest fencing backup
-    simulation net file_system s3""",
+    net simulation file_system s3""",
 )
 FEATURES = (
     "mapreduce.features",
@@ -86,6 +86,10 @@ USED_ONLY_IN = {
 
 PURE = (
     *named("dynamo", "values protocol"),
+    *named(
+        "dynamo.net.client",
+        "batches direct_reads hedged_requests node_choice router write_window",
+    ),
     *named("mapreduce", "engine.scheduling features.diagnostics.stragglers"),
     *named(
         "mapreduce.engine.runs",

@@ -2,7 +2,6 @@
 
 import logging
 import math
-import random
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -13,6 +12,7 @@ from gevent import GreenletExit
 from dynamo.errors import DynamoError, OutcomeUnknown, Overtaken
 from dynamo.net import wire
 from dynamo.net.client.put_order import STEP_S, KeyOrder
+from dynamo.net.client.surroundings import Clock
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport.failures import failure
 from dynamo.protocol.messages import (
@@ -112,10 +112,9 @@ class Operation:
         self.is_moving = False
         """Whether progress was reported: the request is on a slow link, or waits as bulk work."""
         self.deadline = math.inf
-        """When the operation times out. The router sets this, so earlier delays don't count."""
-        now = time.monotonic()
-        self.ends_by = now + MAX_REQUEST_S
-        self.began_at = began_at or now
+        """When the operation times out. Delays before `start` don't count."""
+        self.ends_by = math.inf
+        self.began_at = began_at
         """The monotonic start time. For a put, it is taken just before the put's timestamp."""
         self.keeps_time = keeps_time
         """Whether the put's timestamp is fixed, so neither a retry nor a batch may advance it."""
@@ -149,6 +148,12 @@ class Operation:
         """When a postponed operation is retried, including on the nodes already tried."""
         self.weight = wire.estimated_bytes(Envelope("", "", request))
         self.call: Call[Any]
+
+    def start(self, now: float) -> None:
+        """Start the timeout, when the router receives the operation."""
+        self.began_at = self.began_at or now
+        self.deadline = now + self.timeout_s
+        self.ends_by = now + MAX_REQUEST_S
 
     @property
     def is_large(self) -> bool:
@@ -259,25 +264,28 @@ class Operation:
             renewed = min(now + self.timeout_s, self.ends_by)
             self.deadline = max(self.deadline, renewed)
 
-    def next_round(self, reply: PutReply, id: int) -> bool:
+    def next_round(
+        self, reply: PutReply, id: int, clock: Clock, chance: Callable[[], float]
+    ) -> bool:
         """Handle a reply to a put that met a later timestamp, and return whether to send again.
 
         If so, `self.request` is now the next request, with the given `id`.
         """
         put: Put = self.request  # type: ignore[assignment]
-        wall = time.time()
-        age_s = time.monotonic() - self.began_at
+        wall = clock.time()
+        now = clock.monotonic()
+        age_s = now - self.began_at
         if self.was_delayed and any(write.age_s <= age_s for write in reply.overtakers):
             # A repetition keeps its timestamp. A later one could order the put after writes
             # that really followed it.
             put = repeated(put)
         if self.overtaken is None:
-            self.overtaken = OvertakenPut(self.began_at, random.random, self.keeps_time), reply
+            self.overtaken = OvertakenPut(self.began_at, chance, self.keeps_time), reply
         rounds, _ = self.overtaken
         rounds.sent_at = self.sent_at
         writers = {write.key: self.writer_of(write.key) for write in reply.overtakers}
         rounds.followed = {key for key, writer in writers.items() if writer.is_followed}
-        following = rounds.next_round(put, reply, time.monotonic(), wall)
+        following = rounds.next_round(put, reply, now, wall)
         for write in reply.overtakers:
             if order := writers[write.key].orders.get(write.key):
                 order.note(rounds.later_than(write.written_at, wall))

@@ -29,9 +29,9 @@ from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
 from dynamo.net.client.calls import NO_ORDERS, Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.flow_control import FIRST_KEYS, Window, WindowCall, WindowSender
+from dynamo.net.client.hub_router import HubRouter
 from dynamo.net.client.put_order import KeyOrder
 from dynamo.net.client.round_errors import NAME
-from dynamo.net.client.router import Router
 from dynamo.net.client.session import Session, Sessions
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport import probe
@@ -145,7 +145,7 @@ class Client(Store):
         return self._sessions.here().hub
 
     @property
-    def _router(self) -> Router:
+    def _router(self) -> HubRouter:
         return self._sessions.here().router
 
     @property

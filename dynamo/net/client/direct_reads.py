@@ -18,7 +18,7 @@ import msgspec
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.hedged_requests import MIN_WAIT_S
 from dynamo.net.client.node_choice import candidates_for, is_arriving
-from dynamo.net.client.ring_refresh import RingRefresh
+from dynamo.net.client.surroundings import Nodes
 from dynamo.net.traffic import Traffic
 from dynamo.protocol.messages import Get, GetReply, Message, Progress
 from dynamo.values.versions import without_values
@@ -57,7 +57,7 @@ class DirectReads:
     def __init__(
         self,
         client_id: str,
-        nodes: RingRefresh,
+        nodes: Nodes,
         next_id: Callable[[], int],
         settle: Callable[[int, Message], None],
         hand_over: Callable[[list[Operation]], None],

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.hedged_requests import HedgedRequests
-from dynamo.net.client.ring_refresh import RingRefresh
+from dynamo.net.client.surroundings import Nodes
 from dynamo.protocol.messages import Envelope, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200
@@ -23,7 +23,7 @@ def _keeps_order(operation: Operation) -> bool:
     return isinstance(operation.request, Put) and bool(operation.request.condition)
 
 
-def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) -> list[str]:
+def candidates_for(operation: Operation, nodes: Nodes, *, forwards: bool) -> list[str]:
     """Return the nodes that are up and have not yet been asked, best first.
 
     These are owners of the key. If no owner is left and `forwards` is set, they are the other
@@ -53,7 +53,7 @@ def candidates_for(operation: Operation, nodes: RingRefresh, *, forwards: bool) 
     return candidates or (usable if forwards else [])
 
 
-def is_arriving(id: int, asked: Iterable[str], nodes: RingRefresh) -> bool:
+def is_arriving(id: int, asked: Iterable[str], nodes: Nodes) -> bool:
     """Return whether a reply to the request `id` may be arriving from one of the `asked` nodes."""
     links = nodes.links
     return any(links[node].is_receiving(id) for node in asked if node in links)
@@ -61,7 +61,7 @@ def is_arriving(id: int, asked: Iterable[str], nodes: RingRefresh) -> bool:
 
 def choose(
     operation: Operation,
-    nodes: RingRefresh,
+    nodes: Nodes,
     second: HedgedRequests,
     chosen: Mapping[str, Sequence[Envelope]],
     now: float,

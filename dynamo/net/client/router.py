@@ -9,24 +9,20 @@
 A compare-and-set's Paxos round is not resent after a lost reply or a missing quorum, because the
 owners may have promised its ballot already. `dynamo.net.client.rounds` tries a new ballot instead.
 
-Everything here runs in the client's hub, the thread that owns the sockets.
+The router only decides. Its driver supplies the clock, the links and the random numbers
+(`dynamo.net.client.surroundings`), and calls it from one thread.
 """
 
 import logging
-import time
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable
 from concurrent.futures import Future
-from itertools import count, islice
-from random import SystemRandom
+from itertools import islice
 from typing import Any
 
-import gevent
-import gevent.event
 import msgspec
 
 from dynamo.errors import (
     DynamoError,
-    NotPermitted,
     OutcomeUnknown,
     Overloaded,
     RequestError,
@@ -38,15 +34,11 @@ from dynamo.net.client.calls import Call, Operation, Outcome, share_of
 from dynamo.net.client.direct_reads import DirectReads
 from dynamo.net.client.hedged_requests import BURST, HedgedRequests
 from dynamo.net.client.node_choice import candidates_for, choose, is_arriving
-from dynamo.net.client.presence import Presence
-from dynamo.net.client.ring_refresh import RingRefresh
+from dynamo.net.client.surroundings import Clock, Nodes
 from dynamo.net.client.write_window import WriteWindow
 from dynamo.net.traffic import Traffic
-from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.failures import closest
 from dynamo.net.transport.link import NotSent
-from dynamo.net.transport.sockets import SocketContext
-from dynamo.net.transport.supervision import supervised
 from dynamo.protocol.messages import (
     ClientRequest,
     Envelope,
@@ -67,50 +59,41 @@ RETRY_S = 0.5
 """Delay before an operation that no owner could carry out is tried on all of them again."""
 TICK_S = 0.05
 """Interval at which deadlines are checked and unrouted operations are tried again."""
-PAUSE_S = 1.0
-"""The most time between two ticks that counts towards timeouts.
-
-A longer gap means that the process was stopped, as by Ctrl-Z, and could not receive replies.
-"""
 IN_FLIGHT_LIMIT_BYTES = 512 << 20
 """The maximum total size of a client's unfinished asynchronous calls. Further calls are refused.
 
 Blocking calls need no limit, because each has a waiting thread that holds its values anyway.
 """
-FIRST_BATCH_ID = 1 << 62
-"""Request ids of the router's own batches and later rounds start here; the client's are lower."""
 GRACE_S = 1.0
 """How much earlier than the caller a node times out, at most, so that its error arrives in time."""
 
 _DECLINED = (ErrorReason.OVERLOADED, ErrorReason.OVERDUE)
-_random = SystemRandom()
 
 
 class Router:
-    """Sends, retries and times out the operations of one client."""
+    """Sends, retries and times out the operations of one client.
+
+    Args:
+        chance: Returns a random number from 0 to 1.
+        next_id: Returns ever higher request ids that the client's calls don't use.
+        wake: Asks the driver to call `route` soon, after any further calls that are waiting.
+    """
 
     def __init__(
         self,
         client_id: str,
-        seeds: Sequence[str],
-        prefer: str | None,
-        context: SocketContext,
-        relay: str = "",
+        nodes: Nodes,
+        clock: Clock,
+        chance: Callable[[], float],
+        next_id: Callable[[], int],
+        wake: Callable[[], None],
     ) -> None:
         self._client_id = client_id
-        self._ring_refresh = RingRefresh(
-            client_id,
-            seeds,
-            prefer,
-            self._on_replies,
-            self._on_lost,
-            self._on_ring_change,
-            self._on_unexpected,
-            self._prepare,
-            context,
-            relay,
-        )
-        self.presence = Presence(client_id, self._ring_refresh, context, relay)
+        self._nodes = nodes
+        self._clock = clock
+        self._chance = chance
+        self._next_id = next_id
+        self._wake = wake
         self._open: dict[int, Operation] = {}
         """All unfinished operations, by request id."""
         self._async_bytes = 0
@@ -122,29 +105,18 @@ class Router:
         self._has_warned_of_n = False
         self._arrived: list[Operation] = []
         """New operations since the router last ran; they are sent together."""
-        self._next_id = count(FIRST_BATCH_ID).__next__
-        self._direct = DirectReads(
-            client_id, self._ring_refresh, self._next_id, self._settle, self._send
-        )
-        self._work = gevent.event.Event()
+        self._direct = DirectReads(client_id, self._nodes, self._next_id, self._settle, self._send)
         self._closed = ""
         """The reason why the router was closed, or "" while it is open."""
-        self._greenlets = [supervised(run, self._on_unexpected) for run in (self._tick, self._run)]
 
     @property
     def known(self) -> tuple[Ring, int] | None:
         """The ring and the cluster's n; None until a node has returned them. Thread-safe."""
-        return self._ring_refresh.known
-
-    @property
-    def round_trip_s(self) -> float:
-        """The round-trip time to the most distant node in use. Thread-safe."""
-        links = self._ring_refresh.links.copy()
-        return max([link.round_trip_s for link in links.values()], default=0.0)
+        return self._nodes.known
 
     def has_application(self) -> bool:
         """Return whether a node recently reported application traffic. This is thread-safe."""
-        return time.monotonic() < self._ring_refresh.application_until
+        return self._clock.monotonic() < self._nodes.application_until
 
     def _may_wait(self, operation: Operation) -> bool:
         """Return whether nodes may delay the operation, as bulk work, for an application's sake."""
@@ -152,7 +124,7 @@ class Router:
 
     def reachable_members(self) -> dict[str, str]:
         """Return the address of each member that is not known to be down, by name."""
-        return {name: link.address for name, link in self._ring_refresh.links.items() if link.up}
+        return {name: link.address for name, link in self._nodes.links.items() if link.up}
 
     def dispatch(self, call: Call[Any]) -> None:
         """Queue the operations of `call`; each is sent to the node that suits it best."""
@@ -168,14 +140,14 @@ class Router:
                 operation.call.settle(operation, error)
             return
         self._async_bytes += weight
-        now = time.monotonic()
+        now = self._clock.monotonic()
         for operation in call.operations:
-            operation.deadline = now + operation.timeout_s
+            operation.start(now)
             if operation.orders:
                 operation.take_turn(self._next_id())
             self._open[operation.request.id] = operation
         self._arrived += call.operations
-        self._work.set()
+        self._wake()
 
     def async_puts(self) -> dict[Future[Any], str]:
         """Return the future of each unfinished `put_async`, mapped to its key."""
@@ -183,14 +155,6 @@ class Router:
             op for op in self._caller_operations() if op.call.is_async and type(op.request) is Put
         ]
         return {put.call.future: put.key for put in puts}
-
-    def has_async_calls(self) -> bool:
-        """Return whether there are unfinished asynchronous calls that are certain to end.
-
-        In a program patched by gevent, an exception from a signal handler may have killed the
-        greenlet that times them out. Waiting for them could then hang.
-        """
-        return self._async_bytes > 0 and all(self._greenlets)
 
     def fail_calls(self, reason: str, but: Container[Future[Any]]) -> None:
         for operation in [op for op in self._caller_operations() if op.call.future not in but]:
@@ -203,44 +167,17 @@ class Router:
     def _caller_operations(self) -> list[Operation]:
         return [op for op in self._open.values() if not isinstance(op, CoalescedOperation)]
 
-    def close(self, reason: str) -> None:
-        """Fail all waiting and later calls with `reason`, and close the connections."""
-        self._closed = reason
-        for greenlet in self._greenlets:
-            greenlet.kill()
-        for id in list(self._open):
-            self._settle(id, Unreachable(reason))
-        self.presence.close()
-        self._ring_refresh.close()
-
-    def _on_unexpected(self, error: BaseException, node: str | None = None) -> None:
-        """Fail the calls that an unexpected error may have left half-handled.
-
-        If the link to `node` raised the error, calls that wait for other nodes are not affected.
-        """
-        for operation in list(self._open.values()):
-            asked = self._open.get(operation.sent_as, operation).asked
-            if node is None or asked.keys() <= {node}:
-                what = f"{operation.name} of {operation.key!r}"
-                failure = Unreachable(f"{what} met an unexpected error in this client: {error!r}")
-                failure.__cause__ = error
-                self._settle(operation.request.id, failure)
-
-    def _run(self) -> None:
-        while True:
-            self._work.wait()
-            self._work.clear()
-            arrived = [op for op in self._arrived if op.request.id in self._open]
-            self._arrived = []
-            unfinished = self._open.values()
-            if len(arrived) != 1 or not self._direct.begin(
-                arrived[0], unfinished, time.monotonic()
-            ):
-                self._send(self._coalesced(self._window.admit(arrived)))
+    def route(self) -> None:
+        """Send the operations that have arrived, and the puts that now fit into the window."""
+        arrived = [op for op in self._arrived if op.request.id in self._open]
+        self._arrived = []
+        now = self._clock.monotonic()
+        if len(arrived) != 1 or not self._direct.begin(arrived[0], self._open.values(), now):
+            self._send(self._coalesced(self._window.admit(arrived)))
 
     def _coalesced(self, arrived: Iterable[Operation]) -> Iterable[Operation]:
         """Merge new operations into batches where possible, and register those batches."""
-        known = self._ring_refresh.known
+        known = self._nodes.known
         if known is None:
             return arrived
         operations = list(coalesce(arrived, *known, self._next_id))
@@ -250,9 +187,9 @@ class Router:
 
     def _send(self, operations: Iterable[Operation]) -> None:
         by_node: dict[str, list[Envelope]] = {}
-        now = time.monotonic()
+        now = self._clock.monotonic()
         for operation in operations:
-            node = choose(operation, self._ring_refresh, self._second, by_node, now)
+            node = choose(operation, self._nodes, self._second, by_node, now)
             if node is None:
                 self._postpone(operation, RETRY_S if operation.failed or operation.refusal else 0.0)
             else:
@@ -264,7 +201,7 @@ class Router:
                 envelope = Envelope(self._client_id, node, operation.request)
                 by_node.setdefault(node, []).append(envelope)
         for node, envelopes in by_node.items():
-            self._ring_refresh.links[node].send(envelopes)
+            self._nodes.links[node].send(envelopes)
 
     def _warn_if_capped(self, n: int) -> None:
         if self.known and n > self.known[1] and not self._has_warned_of_n:
@@ -277,41 +214,26 @@ class Router:
             )
 
     def _postpone(self, operation: Operation, for_s: float) -> None:
-        operation.again_at = time.monotonic() + for_s
+        operation.again_at = self._clock.monotonic() + for_s
         self._unrouted.append(operation)
 
     def _send_hedged_requests(self, now: float) -> None:
         """Send the oldest operations to a second node, if they have waited unusually long."""
         racing = (op for op in self._open.values() if op.may_race and not self._may_wait(op))
         for operation in list(islice(racing, BURST)):
-            if is_arriving(operation.request.id, operation.asked, self._ring_refresh):
+            if is_arriving(operation.request.id, operation.asked, self._nodes):
                 continue
             [asked_at] = operation.asked.values()
-            owners = candidates_for(operation, self._ring_refresh, forwards=False)
+            owners = candidates_for(operation, self._nodes, forwards=False)
             nodes = self._second.quick(owners, now)
             if nodes and self._second.spend(nodes[0], now - asked_at):
                 operation.asked[nodes[0]] = now
                 operation.was_delayed = True
                 request = Envelope(self._client_id, nodes[0], operation.request)
-                self._ring_refresh.links[nodes[0]].send([request])
+                self._nodes.links[nodes[0]].send([request])
 
-    def _tick(self) -> None:
-        now = time.monotonic()
-        while True:
-            gevent.sleep(TICK_S)
-            before = now
-            now = time.monotonic()
-            if (paused_s := now - before - PAUSE_S) > 0:
-                for op in self._open.values():
-                    op.deadline = min(op.deadline + paused_s, now + op.timeout_s)
-            self._check(now)
-
-    def _check(self, now: float) -> None:
-        """Time out operations at their deadline; try unrouted and slow ones again."""
-        if refused := self._ring_refresh.refused:
-            kind = NotPermitted if isinstance(refused, KeyRefused) else Unreachable
-            for id in list(self._open):
-                self._settle(id, kind(str(refused)))
+    def tick(self, now: float) -> None:
+        """Time out operations, and retry unrouted and slow ones. Call this every `TICK_S`."""
         for operation in [op for op in self._open.values() if op.deadline <= now]:
             if self._window.holds(operation):
                 operation.renew(self._window.progress_at)
@@ -322,7 +244,7 @@ class Router:
         if self._second.has_budget:
             self._send_hedged_requests(now)
 
-    def _on_ring_change(self) -> None:
+    def on_ring_change(self) -> None:
         """Retry the operations that were waiting for a node.
 
         The first ring also restarts their timeouts, because fetching it over a slow link may
@@ -331,11 +253,11 @@ class Router:
         if not self._has_ring:
             self._has_ring = True
             for operation in self._unrouted:
-                operation.renew(time.monotonic())
+                operation.renew(self._clock.monotonic())
         self._send_unrouted()
 
     def _send_unrouted(self) -> None:
-        now = time.monotonic()
+        now = self._clock.monotonic()
         unrouted = [op for op in self._unrouted if op.request.id in self._open]
         self._unrouted = [op for op in unrouted if op.again_at > now]
         due = [op for op in unrouted if op.again_at <= now]
@@ -353,7 +275,7 @@ class Router:
             return
         self._window.release(operation)
         if self._window.waiting:
-            self._work.set()
+            self._wake()
         if operation.orders:
             self._end_turn(operation, outcome)
         else:
@@ -402,7 +324,7 @@ class Router:
                 f"{what} was not sent within {operation.timeout_s:g} s: earlier puts of this "
                 "client are still in progress; use fewer callers, or a longer timeout"
             )
-        for link in self._ring_refresh.links.values():
+        for link in self._nodes.links.values():
             if link.has_queued(operation.sent_as):
                 return Overloaded(
                     f"{what} was not sent within {operation.timeout_s:g} s: the queue for the node "
@@ -419,13 +341,13 @@ class Router:
                 "slow; without a timeout it goes on for as long as bytes are moving"
             )
         remedy = "check the link, see `dynamo status`, start nodes with `mapreduce up`"
-        asked = ", ".join(self._ring_refresh.addresses)
+        asked = ", ".join(self._nodes.addresses)
         return Unreachable(
             f"{what} had no answer after {operation.timeout_s:g} s from any node of {asked}; "
-            + (problems(self._ring_refresh.addresses) or remedy)
+            + (problems(self._nodes.addresses) or remedy)
         )
 
-    def _prepare(self, envelope: Envelope) -> Envelope | None:
+    def prepare(self, envelope: Envelope) -> Envelope | None:
         """Update a queued request just before it is sent. Return None if it is no longer needed."""
         if envelope.message.id == self._direct.id:
             return envelope
@@ -433,7 +355,7 @@ class Router:
         if operation is None:
             return None
         if not operation.sent_at:
-            operation.sent_at = time.monotonic()
+            operation.sent_at = self._clock.monotonic()
         # A hedged request is not marked as a repetition, because both replies say what was written.
         elif len(operation.asked) < 2:
             operation.request = repeated(operation.request)
@@ -444,13 +366,14 @@ class Router:
         """Return the request with a timeout that ends slightly before the caller's."""
         if isinstance(operation.request, GetRing):
             return operation.request
-        left_s = operation.deadline - time.monotonic()
+        left_s = operation.deadline - self._clock.monotonic()
         timeout_s = max(left_s - GRACE_S, left_s * 0.8, 0.001)
         return msgspec.structs.replace(operation.request, timeout_s=timeout_s)
 
-    def _on_replies(self, replies: list[Envelope]) -> None:
+    def on_replies(self, replies: list[Envelope]) -> None:
+        """Handle the replies and progress reports that a link has received."""
         again = []
-        now = time.monotonic()
+        now = self._clock.monotonic()
         for reply in replies:
             node = reply.sender
             message = reply.message
@@ -518,7 +441,7 @@ class Router:
             return [operation]
         operation.renew(now)
         self._window.progress_at = now
-        self._postpone(operation, RETRY_S * _random.random())  # jitter spreads out the retries
+        self._postpone(operation, RETRY_S * self._chance())  # jitter spreads out the retries
         return []
 
     def _begin_next_round(self, operation: Operation, reply: PutReply) -> bool:
@@ -528,18 +451,19 @@ class Router:
         """
         if not (reply.overtakers or operation.overtaken):
             return False
-        if not operation.next_round(reply, self._next_id()):
+        if not operation.next_round(reply, self._next_id(), self._clock, self._chance):
             return False
         self._open[operation.request.id] = self._open.pop(reply.id)
         return True
 
-    def _on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
+    def on_lost(self, requests: list[Envelope], error: DynamoError) -> None:
+        """Handle requests that will receive no reply, although a node may have executed them."""
         again = []
         for request in requests:
             id = request.message.id
             node = request.receiver
             if id == self._direct.id:
-                self._direct.on_reply(node, None, time.monotonic())
+                self._direct.on_reply(node, None, self._clock.monotonic())
             operation = self._open.get(id)
             if operation is None or node not in operation.asked:
                 continue

@@ -22,9 +22,9 @@ from gevent.monkey import is_module_patched
 import dynamo.keyfiles as keyfiles
 import dynamo.net.client.file_limit as file_limit
 from dynamo.errors import Unreachable
+from dynamo.net.client.hub_router import HubRouter
 from dynamo.net.client.put_order import PutOrder
 from dynamo.net.client.rounds import Rounds
-from dynamo.net.client.router import Router
 from dynamo.net.identity import Identity
 from dynamo.net.transport.hub import BLOCKED_S, CLOSED, HubThread
 from dynamo.net.transport.sockets import SocketContext
@@ -64,7 +64,7 @@ class Session:
         self.hub = HubThread("dynamo-client", self.context)
         try:
             self.hub.call(
-                lambda: self._start(Router(self.id, addresses, prefer, self.context, relay))
+                lambda: self._start(HubRouter(self.id, addresses, prefer, self.context, relay))
             )
         except BaseException:  # after Ctrl-C, for example, nobody else could stop the thread
             self.hub.stop()
@@ -80,7 +80,7 @@ class Session:
 
     # Methods that run in the hub thread ----------------------------------------------------------
 
-    def _start(self, router: Router) -> None:
+    def _start(self, router: HubRouter) -> None:
         self.router = router
         self.hub.at_stop = self._stop
         self.hub.has_work = router.has_async_calls

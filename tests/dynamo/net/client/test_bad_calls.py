@@ -148,7 +148,7 @@ def test_unexpected_error_fails_the_call_at_once(store, monkeypatch, owner, meth
     assert_get_succeeds(store)
 
 
-@pytest.mark.parametrize(("owner", "name"), [(ring_refresh, "ask"), (Router, "_check")])
+@pytest.mark.parametrize(("owner", "name"), [(ring_refresh, "ask"), (Router, "tick")])
 def test_unexpected_error_fails_calls_that_wait_for_the_ring(monkeypatch, owner, name):
     monkeypatch.setattr(owner, name, broken)
     with Client(f"127.0.0.1:{free_ports(1)[0]}", timeout_s=FOREVER_S) as client:

@@ -270,8 +270,8 @@ def test_get_raises_unreachable_at_its_timeout_if_no_node_listens() -> None:
 @pytest.mark.slow
 def test_a_pause_of_the_client_does_not_count_towards_its_timeouts(own_cluster, monkeypatch):
     paused_s = 0.0
-    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + paused_s)
-    monkeypatch.setattr("dynamo.net.client.router.time", clock)
+    clock = SimpleNamespace(monotonic=lambda: time.monotonic() + paused_s, time=time.time)
+    monkeypatch.setattr("dynamo.net.client.hub_router.time", clock)
     with Client(addresses(own_cluster), timeout_s=DEADLINE_S) as client:
         client.put("door", b"shut")
         kill(own_cluster, "n1", "n2", "n3", with_signal=signal.SIGSTOP)

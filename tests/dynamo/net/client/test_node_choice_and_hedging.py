@@ -1,12 +1,12 @@
 """Tests of a client's router with a fake clock and slow, overdue or overloaded fake nodes."""
 
+from itertools import count
 from types import SimpleNamespace
 
-import gevent
 import pytest
 
 from dynamo.errors import Overloaded, QuorumFailed, Unreachable
-from dynamo.net.client import calls, hedged_requests, router, write_window
+from dynamo.net.client import hedged_requests, router, write_window
 from dynamo.net.client.batches import LARGE_BATCH, CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation
 from dynamo.net.client.node_choice import choose
@@ -25,7 +25,6 @@ from dynamo.protocol.messages import (
 )
 from dynamo.values.ring import Ring
 from dynamo.values.versions import EMPTY, Dot
-from tests.support.waiting import FOREVER_S
 
 RING = Ring(("n1", "n2", "n3", "n1"))
 KEY = next(key for key in map(str, range(99)) if RING.partition_of(key) == 0)
@@ -38,7 +37,7 @@ class Nodes:
     `sent` contains the unanswered requests.
     """
 
-    def __init__(self, monkeypatch):
+    def __init__(self):
         self.now, self.sent, self._ids = 100.0, [], iter(range(1, 10_000))
         clock = SimpleNamespace(monotonic=lambda: self.now, time=lambda: self.now)
         self.links = {
@@ -58,25 +57,22 @@ class Nodes:
             r=2,
             links=self.links,
             favourites=["n1", "n2", "n3"],
-            refused=None,
             application_until=0.0,
             addresses=[],
-            close=lambda: None,
         )
-        monkeypatch.setattr(router, "time", clock)
-        monkeypatch.setattr(calls, "time", clock)
-        monkeypatch.setattr(router, "TICK_S", FOREVER_S)
-        monkeypatch.setattr(router, "RingRefresh", lambda *arguments: self.refresh)
-        self.router = router.Router("client", [], None, None)
+        next_id = count(10_000).__next__
+        self.router = router.Router(
+            "client", self.refresh, clock, lambda: 0.5, next_id, lambda: None
+        )
 
     def _send(self, envelopes):
-        self.sent += map(self.router._prepare, envelopes)
+        self.sent += map(self.router.prepare, envelopes)
 
     def call(self, request, is_strict=False, traffic=Traffic.OTHER):
         operation = Operation("call", KEY, request, 10.0, is_strict=is_strict, traffic=traffic)
         call = Call([operation], lambda outcomes: outcomes[0])
         self.router.dispatch(call)
-        gevent.idle()
+        self.router.route()
         return call.future
 
     def get(self):
@@ -89,8 +85,8 @@ class Nodes:
 
     def wait(self, for_s):
         self.now += for_s
-        self.router._check(self.now)
-        gevent.idle()
+        self.router.tick(self.now)
+        self.router.route()
 
     @property
     def asked(self):
@@ -99,8 +95,8 @@ class Nodes:
     def answer(self, node, kind, *fields, **named):
         """Answer the oldest request to `node`, and return the request."""
         request = self.sent.pop(self.asked.index(node))
-        self.router._on_replies([request.reply(kind(request.message.id, *fields, **named))])
-        gevent.idle()
+        self.router.on_replies([request.reply(kind(request.message.id, *fields, **named))])
+        self.router.route()
         return request
 
     def give_back(self, node, **named):
@@ -113,10 +109,8 @@ class Nodes:
 
 
 @pytest.fixture
-def nodes(monkeypatch):
-    nodes = Nodes(monkeypatch)
-    yield nodes
-    nodes.router.close("the test has ended")
+def nodes():
+    return Nodes()
 
 
 def test_small_batches_use_the_preferred_node_and_large_the_least_busy(nodes):
@@ -131,7 +125,7 @@ def test_combined_gets_time_out_with_the_quorum_error_of_their_request(nodes):
     gets = [Operation("get", KEY, Get(id, (KEY,)), 10.0) for id in (1, 2)]
     call = Call(gets, list)
     nodes.router.dispatch(call)
-    gevent.idle()
+    nodes.router.route()
     request = nodes.answer("n1", ErrorReply, ErrorReason.QUORUM, "", 2, ("n1",), ("n2", "n3"))
     assert request.message.keys == (KEY, KEY)
     nodes.wait(10.0)
@@ -203,7 +197,7 @@ def test_hedged_put_that_may_have_been_written_keeps_its_timestamp(nodes, end):
     if end == "written":
         nodes.answer("n1", PutReply, ("n1",), (Overtaker(KEY, nodes.now + 60, 60.0, "n3"),))
     else:
-        nodes.router._on_lost([nodes.sent.pop(0)], Unreachable("n1 is silent"))
+        nodes.router.on_lost([nodes.sent.pop(0)], Unreachable("n1 is silent"))
     first = nodes.reject("n2")
     [again] = nodes.sent
     assert (again.message.written_at, again.message.first_try) == (first.message.written_at, False)
@@ -233,7 +227,7 @@ def test_conditional_put_tries_replicas_in_order_and_waits_at_the_last(nodes):
 def test_handed_back_put_keeps_its_version_and_ignores_late_replies(nodes):
     put = nodes.put(context={})
     first = nodes.give_back("n1", dots={KEY: Dot("n1-a", 4)})
-    nodes.router._on_replies([first.reply(ErrorReply(first.message.id, ErrorReason.CONFLICT))])
+    nodes.router.on_replies([first.reply(ErrorReply(first.message.id, ErrorReason.CONFLICT))])
     second = nodes.answer("n2", PutReply, ("n2", "n3")).message
     assert (second.items[0].dot, second.first_try) == (Dot("n1-a", 4), False)
     assert put.result(0).nodes == ("n2", "n3")
@@ -260,7 +254,7 @@ def test_queued_puts_keep_their_order_and_wait_while_others_succeed(nodes, monke
     puts = [nodes.put(bytes([number]) * MIB) for number in range(20)]
     nodes.get()
     assert isinstance(nodes.sent[1].message, Get)
-    nodes.router._on_replies([nodes.sent[1].reply(GetReply(nodes.sent.pop().message.id, (), ()))])
+    nodes.router.on_replies([nodes.sent[1].reply(GetReply(nodes.sent.pop().message.id, (), ()))])
     for number, put in enumerate(puts):
         nodes.wait(6.0)
         assert len(nodes.sent) == 1
@@ -295,7 +289,7 @@ def test_throttled_bulk_put_is_not_hedged_and_obeys_only_explicit_timeouts(nodes
     assert [request.may_wait_s for request in nodes.sent] == [450.0, 4.5]
     for _ in range(30):
         nodes.wait(1.0)
-        nodes.router._on_replies([one.reply(Progress(one.message.id)) for one in nodes.sent])
+        nodes.router.on_replies([one.reply(Progress(one.message.id)) for one in nodes.sent])
     assert nodes.asked == ["n1", "n1"]
     assert not patient.done()
     assert "after 10 s, while bulk work yields" in str(strict.result())

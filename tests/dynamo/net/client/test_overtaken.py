@@ -1,5 +1,6 @@
 """Tests for puts that are superseded by later writes or by writers with faster clocks."""
 
+import random
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -106,7 +107,7 @@ def test_writers_that_race_through_different_nodes_get_no_error(cluster, connect
 
 def coalesced(*keys):
     puts = [Put(n, (Item(key, b""),), float(n), first_try=True) for n, key in enumerate(keys)]
-    return CoalescedOperation(9, [Operation("put", put.key, put, DEADLINE_S) for put in puts])
+    return CoalescedOperation(9, [Operation("put", put.key, put, DEADLINE_S, 1.0) for put in puts])
 
 
 def test_put_retried_outside_its_batch_keeps_the_timestamp_it_was_sent_with():
@@ -118,7 +119,7 @@ def test_put_retried_outside_its_batch_keeps_the_timestamp_it_was_sent_with():
 
 def test_error_in_a_batch_retry_fails_only_the_retried_keys():
     batch, reply = coalesced("a", "b"), PutReply(9, ("n1",), (Overtaker("b", 5.0, 1.0),), ("b",))
-    assert batch.next_round(reply, id=10)
+    assert batch.next_round(reply, 10, time, random.random)
     outcome = batch.outcome_after(ErrorReply(10, ErrorReason.READ_ONLY))
     assert [type(share) for _, share in batch.shares(outcome)] == [PutReply, ReadOnly]
 

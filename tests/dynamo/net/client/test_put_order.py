@@ -1,6 +1,7 @@
 """A client's last write of a key wins over its earlier `put_async` calls, even unfinished ones."""
 
 import math
+import random
 import time
 from itertools import count
 
@@ -148,11 +149,13 @@ def test_overtaken_batch_rewrites_only_the_puts_that_are_not_followed(other_age_
     )
     ordered_put(order, "a", now, 4)
     overtakers = tuple(Overtaker(key, now + 1, other_age_s) for key in "ab")
-    assert batch.next_round(PutReply(3, ("n1",), overtakers, rejected=("a", "b")), id=5)
+    assert batch.next_round(
+        PutReply(3, ("n1",), overtakers, rejected=("a", "b")), 5, time, random.random
+    )
     assert batch.request.keys == ("b",)
     assert batch.request.written_at > now + 1
     assert ordered_put(order, "b", now, 6).request.written_at > batch.request.written_at
-    assert batch.next_round(PutReply(5, ("n1",)), id=7)
+    assert batch.next_round(PutReply(5, ("n1",)), 7, time, random.random)
     assert (batch.request.keys, batch.request.written_at) == (("a",), now)
     assert ordered_put(order, "a", now, 8).request.written_at > now + 1
 
