@@ -50,8 +50,8 @@ def output(
     has `total_order` or a single reducer, because this command does not run the job's code.
 
     The command fails if non-empty files of the main output were deleted or moved, and warns if
-    another job has written to the folder since. If the output is replaced while the command runs,
-    the command prints the old output or fails.
+    another job has replaced them. If the output is replaced while the command runs, the command
+    prints the old output or fails. A table is printed with the rows that other jobs have appended.
 
     \b
     Examples:
@@ -73,7 +73,7 @@ def output(
         folder = outputs.open_output("store", record.output, store)
 
         def look(success: Success) -> tuple[Success, dict[str, int], ReadPart]:
-            sizes = folder.files()
+            sizes = snapshots.sizes_in(folder)
             return success, sizes, snapshots.pin(folder, store, sizes)
 
         success, sizes, read = snapshots.committed(folder, look)
@@ -93,9 +93,12 @@ def output(
                 f"the output has {len(chosen):,} Parquet files, which are unreadable when "
                 f"concatenated: `dynamo get -r {record.output} -o DIR` downloads them separately"
             )
-        if warning := output_changes.later_writer(record, success):
+        loss = output_changes.missing_files(record, sizes)
+        # No other job reuses the names of a table update's files, so these files are the job's.
+        is_intact = record.updates_table and not loss
+        if not is_intact and (warning := output_changes.later_writer(record, success)):
             _warn(warning)
-        elif not named and (loss := output_changes.missing_files(record, sizes)):
+        elif loss and not named:
             raise RequestError(loss)
         if to is None:
             sys.stdout.buffer.writelines(blocks(lambda moved: None))

@@ -11,15 +11,17 @@ import click
 
 from dynamo import files
 from dynamo.cli.views import show
-from dynamo.errors import FileMissing, RequestError
+from dynamo.errors import BeingPublished, FileMissing, RequestError
 from dynamo.files import Manifest, Progress
 from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
-from dynamo.files.publishing import Markers, marked, outputs_of
+from dynamo.files.publishing import Markers, marked, outputs_of, refusal
 from dynamo.store import Store
 from dynamo.system import atomic, lookup
 from mapreduce.data.inputs import publishing
-from mapreduce.data.locations import PUBLISHING, SUCCESS
+from mapreduce.data.inputs.store import appends_in
+from mapreduce.data.locations import PUBLISHING, SUCCESS, UPDATE
+from mapreduce.data.outputs.appends import Appends
 from mapreduce.runners.cluster.transfers import Upload, blocks_of, outlasting, transfer
 
 # Up ----------------------------------------------------------------------------------------------
@@ -84,31 +86,60 @@ def _check(uploads: Sequence[Upload]) -> None:
 
 def plan_downloads(store: Store, folder: str, target: Path) -> list[Download]:
     """Return a download into the local folder `target` for each file in `folder`."""
-    paths = _published_paths(store, folder)
-    if not paths:
-        raise FileMissing(folder)
-    check_downloadable(paths)
+    appends = appends_in(store)
+    try:
+        manifests = _committed_files(store, folder, appends)
+    except (BeingPublished, publishing.InCommit):
+        appends.begin()
+        if not appends.tables:
+            raise
+        manifests = publishing.between_commits(lambda: _committed_files(store, folder, appends))
     base = folder.rstrip("/")
-    parts = set() if paths == [base] else publishing.parts_among(paths)
-    markers = Markers(store, outputs_of(parts) | marked(paths, SUCCESS))
-    markers.check()
-    manifests = files.stat_many(store, paths)
-    if parts:
-        publishing.check_same(folder, paths, _published_paths(store, folder))
-    markers.check_unchanged(store, ())  # a replaced output may have the same file names
     return [
         Download(path, manifest, target / (path[len(base) + 1 :] or Path(path).name))
         for path, manifest in manifests.items()
     ]
 
 
-def _published_paths(store: Store, folder: str) -> list[str]:
+def _committed_files(store: Store, folder: str, appends: Appends) -> dict[str, Manifest]:
+    """Return the manifests in `folder`. Raise if a commit that `appends` can't hide overlaps."""
+    base = folder.rstrip("/")
+    appends.begin()
+    successes = {}
+    for table, state in appends.tables.items():
+        if f"{table}/".startswith(f"{base}/"):
+            if state.success is None:  # the copy needs a `_SUCCESS`, so wait for this append
+                raise BeingPublished(refusal(table))
+            successes[f"{table}/{SUCCESS}"] = files.of_small_file(state.success)
+    paths = [path for path in _published_paths(store, folder, appends) if path not in successes]
+    if not (paths or successes):
+        raise FileMissing(folder)
+    check_downloadable(paths)
+    parts = set() if paths == [base] else publishing.parts_among(paths)
+    markers = Markers(store, (outputs_of(parts) | marked(paths, SUCCESS)) - set(appends.tables))
+    markers.check()
+    try:
+        manifests = files.stat_many(store, paths)
+        if parts or appends.tables:
+            publishing.check_same(folder, paths, _published_paths(store, folder, appends))
+    finally:
+        markers.check_unchanged(store, ())  # a replaced output may have the same file names
+    return manifests | successes
+
+
+def _published_paths(store: Store, folder: str, appends: Appends) -> list[str]:
     """List the paths in `folder`. Raises `JobError` if a job is publishing its output there."""
     paths = files.paths_under(store, folder)
     base = folder.rstrip("/")
-    publishing.check_listing(base, [path[len(base) + 1 :] for path in paths])
-    publishing.check_above(base, lambda path: bool(store.get(path).values))
-    return [path for path in paths if path == base or Path(path).name != PUBLISHING]
+    names = appends.committed(base, [path[len(base) + 1 :] for path in paths], "**")
+    publishing.check_listing(base, names)
+    publishing.check_above(
+        base, lambda path: not appends.is_marker(path) and bool(store.get(path).values)
+    )
+    tables = marked(paths, SUCCESS, PUBLISHING).union(appends.tables)
+    updates = {f"{table}/{UPDATE}" for table in tables}
+    kept = (f"{base}/{name}" if name else base for name in names if Path(name).name != PUBLISHING)
+    return [path for path in kept if path not in updates]
 
 
 def download(store: Store, downloads: Sequence[Download]) -> None:

@@ -62,7 +62,8 @@ def _mixed_output(path: str, keys: Collection[str]) -> Incomplete:
         f"{success} is left out, because a job wrote that folder during the backup; its files may "
         f"be of two runs, so readers refuse a restored copy until you delete {marker}"
     )
-    left_out = [success] if success in keys else []
+    # With `_UPDATE`, readers would take the saved marker of an append for a commit in progress.
+    left_out = [key for key in (success, f"{path}/_UPDATE") if key in keys]
     return Incomplete(path, left_out, [entry] if keys and marker not in keys else [], warning)
 
 

@@ -23,9 +23,8 @@ from dynamo.store import VALUE_LIMIT_BYTES, Store, check_value
 from dynamo.values.versions import NOTHING_SEEN
 from mapreduce.cluster import output_removal
 from mapreduce.data import inputs, outputs
-from mapreduce.data.inputs.publishing import between_commits, check_listing
 from mapreduce.data.locations import KEYS, PUBLISHING, RUNS, UPDATE, is_url
-from mapreduce.data.outputs import commit_locking
+from mapreduce.data.outputs import commit_locking, snapshots
 from mapreduce.data.parallel import in_parallel
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.notes import Note
@@ -445,17 +444,13 @@ def remove(store: Store, record: JobRecord, with_output: bool) -> str | None:
 
 def describe_output(store: Store, path: str) -> dict[str, object]:
     """Return the paths and sizes of a job's output files."""
-
-    def list_once() -> dict[str, int]:
-        sizes = outputs.open_output("store", path, store).files()
-        check_listing(path, sizes)
-        return sizes
-
+    folder = outputs.open_output("store", path, store)
+    sizes = snapshots.committed(folder, lambda _: snapshots.sizes_in(folder))
     return {
         "path": path,
         "files": [
             {"path": f"{path}/{name}", "size_bytes": size_bytes}
-            for name, size_bytes in between_commits(list_once).items()
+            for name, size_bytes in sizes.items()
             if name not in (inputs.SUCCESS, PUBLISHING, UPDATE)
         ],
     }

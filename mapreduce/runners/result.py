@@ -98,6 +98,8 @@ class RunResult:
         """The number of pairs, or None if they have to be counted."""
         self._is_temporary = False
         """True if the output is deleted with this object: see `InputSpec.is_copy`."""
+        self._loss = ""
+        """The error message for readers, if `parts` lacks files that the job has written."""
 
     @property
     def counters(self) -> dict[str, int]:
@@ -137,6 +139,8 @@ class RunResult:
         return unpacked(self._pairs()) if is_pickled else self._pairs()
 
     def _snapshot(self) -> Snapshot:
+        if self._loss:
+            raise JobError(self._loss)
         if self._files is None or self._is_temporary:
             return self.parts, self._read_part
         return self._files.snapshot()

@@ -2,9 +2,8 @@
 
 One pass over a result reads the files of one commit. If the output was replaced before the pass
 began, a result and `mapreduce output` warn and read the new files, but a result fails if one of its
-file names no longer exists. After an append, the result of the job that created the table warns
-too, and still reads only its own files. At a URL, a replaced file is recognized by its size and its
-ETag or time.
+file names no longer exists. After an append, the result of the job that created the table still
+reads only its own files. At a URL, a replaced file is recognized by its size and its ETag or time.
 """
 
 import sys
@@ -14,7 +13,7 @@ from operator import call
 
 from dynamo.files.downloads import Retry
 from dynamo.store import Store
-from mapreduce.data.outputs import Output, holds_output, snapshots
+from mapreduce.data.outputs import Output, appends, holds_output, snapshots
 from mapreduce.data.outputs.parts import tag_in
 from mapreduce.data.outputs.snapshots import ReadPart, Success
 from mapreduce.engine.runs import named_files
@@ -47,7 +46,7 @@ class ResultFiles:
 
     def _pin(self, success: Success) -> Snapshot:
         names = self.parts
-        if success is not None and not self.is_own(success):
+        if success is not None and not self.is_own(appends.origin_of(success)):
             self._warn()
             # Reading only the original names would return a fraction of a larger output.
             if set(names) < set(current := self._current_parts()):

@@ -26,7 +26,7 @@ from mapreduce.cluster.master.job_table import JobQuery
 from mapreduce.cluster.master.stored import journal, saved_subjobs
 from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
-from mapreduce.data.outputs import Part, commit_locking, keys_commit
+from mapreduce.data.outputs import Part, commit_locking, keys_commit, updates
 from mapreduce.data.slices import Split
 from mapreduce.engine.plan import provenance
 from mapreduce.engine.runs import listings
@@ -110,6 +110,7 @@ def job(schema):
     schema.add("stored summary of an output", Summary)
     schema.add("inline output", list[Part])
     schema.add("stored update of a table", commit_locking.Begun)
+    schema.add("stored update of a table, with its log of appends", updates.BegunUpdate)
     schema.add("stored listings", listings.Listed)
     schema.add("what readers of pickles read of a summary", provenance._Summary)
     schema.add("what readers of pickles read of a job", provenance._Record)

@@ -7,6 +7,7 @@ import msgspec
 from msgspec.structs import astuple
 
 from mapreduce.cluster.records import since_1970
+from mapreduce.data.outputs import is_main
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs.run import End, Run
 from mapreduce.engine.scheduling.events import JobState
@@ -45,6 +46,7 @@ def summed(run: Run) -> dict[str, Any]:
         "notes": (*too_large, *summary.notes),
         "profile": tuple(summary.profile),
         "output_bytes": sum(part.size_bytes for part in parts),
+        "main_output_bytes": sum(part.size_bytes for part in parts if is_main(part.name)),
         "output_records": sum(part.records for part in parts),
         "output_parts": tuple(names) if len(names) <= PARTS_LIMIT else (),
     }

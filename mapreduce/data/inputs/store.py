@@ -6,7 +6,7 @@ import mapreduce.data.inputs.publishing as publishing
 import mapreduce.data.inputs.replaced_files as replaced_files
 import mapreduce.data.inputs.uploads as uploads
 from dynamo import files
-from dynamo.errors import DynamoError
+from dynamo.errors import DynamoError, FileMissing
 from dynamo.files.catalog import calls
 from dynamo.files.paths import parents
 from dynamo.files.publishing import Markers, marked, outputs_of
@@ -15,6 +15,7 @@ from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import is_open_file
+from mapreduce.data.outputs.appends import Appends
 from mapreduce.data.outputs.file_list import FILES
 from mapreduce.data.parallel import in_parallel
 from mapreduce.data.slices import COMPLETE, Slice
@@ -40,24 +41,28 @@ class StoreSource:
             files.check_path(path.rstrip("/"))
         if uploads.is_list(path):
             return (self._listed_file(*file) for file in uploads.listed(self._store, path))
-        return publishing.between_commits(lambda: self._of_one_commit(path))
+        appends = appends_in(self._store)
+        return publishing.between_commits(lambda: self._of_one_commit(path, appends))
 
-    def _of_one_commit(self, path: str) -> list[InputFile]:
-        """List an input's files, and raise if a commit changes them meanwhile.
+    def _of_one_commit(self, path: str, appends: Appends) -> list[InputFile]:
+        """List an input's files, and raise if a commit that `appends` can't hide changes them.
 
         Tasks can still read replaced files, so they would not notice a mix of two commits.
         """
-        folder, exact, names, listed = _list_input(self._store, path)
+        appends.begin()
+        folder, exact, names, listed = _list_input(self._store, path, appends)
         parts = publishing.parts_among(names)
-        if replaced_files.is_temporary(path) or ((exact or names) and not (parts or listed)):
+        is_plain = (exact or names) and not (parts or listed or appends.tables)
+        if is_plain or replaced_files.is_temporary(path):
             return self._looked_up(folder, exact, names)
-        markers = Markers(self._store, {folder, *listed, *outputs_of(parts)})
+        markers = Markers(self._store, {folder, *listed, *outputs_of(parts)} - set(appends.tables))
         markers.check()
         try:
-            publishing.check_same(path, names, _list_input(self._store, path)[2], listed)
+            publishing.check_same(path, names, _list_input(self._store, path, appends)[2], listed)
             return self._looked_up(folder, exact, names)
         finally:
             markers.check_unchanged(self._store, ())
+            appends.check()
 
     def _looked_up(
         self, folder: str, exact: dict[str, Reading], names: list[str]
@@ -68,6 +73,10 @@ class StoreSource:
             stated = files.stat_many(self._store, batch)
             inputs += (self._input_file(p[len(folder) + 1 :], p, stated[p]) for p in stated)
         return inputs
+
+    def names_in(self, folder: str) -> list[str] | None:
+        keys = self._store.list(folder, delimiter="/")
+        return [key.removeprefix(folder).rstrip("/") for key in keys] or None
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         slices = [part for part in slices if uploads.is_stored(part.missing)]
@@ -155,11 +164,31 @@ def paths_of(store: Store, path: str) -> list[str]:
     >>> paths_of(store, "/logs/*/1.txt")
     ['/logs/june/1.txt', '/logs/may/1.txt']
     """
-    _, exact, names, _ = publishing.between_commits(lambda: _list_input(store, path))
-    return [*exact, *names]
+    appends = appends_in(store)
+
+    def list_once() -> list[str]:
+        appends.begin()
+        _, exact, names, _ = _list_input(store, path, appends)
+        return [*exact, *names]
+
+    return publishing.between_commits(list_once)
 
 
-def _list_input(store: Store, path: str) -> tuple[str, dict[str, Reading], list[str], set[str]]:
+def appends_in(store: Store) -> Appends:
+    """Return the `Appends` for one listing of files in the store."""
+
+    def read(path: str) -> bytes | None:
+        try:
+            return b"".join(files.read(store, path))
+        except FileMissing:
+            return None
+
+    return Appends(read)
+
+
+def _list_input(
+    store: Store, path: str, appends: Appends
+) -> tuple[str, dict[str, Reading], list[str], set[str]]:
     """List an input in the store, or raise `InputMissing`.
 
     Returns the path without its glob; the file at exactly that path, if any; the selected
@@ -181,8 +210,9 @@ def _list_input(store: Store, path: str) -> tuple[str, dict[str, Reading], list[
     names = [name.removeprefix(folder + "/") for name in names]
     if exact and not names:
         return folder, exact, [], set()
+    names = appends.committed(folder, names, pattern)
     publishing.check_listing(folder, names, pattern)
-    publishing.check_above(folder, exists)
+    publishing.check_above(folder, lambda name: not appends.is_marker(name) and exists(name))
     remedy = "`dynamo ls /` lists the files in the store"
     paths = [f"{folder}/{name}" for name in select(path, names, pattern, remedy)]
     listed = marked((f"{folder}/{name}" for name in names), FILES)

@@ -2,7 +2,7 @@
 
 A reader lists the folder and pins its files in one call of `committed`. Afterwards it receives the
 pinned contents or an error, but never the bytes of a later commit. Appending to the folder changes
-no pinned file, so it does not disturb the reader.
+no existing file, so it does not disturb the reader (`appends`).
 """
 
 import contextlib
@@ -12,29 +12,32 @@ from operator import call
 from pathlib import Path
 from typing import Any, TypeVar
 
+import mapreduce.data.outputs.appends as appends
 from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.files.catalog import calls
 from dynamo.files.downloads import Retry, read_blocks
 from dynamo.files.publishing import PUBLISHING, refusal
 from dynamo.store import Store
-from mapreduce.data.inputs.publishing import InCommit, between_commits
+from mapreduce.data.inputs.publishing import InCommit, between_commits, check_same
 from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs.contract import Output
+from mapreduce.data.outputs.parts import tag_in
 from mapreduce.data.outputs.tree import TreeOutput
 from mapreduce.data.parallel import in_parallel
 
 Listing = TypeVar("Listing")
 Success = dict[str, Any] | None
-"""The contents of a folder's `_SUCCESS`, as returned by `Output.summary`."""
+"""The contents of a folder's `_SUCCESS`, or of `_PUBLISHING` while an append commits."""
 ReadPart = Callable[[str], Iterable[bytes]]
 """A function that returns the blocks of an output file, given its name."""
 
 
 def committed(folder: Output, look: Callable[[Success], Listing]) -> Listing:
-    """Return the result of a call of `look` that no commit to the folder has overlapped.
+    """Return the result of a call of `look` that no commit but appends has overlapped.
 
-    Raises `JobError` if a commit does not end soon.
+    `sizes_in` gives `look` a listing without partial appends. Raises `JobError` if another commit
+    does not end soon.
     """
 
     def look_once() -> Listing:
@@ -42,10 +45,27 @@ def committed(folder: Output, look: Callable[[Success], Listing]) -> Listing:
         try:
             return look(before)
         finally:
-            if _success(folder) != before:
+            if not appends.are_only_appends(before, _success(folder)):
                 raise InCommit(refusal(str(folder)))
 
     return between_commits(look_once)
+
+
+def sizes_in(folder: Output) -> dict[str, int]:
+    """Return `folder.files()` without the files of the appends that overlap the listing.
+
+    Call this only within `committed`, which detects all other commits.
+    """
+    path = str(folder)
+    later = appends.Appends(functools.partial(_content, folder))
+    later.watch(path)
+    if not later.tables and appends.log_in(_success(folder)):  # the state has just changed
+        raise InCommit(refusal(path))
+    sizes = folder.files()
+    names = later.committed(path, sizes)
+    if later.tables or any(map(tag_in, names)):  # an update may have been rolled back
+        check_same(path, names, later.committed(path, folder.names()))
+    return {name: sizes[name] for name in names if name in sizes}
 
 
 def _success(folder: Output) -> Success:
@@ -53,9 +73,19 @@ def _success(folder: Output) -> Success:
         success = folder.summary()
     except (FileMissing, FileNotFoundError):  # a commit has just removed the file
         success = None
-    if success is None and folder.exists(PUBLISHING):
-        raise InCommit(refusal(str(folder)))
+    if success is None and (marker := _content(folder, f"{folder}/{PUBLISHING}")) is not None:
+        success = appends.in_progress(str(folder), marker, functools.partial(_content, folder))
+        if success is None:
+            raise InCommit(refusal(str(folder)))
     return success
+
+
+def _content(folder: Output, path: str) -> bytes | None:
+    name = path.removeprefix(f"{folder}/")
+    with contextlib.suppress(FileMissing, FileNotFoundError):  # a commit has just removed the file
+        if folder.exists(name):
+            return b"".join(folder.read(name))
+    return None
 
 
 def pin(folder: Output, store: Store | None, names: Iterable[str], retry: Retry = call) -> ReadPart:

@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+import mapreduce.data.outputs.appends as appends
 from dynamo import files
 from dynamo.errors import UNDECODABLE, DynamoError, NotAFolder
 from dynamo.files import Manifest, paths
@@ -87,7 +88,7 @@ class StoreOutput(Output):
                 )
                 for name, manifest in manifests.items()
             }
-            self.mark()
+            self.mark(PUBLISHING, appends.marker(summary))
             if self.file_list:
                 listing = files.of_small_file(self.file_list, self._owner)
                 listing = msgspec.structs.replace(listing, modified_at=success.modified_at)
@@ -163,12 +164,9 @@ class StoreOutput(Output):
         """Do nothing: `discard` deletes known parts, and `sweep` finds unreported ones."""
 
     def files(self) -> dict[str, int]:
-        # Read the manifests in batches, because they embed the contents of small files.
-        return {
-            self._name(path): manifest.size_bytes
-            for batch in calls.in_batches(map(self._path, self.names()))
-            for path, manifest in files.stat_many(self._store, batch).items()
-        }
+        # Files that have gone since the listing, such as the markers of a commit, are left out.
+        readings = calls.read_all(self._store, map(self._path, self.names()))
+        return {self._name(path): files.newest(path, r).size_bytes for path, r in readings}
 
     def read(self, name: str) -> Iterator[bytes]:
         return files.read(self._store, self._path(name))

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.commit_locking as commit_locking
 from dynamo.errors import DynamoError
 from mapreduce.data.formats import hive
@@ -33,6 +34,16 @@ Schemas = dict[str, list[str]]
 
 It is stored in `_SUCCESS` as "schemas", so that an update need not open the older files.
 """
+
+
+class BegunUpdate(commit_locking.Begun, frozen=True):
+    """The content of `_UPDATE` during a table update."""
+
+    log: appends.Log | None = None
+    """The log that the commit extends, if it replaces no file.
+
+    A repeated commit can't work this out again, because the old `_SUCCESS` may have been moved.
+    """
 
 
 class KnownFiles:
@@ -111,19 +122,30 @@ class TableUpdate:
         folder = self.folder
         run = self._run
         with self.alone():
-            if (begun := commit_locking.begun_in(folder)) is None:
+            old = made_by_commit(self.files, self.is_replaced(parts))
+            if folder.exists(UPDATE):  # `alone` has settled the commits of other runs
+                begun = msgspec.json.decode(b"".join(folder.read(UPDATE)), type=BegunUpdate)
+            else:
                 if folder.is_replaced_by(run) or (not parts and folder.exists(SUCCESS)):
                     return
                 self._check_complete()
                 self._check_spelling(parts)
                 folder.check_distinct((part.name for part in parts), self.files)
-                begun = commit_locking.Begun(run, check())
+                begun = BegunUpdate(run, check(), log=self._log(old))
                 folder.mark(UPDATE, msgspec.json.encode(begun))
             complete = {**summary, "schemas": begun.schemas}
-            old = made_by_commit(self.files, self.is_replaced(parts))
+            if begun.log:
+                complete[appends.FIELD] = msgspec.to_builtins(begun.log)
             folder.replace(run, parts, complete, of_any_job=True, old=old)
             with contextlib.suppress(DynamoError, OSError):  # the next update tries it again
                 commit_locking.settle(folder, begun)
+
+    def _log(self, old: Sequence[str]) -> appends.Log | None:
+        """Return the log that a commit records if it replaces only the files `old`."""
+        previous = self.folder.summary()
+        if previous is None or any(name != SUCCESS for name in old):
+            return None
+        return appends.extended(previous, tag_for(self._run))
 
     def _check_complete(self) -> None:
         if self.folder.exists(PUBLISHING) and not self.folder.exists(SUCCESS):

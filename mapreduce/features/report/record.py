@@ -108,6 +108,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     profile: tuple[HotLine, ...] = ()
     """With the option `profile`: the hottest lines of the finished tasks."""
     output_bytes: int = 0
+    main_output_bytes: int | None = None
+    """The share of `output_bytes` without named outputs. None in records of earlier releases."""
     output_records: int = 0
     output_parts: tuple[str, ...] = ()
     """The file names of the main output, in partition order.

@@ -5,7 +5,7 @@ import functools
 import math
 import posixpath
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import msgspec
 from msgspec import to_builtins
@@ -22,7 +22,6 @@ from mapreduce.data import outputs
 from mapreduce.data.formats import FILES
 from mapreduce.data.locations import KEYS, is_url
 from mapreduce.data.outputs import snapshots
-from mapreduce.data.outputs.parts import tag_for, tag_in
 from mapreduce.engine.runs import named_files
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus
@@ -215,8 +214,8 @@ class JobHandle:
     def results(self, *, trust: bool = False) -> RunResult:
         """Wait until the job ends, and return its output.
 
-        If the output folder in the store has lost files, or another job has written there since,
-        this call warns or reading raises an error. Pickled files that the job did not write are
+        If the output in the store has lost files, reading raises an error. If another job has
+        replaced the output, this call warns. Pickled files that the job did not write are
         never loaded: reading them raises `OutputChanged`.
 
         Args:
@@ -249,9 +248,6 @@ class JobHandle:
         change = (
             "" if record.updates_table else output_changes.later_writer(record, folder.summary())
         )
-        # If the record lists the parts, reading a missing part raises, so no warning is needed.
-        if not change and not record.output_parts:
-            change = output_changes.missing_files(record, folder.files())
         if change:
             print(f"warning: {safe_name(change)}", file=sys.stderr)
         return bool(change)
@@ -262,14 +258,12 @@ class JobHandle:
         output = outputs.open_output("store", record.output, self._store)
         if record.has_inline_output:
             return self._inline_results(record, output, trust)
-        parts = record.output_parts or _listed_parts(record, output)
-        if record.updates_table:
-            parts = [name for name in parts if tag_in(name) == tag_for(record.run)]
+        parts, loss = _parts_and_loss(record, output)
         decoder = decoder_for(self._store, record, self._to.person, trust)
         decoder.check_names(parts)
         is_own = functools.partial(has_written, record)
         own_files = ResultFiles(output, self._store, parts, is_own, transfers.outlasting)
-        return RunResult(
+        result = RunResult(
             record.output,
             record.output_format,
             msgspec.to_builtins(as_summary(record)),
@@ -280,6 +274,8 @@ class JobHandle:
             decoder,
             None if record.updates_table else own_files,
         )
+        result._loss = loss
+        return result
 
     def _inline_results(self, record: JobRecord, output: outputs.Output, trust: bool) -> RunResult:
         parts = {part.name: part for part in inline_output.read(self._store, record)}
@@ -360,11 +356,18 @@ class JobHandle:
         return notebook.job(of_reply(self.record()))
 
 
-def _listed_parts(record: JobRecord, folder: outputs.Output) -> list[str]:
-    def look(_: snapshots.Success = None) -> list[str]:
-        if record.output_format == FILES:
-            return named_files.main_files(folder)
-        return list(filter(outputs.holds_output, folder.names()))
+def _parts_and_loss(record: JobRecord, folder: outputs.Output) -> tuple[Sequence[str], str]:
+    """Return the names of the job's main output, and a message if these names lack lost files."""
+    if record.output_parts or record.output.startswith(KEYS):
+        return record.output_parts, ""  # reading a missing part raises
+
+    def look(success: snapshots.Success = None) -> tuple[list[str], str]:
+        if record.output_format == FILES and (listed := named_files.main_files(folder)):
+            return listed, ""  # the folder's own list names the lost files too
+        sizes = {} if record.output_format == FILES else folder.files()
+        is_replaced = output_changes.later_writer(record, success)
+        loss = "" if is_replaced else output_changes.missing_files(record, sizes)
+        return output_changes.own_parts(record, sizes), loss
 
     return look() if record.updates_table else snapshots.committed(folder, look)
 

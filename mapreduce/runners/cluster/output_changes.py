@@ -4,19 +4,25 @@ The record of a job outlives its files: they may be deleted or moved, and anothe
 their folder. A reader who asks for the output by the job's name has to be told. Contents are not
 compared, except for pickles (`mapreduce.runners.output_decoder`).
 
-For an output of over 100 parts, only the total size of the files is known. So a missing part can't
-be told from a named output that was deleted on purpose.
+The record of an output of over 100 parts has no list of them, so their total size is compared.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
-from mapreduce.data.locations import SUCCESS
+from mapreduce.data.formats import FILES
+from mapreduce.data.outputs import appends
+from mapreduce.data.outputs.file_list import REJECTED, is_reserved
+from mapreduce.data.outputs.parts import holds_output, tag_for, tag_in
 from mapreduce.data.outputs.snapshots import Success
 from mapreduce.features.report.record import JobRecord, has_written
 
 
 def later_writer(record: JobRecord, success: Success) -> str:
-    """Return a message if the output folder's `_SUCCESS` is not the job's, and otherwise ""."""
+    """Return a message if a later commit may have replaced the job's files, and otherwise ""."""
+    if log := appends.log_in(success):
+        if tag_for(record.run) in log.tags:
+            return ""
+        success = log.origin
     if success is None or has_written(record, success):
         return ""
     writer = f"job {success['job']!s:.100}" if "job" in success else "another program"
@@ -33,22 +39,34 @@ def missing_files(record: JobRecord, sizes: Mapping[str, int]) -> str:
 
     `sizes` maps the names of the folder's files to their sizes. Deleting empty files loses no data.
     """
-    left_bytes = sum(size for name, size in sizes.items() if name != SUCCESS)
-    has_named_outputs = bool(record.counters.get("named_output_records"))
+    written_bytes = record.main_output_bytes
+    left_bytes = sum(sizes.get(name, 0) for name in record.output_parts or own_parts(record, sizes))
+    if written_bytes is None:
+        # Earlier releases recorded only a total that includes the named outputs. The reader may
+        # have deleted those on purpose, so only the loss of all the data is certain.
+        written_bytes = record.output_bytes
+        if record.counters.get("named_output_records"):
+            left_bytes = sum(size for name, size in sizes.items() if not is_reserved(name))
+            if left_bytes and not record.output_parts:
+                return ""
     if record.output_parts:
         missing = [name for name in record.output_parts if name not in sizes]
-        if not has_named_outputs:  # the folder may also contain the files of other jobs
-            left_bytes = sum(sizes.get(name, 0) for name in record.output_parts)
-        if not missing or left_bytes == record.output_bytes:
+        if not missing or left_bytes == written_bytes:
             return ""
         loss = f"{len(missing)} of {len(record.output_parts)} files, the first being {missing[0]}"
-    else:  # The record doesn't list the parts if there are many, so compare only the total size.
-        missing_bytes = record.output_bytes - left_bytes
-        # The record's size includes named outputs, which the reader may have deleted on purpose.
-        if missing_bytes <= 0 or (left_bytes and has_named_outputs):
-            return ""
-        loss = f"{missing_bytes:,} of {record.output_bytes:,} bytes"
+    elif left_bytes < written_bytes:
+        loss = f"{written_bytes - left_bytes:,} of {written_bytes:,} bytes"
+    else:
+        return ""
     return (
         f"the output of job {record.name} in {record.output} lacks {loss}: put back what was moved "
         "or deleted, or run the job again"
     )
+
+
+def own_parts(record: JobRecord, names: Iterable[str]) -> list[str]:
+    """Return the files among `names` that are named like the job's main output."""
+    if record.output_format == FILES:
+        return [name for name in names if not (is_reserved(name) or name.startswith(REJECTED))]
+    tag = tag_for(record.run) if record.updates_table else ""
+    return [name for name in names if holds_output(name) and tag_in(name) == tag]

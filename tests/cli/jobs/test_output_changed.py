@@ -8,6 +8,7 @@ from dynamo.errors import FileMissing
 from examples import wordcount
 from mapreduce import Cluster, Dataset
 from mapreduce.data import outputs
+from mapreduce.errors import JobError
 from mapreduce.features.report.record import PARTS_LIMIT, of_reply
 from mapreduce.runners.cluster.output_changes import missing_files
 from tests.cli.conftest import done, failed
@@ -49,12 +50,37 @@ def test_an_incomplete_output_is_not_printed(mapreduce, cluster, tmp_path, capsy
         assert copy.read_text() == complete
         incomplete = cluster.job(name).results()
         assert incomplete.counters == result.counters
-        if reducers > PARTS_LIMIT:
-            assert f"{folder} lacks" in capsys.readouterr().err
-        else:
-            with pytest.raises(FileMissing):
-                list(incomplete)
+        with pytest.raises(JobError if reducers > PARTS_LIMIT else FileMissing, match=folder):
+            list(incomplete)
         delete_folder(cluster.store, folder)
+
+
+@pytest.mark.parametrize("append", [False, True])
+def test_result_with_many_parts_raises_only_if_a_main_part_is_lost(cluster, append):
+    table = f"/out/many-{append}"
+    options = {"partition_by": "day", "format": "jsonlines", "cluster": cluster}
+    days = Dataset.range(PARTS_LIMIT + 2, per_task=1000)
+    rows = days.map(lambda day: {"day": day, "share": 1 / day}, on_error="reject")
+    job = cluster.job(rows.write(table, append=append, rejects=True, **options).summary["job"])
+    Dataset.from_items([{"day": 0, "share": "x" * 5000}]).write(table, append=True, **options)
+    [rejected] = (path for path in files.paths_under(cluster.store, table) if "_rejected" in path)
+    files.remove(cluster.store, rejected)
+    assert len(list(job.results())) == PARTS_LIMIT + 1
+
+    delete_folder(cluster.store, f"{table}/day=7")
+
+    with pytest.raises(JobError, match=f"{table} lacks"):
+        list(job.results())
+
+
+def test_loss_is_detected_in_the_record_of_an_earlier_release(mapreduce, cluster):
+    count_words(mapreduce, "older", "/out/older")
+    record = replace(of_reply(cluster.job("older").record()), main_output_bytes=None)
+    sizes = outputs.open_output("store", record.output, cluster.store).files()
+    others = {"part-00000.u0123456789abcdef": 10_000, "_PUBLISHING": 10_000}
+    for older in record, replace(record, output_parts=()):
+        assert not missing_files(older, sizes | others)
+        assert missing_files(older, {"part-00001": sizes["part-00001"]} | others)
 
 
 def test_output_is_still_printed_after_its_empty_parts_are_deleted(mapreduce, cluster):

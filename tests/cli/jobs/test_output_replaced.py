@@ -1,5 +1,7 @@
 """A reader receives one committed state of an output folder that other jobs write to."""
 
+from collections import Counter
+
 import pytest
 
 from dynamo import files
@@ -8,6 +10,7 @@ from dynamo.cli.store.file_transfer import plan_downloads
 from dynamo.errors import BeingPublished, DynamoError
 from mapreduce import Cluster, Dataset, Items, Job
 from mapreduce.data.outputs import snapshots
+from mapreduce.data.outputs.store import StoreOutput
 from tests.cli.conftest import done
 from tests.support.interleaving import after_first_call
 
@@ -78,10 +81,29 @@ def test_appending_does_not_disturb_a_reader(write, capsys):
     assert "warning" not in capsys.readouterr().err
 
 
-def test_results_keep_their_own_rows_after_appends(write):
+def test_results_keep_their_own_rows_after_appends(write, capsys):
     results = {"old": write("old"), **{day: write(day, append=True) for day in ("mon", "tue")}}
     for value, result in results.items():
         assert sorted(result) == expected(value)
+    assert "warning" not in capsys.readouterr().err
+
+
+def test_output_command_prints_one_state_if_appends_overlap_every_listing(
+    write_to_store, mapreduce, monkeypatch
+):
+    names = StoreOutput.names
+
+    def names_around_an_append(folder):
+        listed = names(folder)
+        write_to_store("later", append=True)
+        return listed
+
+    results = [write_to_store("first"), write_to_store("second", append=True)]
+    with monkeypatch.context() as patch:
+        patch.setattr(StoreOutput, "names", names_around_an_append)
+        printed = done(mapreduce("output", results[0].summary["job"]))
+    assert Counter(printed.stdout.split()[1::2]) == {"first": len(KEYS), "second": len(KEYS)}
+    assert printed.stderr == done(mapreduce("output", results[1].summary["job"])).stderr == ""
 
 
 def test_commit_while_pinning_gives_the_whole_new_output_and_a_warning(write, monkeypatch, capsys):

@@ -460,7 +460,7 @@ def test_output_replaced_during_a_backup_is_consistent_or_marked_incomplete(fold
 
     def run():
         if (number := next(numbers)) <= runs:
-            for name in ("part-00000", "_SUCCESS"):
+            for name in ("part-00000", "_SUCCESS", "_UPDATE"):
                 write(store, f"/out/{name}", bytes([number]) * 5000)
 
     run()
