@@ -35,7 +35,6 @@ from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import masking
 from mapreduce.features.environments.requirements import InstallTask
 from mapreduce.features.outcomes import FullResult
-from mapreduce.features.reuse.code import watching
 from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
 from mapreduce.features.skipping.record_ranges import SomeRecords, all_records
 from mapreduce.features.skipping.selection import SelectedTask
@@ -90,13 +89,13 @@ def _run_map_or_reduce(
     ):
         task.context.hide_secrets = functools.partial(masking.masked, env=env)
         with (
-            watching.watched(subjob, task_spec, host.scratch, loaded.side_files) as watch,
+            loaded.recorder.task(subjob, task_spec, host.scratch) as reads_of,
             _report_progress(host.reporter, task),
             host.meter.measuring(task),
             loaded.reloads.measuring() as reload_seconds,
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
-        reads = replace(watch.reads(task.context), has_rejects=bool(rejects_in(done.counters)))
+        reads = replace(reads_of(task.context), has_rejects=bool(rejects_in(done.counters)))
         # Never reuse a task that rejected every item, because a service may have been down.
         if operations := task.context.rejecting_all:
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
@@ -174,7 +173,7 @@ def _fingerprint(host: Host, subjob: SubjobSpec, task: FingerprintTask | LookTas
     loaded = host.load()
     with loaded.code.task(subjob, task) as program:
         if isinstance(task, LookTask):
-            return fingerprinting.look_at(task.paths)
+            return fingerprinting.look(subjob.spec, loaded.side_files, host.scratch, task)
         missed = loaded.comparison.missed() if loaded.comparison else {}
         return fingerprinting.run(subjob.spec, program, loaded.side_files, host.scratch, missed)
 

@@ -22,6 +22,7 @@ from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 from mapreduce.features.diagnostics.reloads import ReloadWatch
+from mapreduce.features.reuse.code.recording import Recorder
 
 if TYPE_CHECKING:
     from mapreduce.features.own_modules.comparison import Comparison
@@ -34,6 +35,7 @@ class Loaded:
     run: str
     code: TaskCode
     side_files: SideFiles
+    recorder: Recorder
     comparison: "Comparison | None" = None
 
     def warnings(self) -> tuple[Note, ...]:
@@ -145,15 +147,17 @@ class CodeLoader:
             imports.enter_context(sidefiles.importable(modules))
             imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
+            recorder = Recorder(spec, self._scratch)
+            load = functools.partial(loading.load, spec, code, run)
             try:
-                task_code = TaskCode(spec, lambda: loading.load(spec, code, run), keep=self._keep)
+                task_code = TaskCode(spec, lambda: recorder.load(load), keep=self._keep)
             except Exception as error:
                 if run in self._loaded_before or self._has_earlier_runs:
                     raise LoadedOnce(str(error)) from error
                 raise
             self._loaded_before.add(run)
             imports.callback(task_code.close)
-            self._loaded = Loaded(run, task_code, side_files, comparison_for(spec))
+            self._loaded = Loaded(run, task_code, side_files, recorder, comparison_for(spec))
             self._imports = imports.pop_all()
         return self._loaded
 

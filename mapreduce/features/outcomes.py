@@ -54,6 +54,19 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     files: dict[str, str] = {}
     """The version of each file read, by path. Relative paths start in the tasks' folder."""
     written: tuple[str, ...] = ()
+    libraries: str = ""
+    """The libraries that were loaded in the task's process, as in "numpy=2.1/six.py=1.17".
+
+    A master holds the results of all tasks, and one string needs far less memory than a dict.
+    """
+    definitions: dict[str, str] = {}
+    """The digests of the user's code that the task loaded by name, such as "shapes:Circle".
+
+    These are unpickled classes and functions, and modules that were sent with the job, such as
+    "shapes:". A task reports only the names. The digests are added when its result is saved.
+    """
+    changed: str = ""
+    """A file or library that has changed since it was read. The result is then not saved."""
     context: dict[str, str] = {}
     """The values of the context fields `job`, `run` and `task`, if the task read them.
 
@@ -91,6 +104,8 @@ class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
     """
     may_read: tuple[str, ...] = ()
     """The keys of `Reads.context` that occur in the code."""
+    definitions: tuple[str, ...] = ()
+    """The keys of `Reads.definitions` that `ingredients` already covers."""
 
     @property
     def digest(self) -> str:
@@ -115,6 +130,8 @@ class StepPrints(msgspec.Struct, frozen=True):
     maps: dict[int, CodePrint]
     """The fingerprint of each mapper, by `InputSpec.mapper`; 0 is the step's own mapper."""
     reduce: CodePrint = CodePrint()
+    variables: tuple[int, ...] = ()
+    """The checksums of the names of all environment variables that were set."""
 
     @property
     def all(self) -> tuple[CodePrint, ...]:

@@ -44,9 +44,10 @@ from mapreduce.errors import JobError, JobFailed
 from mapreduce.features.checks import check_spec
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.report.reporter import FullReporter
+from mapreduce.features.reuse.code.messages import Query
 from mapreduce.features.reuse.effects import fingerprinting
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
-from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.features.reuse.requests import FingerprintCode, Look, Resources, UseCache
 from mapreduce.features.reuse.reuser import Reuser
 from mapreduce.runners.local.auxiliary_tasks import in_a_process
 from mapreduce.runners.output_decoder import OutputDecoder
@@ -241,8 +242,9 @@ class Driver:
             self._summary = {}  # no output was published, so `__exit__` must not retract any
             return lifecycle.Answer(request, error=error)
 
-    def _take_fingerprints(self, look_at: tuple[str, ...] = ()) -> FullResult:
-        subjob_spec, task_spec = fingerprinting(self.run, f"{self.run.id}.code", look_at)
+    def _take_fingerprints(self, query: Query | None = None) -> FullResult:
+        name = f"{self.run.id}.code"
+        subjob_spec, task_spec = fingerprinting(self.run, name, query, self._began_ns)
         return self.fingerprint(msgspec.structs.replace(subjob_spec, code=self._code), task_spec)
 
     def _unify_schemas(self, parts: Sequence[Part]) -> list[Part]:
@@ -259,8 +261,8 @@ class Driver:
                 raise JobError("the tasks have not read all their input")
             case FingerprintCode():
                 return self._take_fingerprints().code_prints
-            case LookAtFiles(paths):
-                return self._take_fingerprints(paths).reads.files
+            case Look(query):
+                return self._take_fingerprints(query).reads
             case UseCache(effect):
                 # Imported lazily, because it loads the shuffle's modules.
                 from mapreduce.features.reuse.local.cache import LocalCache

@@ -43,7 +43,7 @@ from mapreduce.features.reuse.cluster.entries import has_cached
 from mapreduce.features.reuse.cluster.fingerprinting import Fingerprinter
 from mapreduce.features.reuse.cluster.keeper import CacheKeeper
 from mapreduce.features.reuse.cluster.store_cache import StoreCache
-from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.features.reuse.requests import FingerprintCode, Look, Resources, UseCache
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -254,11 +254,13 @@ class RunDriver:
         match request:
             case FingerprintCode():
                 return leader.fingerprinter.of(run, self._gives_up())
-            case LookAtFiles(paths):
-                return leader.fingerprinter.look_at(run, paths, self._gives_up())
+            case Look(query):
+                started_at = None if self._is_dry else self._record.started_at
+                began_ns = int((started_at or time.time()) * 1e9)
+                return leader.fingerprinter.look(run, query, began_ns, self._gives_up())
             case UseCache(effect):
-                began_ns = run.spec.caller.began_ns if run.spec.caller else None
-                return in_own_thread(effect, Resources(self._cache, leader.store, run, began_ns))
+                local_ns = run.spec.caller.began_ns if run.spec.caller else None
+                return in_own_thread(effect, Resources(self._cache, leader.store, run, local_ns))
             case requests.SaveWhole(subjobs):
                 return self._call(saved_subjobs.save_whole, subjobs, leader.term)
             case requests.SaveUnsupplied(subjob):

@@ -8,7 +8,7 @@ import functools
 import traceback
 from collections.abc import Iterator
 from pathlib import Path
-from types import FrameType
+from types import CodeType, FrameType
 from typing import Literal
 
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
@@ -38,6 +38,8 @@ PER_PROCESS, AWAITING = _paths(
 _TASK_RESOURCES = PER_PROCESS, *_paths("mapreduce/engine/usercode/task_context.py")
 _NOT_FOR_DATA = ("importlib", "zipimport", "/linecache.py", "/pkgutil.py", "/fsspec/asyn.py")
 """Library modules that open source files or server settings, rather than the user's data."""
+_FOR_PACKAGE_DATA = ("/importlib/resources/", "/importlib_resources/")
+"""The exceptions to `_NOT_FOR_DATA`."""
 
 
 def is_for_user(frame: FrameType) -> bool:
@@ -45,12 +47,17 @@ def is_for_user(frame: FrameType) -> bool:
 
     A library frame is attributed to its caller, or to the user in a library's own thread.
     """
-    return next(filter(None, map(_owner, _files_of(frame))), "user") == "user"
+    for code in _codes_of(frame):
+        owner = _owner(code.co_filename)
+        # `pkgutil.get_data` and the loaders' `get_data` serve their caller, which may be an import.
+        if owner == "user" or (owner and code.co_name != "get_data"):
+            return owner == "user"
+    return True
 
 
 def is_in_per_process(frame: FrameType) -> bool:
     """Return whether the frame runs inside a `per_process` function."""
-    return PER_PROCESS in _files_of(frame)
+    return any(code.co_filename == PER_PROCESS for code in _codes_of(frame))
 
 
 def is_from_task_resource(error: BaseException) -> bool:
@@ -85,10 +92,10 @@ def awaits_user(file: str, function: str) -> bool:
     return file == AWAITING and function in ("start", "take")
 
 
-def _files_of(frame: FrameType | None) -> Iterator[str]:
-    """Yield the source files of a frame and of its callers, innermost first."""
+def _codes_of(frame: FrameType | None) -> Iterator[CodeType]:
+    """Yield the code objects of a frame and of its callers, innermost first."""
     while frame is not None:
-        yield frame.f_code.co_filename
+        yield frame.f_code
         frame = frame.f_back
 
 
@@ -99,4 +106,6 @@ def _owner(file: str) -> Literal["user", "engine", ""]:
         return "user" if file.startswith(CALLERS) and not file.startswith(PLUMBING) else "engine"
     if not file.startswith("<frozen ") and is_own_file(file):
         return "user"
+    if any(library in file for library in _FOR_PACKAGE_DATA):
+        return ""
     return "engine" if any(library in file for library in _NOT_FOR_DATA) else ""

@@ -25,6 +25,7 @@ from mapreduce.engine.usercode.isolation import installed
 from mapreduce.executor import child
 from mapreduce.executor.messages import IDLE_EXIT
 from mapreduce.executor.templates.messages import DESCRIPTORS, PACKET_BYTES, Request
+from mapreduce.features.reuse.code import loaded_libraries
 
 IDLE_S = 300.0
 
@@ -124,6 +125,7 @@ class _Template:
                 importlib.import_module(name)
         child.flush_streams()  # else each fork would print again what an import has printed
         installed.note_for_forks()
+        loaded_libraries.note_for_forks()
         # Garbage collection in a fork would write to every object, defeating copy-on-write.
         gc.freeze()
 

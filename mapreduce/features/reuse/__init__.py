@@ -7,7 +7,8 @@ reuser        the hooks through which a run's lifecycle restores and saves tasks
 lookup        finds cached subjobs and tasks
 fingerprints  computes the fingerprints of tasks and of whole subjobs
 versions      detects changes to input files
-reads         detects changes to other files and values that tasks have read
+reads         detects changes to the other files, libraries and values that tasks have used
+older_code    decides which results `reuse_despite_changes` may keep
 code          fingerprints the job's code, in a task process
 local, cluster
               the cache implementations, in a local folder and in a cluster's store

@@ -22,7 +22,7 @@ from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.scheduling.usage import Usage
 from mapreduce.engine.shuffle.pieces import Piece
 from mapreduce.features.outcomes import FullResult
-from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask
+from mapreduce.features.reuse.code.messages import FingerprintTask, LookTask, Query
 from mapreduce.features.reuse.contract import Finished, Wanted
 from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
@@ -33,13 +33,13 @@ _TASK_NUMBER = re.compile(r"\d{5,}(?=(\.[^/]*)?$)")
 
 
 def fingerprinting(
-    run: Run, name: str, look_at: tuple[str, ...] = ()
+    run: Run, name: str, query: Query | None = None, began_ns: int = 0
 ) -> tuple[SubjobSpec, FingerprintTask | LookTask]:
-    """Build a subjob whose only task fingerprints the code, or the files `look_at` if given."""
+    """Build a subjob whose only task fingerprints the code, or answers `query` if given."""
     subjob = SubjobSpec(name=name, spec=run.spec, run=run.id, code=run.code)
     attempt = AttemptId(TaskId(name, "map", 0), 1)
-    if look_at:
-        return subjob, LookTask(attempt=attempt, paths=look_at)
+    if query:
+        return subjob, LookTask(attempt=attempt, query=query, began_ns=began_ns)
     return subjob, FingerprintTask(attempt=attempt)
 
 

@@ -51,6 +51,11 @@ _APART = {
     *("output_format", "merged", "partition_by"),
 }
 """The fields that need special treatment, and so are not fingerprinted as plain options."""
+_FORMAT = 2
+"""Raise this when tasks record more in their `Reads`, so that older entries are never found.
+
+The package's version is not enough, because `reuse_despite_changes` ignores it.
+"""
 
 
 def digest(*values: object) -> str:
@@ -146,7 +151,13 @@ def _with_earlier_code(
         theirs = earlier[run.of_step(writer)].all_code
         added = {f"the code of step {writer + 1}": digest([part.digest for part in theirs])[:32]}
         never = f"step {writer + 1} can't be reused" if any(part.never for part in theirs) else ""
-        maps[mapper] = replace(own, ingredients=own.ingredients | added, never=own.never or never)
+        definitions = set(own.definitions).union(*(part.definitions for part in theirs))
+        maps[mapper] = replace(
+            own,
+            ingredients=own.ingredients | added,
+            never=own.never or never,
+            definitions=tuple(sorted(definitions)),
+        )
     return replace(code, maps=maps)
 
 
@@ -241,7 +252,7 @@ class TaskPrints:
         return planned <= listed if self._reads_some else planned == listed
 
     def maps(self, code: StepPrints) -> list[str]:
-        common = digest("map", self._recipe.of_maps.digest, self._shared)
+        common = digest("map", _FORMAT, self._recipe.of_maps.digest, self._shared)
         digests = {
             mapper: "" if part_code.never else part_code.digest
             for mapper, part_code in code.maps.items()

@@ -8,7 +8,7 @@ All methods block, and leave it to the caller to advance the run.
 """
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple
 
@@ -23,11 +23,13 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.features.outcomes import FullResult, Reads, StepPrints
-from mapreduce.features.reuse import effects, fingerprints, reasons, versions
+from mapreduce.features.reuse import effects, fingerprints, older_code, reasons, versions
+from mapreduce.features.reuse.code import changes
+from mapreduce.features.reuse.code.messages import Query
 from mapreduce.features.reuse.contract import Wanted
 from mapreduce.features.reuse.fingerprints import Recipe, TaskPrints, digest
 from mapreduce.features.reuse.reads import Checker
-from mapreduce.features.reuse.requests import FingerprintCode, LookAtFiles, Resources, UseCache
+from mapreduce.features.reuse.requests import FingerprintCode, Look, Resources, UseCache
 from mapreduce.features.reuse.rewritten import Rewritten
 
 CHECKED_SHARE = 0.05
@@ -81,8 +83,8 @@ def prepared(*, takes: bool) -> Steps["Lookup"]:
     """
     code = yield from FingerprintCode()
     lookup = yield from UseCache(lambda using: Lookup(using, code))
-    if takes and (paths := lookup.paths_read()):
-        lookup.checker.versions = yield from LookAtFiles(paths)
+    if takes and (query := lookup.checker.query(lookup.paths_read())) != Query():
+        lookup.checker.learn((yield from Look(query)))
     return lookup
 
 
@@ -111,6 +113,7 @@ class Lookup:
             named = self.checker.with_named_files(step)
             own = fingerprints.recipe(run, subjob, named, self._files[step], self.recipes)
             self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
+        self._fingerprinted = self._fingerprinted_files()
         self.job_key = digest("last run", run.spec.series or run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
 
@@ -126,20 +129,24 @@ class Lookup:
         older = self.last_run.paths if self._run.spec.reuse_despite_changes else ()
         return tuple(sorted(self.checker.paths.union(older)))
 
-    def _holds(self, subjob: str, reads: Reads) -> bool:
+    def _holds(self, subjob: str, reads: Reads, *, ignores_code: bool = False) -> bool:
         """Return whether `reads` are unchanged. If not, remember why for `why_it_runs`."""
-        changes = dict.fromkeys(self.checker.changes(reads))
-        self._refusals[self._run.subjobs[subjob]] |= changes
-        return not changes
+        of_code = () if ignores_code else self.checker.code_changes(reads)
+        refusals = dict.fromkeys([*self.checker.changes(reads), *of_code])
+        self._refusals[self._run.subjobs[subjob]] |= refusals
+        return not refusals
 
-    def _restore(self, wanted: Sequence[Wanted]) -> list[FullResult | None]:
+    def _restore(
+        self, wanted: Sequence[Wanted], *, ignores_code: bool = False
+    ) -> list[FullResult | None]:
         """Restore entries, and discard those whose reads have changed.
 
         The reads are checked again because another run may have replaced an entry meanwhile.
         """
         results = effects.restore(self._using, wanted)
         for index, (request, result) in enumerate(zip(wanted, results)):
-            if result and not self._holds(request.attempt.task.job, result.reads):
+            subjob = request.attempt.task.job
+            if result and not self._holds(subjob, result.reads, ignores_code=ignores_code):
                 run_effects.delete(self._using.store, self._run, [(request.attempt, result)])
                 results[index] = None
         return results
@@ -254,6 +261,7 @@ class Lookup:
         """
         using = self._using
         own = choices[0]
+        ignores_code = self._run.spec.reuse_despite_changes
         found.fingerprints.update(own)
         for prints in choices:
             left = {task: key for task, key in prints.items() if key and task not in found.results}
@@ -263,7 +271,7 @@ class Lookup:
                 for task, key in left.items()
                 if key in cached
                 and task not in found.checked
-                and self._holds(task.job, cached[key].reads)
+                and self._holds(task.job, cached[key].reads, ignores_code=ignores_code)
             ]
             if prints is own and self._run.spec.reuse_check:
                 found.checked.update(_sample(hits, salt))
@@ -274,11 +282,13 @@ class Lookup:
             results: Sequence[FullResult | None] = (
                 [effects.as_reused(cached[request.fingerprint], request) for request in wanted]
                 if number is None
-                else self._restore(wanted)
+                else self._restore(wanted, ignores_code=ignores_code)
             )
             for task, result in zip(taken, results):
                 if result:
-                    found.results[task] = replace(result, despite_changes=left[task] != own[task])
+                    has_changes = ignores_code and any(self.checker.code_changes(result.reads))
+                    is_older = has_changes or left[task] != own[task]
+                    found.results[task] = replace(result, despite_changes=is_older)
 
     def _older_code(self, subjob: Subjob) -> tuple[StepPrints, ...]:
         """Return the older code versions that `reuse_despite_changes` accepts, newest first."""
@@ -288,7 +298,8 @@ class Lookup:
         if last is None or not self._run.spec.reuse_despite_changes:
             return ()
         older = last.code, *self.last_run.accepted.get(name, ())
-        return tuple(code for code in older if code != own and code.maps.keys() == own.maps.keys())
+        similar = (code for code in older if code.maps.keys() == own.maps.keys())
+        return tuple(older_code.usable(code, own) for code in similar if code.all != own.all)
 
     def _task_prints(self, subjob: Subjob, layout: Layout) -> TaskPrints:
         sampling = next((need for need in subjob.needs if need.sampling), None)
@@ -296,19 +307,43 @@ class Lookup:
         files = self._files[subjob.step]
         return TaskPrints(self._run, subjob, layout, self.recipes[subjob], files, points)
 
-    def is_code_unchanged(self) -> bool:
-        """Return whether the job's local modules and files are unchanged since the run began.
+    # Before saving -------------------------------------------------------------------------------
 
-        After an edit, it is unknown which version a task used, so its result must not be saved.
+    def covered(self, subjob: Subjob, kind: str) -> set[str]:
+        """Return the definitions that the fingerprints of all tasks of one kind include."""
+        code = self.recipes[subjob].code
+        if kind == "reduce":  # Its fingerprint includes those of all maps.
+            return {name for part in code.all for name in part.definitions}
+        return set.intersection(*(set(part.definitions) for part in code.maps.values()))
+
+    def first_change(self, definitions: Iterable[str]) -> Steps[str]:
+        """Return a fingerprinted file that has changed since the run began, or "".
+
+        This also fetches the digests of `definitions`, so that one task does both on a cluster.
         """
+        paths = tuple(sorted(self._fingerprinted - self.checker.written))
+        depends_on = [dependency for dependency in self._run.spec.depends_on if dependency.path]
         began_ns = self._using.began_ns
-        prints = (code for recipe in self.recipes.values() for code in recipe.all_code)
-        paths: set[str] = set()
-        for code in prints:
-            unwritten = code.named.keys() - self.checker.written
-            named = (versions.located(self._run, path) for path in unwritten)
-            paths.update(code.files, (path for path in named if Path(path).is_file()))
-        return began_ns is None or all(versions.change_stamp(path, began_ns) for path in paths)
+        needs_worker = began_ns is None and bool(paths or depends_on)
+        query = Query(
+            definitions=self.checker.unknown(definitions),
+            fingerprinted=paths if needs_worker else None,
+        )
+        answer = Reads() if query == Query() else (yield from Look(query))
+        self.checker.learn(answer)
+        if began_ns is None:
+            return answer.changed
+        folder = versions.located(self._run, "")
+        return (
+            yield from UseCache(lambda _: changes.first_change(paths, depends_on, began_ns, folder))
+        )
+
+    def _fingerprinted_files(self) -> set[str]:
+        prints = [code for recipe in self.recipes.values() for code in recipe.all_code]
+        named = {path for code in prints for path in code.named}
+        if self._using.began_ns is not None:  # Omit masked paths, and those of other folders.
+            named = {path for path in named if Path(versions.located(self._run, path)).is_file()}
+        return named.union(*(code.files for code in prints))
 
 
 def _has_data(task: TaskId, result: FullResult, is_read: bool) -> bool:

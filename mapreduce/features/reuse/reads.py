@@ -1,10 +1,11 @@
-"""Validation of a cached task's *reads*: the files and context values used besides its input.
+"""Validation of a cached task's *reads*: what it depended on besides its input.
 
-Reads are known only after a task has run, so they are stored in its result instead of its
-fingerprint. A result is reused only if all its reads are unchanged. A reduce task's reads
-include the maps' reads, and a subjob's reads include those of the subjobs that it depends on.
+Reads are files, libraries, code that was loaded by name, and context values. They are known only
+after a task has run, so they are stored in its result instead of its fingerprint. A result is
+reused only if all its reads are unchanged. A reduce task's reads include the maps' reads, and a
+subjob's reads include those of the subjobs that it depends on.
 
-The files exist on the machines where tasks run. So the cache records the paths that each
+Files and libraries exist on the machines where tasks run. So the cache records the names that each
 version of the code has used, and one task fetches all their versions before any lookup.
 
 A task that has read `context.job` or `context.run` runs again if the job's name or the run's id has
@@ -12,7 +13,7 @@ changed. A task that has skipped records might skip other records with other lim
 only with the same time and memory limits, `memory_bytes`, CPUs, reserved memory and concurrency.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence, Set
 
 import msgspec
 from msgspec.structs import replace
@@ -20,7 +21,7 @@ from msgspec.structs import replace
 from mapreduce.engine.runs.run import Run
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY
+from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY, Query
 from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
@@ -30,7 +31,7 @@ MAX_PATHS = 100_000
 
 
 class Paths(msgspec.Struct, frozen=True):
-    """The cache record of the files that tasks have used with one version of the code."""
+    """The cache record of what tasks have used with one version of the code."""
 
     read: tuple[str, ...] = ()
     written: dict[str, str] = {}
@@ -38,6 +39,8 @@ class Paths(msgspec.Struct, frozen=True):
 
     The path keeps that version, so a log file named in the code does not invalidate the cache.
     """
+    libraries: tuple[str, ...] = ()
+    definitions: tuple[str, ...] = ()
 
 
 class Total:
@@ -47,6 +50,9 @@ class Total:
         self._files: dict[str, str] = {}
         self._written: set[str] = set()
         self._context: dict[str, str] = {}
+        self._libraries: set[str] = set()
+        self._definitions: dict[str, str] = {}
+        self._changed = ""
         self._never = ""
         self._has_rejects = False
         self._max_skipped = 0
@@ -58,19 +64,28 @@ class Total:
             # If tasks saw different versions of a file, store "", which matches no version.
             self._files[path] = version if self._files.get(path, version) == version else ""
         self._written.update(reads.written)
+        self._libraries.add(reads.libraries)
+        self._definitions |= reads.definitions
+        self._changed = self._changed or reads.changed
         self._context |= reads.context
         self._never = self._never or reads.never
         self._has_rejects |= reads.has_rejects
         self._max_skipped = max(self._max_skipped, reads.max_skipped)
 
     def paths(self) -> Paths:
-        return Paths(tuple(self._files), dict.fromkeys(sorted(self._written), ""))
+        written = dict.fromkeys(sorted(self._written), "")
+        libraries = sorted({_name_of(library) for library in _split(*self._libraries)})
+        return Paths(tuple(self._files), written, tuple(libraries), tuple(self._definitions))
 
     def reads(self) -> Reads:
         if len(self._files) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
         return Reads(
             dict(self._files),
+            # If tasks saw different versions of a library, all are kept, and one fails the check.
+            libraries="/".join(sorted(_split(*self._libraries))),
+            definitions=dict(self._definitions),
+            changed=self._changed,
             context=dict(self._context),
             never=self._never,
             has_rejects=self._has_rejects,
@@ -79,7 +94,7 @@ class Total:
 
 
 class Checker:
-    """Checks whether the files and context values that cached tasks read are unchanged.
+    """Checks whether the reads of cached tasks are unchanged.
 
     `code` contains the code fingerprints of the run's steps.
     """
@@ -90,8 +105,28 @@ class Checker:
         self._records: dict[str, Paths] = {}
         self._keys = [[self._load(part) for part in step.all] for step in code]
         self._modules = {path for step in code for part in step.all for path in part.files}
-        self.versions: Mapping[str, str] = {}
-        """The current versions of the files in `paths`, as returned by `LookAtFiles`."""
+        self._files: dict[str, str] = {}
+        self._libraries: set[str] = set()
+        self._definitions: dict[str, str] = {}
+
+    def query(self, files: Iterable[str]) -> Query:
+        """Return a query for `files`, and for the other things that this code's tasks have used."""
+        records = self._records.values()
+        return Query(
+            files=tuple(files),
+            libraries=tuple(sorted({name for record in records for name in record.libraries})),
+            definitions=tuple(sorted({name for record in records for name in record.definitions})),
+        )
+
+    def learn(self, answer: Reads) -> None:
+        """Remember the current versions in the answer to a query."""
+        self._files |= answer.files
+        self._libraries |= _split(answer.libraries)
+        self._definitions |= answer.definitions
+
+    def unknown(self, definitions: Iterable[str]) -> tuple[str, ...]:
+        """Return the definitions whose digests `settled` needs, but has not learnt."""
+        return tuple(sorted(set(definitions) - self._definitions.keys()))
 
     def _load(self, code: CodePrint) -> str:
         key = digest("paths", code.digest, sorted(self._using.run.spec.params.items()))
@@ -118,37 +153,46 @@ class Checker:
 
         code = self._code[step]
         maps = {mapper: completed(part) for mapper, part in code.maps.items()}
-        return StepPrints(maps, completed(code.reduce) if code.reduce.ingredients else code.reduce)
+        reduce = completed(code.reduce) if code.reduce.ingredients else code.reduce
+        return replace(code, maps=maps, reduce=reduce)
 
-    def settled(self, step: int, reads: Reads) -> Reads:
+    def settled(self, step: int, reads: Reads, covered: Set[str]) -> Reads:
         """Return a task's reads in the form in which they are cached.
 
-        Modules that the code's fingerprint covers are omitted. If the context was copied to
-        another process, every context attribute that the code mentions is assumed to be read.
+        Modules that the code's fingerprint covers are omitted, and so are the definitions in
+        `covered`. If the context was copied to another process, every context attribute that the
+        code mentions is assumed to be read.
         """
         run = self._using.run
         context = dict(reads.context)
         if context.pop(COPIED, None) is not None:
-            names = (name for code in self._code[step].all for name in code.may_read)
-            context |= {name: _context(run)[name] for name in names}
+            fields = (name for code in self._code[step].all for name in code.may_read)
+            context |= {name: _context(run)[name] for name in fields}
         never = reads.never
         maps = self._code[step].maps.values()
         if context.pop("task", None) and not all(code.sees_task for code in maps):
             never = "the code reads `context.task` by a computed name"
         files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
-        return replace(reads, files=files, written=(), context=context, never=never)
+        names = (name for name in reads.definitions if name not in covered)
+        definitions = {name: self._definitions.get(name, "") for name in names}
+        return replace(
+            reads, files=files, written=(), definitions=definitions, context=context, never=never
+        )
 
     def note(self, step: int, used: Paths, ttl_s: float | None) -> None:
-        """Add the paths that the tasks of a step have used to the records of its code."""
+        """Add what the tasks of a step have used to the records of its code."""
         for key, code in zip(self._keys[step], self._code[step].all):
             old = self._records[key]
             read = tuple(dict.fromkeys([*used.read, *old.read]))[:MAX_PATHS]
             added = [path for path in used.written if path not in old.written]
             capacity = max(0, MAX_FILES_READ - len(old.written))
             new = Paths(
-                read, old.written | {path: code.named.get(path, "") for path in added[:capacity]}
+                old.read if set(read) == set(old.read) else read,
+                old.written | {path: code.named.get(path, "") for path in added[:capacity]},
+                tuple(sorted({*used.libraries, *old.libraries})),
+                tuple(sorted({*used.definitions, *old.definitions})),
             )
-            if code.ingredients and (set(read) != set(old.read) or new.written != old.written):
+            if code.ingredients and new != old:
                 effects.write_record(self._using, key, new, ttl_s)
                 self._records[key] = new
 
@@ -159,7 +203,7 @@ class Checker:
                 effects.write_record(self._using, key, record, None)
 
     def changes(self, reads: Reads) -> Iterator[str]:
-        """Yield a message for each reason why a result with these reads cannot be reused."""
+        """Yield each reason, other than `code_changes`, why a result cannot be reused."""
         if reads.never:
             yield reads.never
         if reads.has_rejects and self._using.run.spec.max_rejects is not None:
@@ -170,9 +214,49 @@ class Checker:
         for name, value in reads.context.items():
             if now[name] != value:
                 yield _OF_CONTEXT[name]
+        yield from (f"{path} changed" for path in self._changed(reads) if not is_module(path))
+
+    def code_changes(self, reads: Reads) -> Iterator[str]:
+        """Yield a message for each module, definition or library in `reads` that has changed."""
+        yield from (f"{path} changed" for path in self._changed(reads) if is_module(path))
+        for name, version in reads.definitions.items():
+            if not version:
+                yield f"{_described(name)} can't be compared with an earlier run"
+            elif version != self._definitions.get(name):
+                yield f"{_described(name)} changed"
+        for library in sorted(_split(reads.libraries) - self._libraries):
+            yield f"the library {_name_of(library).partition('.')[0]} changed"
+
+    def _changed(self, reads: Reads) -> Iterator[str]:
         for path, version in reads.files.items():
-            if version not in self.versions.get(path, "").split():
-                yield f"{path} changed"
+            if version not in self._files.get(path, "").split():
+                yield path
+
+
+def is_module(path: str) -> bool:
+    """Return whether a recorded or mentioned file is code rather than data."""
+    return path.endswith(".py")
+
+
+def _split(*libraries: str) -> set[str]:
+    """Return each "NAME=VERSION" in these values of `Reads.libraries`."""
+    return {library for joined in libraries for library in joined.split("/") if library}
+
+
+def _name_of(library: str) -> str:
+    return library.partition("=")[0]
+
+
+def _described(definition: str) -> str:
+    """Return a key of `Reads.definitions` as it is shown to the user.
+
+    >>> _described("__main__:Circle"), _described("shop.rates:")
+    ('`Circle` in the main program', 'the module shop.rates')
+    """
+    module, _, name = definition.partition(":")
+    places = {"__main__": "the main program", "mapreduce_job": "the job file"}
+    place = places.get(module, f"the module {module}")
+    return f"`{name}` in {place}" if name else place
 
 
 _OF_CONTEXT = {

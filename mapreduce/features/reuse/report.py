@@ -68,6 +68,16 @@ def kept(seconds: float, reuses: bool) -> str:
     return f"{duration(seconds)} of finished work is kept{how}"
 
 
+def changed_since_read(what: str) -> str:
+    """Explain why tasks with this value of `Reads.changed` are not saved."""
+    if what.startswith("the library "):
+        return (
+            f"{what} was installed while the tasks' process was running, so its loaded version "
+            "is unknown; if this is a notebook, restart the kernel"
+        )
+    return f"{what} was changed after they had read it"
+
+
 def difference(task: TaskId, step: int) -> str:
     return (
         f"--reuse-check: {task} of step {step + 1} gave another result than the one in the cache. "

@@ -7,7 +7,8 @@ from typing import Generic, NamedTuple, TypeVar
 from dynamo.store import Store
 from mapreduce.engine.runs.procedures import Request
 from mapreduce.engine.runs.run import Run
-from mapreduce.features.outcomes import StepPrints
+from mapreduce.features.outcomes import Reads, StepPrints
+from mapreduce.features.reuse.code.messages import Query
 from mapreduce.features.reuse.contract import Cache
 
 T = TypeVar("T")
@@ -21,10 +22,10 @@ class FingerprintCode(Request[tuple[StepPrints, ...]]):
 
 
 @dataclass(eq=False)
-class LookAtFiles(Request[dict[str, str]]):
-    """A request for the current versions of `paths`, as seen where the job's tasks run."""
+class Look(Request[Reads]):
+    """A request to answer `query` with a `LookTask`, where the job's tasks run."""
 
-    paths: tuple[str, ...]
+    query: Query
 
 
 class Resources(NamedTuple):

@@ -7,7 +7,6 @@ them if it fails after substantial work. A cache error never fails a run.
 import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import partial
 
 from msgspec.structs import replace
 
@@ -30,6 +29,7 @@ WORTH_KEEPING_S = 60.0
 """A failed run without reuse is cached only if its finished tasks took longer than this in all."""
 BATCH_S = 1.0
 """Finished tasks are saved in a batch once their total running time reaches this."""
+_NOT_SAVED = "finished tasks could not be saved"
 
 
 @dataclass
@@ -43,6 +43,8 @@ class _Work:
     winners: dict[TaskId, AttemptWon] = field(default_factory=dict)
     unsaved: dict[TaskId, AttemptWon] = field(default_factory=dict)
     is_published: bool = False
+    is_complete: bool = True
+    """False if a result was not saved because something that it depended on had changed."""
     reads: Total = field(default_factory=Total)
     """The combined reads of all winning attempts."""
     of_maps: Total = field(default_factory=Total)
@@ -170,13 +172,17 @@ class Reuser(Hooks):
         """Save all tasks that have finished so far. `_is_busy` must be false."""
         self._is_busy = True
         self._unsaved_s = 0.0
+        was_ending = bool(self._run.ending)
         for subjob, work in list(self._work.items()):
             if self._lookup and (work.unsaved or not work.found):
                 try:
                     yield from self._save(self._lookup, subjob, work)
                 except Exception as error:
-                    self._warn("finished tasks could not be saved", error)
-                    work.unsaved.clear()
+                    # When a run begins to end, it stops waiting for a worker. `keep` tries again.
+                    if was_ending or not self._run.ending:
+                        self._warn(_NOT_SAVED, error)
+                        work.unsaved.clear()
+                        work.is_complete = False
         self._is_busy = False
 
     def subjob_is_done(self, subjob: Subjob) -> Procedure:
@@ -213,21 +219,28 @@ class Reuser(Hooks):
         found = work.found
         batch = dict(work.unsaved)
         of_maps = work.of_maps.reads()
+        covered = {kind: lookup.covered(subjob, kind) for kind in ("map", "reduce")}
 
         def settled(won: AttemptWon) -> FullResult:
             result: FullResult = won.result
-            reads = result.reads
-            if won.attempt.task.kind == "reduce":
-                reads = Total([of_maps, reads]).reads()
-            return replace(result, reads=lookup.checker.settled(subjob.step, reads))
+            kind = won.attempt.task.kind
+            reads = Total([of_maps, result.reads]).reads() if kind == "reduce" else result.reads
+            return replace(result, reads=lookup.checker.settled(subjob.step, reads, covered[kind]))
 
-        if (used := work.reads.paths()) != Paths():
+        loaded = {*of_maps.definitions} - covered["map"]
+        loaded |= {*work.reads.paths().definitions} - covered["reduce"]
+        if (used := replace(work.reads.paths(), definitions=tuple(loaded))) != Paths():
             yield from UseCache(lambda _: lookup.checker.note(subjob.step, used, self._ttl_s))
+        if batch and (changed := (yield from lookup.first_change(loaded))):
+            raise JobError(f"{changed} was changed while the job ran")
         finished = [
             Finished(found.fingerprints[task], won.attempt, settled(won), work.is_published)
             for task, won in batch.items()
             if found.fingerprints[task] and _has_data(subjob, won.result)
         ]
+        if changed := max((entry.result.reads.changed for entry in finished), default=""):
+            self._warn(_NOT_SAVED, report.changed_since_read(changed))
+            finished = [entry for entry in finished if not entry.result.reads.changed]
         # Tasks whose output is already deleted also count as saved work, because the next run
         # skips their whole step.
         deleted = (won.result for won in batch.values() if not _has_data(subjob, won.result))
@@ -236,7 +249,7 @@ class Reuser(Hooks):
             if entry.attempt.task in found.checked:
                 yield from self._check(subjob, entry, work.spare_number)
         if finished and not self._difference:
-            count = yield from UseCache(partial(_saved, lookup, finished, self._ttl_s))
+            count = yield from UseCache(lambda using: effects.save(using, finished, self._ttl_s))
             remote = sum(
                 effects.are_remote(self._run, entry.attempt, entry.result.parts)
                 for entry in finished
@@ -268,12 +281,16 @@ class Reuser(Hooks):
             return
         if not self._exact.issuperset(subjob.needs) or not all(found.fingerprints.values()):
             return
+        if not work.is_complete or work.reads.reads().changed:
+            return
         self._exact.add(subjob)
         key = lookup.fingerprints[subjob]
         winners = dict(work.winners)
         ttl_s = self._ttl_s
 
-        own = lookup.checker.settled(subjob.step, work.reads.reads())
+        own = lookup.checker.settled(
+            subjob.step, work.reads.reads(), lookup.covered(subjob, "reduce")
+        )
         reads = Total([own, *(lookup.whole_reads[need] for need in subjob.needs)]).reads()
         lookup.whole_reads[subjob] = reads
 
@@ -285,8 +302,7 @@ class Reuser(Hooks):
             maps = len(work.layout.splits)
             layout = work.layout
             record = WholeSubjob(tuple(results[:maps]), tuple(results[maps:]), layout.partitions)
-            if lookup.is_code_unchanged():
-                effects.write_record(using, key, Record(record, reads), ttl_s)
+            effects.write_record(using, key, Record(record, reads), ttl_s)
 
         with contextlib.suppress(Exception):  # Without the record, tasks are still reused singly.
             yield from UseCache(write)
@@ -326,11 +342,3 @@ def _has_data(subjob: Subjob, result: FullResult) -> bool:
     """Return whether all of a task's output still exists. The run deletes unneeded data."""
     has_file = any(is_main(part.name) for part in result.parts)
     return (subjob.has_pieces or not result.pieces) and (subjob.has_files or not has_file)
-
-
-def _saved(
-    lookup: Lookup, finished: Sequence[Finished], ttl_s: float | None, using: Resources
-) -> int:
-    if not lookup.is_code_unchanged():
-        raise JobError("a module or side file of the job was changed while it ran")
-    return effects.save(using, finished, ttl_s)

@@ -4,6 +4,7 @@ Errors of user code are neither caught nor retried, and breakpoints work in mapp
 """
 
 import contextlib
+import functools
 import tempfile
 import traceback
 from collections import deque
@@ -30,6 +31,7 @@ from mapreduce.features.environments.masked_output import masked_output
 from mapreduce.features.environments.masking import masked_error
 from mapreduce.features.outcomes import FullResult
 from mapreduce.features.own_modules.second_import import has_mock, imported_anew
+from mapreduce.features.reuse.code.recording import Recorder
 from mapreduce.runners.driver import Driver
 from mapreduce.runners.local.one_worker import WORKER, scheduler
 from mapreduce.runners.result import Progress, RunResult
@@ -77,17 +79,21 @@ def run(
                         driver.spec, code, spec.name, beside_program=imports_anew
                     )
 
+            recorder = Recorder(driver.spec, work)
+            recorded_load = functools.partial(recorder.load, load)
             is_running = program is not None
             for_pools = pools.code_importable(driver.spec, code, spec.name, work)
             with (
                 driver,
                 contextlib.nullcontext() if is_running else for_pools,
                 randomness.kept(),
-                contextlib.closing(TaskCode(spec, load, is_running=is_running)) as task_code,
+                contextlib.closing(
+                    TaskCode(spec, recorded_load, is_running=is_running)
+                ) as task_code,
                 driver.keep_work_on_error(),
             ):
                 comparison = None if is_running else comparison_for(spec)
-                loaded = Loaded(spec.name, task_code, side_files, comparison)
+                loaded = Loaded(spec.name, task_code, side_files, recorder, comparison)
                 _run_tasks(driver, loaded, store, work)
     return driver.result()
 

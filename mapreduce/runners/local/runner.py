@@ -161,12 +161,12 @@ def _run_tasks(
         slots=worker.slots,
         max_attempts=driver.spec.max_attempts,
     )
-    # A run without reuse needs fingerprints only at times when this executor is not idle,
-    # so it keeps the driver's default of a separate process.
+    # This executor is idle only until the run has begun. Later fingerprints need their own process.
     if driver.spec.reuses:
         driver.fingerprint = functools.partial(auxiliary_tasks.run_single, executor, done)
     driver.handle(worker)
     driver.begin()
+    driver.fingerprint = auxiliary_tasks.in_a_process
     while not driver.ended:
         event: events.Event
         try:

@@ -8,11 +8,14 @@ import functools
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.runs.run import Run
 from mapreduce.errors import JobError
-from mapreduce.features.outcomes import CodePrint, FullResult, StepPrints
+from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
 from mapreduce.features.reuse import effects
+from mapreduce.features.reuse.code.messages import Query
 
 
 class Vault(Protocol):
@@ -42,18 +45,25 @@ class Fingerprinter:
         """Wait for the fingerprints of each step. Raises `JobError` if there are none."""
         hidden = functools.partial(self._vault.hidden, owner=run.spec.owner)
         return tuple(
-            StepPrints({n: hidden(code) for n, code in step.maps.items()}, hidden(step.reduce))
-            for step in self._result(run, (), gives_up).code_prints
+            replace(
+                step,
+                maps={mapper: hidden(code) for mapper, code in step.maps.items()},
+                reduce=hidden(step.reduce),
+            )
+            for step in self._result(run, gives_up).code_prints
         )
 
-    def look_at(
-        self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]
-    ) -> dict[str, str]:
-        """Return the current versions of `paths`, as one of the workers sees them."""
-        return self._result(run, paths, gives_up).reads.files
+    def look(self, run: Run, query: Query, began_ns: int, gives_up: Callable[[], bool]) -> Reads:
+        """Return one worker's answer to `query`, for a run that began at `began_ns`."""
+        reads = self._result(run, gives_up, query, began_ns).reads
+        known = CodePrint({name: digest for name, digest in reads.definitions.items() if digest})
+        hidden = self._vault.hidden(known, run.spec.owner).ingredients
+        return replace(reads, definitions=reads.definitions | hidden)
 
-    def _result(self, run: Run, paths: tuple[str, ...], gives_up: Callable[[], bool]) -> FullResult:
-        subjob, task = effects.fingerprinting(run, self._errands.new_name(run.id), paths)
+    def _result(
+        self, run: Run, gives_up: Callable[[], bool], query: Query | None = None, began_ns: int = 0
+    ) -> FullResult:
+        subjob, task = effects.fingerprinting(run, self._errands.new_name(run.id), query, began_ns)
         if results := self._errands.run(subjob, [task], gives_up):
             return results[0]
         raise JobError("no worker had a free slot to read the job's code")

@@ -11,9 +11,11 @@ reach         finds the code and values that one stage uses
 unclaimed     collects the rest, which goes into every stage's fingerprint
 statements, mentions, values
               a module's syntax; the names and strings in code; the digest of any value
-origins, libraries, sent, settings
-              the user's modules; libraries; side files and executables; process settings
-named, watching, files
-              the files and variables that code names; the files that a task opens; file versions
+origins, libraries, settings
+              the user's modules; the libraries that code names; process settings
+sent, scripts side files; the scripts, modules and programs of executables
+named, files  the files and variables that code names; file versions
+recording     what a task has depended on, which `watching` and `loaded_libraries` observe
+changes       whether a fingerprinted file has changed during the run
 dependencies  the paths and values that a job declares with `depends_on`
 """

@@ -13,7 +13,8 @@ from typing import Any
 
 from mapreduce.engine.plan.specs import Dependency
 from mapreduce.errors import JobError
-from mapreduce.features.reuse.code import files, named
+from mapreduce.features.reuse.code import files
+from mapreduce.features.reuse.code.messages import DECLARED
 from mapreduce.features.reuse.code.values import Digests
 
 
@@ -58,24 +59,47 @@ def _name_of(code: Any) -> str:
     return f"{getattr(code, '__module__', '')}:{getattr(code, '__qualname__', code.__name__)}"
 
 
-def version(path: str) -> str:
+def version(path: str, folder: str = "") -> str:
     """Return one version for a file, folder tree or glob pattern, or "" if nothing matches."""
+    tops, paths = matches(path, folder)
+    located = [os.path.join(folder, file) for file in paths]  # noqa: PTH118
+    is_small = sum(map(os.path.getsize, located)) <= files.COMPARED_BYTES
+    versions = list(zip(paths, map(files.version if is_small else files.stamp, located)))
+    return hashlib.sha256(ascii((tops, versions)).encode()).hexdigest()[:32] if tops else ""
+
+
+def is_as_declared(dependency: Dependency, folder: str) -> bool:
+    """Return whether a path has the version that the program saw when it created the job."""
+    return dependency.version.partition(" ")[2] == version(dependency.path, folder)
+
+
+def matches(path: str, folder: str) -> tuple[list[str], list[str]]:
+    """Return what a path or glob pattern matches, and all files in these matches.
+
+    Relative paths start in `folder`, and are returned as relative paths.
+    """
     path = os.path.expanduser(path)  # noqa: PTH111 - it raises nothing
-    tops = [path] if os.path.lexists(path) else glob.glob(path, recursive=True)  # noqa: PTH207
-    paths = sorted({file for top in tops for file in _files(top)})
-    is_small = sum(Path(file).stat().st_size for file in paths) <= files.COMPARED_BYTES
-    versions = [(file, files.version(file) if is_small else files.stamp(file)) for file in paths]
-    return hashlib.sha256(ascii((sorted(tops), versions)).encode()).hexdigest()[:32] if tops else ""
+    exists = os.path.lexists(Path(folder, path))
+    tops = [path] if exists else glob.glob(path, root_dir=folder or None, recursive=True)  # noqa: PTH207
+    return sorted(tops), sorted({file for top in tops for file in _files(top, folder)})
 
 
-def _files(top: str) -> Iterable[str]:
-    if not Path(top).is_dir():
-        return named.with_logs(top) if Path(top).is_file() else ()
-    below = glob.glob(f"{glob.escape(top)}/**", recursive=True, include_hidden=True)  # noqa: PTH207
-    return filter(os.path.isfile, below)
+def _files(top: str, folder: str) -> list[str]:
+    below = [top, *(top + log for log in files.LOGS)]
+    if Path(folder, top).is_dir():
+        pattern = f"{glob.escape(top)}/**"
+        below = glob.glob(pattern, root_dir=folder or None, recursive=True, include_hidden=True)  # noqa: PTH207
+    return [file for file in below if _has_data(Path(folder, file))]
+
+
+def _has_data(file: Path) -> bool:
+    """Return whether a path is a file, except one that merely reading a database creates."""
+    if file.name.endswith(files.LOGS):
+        return files.has_content(str(file))
+    return file.is_file() and not file.name.endswith("-shm")
 
 
 def ingredients(dependencies: Iterable[Dependency]) -> dict[str, str]:
     """Return the versions of the declared paths that exist on this task's machine."""
     versions = ((dep.path, version(dep.path)) for dep in dependencies if dep.path)
-    return {f"{path} of depends_on": digest for path, digest in versions if digest}
+    return {path + DECLARED: digest for path, digest in versions if digest}

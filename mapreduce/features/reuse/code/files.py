@@ -3,6 +3,7 @@
 import hashlib
 import os
 import stat
+from collections.abc import Iterable
 from pathlib import Path
 
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
@@ -10,6 +11,8 @@ from mapreduce.engine.usercode.shipping.ownership import is_own_file
 MISSING = "missing"
 COMPARED_BYTES = 16 << 20
 """The size up to which files are compared by content. Larger files are compared by `stamp`."""
+LOGS = ("-wal", ".wal")
+"""The suffixes of the write-ahead logs in which SQLite and DuckDB keep their latest changes."""
 _NO_DATA = ("/dev/", "/proc/", "/sys/")
 
 
@@ -53,6 +56,43 @@ def version(path: str) -> str:
 def _is_compared(status: os.stat_result) -> bool:
     is_public = bool(status.st_mode & stat.S_IROTH)
     return stat.S_ISREG(status.st_mode) and is_public and status.st_size <= COMPARED_BYTES
+
+
+def digest_of_code(places: Iterable[str | Path]) -> str:
+    """Return one digest of these files, and of the source files in these folders."""
+    digest = hashlib.sha256()
+    for place in map(Path, places):
+        sources = [place] if place.is_file() else [*place.rglob("*.py"), *place.rglob("*.pyx")]
+        for file in sorted(sources):
+            digest.update(f"{file.relative_to(place)} {file_digest(file)}".encode())
+    return digest.hexdigest()[:32]
+
+
+def file_digest(path: str | Path) -> str:
+    """Return a file's SHA-256 digest in hexadecimal."""
+    with Path(path).open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def has_changed_since(path: str, time_ns: int) -> bool:
+    """Return whether a file was written or replaced after `time_ns`, or can no longer be found."""
+    try:
+        return Path(path).stat().st_ctime_ns > time_ns
+    except OSError:
+        return True
+
+
+def with_logs(file: str) -> list[str]:
+    """Return a file's path, and the paths of its write-ahead logs if it is a database."""
+    return [file, *(file + log for log in LOGS if has_content(file + log))]
+
+
+def has_content(path: str) -> bool:
+    """Return whether a file exists and is not empty."""
+    try:
+        return Path(path).stat().st_size > 0
+    except OSError:
+        return False
 
 
 def is_within(path: str, folder: str) -> bool:

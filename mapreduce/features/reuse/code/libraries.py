@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from mapreduce.engine.usercode.shipping.ownership import location_of
+from mapreduce.features.reuse.code.files import digest_of_code
 
 OURS = ("mapreduce", "dynamo")
 """The modules of this package."""
@@ -44,12 +45,6 @@ def ingredients(modules: Iterable[str]) -> dict[str, str]:
         **{f"the library {name}": _build(dist) for name, dist in _installed(names).items()},
         **{f"the library {name}": _digest_of_module(name) for name in loose},
     }
-
-
-def file_digest(path: str | Path) -> str:
-    """Return a file's SHA-256 digest in hexadecimal."""
-    with Path(path).open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def _installed(
@@ -90,20 +85,11 @@ def _digest_of_module(name: str) -> str:
     """Return a digest of the source of a module that belongs to no installed distribution."""
     with contextlib.suppress(ImportError, ValueError):
         if (spec := importlib.util.find_spec(name)) is not None:
-            return _digest_of_code(spec.submodule_search_locations or [spec.origin or ""])
+            return digest_of_code(spec.submodule_search_locations or [spec.origin or ""])
     return "not installed"
 
 
 @functools.cache
 def _own_version() -> str:
     """Digest this package's source, because editing a checkout does not change its version."""
-    return _digest_of_code(Path(location_of(sys.modules[name]) or "").parent for name in OURS)
-
-
-def _digest_of_code(places: Iterable[str | Path]) -> str:
-    digest = hashlib.sha256()
-    for place in map(Path, places):
-        files = [place] if place.is_file() else [*place.rglob("*.py"), *place.rglob("*.pyx")]
-        for file in sorted(files):
-            digest.update(f"{file.relative_to(place)} {file_digest(file)}".encode())
-    return digest.hexdigest()[:32]
+    return digest_of_code(Path(location_of(sys.modules[name]) or "").parent for name in OURS)

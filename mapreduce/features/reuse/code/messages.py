@@ -1,4 +1,9 @@
-"""The two kinds of tasks that reuse adds, and the special values in the `Reads` of a result."""
+"""The two kinds of tasks that reuse adds, and the special values in their results."""
+
+import os
+import zlib
+
+import msgspec
 
 from mapreduce.engine.plan.specs import Task
 
@@ -7,12 +12,40 @@ TOO_MANY = f"the code opens more than {MAX_FILES_READ:,} files, which are not co
 COPIED = "copied"
 """A key of `Reads.context` that means the task's context was copied to another process."""
 
+# The labels of the ingredients that are not code, which `reuse_despite_changes` must not ignore.
+VARIABLE = "the variable "
+"""Followed by the name of an environment variable."""
+DECLARED = " of depends_on"
+"""Preceded by a path."""
+TIME_ZONE = "the time zone"
+LOCALE = "the locale"
+
+
+def checksum(variable: str) -> int:
+    """Return the number that stands for a variable's name in `StepPrints.variables`."""
+    return zlib.crc32(os.fsencode(variable))
+
+
+class Query(msgspec.Struct, frozen=True, kw_only=True):
+    """What a `LookTask` examines. The first three fields correspond to those of `Reads`."""
+
+    files: tuple[str, ...] = ()
+    libraries: tuple[str, ...] = ()
+    definitions: tuple[str, ...] = ()
+    fingerprinted: tuple[str, ...] | None = None
+    """Files that must not have changed since the run began, or None to check nothing.
+
+    The paths of `depends_on` are checked with them. `Reads.changed` names a change.
+    """
+
 
 class FingerprintTask(Task, frozen=True, kw_only=True):
     """A task that reads no input, and only returns the fingerprints of the job's code."""
 
 
 class LookTask(Task, frozen=True, kw_only=True):
-    """A task that returns, in `Reads.files`, the versions of `paths` on its machine."""
+    """A task that returns, in its `Reads`, the current state of what other tasks have used."""
 
-    paths: tuple[str, ...]
+    query: Query
+    began_ns: int
+    """When the run began."""

@@ -9,8 +9,9 @@ To find the files that a job mentions, reuse examines:
   environment variables whose names appear in the code. A local URL, such as `sqlite:///rates.db`,
   mentions its file. In a list, set or dict of 32 or more items, only strings with `.` or `/` among
   the first 1,000 elements are examined, counting keys and values separately.
-- Paths that the code builds from several strings, as in `root / "data" / "rates.db"`, provided that
-  the file name has an extension. Reuse does not know the value of `root`, so it looks for
+- Paths that the code builds from several strings, as in `root / "data" / "rates.db"` or
+  `f"{root}/rates.db"`, provided that the file name has an extension.
+  Reuse does not know the value of `root`, so it looks for
   `rates.db` in the likely folders: the current folder and the code's folder, their parents and
   grandparents, and the home folder. In each of these folders, it also searches subfolders whose
   names appear in the code, such as `data`, up to three levels deep. It looks only at the first
@@ -45,6 +46,7 @@ from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
+from mapreduce.features.reuse.code.messages import VARIABLE
 
 MAX_FILES = 1000
 """A folder or glob pattern with more files than this is left out of the fingerprint."""
@@ -52,15 +54,15 @@ _LEVELS = 3
 """How many folder levels of a path may be separate string literals, as in `root / "a" / "b"`."""
 _PATH = re.compile(r"(?<![\w*./-])[\w~*./-]*[./][\w*./-]*\w")
 """Matches a path inside a longer string, such as an SQL query."""
-_FILE = re.compile(r"[\w*][\w*./-]*\.\w+")
+_FILE = re.compile(r"(\.\.?/)*[\w*][\w*./-]*\.\w+")
+_AFTER_PLACEHOLDER = re.compile(r"(?:%s|\$\w+)(/[\w*./-]*\w)")
+"""Matches the rest of a path whose folder is filled in later, as in "$HERE/rates.db"."""
 _QUOTED = re.compile(r"""(?<=['"])[^'"\n./]*[./][^'"\n]*(?=['"])""")
 """Matches a path between quotes, which may contain characters that would end a `_PATH`."""
 _LOCAL_URL = re.compile(r"""(?<=\w:///)[^\s'"?]+""")
 """Matches the path in a URL without a host, such as "sqlite:///rates.db"."""
 _PATTERN = re.compile(r"(?=.*[*?[])(.*\.\w+|[^*?[]*(\w/|/\w).*)")
 """Matches a glob pattern that ends with a file extension or begins with a folder."""
-_LOGS = ("-wal", ".wal")
-"""The suffixes of the write-ahead logs in which SQLite and DuckDB keep their latest changes."""
 _SETTINGS = (".sql", ".json", ".yaml", ".yml", ".toml", ".ini", ".cfg")
 _SETTINGS_BYTES = 64 << 10
 _BEGINNING = re.compile(r"[\w./-]*\w[\w./-]*[/_=.-]$|[\w.-]*/[\w./-]*\w$")
@@ -76,7 +78,7 @@ def variables(texts: Collection[str], scripts: str) -> dict[str, str]:
     `texts` are the string literals of Python code, and `scripts` is the source of executables.
     """
     values = _values(texts, scripts)
-    return {f"the variable {name}": _digest(value) for name, value in values.items()}
+    return {VARIABLE + name: _digest(value) for name, value in values.items()}
 
 
 def _values(texts: Collection[str], scripts: str = "") -> dict[str, str]:
@@ -124,7 +126,8 @@ class Files:
         paths = [os.path.expanduser(name) for name in sorted(names) if _may_be_path(name)]  # noqa: PTH111
         starts = {*_origins(code), *_folders(paths, code)}
         starts = {start for start in starts if files.absolute(start) != self._busy[0]}
-        ends = list(filter(_FILE.fullmatch, paths))
+        # A path that begins with a slash may follow a folder, as in `f"{HERE}/rates.db"`.
+        ends = list(filter(_FILE.fullmatch, (path.lstrip("/") for path in paths)))
         joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
         versions: dict[str, str] = {}
         for path in (*map(files.normalized, paths), *map(os.path.normpath, joined)):
@@ -137,7 +140,7 @@ class Files:
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """Expand a file, folder or glob pattern into a list of data files."""
         if os.path.isfile(path):  # noqa: PTH113 - it raises nothing
-            return with_logs(path)
+            return files.with_logs(path)
         if os.path.isdir(path) and self._is_data(files.absolute(path), code):  # noqa: PTH112
             matches = glob.iglob(f"{glob.escape(path)}/**", recursive=True)  # noqa: PTH207
         elif _PATTERN.fullmatch(path):
@@ -237,18 +240,6 @@ def _matches(folder: str, pattern: str) -> Iterator[str]:
     return itertools.islice(glob.iglob(str(Path(folder, pattern))), MAX_FILES)  # noqa: PTH207
 
 
-def with_logs(file: str) -> list[str]:
-    """Return a file's path, and the paths of its write-ahead logs if it is a database."""
-    return [file, *(file + log for log in _LOGS if _has_content(file + log))]
-
-
-def _has_content(path: str) -> bool:
-    try:
-        return Path(path).stat().st_size > 0
-    except OSError:
-        return False
-
-
 def _is_location(value: str) -> bool:
     """Return whether a variable's value is an existing path, a glob pattern or a local URL."""
     exists = os.path.exists(os.path.expanduser(value))  # noqa: PTH110, PTH111
@@ -259,7 +250,12 @@ def _paths_in(text: str) -> list[str]:
     """Return the substrings that may be paths or glob patterns."""
     # After three slashes, a database URL contains a relative path, and a file URL an absolute path.
     in_urls = (root + path for path in _LOCAL_URL.findall(text) for root in ("", "/"))
-    return [*_PATH.findall(text), *_QUOTED.findall(text), *in_urls]
+    return [
+        *_PATH.findall(text),
+        *_QUOTED.findall(text),
+        *_AFTER_PLACEHOLDER.findall(text),
+        *in_urls,
+    ]
 
 
 def _data_paths_in(content: str) -> list[str]:

@@ -115,6 +115,21 @@ def loaded_with(module: Module) -> Iterator[Namespace]:
             yield vars(sys.modules[name])
 
 
+def classes_of_program() -> Iterator[type]:
+    """Yield the top-level classes of the main program, and of the modules sent in its pickle."""
+    for name, module in sorted(sys.modules.copy().items()):
+        if name == "__main__" or isinstance(module, SentModule):
+            for _, value in sorted(vars(module).items()):
+                if issubclass(type(value), type) and value.__module__ == name:
+                    yield value
+
+
+def is_replaced(kind: type) -> bool:
+    """Return whether a class's name now means another class, as after a notebook cell is rerun."""
+    names = getattr(sys.modules.get(kind.__module__), "__dict__", {})
+    return names.get(kind.__qualname__, kind) is not kind
+
+
 def is_users(space: Namespace) -> bool:
     """Return whether a namespace belongs to the user's code rather than to a library."""
     name = space.get("__name__") or ""
@@ -130,8 +145,8 @@ def is_of_library(code: Any) -> bool:
     resolved: Any = sys.modules[code.__module__]
     for name in code.__qualname__.split("."):
         resolved = getattr(resolved, name, None)
-    is_replaced = isinstance(code, FunctionType) and is_users(code.__globals__)
-    return getattr(resolved, "__func__", resolved) is code and not is_replaced
+    is_patched = isinstance(code, FunctionType) and is_users(code.__globals__)
+    return getattr(resolved, "__func__", resolved) is code and not is_patched
 
 
 def is_of_python(value: Any) -> bool:

@@ -1,5 +1,6 @@
 """Splitting functions, classes and other objects into the parts that `values` digests."""
 
+import contextlib
 import copyreg
 import dataclasses
 import functools
@@ -7,6 +8,7 @@ import gc
 import importlib
 import inspect
 import io
+import re
 import struct
 import sys
 import threading
@@ -38,6 +40,9 @@ _OF_PYDANTIC = {
     *("__pydantic_parent_namespace__", "__pydantic_setattr_handlers__", "__signature__"),
 }
 """Attributes that pydantic derives from a class. They are skipped as they contain addresses."""
+_STRING_HEADER = re.compile(rb"(?=([\xa1-\xbf]|\xd9.|\xda..)[\w./~*\xc2-\xf4-])", re.DOTALL)
+"""Matches where a MessagePack string may begin that starts like a path."""
+_SEARCHED_PLAN_BYTES = 4 << 20
 
 
 class Prose(str):
@@ -51,6 +56,19 @@ def _cell(cell: types.CellType) -> list[Any]:
         return [cell.cell_contents]
     except ValueError:  # the variable is not set yet
         return []
+
+
+def _lazy_frame(frame: Any) -> object:
+    """Return a Polars query plan, and the strings in it that may be the paths that it scans."""
+    plan = frame.__getstate__()
+    strings = []
+    for header in _STRING_HEADER.finditer(plan, 0, _SEARCHED_PLAN_BYTES):
+        encoded = header[1]
+        size = int.from_bytes(encoded[1:]) if encoded[1:] else encoded[0] & 0x1F
+        start = header.end(1)
+        with contextlib.suppress(UnicodeDecodeError):
+            strings.append(plan[start : start + size].decode())
+    return plan, [text for text in strings if text.isprintable() and ("." in text or "/" in text)]
 
 
 _PARTS: Mapping[type, Callable[[Any], object]] = {
@@ -74,6 +92,7 @@ _OF_LIBRARIES: Mapping[str, Callable[[Any], object]] = {
     "numba ReduceMixin": lambda obj: {**obj._reduce_states(), "uuid": None},
     "pydantic Decorator": lambda obj: (obj.cls_var_name, obj.func, obj.shim, obj.info),
     "pydantic TypeAdapter": lambda obj: (obj._type, obj._config),
+    "polars LazyFrame": _lazy_frame,
     "msgspec Meta": lambda obj: list(obj.__rich_repr__()),
     "msgspec Factory": lambda obj: obj.factory,
     "msgspec StructConfig": lambda obj: [getattr(obj, n) for n in dir(obj) if n[0] != "_"],

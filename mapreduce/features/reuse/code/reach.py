@@ -5,9 +5,8 @@ in them as a variable, as an attribute or inside a string. User code is followed
 is included with all its methods. For library code, only its name and library are recorded.
 
 If a function contains an `import` statement, the whole imported module is included. If the code
-looks up a computed name with `getattr`, `eval` or `globals()`, all definitions are included. A
-pickle can contain objects of any class, so a stage that loads pickles depends on all of the user's
-classes.
+looks up a computed name with `getattr`, `eval` or `globals()`, all definitions are included. The
+subclasses of a user's class are included too, because code can find them without their names.
 """
 
 import functools
@@ -18,9 +17,12 @@ from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any
 
+from mapreduce.api import TaskObject
 from mapreduce.engine.usercode.shipping.imports import with_packages
+from mapreduce.engine.usercode.shipping.loading import MODULE
+from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.reuse.code import mentions, origins, parts, statements
-from mapreduce.features.reuse.code.libraries import file_digest
+from mapreduce.features.reuse.code.files import file_digest
 from mapreduce.features.reuse.code.mentions import Mentions
 from mapreduce.features.reuse.code.origins import Module, Modules, Namespace, place
 from mapreduce.features.reuse.code.statements import Statement
@@ -71,6 +73,8 @@ class Reach:
         """The globals whose nested functions or classes are included, keyed like `counted`."""
         self.classes: list[type] = []
         """The classes that were digested by content, in a reproducible order."""
+        self.definitions: set[str] = set()
+        """The reached classes, functions and unimported modules, as keys of `Reads.definitions`."""
         self._known = modules
         self._with_sources = False
         self._in_texts: set[str] = set()
@@ -91,6 +95,10 @@ class Reach:
     def add(self, name: str, value: Any) -> None:
         """Include a value, and everything reachable from it, in the fingerprint."""
         self._ingredient(name, name, lambda: value)
+
+    def add_class(self, kind: type) -> None:
+        """Include a class, under its own name, and everything reachable from it."""
+        self._refer(kind)
 
     def add_module(self, space: Namespace) -> Module:
         if id(space) not in self.modules:
@@ -140,6 +148,8 @@ class Reach:
             self._follow_imports()
             for module in list(self.modules.values()):
                 self._follow_names(module)
+            for base in self.classes:
+                self._follow_subclasses(base)
 
     def _size(self) -> int:
         texts = sum(map(len, (self.words, self._in_texts, self.imports)))
@@ -156,6 +166,9 @@ class Reach:
 
     def _follow_names(self, module: Module) -> None:
         space = module.space
+        if module.is_imported and module.name != MODULE and (docstring := space.get("__doc__")):
+            label = f"the docstring of {place(space)}"
+            self._ingredient((id(space), "docstring"), label, lambda: parts.Prose(docstring))
         for name in module.names:
             if name in module.submodules and self._with_sources:
                 continue  # A submodule that the source uses is found by its import statement.
@@ -170,6 +183,26 @@ class Reach:
         for statement in module.source.statements if self._with_sources else ():
             if any((id(space), name) in self.counted for name in statement.defines):
                 self.add_statement(module, statement)
+
+    def _follow_subclasses(self, base: type) -> None:
+        """Include the subclasses that code may find through the user's class `base`.
+
+        Without reflection, only those of a script or notebook are added, and no mappers or
+        reducers. The other modules are covered by `unclaimed`.
+        """
+        subclasses: list[type] = type.__subclasses__(base) if is_own(base.__module__) else []
+        if subclasses and self.looks_up:  # Even their order may matter then.
+            name = f"the list of subclasses of `{base.__qualname__}`"
+            self._ingredient((id(base), "subclasses"), name, lambda: subclasses)
+        for kind in sorted(subclasses, key=lambda kind: (kind.__module__, kind.__qualname__)):
+            if (
+                id(kind) in self._labels
+                or issubclass(kind, TaskObject)
+                or origins.is_replaced(kind)
+            ):
+                continue
+            if not self._known.of(origins.space_of(kind)).source.statements:
+                self.add_class(kind)
 
     def _has(self, value: Any) -> bool:
         return id(value) in self._labels or self._digests.has(value)
@@ -228,6 +261,7 @@ class Reach:
             own = functools.partial(self._class, code)
         if origins.is_users(space):
             self._add_definition(self.add_module(space), code.__qualname__)
+            self.definitions.add(f"{code.__module__}:{code.__qualname__}")
         else:
             self.libraries.add(space["__name__"].partition(".")[0])
         name = code.__qualname__.replace(".<locals>", "")
@@ -332,11 +366,12 @@ class Reach:
                 elif location and name in sys.modules:
                     self._module(sys.modules[name])
                 elif location and location not in self.code_files and Path(location).is_file():
-                    self._add_file(name, location)
+                    self.add_file(name, location)
 
-    def _add_file(self, name: str, path: str) -> None:
+    def add_file(self, name: str, path: str) -> None:
         """Include all statements of a module that is not imported yet, and so has no values."""
         self.paths.append(path)
+        self.definitions.add(f"{name}:")
         is_package = bool(origins.folder_of(path))
         label = place({"__name__": name} | ({"__path__": ""} if is_package else {}))
         try:

@@ -14,6 +14,7 @@ from types import ModuleType
 from typing import Any
 
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
+from mapreduce.features.reuse.code.messages import LOCALE, TIME_ZONE
 from mapreduce.features.reuse.code.reach import Reach
 
 _CATEGORIES = (locale.LC_COLLATE, locale.LC_MONETARY, locale.LC_NUMERIC, locale.LC_TIME)
@@ -30,8 +31,8 @@ def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
             f"{name}={text}" for name, text in variables if name.startswith(("LANG", "LC_"))
         )
     return {
-        "the time zone": f"{time.tzname} {time.timezone} {os.environ.get('TZ', '')}",
-        "the locale": " ".join(locales),
+        TIME_ZONE: f"{time.tzname} {time.timezone} {os.environ.get('TZ', '')}",
+        LOCALE: " ".join(locales),
         "the context of decimal": f"{context.prec} {context.rounding}",
         "the seed of hash()": _hash_seed(reach),
         **_of_libraries(reach.libraries - _NO_LIBRARIES),

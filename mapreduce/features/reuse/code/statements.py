@@ -51,17 +51,18 @@ class Statement(NamedTuple):
 
 
 class Source(NamedTuple):
-    """A module without its comments, its layout and its docstring."""
+    """A module without its comments and its layout."""
 
     statements: tuple[Statement, ...] = ()
     in_main_block: frozenset[str] = frozenset()
     """The variables in blocks that tasks never run, such as `if __name__ == "__main__":`."""
     in_functions: frozenset[str] = frozenset()
     """The variable names, but not attribute names, that the module's functions use."""
+    docstring: str = ""
 
     @property
     def digest(self) -> str:
-        return _digest(" ".join(statement.digest for statement in self.statements))
+        return _digest(" ".join([*(stmt.digest for stmt in self.statements), self.docstring]))
 
 
 @functools.lru_cache(maxsize=256)
@@ -82,6 +83,7 @@ def read(source: bytes, package: str = "") -> Source:
             tuple(_statement(node, imported, package) for node in _single(tree.body)),
             frozenset(_variables(skipped)),
             frozenset(name for node in functions for name in _variables(ast.walk(node))),
+            ast.get_docstring(tree, clean=False) or "",
         )
 
 

@@ -4,13 +4,14 @@ This may run user code, so it belongs in a process that may run tasks.
 """
 
 import functools
+import pkgutil
 import re
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from mapreduce.api import Mapper, Step, TaskObject
+from mapreduce.api import Mapper, Step
 from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan.plan import Plan
 from mapreduce.engine.plan.specs import OUR_FILES, JobSpec
@@ -21,7 +22,15 @@ from mapreduce.engine.usercode.shipping import loading
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.source_check import NAMED
 from mapreduce.features.outcomes import CodePrint, StepPrints
-from mapreduce.features.reuse.code import dependencies, libraries, named, sent, settings, unclaimed
+from mapreduce.features.reuse.code import (
+    dependencies,
+    libraries,
+    named,
+    origins,
+    sent,
+    settings,
+    unclaimed,
+)
 from mapreduce.features.reuse.code.mentions import Mentions
 from mapreduce.features.reuse.code.origins import Modules
 from mapreduce.features.reuse.code.reach import Reach
@@ -36,7 +45,6 @@ _TASK = {"task", "get_task_attempt_id"}
 _TASK_PROPERTY = re.compile(r"task[._](id|attempt|partition)|tip[._]id")
 _JOB_PROPERTY = re.compile(r"job[._]name")
 _RUN_PROPERTY = re.compile(r"mapred(uce)?[._]job[._]id")
-_PICKLE_MODULES = {"pickle", "_pickle", "cloudpickle", "dill", "joblib", "shelve"}
 
 
 def of_program(
@@ -52,6 +60,19 @@ def of_program(
     the module variables whose values in tasks may differ from the submitting program's.
     """
     return _Job(spec, program, find_file, missed or {}).prints()
+
+
+def of_definitions(
+    spec: JobSpec, names: Collection[str], find_file: Callable[[str], Path]
+) -> dict[str, CodePrint]:
+    """Return the fingerprint of each class, function or module that tasks have loaded by name.
+
+    `names` are keys of `Reads.definitions`. The job's code must be loaded.
+    """
+    if not names:
+        return {}
+    job = _Job(spec, Program((), ()), find_file, {})
+    return {name: job.print_of_definition(name) for name in names}
 
 
 def libraries_of(program: Program) -> dict[str, str]:
@@ -74,7 +95,6 @@ class _Stage(NamedTuple):
     step: int
     reach: Reach
     executables: list[Executable]
-    reads_pickles: bool
 
 
 class _Job:
@@ -113,6 +133,20 @@ class _Job:
             for by_mapper, reduce in zip(maps, reduces)
         )
 
+    def print_of_definition(self, name: str) -> CodePrint:
+        module, _, qualified = name.partition(":")
+        reach = Reach(self._modules)
+        try:
+            if qualified:
+                reach.add(name, pkgutil.resolve_name(name))
+            elif location := self._modules.location(module):
+                reach.add_file(module, location)
+        except Exception as error:  # Importing the user's module may raise anything.
+            return CodePrint(never=repr(error))
+        reach.follow_values()
+        reach.follow_sources()
+        return self._print(_Stage(0, reach, []), Reach(self._modules))
+
     def _maps(self, index: int) -> dict[int, _Stage]:
         step = self._program.steps[index]
         plan = Plan(self._spec)
@@ -120,17 +154,16 @@ class _Job:
         maps = {}
         for number in sorted({spec.mapper for spec, _ in inputs}):
             sources = [spec for spec, writer in inputs if spec.mapper == number and writer is None]
-            reads_pickles = any(spec.format.startswith("pickle") for spec in sources)
             items = (spec.path for spec in sources if spec.path.startswith(ITEMS))
             in_items = [code for path in items for code in self._files.code_in_items(path)]
             roles = {**self._map_roles(step, number), "code in the items": in_items or None}
-            maps[number] = self._stage(index, roles, reads_pickles)
+            maps[number] = self._stage(index, roles)
         return maps
 
     def _reduce(self, index: int) -> _Stage | None:
         step = self._program.steps[index]
         roles = {name: getattr(step, name) for name in NAMED if name not in _ONLY_IN_MAPS}
-        return None if step.reducer is None else self._stage(index, roles, False)
+        return None if step.reducer is None else self._stage(index, roles)
 
     def _map_roles(self, step: Step, mapper: int) -> Roles:
         """Return the code and settings that affect the map tasks of one mapper.
@@ -146,7 +179,7 @@ class _Job:
             "keeping of the input's column types": only_copies and not step.reducer,
         }
 
-    def _stage(self, step: int, roles: Roles, reads_pickles: bool) -> _Stage:
+    def _stage(self, step: int, roles: Roles) -> _Stage:
         reach = Reach(self._modules)
         for name, code in roles.items():
             if code is not None and code is not False:
@@ -156,12 +189,13 @@ class _Job:
             # The job file runs in every task process, even if it imports all of the stage's code.
             reach.add_module(vars(sys.modules[loading.MODULE]))
         reach.follow_values()
-        if reads_pickles := reads_pickles or not _PICKLE_MODULES.isdisjoint(reach.libraries):
-            reach.add("the classes that pickles may contain", list(_data_classes(reach)))
-            reach.follow_values()
         reach.follow_sources()
+        if reach.looks_up and self._spec.code.kind == "pickle":
+            for kind in origins.classes_of_program():
+                reach.add_class(kind)
+            reach.follow_sources()
         executables = [code for code in roles.values() if isinstance(code, Executable)]
-        return _Stage(step, reach, executables, reads_pickles)
+        return _Stage(step, reach, executables)
 
     def _print(self, stage: _Stage, common: Reach) -> CodePrint:
         """Return a stage's code fingerprint. `common` holds what all stages depend on."""
@@ -172,25 +206,26 @@ class _Job:
         paths = [*reach.paths, *common.paths]
         texts = reach.texts | common.texts
         try:
-            scripts = self._files.text(executables)
-            used = reach.libraries | common.libraries | self._files.imports(executables)
-            followed = [self._spec.code.filename, *paths, *reach.code_files]
+            scripts = self._files.scripts_of(executables)
+            used = reach.libraries | common.libraries | scripts.imports
+            followed = [self._spec.code.filename, *paths, *reach.code_files, *scripts.paths]
             ingredients = {
                 **_joined(reach.ingredients, common.ingredients),
-                **self._files.ingredients(executables, opens_files="file" in reach.words),
+                **self._files.ingredients(scripts.text, opens_files="file" in reach.words),
+                **scripts.ingredients,
                 **sent.module_data(),
-                **(sent.loaded_modules(followed) if stage.reads_pickles else {}),
                 **self._versions(frozenset(used)),
                 **settings.ingredients(reach, has_executables=bool(executables)),
-                **named.variables(texts, scripts),
+                **named.variables(texts, scripts.text),
                 **self._missed_in(paths),
                 **self._declared,
                 "the seed of random numbers": Digests(repr).of("", self._seeds[stage.step]),
             }
-            named_files = self._named.versions(texts, followed, scripts, self._files.paths(texts))
+            side_files = self._files.paths(texts)
+            named_files = self._named.versions(texts, followed, scripts.text, side_files)
         except (OSError, SyntaxError) as error:
             return CodePrint(never=str(error))
-        properties = " ".join([scripts, *reach.texts])
+        properties = " ".join([scripts.text, *reach.texts])
         if _RUN_PROPERTY.search(properties):
             return CodePrint(never="the code reads mapreduce.job.id, which differs in each run")
         if _JOB_PROPERTY.search(properties):
@@ -205,9 +240,10 @@ class _Job:
         return CodePrint(
             ingredients,
             sees_task=sees_task,
-            files=(*dict.fromkeys(paths), *local),
+            files=(*dict.fromkeys(paths), *local, *scripts.paths),
             named=named_files,
             may_read=tuple(sorted({"job", "run"} & reach.words)),
+            definitions=tuple(sorted(reach.definitions | common.definitions)),
         )
 
     def _missed_in(self, paths: Collection[str]) -> dict[str, str]:
@@ -224,13 +260,3 @@ def _joined(own: Mapping[str, str], common: Mapping[str, str]) -> dict[str, str]
 
 def _all_code(program: Program) -> list[Any]:
     return [*program.mappers, *(getattr(step, name) for step in program.steps for name in NAMED)]
-
-
-def _data_classes(reach: Reach) -> Iterator[type]:
-    """Yield the classes in the user's modules, except mappers and reducers."""
-    for space in [module.space for module in reach.modules.values()]:
-        # Prefer the real module, because unpickled functions carry only the globals they use.
-        module = sys.modules.get(str(space.get("__name__")))
-        for _, value in sorted((vars(module) if module else space).items()):
-            if isinstance(value, type) and not issubclass(value, TaskObject):
-                yield value

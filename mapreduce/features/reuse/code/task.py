@@ -1,9 +1,10 @@
-"""The task that takes the fingerprints of a job's code, for reuse.
+"""The tasks that fingerprint a job's code, and look at what its cached tasks depended on.
 
 Only a process that runs the job's tasks has the code, the libraries and the Python that they use.
 """
 
-from collections.abc import Iterable, Mapping
+import os
+from collections.abc import Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -11,15 +12,33 @@ from msgspec.structs import replace
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
-from mapreduce.features.environments.masking import masked_ours
+from mapreduce.features.environments.masking import MASK, masked_ours
 from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
-from mapreduce.features.reuse.code import files, steps
+from mapreduce.features.reuse.code import changes, files, loaded_libraries, steps
+from mapreduce.features.reuse.code.messages import LookTask, checksum
 
 
-def look_at(paths: Iterable[str]) -> FullResult:
-    """Return each file's stamp and version, since a cached task may have recorded either."""
-    both = {path: f"{files.stamp(path)} {files.version(path)}" for path in paths}
-    return FullResult(reads=Reads(both))
+def look(spec: JobSpec, side_files: SideFiles, scratch: Path, task: LookTask) -> FullResult:
+    """Answer a task's query. Call this while the job's code is loaded."""
+    query = task.query
+    digests = {}
+    for name, code in steps.of_definitions(spec, query.definitions, side_files.find).items():
+        paths = [path for path in (*code.files, *code.named) if not _is_copy(path, scratch)]
+        is_known = not code.never and not changes.first_change(paths, (), task.began_ns)
+        with_files = CodePrint(code.ingredients | _masked_names(code, spec, scratch))
+        digests[name] = with_files.digest[:32] if is_known else ""
+    changed = ""
+    if query.fingerprinted is not None:
+        findable = (path for path in query.fingerprinted if MASK not in path)
+        changed = changes.first_change(findable, spec.depends_on, task.began_ns)
+    reads = Reads(
+        # A cached task may have recorded either the stamp or the version.
+        files={path: f"{files.stamp(path)} {files.version(path)}" for path in query.files},
+        libraries=loaded_libraries.installed_versions(query.libraries),
+        definitions=digests,
+        changed=masked_ours(changed, spec.env),
+    )
+    return FullResult(reads=reads)
 
 
 def run(
@@ -29,18 +48,30 @@ def run(
 
     def without_copies(code: CodePrint) -> CodePrint:
         """Mask secrets, and drop the run's scratch copies of modules, which nobody edits."""
-        own = tuple(file for file in code.files if not Path(file).is_relative_to(scratch))
-        named: dict[str, str] = {}
-        for path, version in code.named.items():
-            if not Path(path).is_relative_to(scratch):
-                shown = masked_ours(path, spec.env)
-                named[shown] = named.get(shown, "") + version
+        own = tuple(file for file in code.files if not _is_copy(file, scratch))
+        named = _masked_names(code, spec, scratch)
         return replace(code, files=own, named=named, never=masked_ours(code.never, spec.env))
 
+    variables = tuple(sorted(map(checksum, os.environ)))
     prints = (
         StepPrints(
-            {n: without_copies(code) for n, code in step.maps.items()}, without_copies(step.reduce)
+            {n: without_copies(code) for n, code in step.maps.items()},
+            without_copies(step.reduce),
+            variables,
         )
         for step in steps.of_program(spec, program, side_files.find, missed)
     )
     return FullResult(code_prints=tuple(prints))
+
+
+def _masked_names(code: CodePrint, spec: JobSpec, scratch: Path) -> dict[str, str]:
+    named: dict[str, str] = {}
+    for path, version in code.named.items():
+        if not _is_copy(path, scratch):
+            shown = masked_ours(path, spec.env)
+            named[shown] = named.get(shown, "") + version
+    return named
+
+
+def _is_copy(path: str, scratch: Path) -> bool:
+    return Path(path).is_relative_to(scratch)

@@ -9,7 +9,7 @@ import pytest
 
 from mapreduce import Job
 from mapreduce.features.outcomes import Reads
-from mapreduce.features.reuse.code import watching
+from mapreduce.features.reuse.code import recording
 from mapreduce.features.reuse.reads import Total
 from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.rows import RunResult
@@ -69,11 +69,11 @@ def test_changing_a_file_that_the_reducer_reads_reruns_no_maps() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shared", [0, watching.SHARED])
+@pytest.mark.parametrize("shared", [0, recording.SHARED])
 def test_changed_file_reruns_all_tasks_that_share_a_per_process_result(
     monkeypatch: pytest.MonkeyPatch, shared: int
 ) -> None:
-    monkeypatch.setattr(watching, "SHARED", shared)
+    monkeypatch.setattr(recording, "SHARED", shared)
     code = """
         @mapreduce.per_process
         def table(): return opened("a")

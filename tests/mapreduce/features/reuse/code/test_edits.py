@@ -178,6 +178,14 @@ DETECTED_EDITS: Mapping[str, tuple[str, Case]] = {
             "stop": "«a|b»",
         },
     ),
+    "docstring of an imported module": (
+        "the docstring of text.py",
+        {"job.py": "import text\nf = lambda x: text.__doc__", "text.py": "'«a|b»'"},
+    ),
+    "docstring of a module that a function imports": (
+        "text.py changed",
+        {"job.py": "def f(x):\n import text\n return text.__doc__", "text.py": "'«a|b»'"},
+    ),
     "name of a method": ("`f`", "def f(x): return x.«lower|upper»()"),
     "names of parameters": ("`h`", "def h(«a, b|b, a»): return «a|b»\nf = lambda x: h(a=1, b=2)"),
     "docstring that is set later": (

@@ -132,15 +132,6 @@ def test_fingerprint_includes_the_content_of_side_files(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_map_fingerprint_includes_classes_that_a_pickled_input_may_contain(tmp_path: Path) -> None:
-    reducer = "class MyReducer(MyReducer): kind = Point"
-    files = {"job.py": f"{PLAIN}class Point:\n def size(self): return 77\n{reducer}"}
-    assert changes(tmp_path, files, "77", "78")[0] == []
-    [maps, _] = changes(tmp_path, files, "77", "78", input_format="pickle")
-    assert "`Point.size` in job.py changed" in maps
-
-
-@pytest.mark.slow
 def test_code_fingerprint_includes_input_items_only_if_they_are_functions(tmp_path: Path) -> None:
     source = """
         from mapreduce import Items, Job, Mapper, Reducer

@@ -1,0 +1,263 @@
+"""Records what a task depends on besides its input: files, libraries and code loaded by name.
+
+Every run does this, because even a run without reuse caches its work if it fails.
+"""
+
+import contextlib
+import fnmatch
+import functools
+import os
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from pathlib import Path
+from types import FrameType
+from typing import NamedTuple, TypeVar
+
+from mapreduce.api import Context
+from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
+from mapreduce.engine.usercode import frames
+from mapreduce.engine.usercode.isolation.per_process import current_scope
+from mapreduce.engine.usercode.isolation.working_folder import current_folder
+from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.engine.usercode.task_context import RunningContext
+from mapreduce.features.environments.masking import masked_ours
+from mapreduce.features.outcomes import Reads
+from mapreduce.features.reuse.code import files, loaded_libraries, watching
+from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY
+
+T = TypeVar("T")
+
+SHARED = 100
+"""How many of the first files that tasks read are also attributed to the process's later tasks.
+
+A task may use content that an earlier task cached in memory. Files that are read while the job
+loads, or by `per_process` functions, are attributed to later tasks regardless of this limit.
+"""
+MAX_FILES_WRITTEN = 100
+
+_SENT_MODULE = re.compile(r"/\.modules/[^/]+/(.+?)(/__init__)?\.py$")
+
+
+class _Read(NamedTuple):
+    """The state of a file when it was first opened."""
+
+    version: str
+    stamp: str
+
+
+class Recorder:
+    """Records what one run's code depends on in this process, and which of it each task shares.
+
+    Files in `scratch` belong to the engine.
+    """
+
+    def __init__(self, spec: JobSpec, scratch: Path) -> None:
+        self._spec = spec
+        self._scratch = str(scratch)
+        self._libraries = loaded_libraries.LoadedLibraries()
+        self._files: dict[str, _Read] = {}
+        """The files that count for every task from now on."""
+        self._files_of_tasks = 0
+        self._written: dict[str, None] = {}
+        self._definitions: set[str] = set()
+        self._context: dict[str, str] = {}
+        watching.listen("import", loaded_libraries.hear_of_import)
+
+    def load(self, load_code: Callable[[], T]) -> T:
+        """Call `load_code`, and count what the user's code reads meanwhile for every task."""
+        opened = _Opened(self._spec, [self._scratch], self._is_input, is_loading=True)
+        with watching.noting(opened), watching.noting_unpickled() as unpickled:
+            loaded = load_code()
+        if current_folder() != opened.folder:  # The code has moved its tasks to another folder.
+            opened.make_absolute()
+        self._files = opened.existing() | self._files
+        self._written |= opened.written
+        self._definitions |= _own(name for name, by_user in unpickled.items() if by_user)
+        return loaded
+
+    @contextlib.contextmanager
+    def task(
+        self, subjob: SubjobSpec, task_spec: TaskSpec, scratch: Path
+    ) -> Iterator[Callable[[Context], Reads]]:
+        """Record an attempt, whose own folder is `scratch`, during the block.
+
+        The block receives a function that returns the attempt's reads after the block has ended.
+        """
+        folder = current_folder()
+
+        @functools.cache
+        def inputs() -> set[str]:
+            return {os.path.normpath(Path(folder, part.path)) for part in slices_of(task_spec)}
+
+        folders = [self._scratch, str(scratch)]
+        opened = _Opened(self._spec, folders, lambda path: path in inputs(), is_loading=False)
+        with watching.noting(opened), watching.noting_unpickled() as unpickled:
+            try:
+                yield functools.partial(self._reads, task_spec, opened, unpickled)
+            finally:  # Even a failed attempt may leave data in memory.
+                self._share_with_later_tasks(subjob, opened, unpickled)
+
+    def _share_with_later_tasks(
+        self, subjob: SubjobSpec, opened: "_Opened", unpickled: Mapping[tuple[str, str], bool]
+    ) -> None:
+        for path, read in opened.existing().items():
+            is_wanted = self._files_of_tasks < SHARED or path in opened.in_per_process
+            if is_wanted and path not in self._files:
+                self._files_of_tasks += 1
+                self._files[path] = read
+        # What the engine unpickles, such as input, outlives the task only in these two ways.
+        is_kept = bool(unpickled) and (bool(subjob.broadcast) or current_scope().has_results)
+        self._definitions |= _own(name for name, by_user in unpickled.items() if by_user or is_kept)
+        self._definitions |= opened.sent_modules
+
+    def _reads(
+        self,
+        task_spec: TaskSpec,
+        opened: "_Opened",
+        unpickled: Iterable[tuple[str, str]],
+        context: Context,
+    ) -> Reads:
+        # A task may use the version of a file that its process read first, so that one counts.
+        read = opened.existing() | self._files
+        noticed = self._noticed(task_spec, context)
+        if len(opened.read) > MAX_FILES_READ or len(read) > MAX_FILES_READ:
+            return Reads(never=TOO_MANY)
+        if unfit := [path for path in read if not self._can_tell(path)]:
+            name = masked_ours(ascii(unfit[0]), self._spec.env)
+            return Reads(never=f"a change of {name} would not be noticed")
+        written = (
+            path
+            for path in self._written | opened.written
+            if self._can_tell(path) and opened.stamp(path) != files.MISSING
+        )
+        libraries = self._libraries.versions()
+        changed = [path for path in read if opened.has_changed(path, read[path])]
+        changed += (f"the library {name}" for name in self._libraries.replaced())
+        return Reads(
+            files={path: read[path].version for path in read},
+            written=tuple(written)[:MAX_FILES_WRITTEN],
+            libraries=libraries,
+            definitions=dict.fromkeys(sorted(self._definitions | _own(unpickled)), ""),
+            changed=min(changed, default=""),
+            context=noticed,
+        )
+
+    def _noticed(self, task_spec: TaskSpec, context: Context) -> dict[str, str]:
+        """Return the context fields that this attempt, or an earlier one, has read."""
+        assert isinstance(context, RunningContext)
+        self._context |= context.noticed | ({COPIED: ""} if context.is_copied else {})
+        noticed = dict(self._context)
+        if self._context.pop("task", None) and task_spec.attempt.task.kind != "map":
+            del noticed["task"]  # A reduce task's fingerprint always includes its number.
+        return noticed
+
+    def _can_tell(self, path: str) -> bool:
+        return files.is_printable(path) and masked_ours(path, self._spec.env) == path
+
+    def _is_input(self, path: str) -> bool:
+        """Return whether an absolute path is among the job's inputs, or in an input folder."""
+        file = Path(path)
+        # A job does not read hidden files and markers such as `_SUCCESS` in a folder.
+        is_listed = not file.name.startswith(("_", "."))
+        candidates = [path, *(map(str, file.parents) if is_listed else ())]
+        exact, patterns = self._inputs
+        if not exact.isdisjoint(candidates):
+            return True
+        return any(fnmatch.filter(candidates, pattern) for pattern in patterns)
+
+    @functools.cached_property
+    def _inputs(self) -> tuple[set[str], list[str]]:
+        """The absolute paths of the job's inputs, and those of them that are glob patterns."""
+        given = (Path(i.folder, i.path.removeprefix("file://")) for i in self._spec.inputs)
+        paths = {files.absolute(str(path)) for path in given}
+        return paths, [path.replace("**/", "*") for path in paths if re.search(r"[*?[]", path)]
+
+
+class _Opened:
+    """The files that user code reads and writes while the job loads, or during one attempt.
+
+    `is_input` tells whether an absolute path is input, which the fingerprints cover.
+    """
+
+    def __init__(
+        self,
+        spec: JobSpec,
+        scratch: list[str],
+        is_input: Callable[[str], bool],
+        *,
+        is_loading: bool,
+    ) -> None:
+        self._spec = spec
+        self._scratch = scratch
+        self._is_input = is_input
+        self._is_loading = is_loading
+        self.folder = current_folder()
+        """The folder in which relative paths start."""
+        self.read: dict[str, _Read] = {}
+        self.in_per_process: set[str] = set()
+        self.written: dict[str, None] = {}
+        self.sent_modules: set[str] = set()
+        """The imported modules that were sent with the job, as keys of `Reads.definitions`."""
+
+    @functools.cached_property
+    def _side_files(self) -> set[str]:
+        return {os.path.normpath(Path(self.folder, side.path)) for side in self._spec.files}
+
+    def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
+        """Record that user code opened `path`. `flags` is None for a listing or an import."""
+        whole = files.absolute(path)
+        path = path if current_folder() == self.folder else whole
+        if path in self.written or path in self.in_per_process or whole in self._side_files:
+            return
+        # Tasks with other inputs share the result of a `per_process` function.
+        is_shared = frames.is_in_per_process(frame)
+        if self._is_loading and flags is None and not is_shared:
+            return  # A job file may list its inputs, and the fingerprints cover its imports.
+        if any(files.is_within(whole, folder) for folder in self._scratch):
+            if flags is None and (sent := _SENT_MODULE.search(whole)):
+                self.sent_modules.add(sent[1].replace("/", ".") + ":")
+            return
+        if path not in self.read and (is_shared or not self._is_input(whole)):
+            self._add(path, whole, flags)
+        if is_shared and path in self.read:
+            self.in_per_process.add(path)
+
+    def _add(self, path: str, whole: str, flags: int | None) -> None:
+        if not files.is_data(whole):
+            return
+        if watching.is_written(path, flags):
+            self.written[path] = None
+        elif (flags is None or not Path(path).is_dir()) and len(self.read) <= MAX_FILES_READ:
+            stamp = files.stamp(path)
+            self.read[path] = _Read(files.version(path) if self._spec.reuses else stamp, stamp)
+
+    def stamp(self, path: str) -> str:
+        return files.stamp(str(Path(self.folder, path)))
+
+    def has_changed(self, path: str, read: _Read) -> bool:
+        """Return whether a file was written, or a folder's listing has changed, since `read`."""
+        if self.stamp(path) == read.stamp:
+            return False
+        # Temporary files change a folder's stamp without changing its listing.
+        whole = Path(self.folder, path)
+        return not (whole.is_dir() and files.version(str(whole)) == read.version)
+
+    def existing(self) -> dict[str, _Read]:
+        """Return the files that were read, without temporary files that were deleted since."""
+        return {
+            path: read
+            for path, read in self.read.items()
+            if read.stamp == files.MISSING or self.stamp(path) != files.MISSING
+        }
+
+    def make_absolute(self) -> None:
+        self.read = {str(Path(self.folder, path)): read for path, read in self.read.items()}
+        self.written = {str(Path(self.folder, path)): None for path in self.written}
+
+
+def _own(unpickled: Iterable[tuple[str, str]]) -> set[str]:
+    """Return the keys of `Reads.definitions` for those globals that belong to the user's code."""
+    return {
+        f"{module}:{name}" for module, name in unpickled if module in sys.modules and is_own(module)
+    }

@@ -1,0 +1,162 @@
+"""Finding the scripts, modules and programs that a stage's executables use.
+
+An executable runs in another process, whose reads can't be observed. So its command is searched
+for scripts, and each script is searched in turn.
+"""
+
+import ast
+import contextlib
+import os
+import re
+import shutil
+from collections.abc import Callable, Collection, Iterable
+from pathlib import Path
+
+from mapreduce.engine.usercode.executables.streaming import Executable
+from mapreduce.engine.usercode.shipping.imports import modules_beside, named_by
+from mapreduce.engine.usercode.shipping.source_check import parsed
+from mapreduce.features.reuse.code import statements
+from mapreduce.features.reuse.code.files import file_digest, is_data
+
+_SCRIPT_BYTES = 1 << 20
+"""The maximum size of a file that is searched as a script."""
+_WORD = re.compile(r"[\w./+-]+")
+_SUFFIXES = (".py", ".sh", ".bash", ".awk", ".pl", ".rb", ".js", ".R")
+"""The suffixes by which a script without a `#!` line is recognised."""
+
+
+class Scripts:
+    """What the executables of one stage use. `find` gives the path of one of the `side_files`."""
+
+    def __init__(
+        self,
+        executables: Collection[Executable],
+        side_files: Collection[str],
+        find: Callable[[str], Path],
+    ) -> None:
+        commands = " ".join(command.__name__ for command in executables)
+        self.text = commands
+        """The commands, joined with the source of all scripts and modules that they reach."""
+        self.ingredients: dict[str, str] = {}
+        """The digests of the programs, scripts and modules, except those that are side files."""
+        self.paths: list[str] = []
+        """The scripts and modules in `ingredients`."""
+        self.imports: set[str] = set()
+        """The top-level modules that the scripts import from elsewhere, such as libraries."""
+        self._side_files = side_files
+        self._find = find
+        self._searched: set[Path] = set()
+        self._own_modules = {Path(name).stem for name in side_files}
+        self._may_run = commands
+        """The part of `text` in which any word may be the name of a program."""
+
+        arguments = {word for command in executables for word in command.words}
+        for word in sorted(arguments):
+            if word.startswith("/") and _is_file(Path(word)):
+                self._add_file(f"the file {word}", Path(word))
+        self._follow(commands, None)
+        self.imports -= self._own_modules
+        self._add_programs(arguments)
+
+    def _follow(self, text: str, folder: Path | None) -> None:
+        """Search the scripts that `text` mentions. `folder` contains the script `text`."""
+        for name in sorted(mentioned_in(text, self._side_files)):
+            self._search(self._find(name), is_side_file=True)
+        for word in sorted(set(_WORD.findall(text))):
+            paths = [Path(word)] if word.startswith("/") else []
+            if folder:  # as in `source "$(dirname "$0")/common.sh"` or `"$HERE/common.sh"`
+                paths += (folder / word.lstrip("/"), folder / word.partition("/")[2])
+            for path in paths:
+                if _is_script(path):
+                    self._add_file(f"the file {path}", path)
+
+    def _add_file(self, label: str, path: Path) -> None:
+        if label not in self.ingredients and path not in self._searched:
+            self.ingredients[label] = digest_of(path)
+            if _is_script(path):  # Other files are data, which `named` finds.
+                self.paths.append(str(path))
+            self._search(path, is_side_file=False)
+
+    def _search(self, path: Path, *, is_side_file: bool) -> None:
+        if path in self._searched:
+            return
+        self._searched.add(path)
+        script = _text_of(path)
+        self.text += f"\n{script}"
+        is_shell = path.name.endswith("sh") or _interpreter(script).endswith("sh")
+        self._may_run += f" {script if is_shell else _interpreter(script)}"
+        if script and not is_shell:
+            self._follow_imports(path)
+        self._follow(script, None if is_side_file or not _is_script(path) else path.parent)
+
+    def _follow_imports(self, script: Path) -> None:
+        source = script.read_bytes()
+        try:
+            nodes = ast.walk(parsed(source))
+        except (SyntaxError, ValueError):  # It is not Python.
+            return
+        self.imports |= {name.partition(".")[0] for node in nodes for name in named_by(node, "")}
+        for module in sorted(modules_beside(source, script)):
+            self._own_modules.add(module.name.partition(".")[0])
+            for file in _code_in(module):
+                if file.name not in self._side_files or not self._find(file.name).samefile(file):
+                    self._add_file(self._label(file.relative_to(module.parent), file), file)
+
+    def _label(self, name: Path, file: Path) -> str:
+        label = f"the module {name}"
+        is_taken = label in self.ingredients and file not in self._searched
+        return f"the module {file}" if is_taken else label
+
+    def _add_programs(self, arguments: Iterable[str]) -> None:
+        for word in sorted({*_WORD.findall(self._may_run), *arguments}):
+            path = shutil.which(word) if word.startswith("/") or "/" not in word else None
+            if path and os.access(path, os.R_OK) and Path(path) not in self._searched:
+                self.ingredients[f"the program {word}"] = file_digest(path)
+
+
+def named_in(text: str, side_files: Iterable[str]) -> set[str]:
+    """Return the side files whose whole names occur in `text`."""
+    return {Path(word).name for word in _WORD.findall(text)}.intersection(side_files)
+
+
+def mentioned_in(text: str, side_files: Iterable[str]) -> set[str]:
+    """Return the side files that `text` names, even without a suffix as in an import."""
+    stems = {name: re.escape(Path(name).stem) for name in side_files}
+    return {name for name, stem in stems.items() if re.search(rf"(?<!\w){stem}(?!\w)", text)}
+
+
+def digest_of(path: Path) -> str:
+    """Digest a Python script by its syntax tree and interpreter, and other files by their bytes."""
+    if path.suffix == ".py":
+        source = path.read_bytes()
+        with contextlib.suppress(SyntaxError, ValueError):
+            return f"{statements.digest_of_script(source)} {_interpreter(source.decode())}"
+    return file_digest(path)
+
+
+def _code_in(module: Path) -> list[Path]:
+    if not module.is_dir():
+        return [module]
+    return sorted(file for file in module.rglob("*") if file.suffix in (".py", ".so"))
+
+
+def _text_of(path: Path) -> str:
+    """Return a small text file's content without its comment lines, which may mention anything."""
+    content = path.read_bytes() if path.stat().st_size <= _SCRIPT_BYTES else b""
+    text = "" if b"\0" in content else content.decode(errors="replace")
+    return re.sub(r"(?m)^\s*#(?!!|\s*include).*", "", text)
+
+
+def _is_file(path: Path) -> bool:
+    return os.path.isfile(path) and os.access(path, os.R_OK)  # noqa: PTH113 - it raises nothing
+
+
+def _is_script(path: Path) -> bool:
+    if not (_is_file(path) and is_data(str(path))):
+        return False
+    with path.open("rb") as file:
+        return path.suffix in _SUFFIXES or file.read(2) == b"#!"
+
+
+def _interpreter(script: str) -> str:
+    return script[2:].partition("\n")[0].strip() if script.startswith("#!") else ""

@@ -1,0 +1,38 @@
+"""Decides which results of older code `reuse_despite_changes` may keep.
+
+The option ignores code, side files and libraries. But a code fingerprint also contains data:
+environment variables, mentioned files and the paths of `depends_on`. These must be unchanged.
+"""
+
+from msgspec.structs import replace
+
+from mapreduce.features.outcomes import CodePrint, StepPrints
+from mapreduce.features.reuse.code.messages import DECLARED, LOCALE, TIME_ZONE, VARIABLE, checksum
+from mapreduce.features.reuse.reads import is_module
+
+
+def usable(old: StepPrints, new: StepPrints) -> StepPrints:
+    """Return `old`, with the stages whose data has changed marked as never reusable."""
+
+    def checked(old_code: CodePrint, new_code: CodePrint) -> CodePrint:
+        before = old_code.ingredients
+        now = new_code.ingredients
+        for label in before.keys() | now.keys():
+            if before.get(label) == now.get(label):
+                continue
+            is_in_both = label in before and label in now
+            if label.startswith(VARIABLE):
+                # If only one version names the variable, then either the code was edited, or
+                # the variable was set or unset.
+                name = checksum(label.removeprefix(VARIABLE))
+                is_data = is_in_both or (name in old.variables) != (name in new.variables)
+            elif label in old_code.named or label in new_code.named:
+                is_data = is_in_both and not is_module(label)
+            else:
+                is_data = label in (TIME_ZONE, LOCALE) or label.endswith(DECLARED)
+            if is_data:
+                return replace(old_code, never=f"{label} changed")
+        return old_code
+
+    maps = {mapper: checked(code, new.maps[mapper]) for mapper, code in old.maps.items()}
+    return replace(old, maps=maps, reduce=checked(old.reduce, new.reduce))
