@@ -61,7 +61,8 @@ def describe(
         "replicas_by_default": "replicas" not in config.given,
         "usable": usable_space(target, sites),
         "tolerance": tolerance_view.sentence(target, r, w, sites, config),
-        "refusal": _stale_quorums(present, target, statuses, r, w),
+        "refusal": _stale_quorums(present, target, statuses, r, w)
+        or _lack_of_space(present, after, statuses),
         "warnings": [
             *moves.warnings(target, sites),
             *_quorum_warnings(present, target, r, w),
@@ -230,6 +231,22 @@ def _stale_quorums(present: Ring, target: Ring, statuses: Answers, r: int, w: in
         f"{', '.join(sorted(stale, key=in_natural_order))} still use quorums with which a get of "
         f"{target.replicas} replicas could miss a put; restart them one by one with this "
         "cluster.ini"
+    )
+
+
+def _lack_of_space(present: Ring, after: RingState, statuses: Answers) -> str:
+    """Return why a change would wait for read-only nodes and so block all other changes, or "".
+
+    A plan that removes a dead node is never refused, because no other plan could end without it.
+    """
+    if after.dead:
+        return ""
+    receivers = moves.receivers(present, after.final)
+    stuck = [name for name, status in answered(statuses).items() if status.get("read_only")]
+    names = ", ".join(sorted(receivers.intersection(stuck), key=in_natural_order))
+    return names and (
+        f"this plan copies data to {names}, where the disk is full or read-only. Free space there "
+        "first. Or add nodes with free space, in a plan that changes nothing else"
     )
 
 

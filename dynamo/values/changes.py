@@ -46,6 +46,7 @@ from dynamo.values.cluster import (
     without,
 )
 from dynamo.values.domains import Domains, Site
+from dynamo.values.joins import add_joiners
 from dynamo.values.rebalance import Lists, rebalance, shares
 
 _IN_PROGRESS = (
@@ -115,7 +116,9 @@ def _begin_without_dead(cluster: ClusterState, ring_version: RingVersion) -> Rin
     ring_state = cluster.ring_state
     sites = sites_of(cluster, ring_state.members)
     present = ring_state._replace(target=(), target_lists=(), target_n=0, sites=sites)
-    return _begin(present, ring_version, ring_state.final.n, present.final.preference_lists)
+    n = ring_state.final.n
+    lists = _target(present.final.preference_lists, _remaining_sites(present), n)
+    return _begin(present, ring_version, n, lists)
 
 
 def stage(cluster: ClusterState, change: Change, proposer: str) -> ClusterState:
@@ -171,8 +174,28 @@ def commit(cluster: ClusterState, proposer: str, layout: Layout | None = None) -
         staged=(),
     )
     ring_version = RingVersion(ring_state.ring_version.epoch + 1, proposer=proposer)
-    begun = _begin(planned, ring_version, n, _with_replacements(ring_state))
-    return only_members(cluster._replace(ring_state=begun))
+    remaining = _remaining_sites(planned)
+    lists = None
+    if _only_adds_members(cluster, remaining, n):
+        lists = add_joiners(ring_state.final.preference_lists, remaining, n)
+    lists = lists or _target(_with_replacements(ring_state), remaining, n)
+    return only_members(cluster._replace(ring_state=_begin(planned, ring_version, n, lists)))
+
+
+def _only_adds_members(cluster: ClusterState, remaining: Sequence[Site], n: int) -> bool:
+    """Return whether the plan consists of joins, and gives the old members no reason to move data.
+
+    `remaining` and `n` are the sites and the number of replicas after the plan.
+    """
+    ring_state = cluster.ring_state
+    old_sites = sites_of(cluster, ring_state.members)
+    old_domains = Domains(old_sites, ring_state.n)
+    return (
+        {change.kind for change in ring_state.staged} == {ChangeKind.JOIN}
+        and set(old_sites).issubset(remaining)
+        and min(n, len(old_sites)) == old_domains.n
+        and all(map(old_domains.is_spread, ring_state.final.preference_lists))
+    )
 
 
 def _with_replacements(ring_state: RingState) -> Lists:
@@ -210,13 +233,16 @@ def depart(cluster: ClusterState, name: str) -> ClusterState:
     return only_members(cluster._replace(ring_state=left))
 
 
-def _begin(ring_state: RingState, ring_version: RingVersion, n: int, present: Lists) -> RingState:
-    """Begin to move partitions, so that each has `n` replicas on the members that stay.
-
-    `present` contains the current preference lists. If nothing must move, the phase stays stable.
-    """
+def _remaining_sites(ring_state: RingState) -> list[Site]:
     stay = set(ring_state.live).difference(ring_state.leaving)
-    lists = _target(present, [site for site in ring_state.sites if site.node in stay], n)
+    return [site for site in ring_state.sites if site.node in stay]
+
+
+def _begin(ring_state: RingState, ring_version: RingVersion, n: int, lists: Lists) -> RingState:
+    """Begin to move partitions to the preference lists `lists`, for `n` replicas.
+
+    If nothing must move, the phase stays stable.
+    """
     if lists != ring_state.final.preference_lists or n != ring_state.n:
         return ring_state._replace(
             ring_version=ring_version,

@@ -5,7 +5,7 @@ partitions.
 """
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from dynamo.values.domains import Domains, Site
@@ -50,6 +50,42 @@ def moves(present: Ring, target: Ring, n: int = 0) -> list[Move]:
         if takers or givers:
             changed.append(Move(partition, takers, givers))
     return changed
+
+
+def predecessors(before: Sequence[str], after: Sequence[str], node: str) -> Sequence[str]:
+    """Return the old owners with which `node` must sync to take its place in the list `after`.
+
+    A request with a lower `n` uses only the first `n` owners. So a node that enters such a prefix
+    needs the copies of the nodes that were ahead of it in the preference list `before`.
+
+    >>> [predecessors("abc", "bdc", node) for node in "bdc"], predecessors("abc", "abd", "d")
+    (['a', 'ab', ''], '')
+    """
+    longest_prefix = max(len(before), len(after)) - 1
+    old_place = min(before.index(node), longest_prefix) if node in before else longest_prefix
+    return before[:old_place] if node in after[:old_place] else before[:0]
+
+
+def promotions(present: Ring, target: Ring, node: str) -> list[int]:
+    """Return the partitions that `node` keeps, and in whose preference lists it moves forward.
+
+    >>> promotions(Ring(("a", "b"), n=2), Ring(("b", "a"), n=2), "a")
+    [1]
+    """
+    before = present.preference_lists
+    after = target.preference_lists
+    return [p for p in present.held_by(node, present.n) if predecessors(before[p], after[p], node)]
+
+
+def receivers(present: Ring, target: Ring) -> set[str]:
+    """Return the nodes that gain a partition or, unless the replicas shrink, are promoted in one.
+
+    When the number of replicas shrinks, all remaining owners sync anyway, and also free space.
+    """
+    nodes = {taker for move in moves(present, target) for taker in move.takers}
+    if target.replicas >= present.replicas:
+        nodes.update(node for node in target.members if promotions(present, target, node))
+    return nodes
 
 
 def warnings(ring: Ring, sites: Collection[Site]) -> list[str]:

@@ -7,7 +7,8 @@
    successive shortest paths for a minimum-cost flow.
 4. The first position in the lists is balanced in the same way. That moves only ephemeral data.
 
-Nothing is random: every machine computes the same lists.
+Nothing is random: every machine computes the same lists. The result must also be the same in every
+release, because each node computes it for itself when a dead member is removed during a change.
 
 Source: Garage also computes its layout as a flow (Oulamara and Auvolat, "An algorithm for
 geo-distributed and redundant storage in Garage", 2023).
@@ -16,14 +17,17 @@ geo-distributed and redundant storage in Garage", 2023).
 import heapq
 import math
 from collections import Counter, deque
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import chain
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import chain, product
 from typing import NamedTuple
 
 from dynamo.values.domains import UNKNOWN, Domains, Site
 
 Lists = tuple[tuple[str, ...], ...]
 """The preference list of each partition."""
+
+Rule = Callable[[int, Collection[str]], bool]
+"""A function that returns whether a move may give a partition these owners."""
 
 _SCATTER = 0x9E3779B1
 """An odd factor permutes the partitions, so that a node takes them from all around the ring."""
@@ -41,25 +45,35 @@ def rebalance(present: Lists, sites: Sequence[Site], n: int) -> Lists:
     sites = sorted(sites)
     domains = Domains(sites, n)
     wanted = shares(present, sites, n)
-    copies = _Table(present, wanted, domains, [wanted.keys()] * len(present))
+    copies = Table(present, wanted, domains, [wanted.keys()] * len(present))
     copies.balance(domains.n)
-    # Balance the first owners too, because a first owner stores the keys that have a single
-    # replica, and does the partition's periodic work.
+    firsts = first_owners(present, wanted, copies.lists)
+    return tuple(_ordered(first, nodes, domains) for first, nodes in zip(firsts, copies.lists))
+
+
+def first_owners(
+    present: Lists, wanted: Mapping[str, int], choices: Sequence[Collection[str]]
+) -> list[str]:
+    """Choose each partition's first owner from its `choices`, in proportion to `wanted`.
+
+    A first owner stores the keys that have a single replica, and does the partition's periodic
+    work.
+    """
     by_share = [Site(node, "", capacity=share) for node, share in wanted.items()]
     first = tuple(nodes[:1] for nodes in present)
-    firsts = _Table(first, shares(first, by_share, 1), UNKNOWN, copies.lists)
+    firsts = Table(first, shares(first, by_share, 1), UNKNOWN, choices)
     firsts.balance(1)
-    return tuple(
-        _ordered(head, nodes, domains) for (head,), nodes in zip(firsts.lists, copies.lists)
-    )
+    return [node for (node,) in firsts.lists]
 
 
-def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
+def shares(
+    present: Lists, sites: Sequence[Site], n: int, *, only_joiners_gain: bool = False
+) -> dict[str, int]:
     """Return how many partitions each node should store, which is at least one.
 
     Each copy in turn goes to the node that would then be least full, within the zone and host
     limits (D'Hondt's method). This maximises the usable space. Ties go to the node that already
-    stores the copy.
+    stores the copy. With `only_joiners_gain`, no node in `present` is given more than it stores.
 
     >>> shares(((),) * 8, [Site("a", "h1", capacity=3), Site("b", "h2")], n=1)
     {'a': 6, 'b': 2}
@@ -77,8 +91,9 @@ def shares(present: Lists, sites: Sequence[Site], n: int) -> dict[str, int]:
         node = site.node
         zone = site.zone
         host = domains.hosts[site.node]
+        limit = held[node] if only_joiners_gain and held[node] else partitions
         if (
-            assigned[node] < partitions
+            assigned[node] < limit
             and in_zone[zone] < partitions * domains.zone_limit
             and on_host[host] < partitions * domains.host_limit
         ):
@@ -104,6 +119,10 @@ def _ordered(first: str, nodes: Sequence[str], domains: Domains) -> tuple[str, .
     return (*ordered, *rest)
 
 
+def _allow_all(partition: int, nodes: Collection[str]) -> bool:
+    return True
+
+
 class _Step(NamedTuple):
     """A move in which `taker` replaces `giver` in a partition's preference list.
 
@@ -116,7 +135,7 @@ class _Step(NamedTuple):
     cost: int
 
 
-class _Table:
+class Table:
     """Preference lists being rebalanced. `choices` gives the nodes allowed in each list."""
 
     def __init__(
@@ -130,16 +149,21 @@ class _Table:
         self._present = present
         self._domains = domains
         self._choices = choices
+        self._allows: Rule = _allow_all
         self._order = [place * _SCATTER % len(present) for place in range(len(present))]
         self._held: dict[str, dict[int, None]] = {node: {} for node in wanted}
         """The partitions of each node, as an ordered set."""
         self._surplus = {node: -share for node, share in wanted.items()}
 
-    def balance(self, n: int) -> None:
-        """Make lists of `n` nodes, in which each node has its share."""
+    def balance(self, n: int, rules: Sequence[Rule] = (_allow_all,)) -> None:
+        """Make lists of `n` nodes, in which each node has its share if the `rules` allow that.
+
+        Copies move under the first rule for as long as possible, and then under the next rule.
+        """
         self._keep(n)
         self._fill(n)
-        for cost in (0, 1, 2, math.inf):
+        for rule, cost in product(rules, (0, 1, 2, math.inf)):
+            self._allows = rule
             while self._move_directly(cost):
                 pass
             while path := self._find_path(cost):
@@ -195,7 +219,12 @@ class _Table:
         for taker in candidates:
             cost = (taker not in present) - saved
             is_allowed = taker != giver and taker in takers and taker in choices
-            if is_allowed and cost <= max_cost and self._domains.fits(taker, others):
+            if (
+                is_allowed
+                and cost <= max_cost
+                and self._domains.fits(taker, others)
+                and self._allows(partition, [*others, taker])
+            ):
                 yield _Step(partition, giver, taker, cost)
 
     def _move_directly(self, max_cost: float) -> bool:

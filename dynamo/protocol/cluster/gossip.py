@@ -51,6 +51,7 @@ from dynamo.protocol.messages import (
 from dynamo.values import changes
 from dynamo.values import cluster as states
 from dynamo.values.cluster import ClusterState, Delta, Member, Phase, RingState, Seen
+from dynamo.values.moves import promotions
 from dynamo.values.ring import Ring
 from dynamo.values.wording import listed
 
@@ -515,12 +516,13 @@ def _gained(ring_state: RingState, me: str) -> list[int]:
 
 
 def _to_catch_up(ring_state: RingState, me: str) -> list[int]:
-    """Return the partitions that `me` keeps while the number of replicas shrinks.
+    """Return the partitions that `me` keeps, but must sync before reads use the new ring.
 
-    They must be synced, because a read quorum of the remaining owners could miss a write that a
-    quorum of the old owners acknowledged.
+    If the number of replicas shrinks, a read quorum of the remaining owners could miss a write that
+    a quorum of the old owners acknowledged. The same is true for a put with a lower `n` if `me`
+    moves forward in the preference list.
     """
     before, after = ring_state.writing
     if after.replicas >= before.replicas:
-        return []
+        return promotions(before, after, me)
     return sorted(_owned([after], me) & _owned([before], me))

@@ -166,6 +166,7 @@ class AntiEntropy(Requester):
         for partition in sorted(used.difference(view.local_partitions)):
             self._trees.forget(partition)
             self._bootstrap.cancel(partition)
+        self._bootstrap.cancel_needless_catch_up()
         self._shared_since = {peer: self._shared_since.get(peer, now) for peer in self._shared}
         self._due = {peer: at for peer, at in self._due.items() if peer in self._shared}
         # Begin with the next member by name, so that not all nodes start with the same peer.

@@ -16,14 +16,20 @@ operator accepts the loss. So an empty disk is never mistaken for an empty parti
 
 When the number of replicas shrinks, an owner that stays may lack writes that only departing owners
 have. It *catches up* in the same way, but goes on serving reads, which still ask the old quorum.
+
+A put with a lower `n` is only on the first owners until anti-entropy spreads it. So during a change
+of the ring, a node that enters the first places of a preference list must also sync with the nodes
+that were ahead of it (`dynamo.values.moves.predecessors`). An old owner catches up for that.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from dynamo.disk.contract import BOOTSTRAPS, SYNC_MARKER, bootstrap_key, partition_of
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext
 from dynamo.protocol.messages import Completeness
+from dynamo.values.cluster import Phase
+from dynamo.values.moves import predecessors
 from dynamo.values.wording import listed
 
 _MARKERS = {Completeness.LACKING: b"", Completeness.BEHIND: b"behind"}
@@ -108,6 +114,16 @@ class Bootstrap:
         for partition in partitions:
             self._sync_anew(partition)
 
+    def cancel_needless_catch_up(self) -> None:
+        """Stop catching up if reads have switched to the new ring.
+
+        This node has then caught up before, and has begun again because it restarted or its disk
+        filled up. On a full disk that may never end, and would block the next change.
+        """
+        if self._view.table.phase is not Phase.BOOTSTRAPPING:
+            for partition in list(filter(self.is_complete, self.pending)):
+                self.cancel(partition)
+
     def _sync_anew(self, partition: int) -> None:
         self._synced[partition] = {}
         self._began_at.pop(partition, None)
@@ -152,6 +168,8 @@ class Bootstrap:
         }
         enough = len(owners) - self._settings.write_quorum(len(owners)) + 1
         self.unknown.pop(partition, None)
+        if any(node in sources and node not in synced for node in self._predecessors(partition)):
+            return
         complete_sources = list(sources.values()).count(Completeness.COMPLETE)
         if complete_sources >= self._settings.sources(len(owners)):
             self._finish(partition)
@@ -165,6 +183,13 @@ class Bootstrap:
                 self._finish(partition)
             else:
                 self.unknown[partition] = tuple(sorted(lacking))
+
+    def _predecessors(self, partition: int) -> Sequence[str]:
+        view = self._view
+        if view.table.phase is not Phase.BOOTSTRAPPING:
+            return ()
+        before, after = (ring.preference_lists[partition] for ring in view.table.writing)
+        return predecessors(before, after, view.me)
 
     def give_up(self, partitions: Iterable[int]) -> None:
         """Declare the unknown partitions among `partitions` complete, durably with this step.
