@@ -29,7 +29,7 @@ from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
 from dynamo.errors import BatchFailed, CorruptData, DynamoError, RequestError
 from dynamo.store import Reading, Store
-from dynamo.system import atomic, shutdown
+from dynamo.system import atomic, lookup, shutdown
 
 MAX_LISTED = 100
 """At most this many files that could not be stored are listed."""
@@ -343,7 +343,7 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
 def _explain_upload(local_path: str, value: str) -> None:
     """Say how to upload a local file or folder whose name was just used as a key."""
     name = Path(local_path).name
-    flags = ["-r"] if Path(local_path).is_dir() else []
+    flags = ["-r"] if lookup.is_dir(Path(local_path)) else []
     target = "/" + (name if value == "." else value.removeprefix("./"))
     command = shlex.join(["dynamo", "put", *flags, local_path, target])
     click.echo(
@@ -366,7 +366,7 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
             with shutdown.held_back():
                 writer.publish(target)
         return
-    if len(sources) == 1 and not recursive and not Path(sources[0]).exists():
+    if len(sources) == 1 and not recursive and not lookup.exists(Path(sources[0])):
         raise RequestError(
             f"no such file or folder: {sources[0]}; to store a string that begins with / as a "
             f"value, pipe it: echo {target} | dynamo put {sources[0]} -"
@@ -443,7 +443,7 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
         file_transfer.copy_to(store, manifest, sys.stdout.buffer)
         sys.stdout.buffer.flush()
         return
-    if output.is_dir():
+    if lookup.is_dir(output):
         paths.check_downloadable([path])
         output /= path.rpartition("/")[2]
     file_transfer.download(store, [Download(path, manifest, output)])

@@ -11,6 +11,7 @@ from dynamo.cli.views.show import number_of
 from dynamo.config import ENVIRONMENT, ClusterConfig
 from dynamo.config.keys import KEYS, REQUIRED, Key
 from dynamo.errors import RequestError
+from dynamo.system import lookup
 from mapreduce.cluster.launch import new_config
 
 NODES = 3
@@ -127,7 +128,7 @@ def write_if_missing(path: Path, agreed: bool) -> None:
 
     Unless `agreed` is true, ask at the terminal first, and raise `RequestError` without a yes.
     """
-    if path.exists():
+    if lookup.exists(path):
         return
     if not agreed and not _agrees(path):
         raise RequestError(

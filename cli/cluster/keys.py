@@ -30,6 +30,7 @@ from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.client import Client, inspect
 from dynamo.net.transport.sockets import new_key
 from dynamo.s3 import credentials
+from dynamo.system import lookup
 from mapreduce.cluster.launch import cluster_keys
 from mapreduce.cluster.launch.processes import wait_for
 
@@ -88,7 +89,7 @@ def init(rolling: bool, config: str) -> None:
 
 def _make_first_key(config: ClusterConfig, rolling: bool) -> None:
     folder = config.keys or config.path.parent / cluster_keys.FOLDER
-    if config.keys is not None and (folder / keyfiles.SERVER_KEY).exists():
+    if config.keys is not None and lookup.exists(folder / keyfiles.SERVER_KEY):
         raise RequestError(f"{config.path} has keys already, in {folder}")
     cluster_keys.create(folder, config.name, rolling)
     if config.keys is None:
@@ -367,7 +368,7 @@ class Rotation:
     @property
     def is_announced(self) -> bool:
         """Whether `announce` has created a new key and `finish` has not yet completed."""
-        return self._next.exists()
+        return lookup.exists(self._next)
 
     def announce(self) -> None:
         """Create a new key and wait until all servers accept it."""

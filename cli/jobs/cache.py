@@ -13,6 +13,7 @@ from dynamo.cli.common_options import json_option
 from dynamo.cli.options import load_config, open_master, unread_config_option
 from dynamo.cli.views import show
 from dynamo.errors import RequestError, Unreachable
+from dynamo.system import lookup
 from mapreduce.cluster.connection import Connection
 from mapreduce.features.reuse.local.cache_folder import CacheFolder
 
@@ -123,7 +124,7 @@ def _listed(listings: Mapping[str, Listing]) -> Iterator[str | show.Table]:
 
 
 def _has_cluster(path: str) -> bool:
-    return Path(path).exists() or bool((key := keyfiles.chosen()) and key.addresses)
+    return lookup.exists(Path(path)) or bool((key := keyfiles.chosen()) and key.addresses)
 
 
 def _clear(

@@ -1,6 +1,5 @@
 """`submit --fetch`: downloads the output of a run into a local folder."""
 
-import os
 import tempfile
 from pathlib import Path
 
@@ -10,7 +9,7 @@ from dynamo.cli.store import file_transfer
 from dynamo.cli.views import show
 from dynamo.errors import RequestError
 from dynamo.files.downloads import Download
-from dynamo.system import shutdown
+from dynamo.system import lookup, shutdown
 from mapreduce.data.locations import KEYS, SUCCESS, is_url
 from mapreduce.data.outputs import open_output, snapshots
 from mapreduce.data.outputs.file_list import FILES
@@ -45,7 +44,7 @@ def fetch(cluster: Connections, record: JobRecord, target: Path, replace: bool) 
         file_transfer.download(cluster.store, downloads)
         names = [str(download.target.relative_to(new)) for download in downloads]
         with local.locked(), shutdown.held_back():
-            is_in_use = local.made() or any(os.path.lexists(target / name) for name in names)
+            is_in_use = local.made() or any(lookup.lexists(target / name) for name in names)
             if is_in_use and not _replaces_download(target, replace):
                 raise RequestError(
                     f"job {record.name} has succeeded, but other files have appeared in {target}, "
@@ -63,7 +62,7 @@ def fetch(cluster: Connections, record: JobRecord, target: Path, replace: bool) 
 
 
 def _replaces_download(target: Path, replace: bool) -> bool:
-    return replace and (target / SUCCESS).is_file()
+    return replace and lookup.is_file(target / SUCCESS)
 
 
 def _plan(cluster: Connections, record: JobRecord, target: Path) -> list[Download]:

@@ -19,6 +19,7 @@ from dynamo.cli.jobs.stored_source import StoredSource
 from dynamo.cli.jobs.waiting import Start, wait_and_tell
 from dynamo.cli.views import show
 from dynamo.errors import DynamoError, RequestError
+from dynamo.system import lookup
 from mapreduce.cluster import records
 from mapreduce.data.inputs import uploads
 from mapreduce.data.locations import is_uploaded
@@ -99,7 +100,7 @@ def _local_files(spec: JobSpec, source: Path | StoredSource | None) -> Iterator[
     if isinstance(source, Path):
         yield source.absolute()
     for path in (Path(side.path) for side in spec.files + spec.modules if side.content is None):
-        if path.is_dir():
+        if lookup.is_dir(path):
             yield from (
                 file for file in package_files(path, code_only=False) if file.suffix == ".py"
             )
@@ -163,7 +164,7 @@ def _changed_files(cluster: Connections, arguments: Arguments) -> Iterator[Path]
             ):
                 yield Path(arguments.source)
     for path, digest in arguments.digests.items():
-        if Path(path).is_file() and transfers.digest(Path(path)) != digest:
+        if lookup.is_file(Path(path)) and transfers.digest(Path(path)) != digest:
             yield Path(path)
 
 

@@ -5,7 +5,6 @@ choose local files to send. The client only parses it, and hands the job a copy.
 """
 
 import hashlib
-import os
 import shlex
 from pathlib import Path
 from typing import NamedTuple
@@ -15,6 +14,7 @@ import click
 from dynamo import files
 from dynamo.errors import FileMissing, RequestError
 from dynamo.store import VALUE_LIMIT_BYTES, Store
+from dynamo.system import lookup
 from mapreduce.errors import SourceError
 from mapreduce.terminal import safe_name
 
@@ -30,7 +30,7 @@ class StoredSource(NamedTuple):
 
 def local_or_stored(store: Store, path: Path | None) -> Path | StoredSource | None:
     """Resolve the SOURCE argument to a local path, or else to a file in the store."""
-    if path is None or not path.is_absolute() or os.path.lexists(path):
+    if path is None or not path.is_absolute() or lookup.lexists(path):
         return path
     try:
         return take(store, path)

@@ -23,6 +23,7 @@ from dynamo.cli.options import config_option, open_cluster
 from dynamo.cli.views import job_view, show
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
+from dynamo.system import lookup
 from mapreduce.cluster import records
 from mapreduce.engine.scheduling.tasknames import parse_task
 from mapreduce.features.environments import masking
@@ -111,7 +112,7 @@ def _suggest_upload(error: RequestError, input_path: str) -> None:
     is_named = any(repr(form) in str(error) for form in (input_path, input_path.rstrip("/")))
     if is_named and any(glob.iglob(input_path)):  # noqa: PTH207
         # A glob is left unquoted, so that the shell expands it.
-        local = shlex.quote(input_path) if Path(input_path).exists() else input_path
+        local = shlex.quote(input_path) if lookup.exists(Path(input_path)) else input_path
         error.add_note(
             f"{input_path} is on this machine: store it with `dynamo put -r {local} /NAME` and "
             "give --input /NAME, or use `mapreduce submit`, which uploads local inputs"

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from dynamo import addresses, keyfiles
 from dynamo.errors import ConfigError
+from dynamo.system import lookup
 
 CACHE_MB = 10240
 CACHE_DAYS = 30
@@ -219,7 +220,7 @@ class ClusterConfig:
         DYNAMO_KEY still applies. It is ignored if a node's data folder exists here, because
         the nodes then run from this very file, without keys.
         """
-        if self.keys is None and any(node.data.exists() for node in self.nodes):
+        if self.keys is None and any(lookup.exists(node.data) for node in self.nodes):
             return ""
         return keyfiles.of_cluster(self.keys)
 

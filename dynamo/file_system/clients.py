@@ -8,6 +8,7 @@ from dynamo import config, keyfiles
 from dynamo.config.from_key import load_for_client
 from dynamo.errors import RequestError
 from dynamo.net.client import Client
+from dynamo.system import lookup
 
 LocalPath = str | os.PathLike[str]
 
@@ -58,7 +59,9 @@ def client_of_nodes(
 
 
 def _cluster(path: Path, key: LocalPath | None) -> config.ClusterConfig:
-    return _load(path, path.stat().st_mtime_ns) if path.exists() else load_for_client(path, key)
+    return (
+        _load(path, path.stat().st_mtime_ns) if lookup.exists(path) else load_for_client(path, key)
+    )
 
 
 @lru_cache(maxsize=1)

@@ -37,6 +37,7 @@ from dynamo.files.publishing import Markers, outputs_of, successes_last
 from dynamo.files.streams import CompressedWriter, FileReader, FileWriter
 from dynamo.net.client import Client
 from dynamo.store import Reading, Store
+from dynamo.system import lookup
 
 log = logging.getLogger("dynamo.file_system")
 
@@ -239,13 +240,13 @@ class DynamoFileSystem(FileTree):
     ) -> None:
         """Upload one local file. `mode="create"` refuses to replace a file."""
         # fsspec's own "create" is not atomic: it checks for the file and then overwrites it.
-        if mode == "create" and not Path(lpath).is_dir():
+        if mode == "create" and not lookup.is_dir(Path(lpath)):
             with Path(lpath).open("rb") as source, self.open(rpath, "xb", **options) as file:
                 callback.set_size(os.fstat(source.fileno()).st_size)
                 while block := source.read(self.blocksize):
                     callback.relative_update(file.write(block))
             return
-        if mode == "create" or options or self._intrans or not Path(lpath).is_file():
+        if mode == "create" or options or self._intrans or not lookup.is_file(Path(lpath)):
             super().put_file(lpath, rpath, callback, mode, **options)
             return
         # Unlike an open file, `files.write` can start over if the upload's lease expires.

@@ -15,6 +15,8 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
+from dynamo.system import lookup
+
 _DESCRIPTORS = ("/dev/stdout", "/dev/stderr", "/dev/fd/", "/proc/self/fd/")
 
 
@@ -81,7 +83,7 @@ def overwrite(path: Path) -> AbstractContextManager[BinaryIO]:
     """
     old = _status(path)
     if old and stat.S_ISLNK(old.st_mode):
-        if path.exists() and _is_stream(path, path.stat()):
+        if lookup.exists(path) and _is_stream(path, path.stat()):
             return open(path, "wb")
         path = Path(os.path.realpath(path))
         old = _status(path)

@@ -57,6 +57,16 @@ def is_symlink(path: AnyPath) -> bool:
     return stat.S_ISLNK(_mode(path, follow_links=False))
 
 
+def real_path(path: AnyPath) -> str:
+    """Return the absolute path with all symbolic links resolved. The path need not exist."""
+    try:
+        return os.path.realpath(path, strict=True)
+    except OSError as error:
+        if error.errno not in _MISSING:
+            raise
+        return os.path.realpath(path)
+
+
 def entries(folder: AnyPath) -> list[Path]:
     """Return the sorted paths in a folder; none if it is missing or is not a folder."""
     try:

@@ -15,7 +15,7 @@ from pathlib import Path
 from dynamo.config import load
 from dynamo.errors import RequestError
 from dynamo.net.server import relocation
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from mapreduce.cluster.allocation.rendezvous import make_private
 
 
@@ -34,7 +34,7 @@ class Kept:
         Raise `RequestError` if it is not private, contains unrelated files, or is in use.
         """
         make_private(self._folder)
-        if any(self._folder.iterdir()) and not self.lock.exists():
+        if any(self._folder.iterdir()) and not lookup.exists(self.lock):
             raise RequestError(
                 f"{self._folder} contains unrelated files: pass a new or empty folder to --keep"
             )
@@ -55,14 +55,14 @@ class Kept:
 
     def node_count(self) -> int:
         """Return the number of nodes in the preserved store, or 0 before its first start."""
-        return int(self._nodes.read_text()) if self._nodes.exists() else 0
+        return int(self._nodes.read_text()) if lookup.exists(self._nodes) else 0
 
     def cache_mb(self) -> int:
         """Return the size limit of the reuse cache: half of the space available to this folder.
 
         The other half is left for job outputs, which need the disk too.
         """
-        used_bytes = sum(path.lstat().st_size for path in self.data.rglob("*"))
+        used_bytes = sum(path.lstat().st_size for path in lookup.tree(self.data))
         return max(1, (shutil.disk_usage(self._folder).free + used_bytes) // 2 >> 20)
 
     def move_to(self, config: str) -> None:
@@ -72,7 +72,7 @@ class Kept:
             return
         # Finish an interrupted move first, because the nodes derive the same new cluster id
         # only if they all go through the same moves.
-        if self._moving.exists():
+        if lookup.exists(self._moving):
             self._finish_move()
         atomic.write(self._moving, config.encode())
         self._finish_move()

@@ -23,6 +23,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from dynamo.errors import CorruptData
+from dynamo.system import lookup
 
 MAGIC = b"RAFTLOG1"
 """The first bytes of a log file. They must never change, or other releases see it as corrupt."""
@@ -187,12 +188,13 @@ def load(folder: Path) -> Contents:
     """
     path = folder / "raft.journal"
     dump = folder / "raft.dump"
-    if path.exists():
+    if lookup.exists(path):
         data = path.read_bytes()
         old = data.startswith(b"PYSYNCOBJ")
         contents = read_old(data, _old_meta(folder)) if old else read(data)
     else:
-        lost = dump.exists() or list(folder.glob("raft.*.damaged-*"))
+        has_damaged = any(file.match("raft.*.damaged-*") for file in lookup.entries(folder))
+        lost = lookup.exists(dump) or has_damaged
         contents = Contents([], damage="it is missing" if lost else "")
     damage = f"{path} is corrupt: {contents.damage}" if contents.damage else ""
     try:
@@ -214,7 +216,7 @@ def first_needed(folder: Path, entries: list[RaftEntry]) -> int:
     that begins earlier.
     """
     dump = folder / "raft.dump"
-    if not entries or not dump.exists():
+    if not entries or not lookup.exists(dump):
         return 0
     last, before = last_two_of(dump)
     position = before[1] - entries[0][1]
@@ -222,7 +224,7 @@ def first_needed(folder: Path, entries: list[RaftEntry]) -> int:
 
 
 def _check_dump(dump: Path, entries: list[RaftEntry]) -> None:
-    if dump.exists():
+    if lookup.exists(dump):
         last_two_of(dump)
     elif entries and entries[0][1] > 1:
         raise CorruptData(f"it is missing, and the log starts at entry {entries[0][1]:,}")
@@ -249,7 +251,7 @@ def last_two_of(dump: Path) -> tuple[RaftEntry, RaftEntry]:
 
 def _old_meta(folder: Path) -> dict[str, Any] | None:
     path = folder / "raft.journal.meta"
-    if not path.exists():
+    if not lookup.exists(path):
         return {}
     pickled = path.read_bytes()
     try:
@@ -259,6 +261,6 @@ def _old_meta(folder: Path) -> dict[str, Any] | None:
 
 
 def _move_aside(path: Path) -> None:
-    if path.exists():
+    if lookup.exists(path):
         stamp = time.strftime("%Y%m%dT%H%M%S")
         path.replace(path.with_name(f"{path.name}.damaged-{stamp}"))

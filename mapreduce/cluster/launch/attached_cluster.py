@@ -16,7 +16,7 @@ from pathlib import Path
 from dynamo import keyfiles
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import DynamoError, RequestError
-from dynamo.system import shutdown
+from dynamo.system import lookup, shutdown
 from mapreduce.cluster.launch import new_config
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 
@@ -47,7 +47,7 @@ def main(nodes: int, workers: int, folder: str = "") -> None:
 def _config(folder: Path, nodes: int, workers: int) -> ClusterConfig:
     """Load the folder's cluster.ini, or create it, and check its numbers of nodes and workers."""
     path = folder.resolve() / "cluster.ini"
-    config = load(path) if path.exists() else new_config.write(path, nodes, workers)
+    config = load(path) if lookup.exists(path) else new_config.write(path, nodes, workers)
     node_count = len(config.nodes)
     worker_count = len(config.workers)
     if (node_count, worker_count) != (nodes, workers):

@@ -15,7 +15,7 @@ from dynamo import keyfiles
 from dynamo.config import ClusterConfig
 from dynamo.config.sections import read_sections
 from dynamo.errors import ConfigError
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 
 FOLDER = "keys"
 SETTING = f"keys = {FOLDER}"
@@ -33,10 +33,10 @@ def create(folder: Path, cluster: str, rolling: bool = False) -> None:
 
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     ignored = folder / ".gitignore"
-    rules = ignored.read_bytes().splitlines() if ignored.exists() else []
+    rules = ignored.read_bytes().splitlines() if lookup.exists(ignored) else []
     if rules[-1:] != [b"*"]:
         ignored.write_bytes(b"\n".join([*rules, b"*\n"]))
-    if (folder / keyfiles.SERVER_KEY).exists():
+    if lookup.exists(folder / keyfiles.SERVER_KEY):
         keyfiles.read(folder / keyfiles.SERVER_KEY)
     else:
         key = new_key("server", cluster=cluster)
@@ -50,7 +50,7 @@ def check(config: ClusterConfig) -> None:
     if config.keys is None:
         return
     path = config.keys / keyfiles.SERVER_KEY
-    if not path.exists():
+    if not lookup.exists(path):
         raise ConfigError(
             f"{path}: no such file; copy it from another host of this cluster, or make the key of "
             "a new one with `mapreduce keys init`"

@@ -22,7 +22,7 @@ import msgspec
 from dynamo import addresses, foreign
 from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
-from dynamo.system import atomic, shutdown
+from dynamo.system import atomic, lookup, shutdown
 from mapreduce.cluster.launch import processes
 from mapreduce.cluster.launch.processes import Process
 from mapreduce.cluster.launch.start_deadline import StartDeadline
@@ -123,7 +123,7 @@ class ClusterProcesses:
 
         `host` limits this to servers of one host, `only` to servers with these labels.
         """
-        if not self._run.is_dir():
+        if not lookup.is_dir(self._run):
             return
         with self._locked():
             self._stop_recorded(host, only, say)
@@ -140,7 +140,7 @@ class ClusterProcesses:
 
     def settled(self) -> list[Server]:
         """Return the running servers, or raise if another command is starting or stopping any."""
-        if not self._run.is_dir():
+        if not lookup.is_dir(self._run):
             return []
         with self._locked():
             return list(self.running())
@@ -198,7 +198,7 @@ class ClusterProcesses:
                 recorded.append(known[path])
             elif kind in _STOP_ORDER and _is_record(path):
                 recorded.append(Server(kind, name, record.host if record else ""))
-            elif path.exists():  # another command may have just deleted the record
+            elif lookup.exists(path):  # another command may have just deleted the record
                 foreign.report(str(self._run), path.name)
         return recorded
 
@@ -235,7 +235,7 @@ class ClusterProcesses:
                     say(f"{server} is already running (process {process.pid})")
                     continue
                 log = self.log(server)
-                log_starts[server] = log.stat().st_size if log.exists() else 0
+                log_starts[server] = log.stat().st_size if lookup.exists(log) else 0
                 started.append(server)
                 # Defer signals, because `down` could not find a process without a record file.
                 with shutdown.held_back():
@@ -354,7 +354,7 @@ def _read_record(path: Path) -> Record | None:
         record = msgspec.json.decode(data, type=Record)
         original = Path(record.path or path)
         is_copy = (
-            original.exists()
+            lookup.exists(original)
             and not original.parent.samefile(path.parent)
             and original.read_bytes() == data
         )

@@ -16,6 +16,7 @@ from dynamo import addresses
 from dynamo.config import ClusterConfig, load
 from dynamo.config.keys import check_reach, name_of
 from dynamo.errors import RequestError
+from dynamo.system import lookup
 from mapreduce.cluster.launch import cluster_keys
 from mapreduce.cluster.launch.ports import free_ports
 
@@ -67,7 +68,7 @@ def write(
     path: Path, nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEYS
 ) -> ClusterConfig:
     """Write and load a new cluster.ini. If `access` is `KEYS`, also create the servers' key."""
-    if path.exists():
+    if lookup.exists(path):
         raise RequestError(
             f"{path} exists already, and is not changed; start its servers with `mapreduce up`, or "
             "name a folder for another cluster: `mapreduce init FOLDER`"

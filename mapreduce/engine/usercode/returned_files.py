@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from dynamo.system import lookup
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError
 
@@ -20,7 +21,7 @@ def blocks_of(name: str, content: object) -> Iterator[tuple[bytes, int]]:
         data = bytes(content)
         yield from ((data[at : at + _BLOCK_BYTES], 0) for at in range(0, len(data), _BLOCK_BYTES))
     elif isinstance(content, os.PathLike):
-        if Path(content).is_dir():
+        if lookup.is_dir(Path(content)):
             raise JobError(f"the content of {name!r} is a folder: return its files with flat_map")
         with Path(content).open("rb") as file:
             while block := file.read(_BLOCK_BYTES):

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from dynamo import foreign
+from dynamo.system import lookup
 from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes import scratch
@@ -84,7 +85,7 @@ class Installation:
         Yields None if it is complete, and otherwise the file descriptor of the build lock.
         `waiting` is called repeatedly while another process holds that lock.
         """
-        while not self.folder.exists():
+        while not lookup.exists(self.folder):
             try:
                 lock = _locked(self.folder.with_suffix(".lock"), fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
@@ -92,7 +93,7 @@ class Installation:
                 time.sleep(_POLL_S)
                 continue
             with lock:
-                yield None if self.folder.exists() else lock.fileno()
+                yield None if lookup.exists(self.folder) else lock.fileno()
             return
         yield None
 
@@ -105,7 +106,7 @@ def trim(cache: Path) -> None:
     """Delete the installations that are old or incomplete, unless they are in use."""
     with contextlib.suppress(OSError):  # another process is trimming
         uses = sorted(cache.glob("*.used"), key=lambda use: -use.stat().st_mtime)
-        complete = [use for use in uses if use.with_suffix("").exists()]
+        complete = [use for use in uses if lookup.exists(use.with_suffix(""))]
         kept = [use for use in complete[:KEPT] if use.stat().st_mtime > time.time() - KEPT_S]
         for use in set(uses).difference(kept):
             with contextlib.suppress(OSError):  # the installation is in use
@@ -121,7 +122,7 @@ def _remove(folder: Path) -> None:
     at_once = fcntl.LOCK_EX | fcntl.LOCK_NB
     with _locked(use, at_once), _locked(lock, at_once):
         scratch.remove(str(building))
-        if folder.exists():
+        if lookup.exists(folder):
             folder.rename(building)  # so a half-deleted installation never looks complete
             scratch.remove(str(building))
         lock.unlink()

@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
+from dynamo.system import lookup
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes.worker_limits import WorkerLimits
 from mapreduce.engine.usercode.shipping.ownership import location_of, unload
@@ -46,7 +47,7 @@ def activated(spec: JobSpec, local_file: LocalFile, tell: Tell | None = None) ->
         try:
             installation = Installation(installations.key_of(spec))
             stack.callback(installation.close)
-            if not installation.folder.exists():
+            if not lookup.exists(installation.folder):
                 _complete(installation, spec, local_file, tell or _print)
         except OSError as error:
             raise JobError(installations.cache_error(error)) from error

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from urllib.parse import quote, unquote
 
+from dynamo.system import lookup
 from mapreduce.engine.plan.specs import Task
 from mapreduce.errors import JobError
 
@@ -130,7 +131,7 @@ def _path(place: str, folder: Path) -> str:
     A file: URL that does not exist here also gives "", because it may exist on the workers.
     """
     if url := re.fullmatch(_FILE_URL, place):
-        return unquote(url[1]) if (folder / unquote(url[1])).exists() else ""
+        return unquote(url[1]) if lookup.exists(folder / unquote(url[1])) else ""
     return "" if "://" in place or "${" in place else place
 
 
@@ -169,7 +170,7 @@ def _sent(option: str, path: Path) -> str:
 def _digest(path: Path) -> str:
     """Return the SHA-256 digest of a file, or of the files directly inside a folder."""
     digest = hashlib.sha256()
-    for entry in sorted(filter(Path.is_file, path.iterdir())) if path.is_dir() else [path]:
+    for entry in sorted(filter(lookup.is_file, path.iterdir())) if lookup.is_dir(path) else [path]:
         with entry.open("rb") as file:
             digest.update(os.fsencode(entry.name) + hashlib.file_digest(file, "sha256").digest())
     return digest.hexdigest()

@@ -12,6 +12,7 @@ from typing import Any, Protocol
 import msgspec
 
 from dynamo.errors import DynamoError
+from dynamo.system import lookup
 from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
 from mapreduce.data.locations import is_uploaded
@@ -326,4 +327,4 @@ def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
 
 
 def _is_local(path: str) -> bool:
-    return Path(path).exists() or any(Path("/").glob(path.lstrip("/")))
+    return lookup.exists(Path(path)) or any(Path("/").glob(path.lstrip("/")))

@@ -15,6 +15,7 @@ from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, DynamoError
 from dynamo.net.client import Client
 from dynamo.net.transport.hub import in_a_hub
+from dynamo.system import lookup
 from dynamo.system.finalizers import in_a_thread
 from mapreduce.cluster.connection import Connection
 
@@ -65,7 +66,7 @@ def configuration(path: LocalPath | None, key: LocalPath | None = None) -> Clust
     if path is None:
         return _default_configuration(key)
     is_path = isinstance(path, str | os.PathLike)
-    if not is_path or (":" in str(path) and not Path(path).exists()):
+    if not is_path or (":" in str(path) and not lookup.exists(Path(path))):
         raise ConfigError(f"{path!r} is not a cluster.ini: name the file that has the addresses")
     return _loaded(path, key)
 
@@ -80,7 +81,7 @@ def _default_configuration(key: LocalPath | None) -> ClusterConfig:
     try:
         config = _loaded(DEFAULT_FILE, key)
     except ConfigError:
-        if not named or os.path.lexists(DEFAULT_FILE):
+        if not named or lookup.lexists(DEFAULT_FILE):
             raise
         check_environment_path()
         return _loaded(named, key)
@@ -95,7 +96,7 @@ def _default_configuration(key: LocalPath | None) -> ClusterConfig:
 
 def _loaded(path: LocalPath, key: LocalPath | None) -> ClusterConfig:
     file = Path(path)
-    if not file.is_file() or not os.access(file, os.R_OK):
+    if not lookup.is_file(file) or not os.access(file, os.R_OK):
         return load_for_client(path, key)
     return _parsed(file, file.parent.resolve(), file.read_bytes())
 

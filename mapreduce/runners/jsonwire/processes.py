@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from threading import Thread
 
+from dynamo.system import lookup
 from mapreduce.runners.jsonwire import actions, files
 from mapreduce.runners.jsonwire.execution import Executor, Guard
 from mapreduce.runners.jsonwire.master import MISSED, Master
@@ -292,5 +293,5 @@ def listeners(kind: socket.SocketKind, port: int) -> set[str]:
 def _rows(kind: socket.SocketKind) -> Iterator[list[str]]:
     for name in _LISTS[kind]:
         path = Path("/proc/net", name)
-        if path.exists():
+        if lookup.exists(path):
             yield from map(str.split, path.read_text().splitlines()[1:])

@@ -16,6 +16,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from dynamo.system import lookup
 from mapreduce.engine.processes import killing, peak_memory
 from mapreduce.errors import ProgramFailed
 
@@ -64,7 +65,7 @@ def why_not(program: str, folder: Path, error: Exception) -> str:
     path = folder / program
     if isinstance(error, PermissionError):
         return why_not_executable(program, folder)
-    if isinstance(error, FileNotFoundError) and "/" in program and path.is_file():
+    if isinstance(error, FileNotFoundError) and "/" in program and lookup.is_file(path):
         with path.open("rb") as file:
             first = file.readline(200).decode(errors="replace").strip()
         return f"{program!r} names an interpreter that is not on this machine, in {first!r}"

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from dynamo.system import lookup
 from mapreduce.api import Context, Pair
 from mapreduce.data.formats import Batch
 from mapreduce.data.slices import Slice
@@ -159,7 +160,11 @@ class ExecutableTask:
         program, *arguments = self._command.words
         sent = self._folder / program
         is_argument = any(Path(word).name == program for word in arguments)
-        if "/" not in program and sent.is_file() and (os.access(sent, os.X_OK) or not is_argument):
+        if (
+            "/" not in program
+            and lookup.is_file(sent)
+            and (os.access(sent, os.X_OK) or not is_argument)
+        ):
             program = f"./{program}"
         return [program, *arguments]
 
@@ -201,5 +206,5 @@ def _link_side_file(folder: Path, name: str, file: Path, words: Sequence[str]) -
         if not place.is_absolute() and ".." not in place.parts:
             link = folder / place
             link.parent.mkdir(parents=True, exist_ok=True)
-            if not link.exists():
+            if not lookup.exists(link):
                 link.symlink_to(file)

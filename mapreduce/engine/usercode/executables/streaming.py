@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from dynamo.system import lookup
 from mapreduce.api import Step
 from mapreduce.data.formats.options import Spelling
 from mapreduce.engine.plan.options import LineOptions, StepOptions, names
@@ -152,7 +153,7 @@ def _for_a_shell(command: str) -> str:
 
 def _is_local_file(word: str) -> bool:
     try:
-        return not Path(word).is_absolute() and Path(word).is_file()
+        return not Path(word).is_absolute() and lookup.is_file(Path(word))
     except (OSError, ValueError):  # it is too long for a path, or has a zero byte
         return False
 
@@ -162,7 +163,7 @@ def _local_program(program: str) -> list[str]:
 
     A bare name that is not in the current folder is accepted, because workers may have it.
     """
-    if not Path(program).is_file():
+    if not lookup.is_file(Path(program)):
         if "/" not in program:
             return []
         raise JobError(f"there is no program {program!r}")

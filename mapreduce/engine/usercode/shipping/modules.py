@@ -10,6 +10,7 @@ from pathlib import Path
 
 import msgspec
 
+from dynamo.system import lookup
 from mapreduce.engine.plan.specs import JobSpec, SideFile
 from mapreduce.engine.usercode.shipping.imports import modules_beside
 from mapreduce.engine.usercode.shipping.sidefiles import importable, unpacked
@@ -37,7 +38,7 @@ def _import_name(file: str) -> str:
 
 
 def _is_large(package: Path) -> bool:
-    sizes = (file.stat().st_size for file in package.rglob("*") if file.is_file())
+    sizes = (file.stat().st_size for file in package.rglob("*") if lookup.is_file(file))
     return any(total > DATA_BYTES for total in itertools.accumulate(sizes))
 
 
@@ -71,20 +72,20 @@ def _zipped(module: SideFile, folder: Path) -> SideFile:
         return module
     # `path` is the target of a symbolic link, but code imports the name of the link.
     name = module.name if _is_importable(module.name, path) else path.name
-    if path.is_file() and not name.endswith(_CODE):
+    if lookup.is_file(path) and not name.endswith(_CODE):
         raise JobError(
             f"{module.path!r} is not a module: give a .py file, the folder of a package, or a zip"
         )
     archive = folder / f"{name}.zip"
     # In container images and reproducible builds, files may have dates that a zip can't store.
     with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED, strict_timestamps=False) as written:
-        for file in [path] if path.is_file() else package_files(path, module.code_only):
+        for file in [path] if lookup.is_file(path) else package_files(path, module.code_only):
             written.write(file, name / file.relative_to(path))
     return SideFile(name=archive.name, path=str(archive))
 
 
 def _is_importable(name: str, target: Path) -> bool:
-    return name.endswith(_CODE) if target.is_file() else name.isidentifier()
+    return name.endswith(_CODE) if lookup.is_file(target) else name.isidentifier()
 
 
 def package_files(folder: Path, code_only: bool, above: tuple[Path, ...] = ()) -> Iterator[Path]:
@@ -96,13 +97,13 @@ def package_files(folder: Path, code_only: bool, above: tuple[Path, ...] = ()) -
     for path in sorted(folder.glob("*")):
         if path.name == "__pycache__" or (code_only and path.name.startswith(".")):  # as in .venv
             continue
-        if not path.is_dir():
-            if path.is_file() and (path.name.endswith(_CODE) or not code_only):
+        if not lookup.is_dir(path):
+            if lookup.is_file(path) and (path.name.endswith(_CODE) or not code_only):
                 yield path
-        elif not path.is_symlink():
+        elif not lookup.is_symlink(path):
             yield from package_files(path, code_only, above)
         elif not any(parent.is_relative_to(path.resolve()) for parent in above):  # not a cycle
             # A link may lead to a huge data set, which must be neither sent nor searched for code.
             is_large = _is_large(path)
-            if not is_large or (path / "__init__.py").exists():
+            if not is_large or lookup.exists(path / "__init__.py"):
                 yield from package_files(path, code_only or is_large, above)

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from importlib.machinery import BuiltinImporter, FrozenImporter, ModuleSpec
 from pathlib import Path
 
+from dynamo.system import lookup
+
 _SHARED = ("mapreduce", "dynamo")
 """Packages that a job shares with the process that runs it."""
 
@@ -28,7 +30,9 @@ def spec_of(name: str) -> ModuleSpec | None:
 def shadowed_by(folders: Sequence[str]) -> set[str]:
     """Return the top-level modules in `folders` for which `import` now finds another version."""
     paths = (path for folder in folders for path in Path(folder).iterdir())
-    sent = ((path.name if path.is_dir() else inspect.getmodulename(path), path) for path in paths)
+    sent = (
+        (path.name if lookup.is_dir(path) else inspect.getmodulename(path), path) for path in paths
+    )
     return {name for name, path in sent if name and _has_other_version(name, path)}
 
 
@@ -41,6 +45,6 @@ def _has_other_version(name: str, sent: Path) -> bool:
 
 def _is_copy(sent: Path, present: Path) -> bool:
     """Return whether `present` contains identical copies of all files in `sent`."""
-    if sent.is_dir():
+    if lookup.is_dir(sent):
         return all(_is_copy(path, present / path.name) for path in sent.iterdir())
-    return present.is_file() and filecmp.cmp(sent, present, shallow=False)
+    return lookup.is_file(present) and filecmp.cmp(sent, present, shallow=False)

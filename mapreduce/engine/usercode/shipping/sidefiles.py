@@ -22,7 +22,7 @@ import msgspec
 from dynamo import files
 from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Store
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from mapreduce.data.inputs import Files
 from mapreduce.data.locations import JOBS
 from mapreduce.engine.plan.specs import JobSpec, SideFile
@@ -46,7 +46,7 @@ def from_paths(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
     """
     sides = []
     for path in map(Path, paths):
-        if not path.exists():
+        if not lookup.exists(path):
             raise InputMissing(str(path), "it should be sent with the job as a side file or module")
         executable = os.access(path, os.X_OK)
         sides.append(SideFile(name=path.name, path=str(path.resolve()), executable=executable))
@@ -68,7 +68,7 @@ def joined(*lists: Iterable[SideFile]) -> tuple[SideFile, ...]:
 def check_files(spec: JobSpec) -> None:
     """Raise `JobError` if a side file is a folder. Only modules may be folders."""
     for side in spec.files:
-        if side.content is None and not Path(side.path).is_file():
+        if side.content is None and not lookup.is_file(Path(side.path)):
             raise JobError(f"the side file {side.path!r} is a folder; name the files in it")
 
 
@@ -147,7 +147,7 @@ class SideFiles:
         if self._kind == "local":
             return Path(side.path)
         path = self._folder / side.name
-        if not path.exists():
+        if not lookup.exists(path):
             self._folder.mkdir(parents=True, exist_ok=True)
             with atomic.replacing(path) as partial, partial.open("w+b") as file:
                 file.writelines(files.read(self._store, side.path))
