@@ -27,6 +27,7 @@ from mapreduce.errors import JobError
 Log = Mapping[str, Callable[[], Iterable[bytes]]]
 """The name of each file in the folder `_delta_log` -> a function that reads it."""
 
+LOG = "_delta_log"
 SIDECARS = "_sidecars"
 """The log's subfolder for sidecar files, which hold some of a checkpoint's actions."""
 _COMMIT = re.compile(r"\d{20}\.json")
@@ -89,12 +90,17 @@ class Current(NamedTuple):
     """The name of the log's last file."""
 
 
+def is_entry(name: str) -> bool:
+    """Return whether a file in the log's folder is a commit or a checkpoint."""
+    return bool(_COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name))
+
+
 def current(table: str, log: Log) -> Current | None:
     """Return the current version of the Delta table in folder `table`, or None for an empty log.
 
     Raises `JobError` if reading its files as plain Parquet would not give the table's rows.
     """
-    entries = [name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name)]
+    entries = list(filter(is_entry, log))
     if not entries:
         return None
     has_package = all(map(importlib.util.find_spec, ("deltalake", "pyarrow")))
@@ -191,7 +197,7 @@ def _only_added(table: str, log: Log) -> _Version:
 def _replayed(table: str, log: Log) -> _Version:
     deltalake = importlib.import_module("deltalake")
     with tempfile.TemporaryDirectory(prefix="delta-") as folder:
-        copies = _copied(log, Path(folder, "_delta_log"))
+        copies = _copied(log, Path(folder, LOG))
         try:
             opened = deltalake.DeltaTable(folder)
             protocol, metadata = opened.protocol(), opened.metadata()
@@ -226,8 +232,7 @@ def _copied(log: Log, folder: Path) -> list[Path]:
     """
     start = _last_checkpoint(log)
     names = sorted(name for name in log if name.startswith(f"{SIDECARS}/"))
-    entries = (name for name in log if _COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name))
-    names += sorted(name for name in entries if int(name[:20]) >= start)
+    names += sorted(name for name in filter(is_entry, log) if int(name[:20]) >= start)
     (folder / SIDECARS).mkdir(parents=True)
     copies = [folder / (SIDECARS if "/" in name else "") / Path(name).name for name in names]
     for name, copy in zip(names, copies):

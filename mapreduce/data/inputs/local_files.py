@@ -6,7 +6,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from mapreduce.data.inputs.local_walk import files_below, real_path
+from dynamo.system import lookup
+from mapreduce.data.inputs.local_walk import (
+    WalkedFile,
+    files_below,
+    job_errors,
+    real_path,
+    unreadable,
+)
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.publishing import between_commits
 from mapreduce.data.inputs.sources import BLOCK_BYTES, Extent, InputFile, changed, check_version
@@ -20,19 +27,33 @@ class LocalSource:
         self._folder = folder
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
-        literal, pattern = split_glob(path, lambda name: os.path.lexists(Path(self._folder, name)))
-        named = Path(literal or ("/" if path.startswith("/") else "."))
-        root = self._folder / named
-        if not pattern and root.is_file():
-            return [_input_file(root, named, "")]
+        with job_errors():
+            literal, pattern = split_glob(path, lambda name: lookup.lexists(self.joined(name)))
+            named = Path(literal or ("/" if path.startswith("/") else "."))
+            root = self._folder / named
+            if not pattern and lookup.is_file(root):
+                return [_input_file(root, named, "", real_path(root))]
 
-        def look_up(file: Path) -> InputFile:
-            return _input_file(file, named, "/".join(file.parts[len(root.parts) :]))
+        def look_up(file: WalkedFile) -> InputFile:
+            described = _input_file(root / file.name, named, file.name, file.real_path)
+            return described._replace(aliases=file.aliases) if file.aliases else described
 
         return between_commits(lambda: files_below(path, root, pattern, look_up))
 
-    def absolute(self, path: str) -> str:
-        return os.path.abspath(Path(self._folder, path))  # noqa: PTH100 - keeps links
+    def names_in(self, folder: str) -> list[str] | None:
+        path = self.joined(folder)
+        with job_errors():
+            if not lookup.is_dir(path):
+                return None
+        try:
+            return os.listdir(path)  # noqa: PTH208 - faster
+        except OSError as error:
+            # The folder is known to exist, so a probe must not find a refusal among the causes.
+            raise unreadable(error) from None
+
+    def joined(self, path: str) -> str:
+        """Return an input's path in the form that this process can open."""
+        return str(Path(self._folder, path))
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         for part in slices:
@@ -77,11 +98,11 @@ class _PlannedFile(io.FileIO):
         check_version(self._part, _version(os.fstat(self.fileno())))
 
 
-def _input_file(path: Path, named: Path, name: str) -> InputFile:
+def _input_file(path: Path, named: Path, name: str, real: str) -> InputFile:
     """Describe the file at `path`, whose `name` is relative to the user's input path `named`."""
     status = path.stat()
     extents = (Extent(0, status.st_size),) if status.st_size else ()
-    return InputFile(str(named / name), name, _version(status), extents, real_path=real_path(path))
+    return InputFile(str(named / name), name, _version(status), extents, real_path=real)
 
 
 def _version(status: os.stat_result) -> str:

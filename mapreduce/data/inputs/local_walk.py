@@ -4,14 +4,16 @@ Links to folders are followed. Each folder is read once, by the path with the fe
 neither a cycle nor a link such as `latest -> 2024-05` repeats records.
 """
 
-import os
-from collections import deque
+import contextlib
+import stat
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from dynamo.files.publishing import enclosing_outputs
+from dynamo.system import lookup
 from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_as_data, fits_unless_hidden, select
 from mapreduce.data.inputs.publishing import watching
 from mapreduce.errors import JobError
@@ -21,98 +23,155 @@ _Parts = tuple[str, ...]
 """The parts of a glob that have not been matched yet."""
 
 
+class WalkedFile(NamedTuple):
+    """A file below an input's folder. `InputFile` describes the fields."""
+
+    name: str
+    real_path: str
+    aliases: tuple[str, ...]
+
+
 def files_below(
-    input_path: str, root: Path, pattern: str, look_up: Callable[[Path], File]
+    input_path: str, root: Path, pattern: str, look_up: Callable[[WalkedFile], File]
 ) -> list[File]:
     """Return `look_up(file)` for each file below `root` that matches `pattern`, in path order.
 
     An empty pattern matches all files that are not hidden. `input_path` is used in messages.
 
-    Raises `InputMissing` if nothing matches, and `JobError` if a folder or link can't be read
-    or a job commits to one of the folders meanwhile.
+    Raises `InputMissing` if nothing matches, and `JobError` if a file, folder or link can't be
+    read or a job commits to one of the folders meanwhile.
     """
     parts = tuple((pattern or "**").split("/"))
     if parts[-1] == "**":
         parts += ("*",)
-    with watching(input_path) as enter:
-        for output in enclosing_outputs(os.path.realpath(root)):
+    with job_errors(), watching(input_path) as enter:
+        for output in enclosing_outputs(lookup.real_path(root)):
             enter(output)
+        walk = _Walk(root, enter)
         # If nothing matches, look for hidden files too, so that the error can mention them.
-        names = _walk(root, parts, fits_unless_hidden, enter)
-        names = names or _walk(root, parts, fnmatchcase, enter)
-        return [look_up(root / name) for name in select(input_path, names, pattern)]
+        names = walk.names(parts, fits_unless_hidden) or walk.names(parts, fnmatchcase)
+        return [look_up(walk.file(name)) for name in select(input_path, names, pattern)]
 
 
 def real_path(file: Path) -> str:
     """Return a file's path with the symbolic links among its folders resolved."""
-    return f"{os.path.realpath(file.parent)}/{file.name}"
+    return f"{lookup.real_path(file.parent)}/{file.name}"
 
 
-def _walk(root: Path, pattern: _Parts, fits: Fits, enter: Callable[[str], None]) -> list[str]:
-    """Return the paths of the matching files, relative to `root`.
+@contextlib.contextmanager
+def job_errors() -> Iterator[None]:
+    """Convert the errors of local lookups to `JobError`, unless a file is missing."""
+    try:
+        yield
+    except FileNotFoundError:
+        raise
+    except OSError as error:
+        raise unreadable(error) from error
 
-    Hidden files that look like data are included, so that `select` can warn about them.
+
+def unreadable(error: OSError) -> JobError:
+    is_refused = isinstance(error, PermissionError)
+    remedy = "change the permissions of it and its folder" if is_refused else "check its disk"
+    return JobError(
+        f"{str(error.filename)!r} can't be read ({error.strerror}): {remedy}, or name only the "
+        "other files"
+    )
+
+
+class _Walk:
+    """A search below `root`, which calls `enter` before it lists a folder.
+
+    A *prefix* is the path of a folder relative to `root`, with a final slash, or "" for `root`.
     """
-    files: list[str] = []
-    seen: set[tuple[str, _Parts]] = set()
-    waiting = deque([("", pattern)])
-    while waiting:
-        prefix, parts = waiting.popleft()
-        folder = root / prefix
-        if (visit := (os.path.realpath(folder), parts)) in seen:
-            continue
-        seen.add(visit)
-        enter(str(folder))
-        first = parts[0]
-        rest = parts[1:]
-        if first == "**":
-            waiting.appendleft((prefix, rest))  # ** also matches zero folders
-            first = "*"
-            rest = parts
-        for name in _matching(folder, first, fnmatchcase):
-            if not fits(name, first):
-                if not rest and fits_as_data(name, first):
-                    files.append(prefix + name)
+
+    def __init__(self, root: Path, enter: Callable[[str], None]) -> None:
+        self._root = root
+        self._enter = enter
+        self._real_paths: dict[str, str] = {}
+        self._aliases: dict[str, set[str]] = defaultdict(set)
+        """For a visited prefix, the other prefixes of that folder that name a partition."""
+
+    def names(self, pattern: _Parts, fits: Fits) -> list[str]:
+        """Return the paths of the matching files, relative to `root`.
+
+        Hidden files that look like data are included, so that `select` can warn about them.
+        """
+        files: list[str] = []
+        seen: dict[tuple[str, _Parts], str] = {}
+        waiting = deque([("", pattern)])
+        while waiting:
+            prefix, parts = waiting.popleft()
+            if (visit := (self._real_path(prefix), parts)) in seen:
+                if "=" in prefix and not prefix.startswith(seen[visit]):
+                    self._aliases[seen[visit]].add(prefix)
                 continue
-            path = folder / name
-            if is_link := path.is_symlink():
-                _check_link(path, root, is_recursive="**" in rest)
-            if not rest and path.is_file():
-                files.append(prefix + name)
-            elif rest and path.is_dir():
-                enqueue = waiting.append if is_link else waiting.appendleft
-                enqueue((f"{prefix}{name}/", rest))
-    return files
+            seen[visit] = prefix
+            folder = self._root / prefix
+            self._enter(str(folder))
+            first = parts[0]
+            rest = parts[1:]
+            if first == "**":
+                waiting.appendleft((prefix, rest))  # ** also matches zero folders
+                first = "*"
+                rest = parts
+            for name in _matching(folder, first):
+                if not fits(name, first):
+                    if not rest and fits_as_data(name, first):
+                        files.append(prefix + name)
+                    continue
+                mode, is_link = self._mode(folder / name, is_recursive="**" in rest)
+                if not rest and stat.S_ISREG(mode):
+                    files.append(prefix + name)
+                elif rest and stat.S_ISDIR(mode):
+                    enqueue = waiting.append if is_link else waiting.appendleft
+                    enqueue((f"{prefix}{name}/", rest))
+        return files
+
+    def file(self, name: str) -> WalkedFile:
+        """Describe one of the files that `names` has returned."""
+        prefix = name[: name.rfind("/") + 1]
+        real = f"{self._real_path(prefix)}/{name.removeprefix(prefix)}"
+        names = [name]
+        while prefix and self._aliases:
+            aliases = sorted(self._aliases.get(prefix, ()))
+            below = [path.removeprefix(prefix) for path in names if path.startswith(prefix)]
+            names += [alias + path for alias in aliases for path in below]
+            prefix = prefix[: prefix.rfind("/", 0, -1) + 1]
+        return WalkedFile(name, real, tuple(names[1:]))
+
+    def _real_path(self, prefix: str) -> str:
+        if prefix not in self._real_paths:
+            self._real_paths[prefix] = lookup.real_path(self._root / prefix)
+        return self._real_paths[prefix]
+
+    def _mode(self, path: Path, *, is_recursive: bool) -> tuple[int, bool]:
+        """Return the file mode of a path or its target, and whether the path is a link.
+
+        The mode is 0 if the path has just been deleted. Raises `JobError` for a link that would
+        recurse into a parent of `root`, and for a broken link, which may point to an unmounted
+        disk.
+        """
+        status = lookup.status(path, follow_links=False)
+        if status is None or not stat.S_ISLNK(status.st_mode):
+            return (status.st_mode if status else 0), False
+        try:
+            mode = path.stat().st_mode
+        except OSError as error:
+            raise _bad_link(path, f"can't be read ({error.strerror})") from error
+        is_entered = is_recursive and stat.S_ISDIR(mode)
+        if is_entered and Path(lookup.real_path(path)) in Path(self._real_path("")).parents:
+            raise _bad_link(path, "contains the input itself")
+        return mode, True
 
 
-def _matching(folder: Path, part: str, fits: Fits) -> Iterator[str]:
-    """Yield the names in a folder that match one component of a glob."""
+def _matching(folder: Path, part: str) -> list[str]:
+    """Return the names in a folder that match one component of a glob."""
+    if set(part).isdisjoint(WILDCARDS):
+        return [part] if lookup.lexists(folder / part) else []
     try:
-        if set(part).isdisjoint(WILDCARDS):
-            (folder / part).lstat()
-            yield part
-        else:
-            yield from sorted(path.name for path in folder.iterdir() if fits(path.name, part))
+        return sorted(path.name for path in folder.iterdir() if fnmatchcase(path.name, part))
     except (FileNotFoundError, NotADirectoryError):
-        return
-    except OSError as error:
-        raise JobError(
-            f"the folder {str(folder)!r} can't be read ({error.strerror}): change its "
-            "permissions, or name only the other files"
-        ) from error
-
-
-def _check_link(link: Path, root: Path, *, is_recursive: bool) -> None:
-    """Raise `JobError` for a broken link, or for a link that would recurse into a parent of `root`.
-
-    A broken link is not skipped, because it may point to data on an unmounted disk.
-    """
-    try:
-        link.stat()
-    except OSError as error:
-        raise _bad_link(link, f"can't be read ({error.strerror})") from error
-    if is_recursive and link.is_dir() and link.resolve() in root.resolve().parents:
-        raise _bad_link(link, "contains the input itself")
+        return []
 
 
 def _bad_link(link: Path, reason: str) -> JobError:

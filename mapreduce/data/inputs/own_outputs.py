@@ -8,37 +8,50 @@ file is taken as a job's output if it is named like a part and its folder has `_
 import functools
 import posixpath
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
+import mapreduce.data.inputs.probes as probes
+from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.locations import SUCCESS
 from mapreduce.data.outputs.parts import is_part
-from mapreduce.data.slices import Slice, Source
-from mapreduce.errors import JobError
+from mapreduce.data.slices import InputSpec, Slice, Source
+from mapreduce.errors import InputMissing
 
 _DELIMITED = re.compile(r"\.[ct]sv(\.\w+)?\Z")
 """Matches a .csv or .tsv ending, optionally followed by a compression suffix."""
 
 
-def marked(slices: Iterable[Slice], sources: Sources) -> Iterator[Slice]:
-    """Yield the slices, setting `is_output` on CSV and TSV files that a job wrote."""
+def marked(
+    slices: Iterable[Slice], inputs: Sequence[InputSpec], sources: Sources
+) -> Iterator[Slice]:
+    """Yield the slices of `inputs`, setting `is_output` on CSV and TSV files that a job wrote."""
 
-    @functools.cache
-    def is_in_output(source: Source, folder: str) -> bool:
-        """Return whether `folder` is a job's output, or a partition folder within one."""
-        above, name = posixpath.split(folder)
-        if "=" in name and is_in_output(source, above):
-            return True
+    def has_success(source: Source, folder: str) -> bool:
         try:
             return any(sources[source].find(posixpath.join(folder, SUCCESS), 1 << 62))
-        except JobError:  # a web server may answer "forbidden" for a missing path
+        except InputMissing:
             return False
 
+    @functools.cache
+    def is_in_output(source: Source, folder: str, input_folder: str) -> bool:
+        """Return whether `folder` is a job's output, or a partition folder within one."""
+        above, name = posixpath.split(folder)
+        if "=" in name and is_in_output(source, above, input_folder):
+            return True
+        # A refusal means "no" even inside the input, because S3 answers 403 for a missing key if
+        # the user may list only some prefixes.
+        look = functools.partial(has_success, source, folder)
+        return bool(probes.probe(look, input_folder, is_above=True))
+
+    input_folders = [split_glob(spec.path, lambda path: False)[0] for spec in inputs]
     for part in slices:
         folder = _folder_of(part)
-        is_ours = folder is not None and is_in_output(part.source, folder)
+        is_ours = folder is not None and is_in_output(
+            part.source, folder, input_folders[part.input]
+        )
         yield msgspec.structs.replace(part, is_output=True) if is_ours else part
 
 

@@ -9,7 +9,6 @@ incomplete if it began just before the commit, even with `strict_listings`.
 """
 
 import contextlib
-import os
 import posixpath
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -26,6 +25,7 @@ from dynamo.files.publishing import (
     is_unfinished,
     refusal,
 )
+from dynamo.system import lookup
 from mapreduce.data.inputs.naming import may_name
 from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
@@ -77,11 +77,12 @@ def watching(input_path: str) -> Iterator[Callable[[str], None]]:
 def _last_commit(folder: str) -> object:
     """Return a value that changes with each commit to a local folder."""
     # A rolled-back commit restores the old `_SUCCESS`: the same inode, but with a new ctime.
-    check_folder(folder, os.path.exists)
-    with contextlib.suppress(OSError):
-        status = Path(folder, SUCCESS).stat()
-        return status.st_ino, status.st_ctime_ns
-    return None
+    try:
+        check_folder(folder, lookup.exists)
+        status = lookup.status(Path(folder, SUCCESS))
+    except PermissionError:  # the walk fails too if it needs a file in this folder
+        return None
+    return status and (status.st_ino, status.st_ctime_ns)
 
 
 def check_folder(folder: str, exists: Callable[[str], bool]) -> None:

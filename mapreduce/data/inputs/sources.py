@@ -2,10 +2,11 @@
 
 from bisect import bisect_left, bisect_right
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
+from mapreduce.data.formats import hive
 from mapreduce.data.slices import COMPLETE, Missing, Slice
 from mapreduce.errors import InputChanged
 
@@ -42,10 +43,20 @@ class InputFile(NamedTuple):
     delta_columns: tuple[str, ...] | None = None
     stand_in: bytes = b""
     """An empty Parquet file to read in place of a Delta table without data; see `Slice`."""
+    aliases: tuple[str, ...] = ()
+    """The file's other names, through links such as `day=latest -> day=2024-05-02`."""
 
     @property
     def size_bytes(self) -> int:
         return self.extents[-1].stop if self.extents else 0
+
+    def chosen_alias(self, is_chosen: Callable[[str], bool]) -> "InputFile | None":
+        """Return the file under the first of its `aliases` that a partition filter accepts."""
+        for name in self.aliases:
+            path = self.path.removesuffix(self.name) + name
+            if hive.columns_in(path) == hive.columns_in(self.path) and is_chosen(path):
+                return self._replace(path=path, name=name, aliases=())
+        return None
 
     def nodes_between(self, start: int, stop: int) -> tuple[str, ...]:
         """Return the N nodes that store most of a byte range, where N is the replica count."""
@@ -79,6 +90,13 @@ class InputSource(Protocol):
 
         Raises `JobError` rather than complete a read with bytes of another version of the file.
         """
+
+
+class FolderSource(InputSource, Protocol):
+    """A source whose files are in folders: the local disk, the store's files, or URLs."""
+
+    def names_in(self, folder: str) -> list[str] | None:
+        """Return all names in a folder, whose path ends with a slash, or None if it is missing."""
 
 
 def check_version(part: Slice, version: str) -> None:

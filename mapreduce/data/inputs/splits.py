@@ -136,7 +136,8 @@ def plan(
                 chosen.input in stable_inputs,
             )
         ]
-        slices = hive.with_columns(marked((part for _, part in named), sources), inputs, left_out)
+        unmarked = (part for _, part in named)
+        slices = hive.with_columns(marked(unmarked, inputs, sources), inputs, left_out)
         groups = itertools.groupby(
             zip((name for name, _ in named), slices, strict=True),
             lambda entry: (
@@ -246,8 +247,10 @@ def _choose_files(
             if file.stand_in and not spec.format.startswith(("parquet", "auto")):
                 continue
             if not (file.stand_in or is_chosen(file.path)):
-                left_out.setdefault(index, []).append(file.path)
-                continue
+                if (alias := file.chosen_alias(is_chosen)) is None:
+                    left_out.setdefault(index, []).append(file.path)
+                    continue
+                file = alias
             read_format = input_format.of_file(file.path)
             is_divided = read_format.divides(file.size_bytes)
             identity = (file.real_path or file.path, source, spec.format, spec.mapper)

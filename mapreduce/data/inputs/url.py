@@ -17,12 +17,13 @@ from typing import Any, NamedTuple
 
 from dynamo.errors import DynamoError
 from dynamo.files.manifest import Manifest
+from dynamo.system import lookup
 from mapreduce.data import remote
-from mapreduce.data.inputs.local_walk import real_path
+from mapreduce.data.inputs.local_walk import WalkedFile, real_path
 from mapreduce.data.inputs.sources import Extent, InputFile, changed
-from mapreduce.data.inputs.url_listing import files_at
+from mapreduce.data.inputs.url_listing import WALKED, files_at
 from mapreduce.data.locations import anchored, links
-from mapreduce.data.remote import FileSystem, buckets, versions
+from mapreduce.data.remote import FileSystem, buckets, lookups, versions
 from mapreduce.data.slices import Slice
 from mapreduce.errors import InputChanged, InputMissing, JobError
 
@@ -64,14 +65,18 @@ class UrlSource:
         """The version of each outermost file (an archive, or the file itself) at `prepare`."""
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
+        return self.find_with_logs(path, split_bytes)[0]
+
+    def find_with_logs(self, path: str, split_bytes: int) -> tuple[Iterable[InputFile], list[str]]:
+        """Return the result of `find`, and the folders in which a Delta table's log was seen."""
         with remote.job_errors(path, "looked up", "the input "):
             try:
                 fs, inside = remote.opened(path, refresh=True)
-                infos = files_at(fs, inside, path)
+                infos, with_logs = files_at(fs, inside, path)
                 files = {name: File.from_info(fs, *entry) for name, entry in infos.items()}
                 files = _settled(files, split_bytes)
             except FileNotFoundError as error:
-                if failure := remote.web_failure(error):
+                if failure := lookups.web_failure(error):
                     raise JobError(f"the input {path!r} can't be looked up: {failure}") from error
                 reason = error.__cause__ or f"there is nothing at {error.filename or error}"
                 raise InputMissing(path, str(reason)) from error
@@ -88,7 +93,15 @@ class UrlSource:
                 return (file.size_bytes or 0) > split_bytes and _serves_ranges(file)
             return any_serves_ranges()
 
-        return (_input_file(path, name, file, in_ranges) for name, file in files.items())
+        found = (
+            _with_links(_input_file(path, name, file, in_ranges), file, infos[name][1].get(WALKED))
+            for name, file in files.items()
+        )
+        return found, [remote.url_of(path, folder) for folder in with_logs]
+
+    def names_in(self, folder: str) -> list[str] | None:
+        with remote.job_errors(folder, "listed", ""):
+            return lookups.names_in(*remote.opened(folder, refresh=True))
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         self._files = {}
@@ -156,8 +169,15 @@ def _input_file(
     if not file.size_bytes:
         # The length is unknown until the file is read. Any extent marks it as not empty.
         return InputFile(url, name, file.version, (Extent(0, 1),), in_ranges=False)
-    real = real_path(Path(file.path)) if remote.is_local(file.fs) else ""
-    return InputFile(url, name, file.version, (Extent(0, file.size_bytes),), in_ranges(file), real)
+    return InputFile(url, name, file.version, (Extent(0, file.size_bytes),), in_ranges(file))
+
+
+def _with_links(described: InputFile, file: File, walked: WalkedFile | None) -> InputFile:
+    """Add the real path and the aliases to the description of a local file."""
+    if walked:
+        return described._replace(real_path=walked.real_path, aliases=walked.aliases)
+    is_local = remote.is_local(file.fs)
+    return described._replace(real_path=real_path(Path(file.path))) if is_local else described
 
 
 def _is_empty(file: File) -> bool:
@@ -167,7 +187,7 @@ def _is_empty(file: File) -> bool:
     """
     if remote.has_buckets(file.fs) or remote.is_archive(file.fs) or remote.is_http(file.fs):
         return True  # these file systems report the size of the actual content
-    if remote.is_local(file.fs) and Path(file.path).is_fifo():
+    if remote.is_local(file.fs) and lookup.is_fifo(file.path):
         raise JobError(f"{file.path!r} is a pipe: name it by its plain path, not by a URL")
     with file.fs.open(file.path, "rb") as stream:
         return not stream.read(1)
@@ -198,7 +218,7 @@ def _look_up(part: Slice, url: str, *, refresh: bool = True) -> File:
 
 def _gone(part: Slice, error: FileNotFoundError) -> JobError:
     """Return the error for a planned file that has vanished, or whose web server failed."""
-    failure = remote.web_failure(error)
+    failure = lookups.web_failure(error)
     return JobError(f"{part.path!r} can't be read: {failure}") if failure else changed(part)
 
 

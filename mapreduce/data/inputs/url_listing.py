@@ -1,13 +1,16 @@
 """Finds the files that a URL names: a file, a folder or a glob of a remote file system."""
 
+import functools
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import unquote
 
+import mapreduce.data.inputs.probes as probes
 from mapreduce.data import remote
-from mapreduce.data.inputs.local_walk import files_below
+from mapreduce.data.inputs.delta_log import LOG
+from mapreduce.data.inputs.local_walk import WalkedFile, files_below
 from mapreduce.data.inputs.naming import may_name, select, split_glob
 from mapreduce.data.inputs.publishing import (
     between_commits,
@@ -17,57 +20,67 @@ from mapreduce.data.inputs.publishing import (
     parts_among,
 )
 from mapreduce.data.locations import links
-from mapreduce.data.remote import FileSystem
+from mapreduce.data.remote import FileSystem, lookups
 from mapreduce.errors import InputMissing, JobError
 
-Infos = dict[str, tuple[str, dict[str, Any]]]
-"""`InputFile.name` -> the path in the file system, and fsspec's info."""
+Info = dict[str, Any]
+"""fsspec's description of a file or folder."""
+WALKED = "walked"
+"""The key of a local file's `WalkedFile` in its info."""
 
 
-def files_at(fs: FileSystem, inside: str, url: str) -> Infos:
+class Listing(NamedTuple):
+    """The result of listing an input at a URL."""
+
+    files: dict[str, tuple[str, Info]]
+    """Maps each `InputFile.name` to the file's path in the file system, and its info."""
+    with_logs: frozenset[str] = frozenset()
+    """The folders in which a Delta table's log was seen. Empty for the local disk."""
+
+
+def files_at(fs: FileSystem, inside: str, url: str) -> Listing:
     """List the files that the input `url` names.
 
     `inside` is the URL's path within `fs`. For local files it may be percent-encoded.
     """
 
-    def afresh() -> Infos:
+    def afresh() -> Listing:
         fs.invalidate_cache()
-        return _decoded_infos(fs, inside, url)
+        return _decoded_listing(fs, inside, url)
 
-    def list_once() -> Infos:
-        infos = afresh()
-        if parts_among(infos):
-            check_same(url, infos, afresh())
-        return infos
+    def list_once() -> Listing:
+        listing = afresh()
+        if parts_among(listing.files):
+            check_same(url, listing.files, afresh().files)
+        return listing
 
     return between_commits(list_once)
 
 
-def _decoded_infos(fs: FileSystem, inside: str, url: str) -> Infos:
+def _decoded_listing(fs: FileSystem, inside: str, url: str) -> Listing:
     try:
-        return _infos(fs, inside, url)
+        return _listing(fs, inside, url)
     except (FileNotFoundError, InputMissing):
         if "%" not in inside or not remote.is_local(fs):
             raise
-        return _infos(fs, unquote(inside), url)
+        return _listing(fs, unquote(inside), url)
 
 
-def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
+def _listing(fs: FileSystem, inside: str, url: str) -> Listing:
     is_http = remote.is_http(fs)
     if is_http and "?" in inside:  # a query may have any characters, and end with a slash
-        return {"": (inside, fs.info(inside))}
-    folder, pattern = split_glob(inside, fs.exists)
+        return Listing({"": (inside, fs.info(inside))})
+    folder, pattern = split_glob(inside, functools.partial(_is_literal, fs))
     if not pattern and not links(url)[0].endswith("/"):
         info = fs.info(inside)
         if info["type"] != "directory" and not _marks_folder(fs, inside, info):
-            return {"": (inside, info)}
+            return Listing({"": (inside, info)})
     if remote.is_local(fs):  # fsspec follows no links
-        root = Path(folder or "/")
-        files = files_below(url, root, pattern, lambda file: (str(file), fs.info(str(file))))
-        return {_name_below(str(root), path): (path, info) for path, info in files}
-    below = _files_below(fs, folder, pattern)
+        return _local_listing(fs, Path(folder or "/"), pattern, url)
+    entries = _entries_below(fs, folder, pattern)
+    below = _only_files(entries)
     if below and all(path.endswith("/") for path in below):
-        return {}  # object stores represent an empty folder in this way
+        return Listing({})  # object stores represent an empty folder in this way
     by_name = {
         _name_below(folder, path): (path, info)
         for path, info in below.items()
@@ -76,42 +89,83 @@ def _infos(fs: FileSystem, inside: str, url: str) -> Infos:
     if is_http:  # skip links that sort the listing
         by_name = {name: file for name, file in by_name.items() if "/?" not in f"/{name}"}
     check_listing(folder.rstrip("/"), by_name, pattern)
-    check_above(folder.rstrip("/"), fs.exists)
+    _check_above(fs, folder.rstrip("/"))
     names = select(url, by_name, unquote(pattern) if is_http else pattern)
-    return {name: _with_size(fs, *by_name[name]) for name in names}
+    return Listing({name: _with_size(fs, *by_name[name]) for name in names}, _with_logs(entries))
 
 
-def _marks_folder(fs: FileSystem, path: str, info: dict[str, Any]) -> bool:
+def _local_listing(fs: FileSystem, root: Path, pattern: str, url: str) -> Listing:
+    def look_up(file: WalkedFile) -> tuple[str, tuple[str, Info]]:
+        path = str(root / file.name)
+        return file.name, (path, {**fs.info(path), WALKED: file})
+
+    return Listing(dict(files_below(url, root, pattern, look_up)))
+
+
+def _is_literal(fs: FileSystem, path: str) -> bool:
+    """Return whether a path with a wildcard character is the name of a file or folder."""
+
+    def look() -> bool:
+        try:
+            return lookups.exists(fs, path)
+        except OSError as error:
+            if getattr(error.__cause__, "status", None) == 400:  # the server allows no such name
+                return False
+            raise
+
+    # If access is refused, the listing of the glob's folder still has to succeed.
+    return bool(probes.probe(look, path.rpartition("/")[0], is_above=True))
+
+
+def _check_above(fs: FileSystem, folder: str) -> None:
+    def exists(marker: str) -> bool:
+        return bool(probes.probe(lambda: lookups.exists(fs, marker), folder, is_above=True))
+
+    check_above(re.sub("%3[Dd]", "=", folder) if remote.is_http(fs) else folder, exists)
+
+
+def _with_logs(entries: dict[str, Info]) -> frozenset[str]:
+    """Return the folders that contain a Delta table's log, according to a listing."""
+    candidates = ((path, info) for path, info in entries.items() if LOG in path)
+    paths = (path if info["type"] == "file" else f"{path}/" for path, info in candidates)
+    return frozenset(path[: path.rindex(f"/{LOG}/") + 1] for path in paths if f"/{LOG}/" in path)
+
+
+def _marks_folder(fs: FileSystem, path: str, info: Info) -> bool:
     """Return whether `path` is an empty object that marks a bucket folder of the same name."""
     if not remote.has_buckets(fs) or info["size"]:
         return False
     return any(name.startswith(f"{path}/") for name in fs.find(path))
 
 
-def _with_size(fs: FileSystem, path: str, info: dict[str, Any]) -> tuple[str, dict[str, Any]]:
+def _with_size(fs: FileSystem, path: str, info: Info) -> tuple[str, Info]:
     """Return a file's path and info, fetching the size if the listing lacks it, as on the web."""
     if info.get("size") is None and (info := fs.info(path))["type"] == "directory":
         raise JobError(f"{path!r} is listed as a file, but is a folder: name it as an input")
     return path, info
 
 
-def _files_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, dict[str, Any]]:
-    """Return the info of each file in a folder, down to the depth that the pattern can match."""
+def _entries_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, Info]:
+    """Return the info of each entry in a folder, down to the depth that the pattern can match."""
     depth = pattern.count("/") + 1 if pattern and "**" not in pattern else None
     if depth is None and remote.has_buckets(fs):  # a single listing, however many folders there are
-        return _only_files(fs.find(folder, detail=True))
+        return dict(fs.find(folder, detail=True))
     root = folder.rstrip("/") + "/" if remote.is_http(fs) else folder
 
-    def walk(path: str, level: int) -> Iterator[dict[str, Any]]:
+    def walk(path: str, level: int) -> Iterator[Info]:
         # Recurse by hand, because fsspec silently skips a subfolder that can't be listed.
         is_named = level == 1 or may_name(pattern, _name_below(folder, path).rstrip("/"))
         on_error = "raise" if is_named else "omit"
         for _, folders, files in fs.walk(path, maxdepth=1, detail=True, on_error=on_error):
-            yield from files.values()
+            yield from (*files.values(), *folders.values())
             for info in folders.values() if level != depth else ():
                 yield from walk(info["name"].rstrip("/"), level + 1)
 
-    entries = {info["name"]: info for info in walk(root, 1)}
+    # Folders get a final slash, because in a bucket a file may have the same name.
+    entries = {
+        info["name"].rstrip("/") + "/" if info["type"] == "directory" else info["name"]: info
+        for info in walk(root, 1)
+    }
     for path, info in entries.items():
         is_link = info["type"] == "link" or (info["type"] == "other" and info.get("islink"))
         if is_link and may_name(pattern, _name_below(folder, path)):
@@ -119,10 +173,10 @@ def _files_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, dict[st
                 f"{path!r} is a link, which this file system does not follow: name its target and "
                 "the other files as inputs"
             )
-    return _only_files(entries)
+    return entries
 
 
-def _only_files(entries: dict[str, dict[str, Any]]) -> dict[str, dict[str, Any]]:
+def _only_files(entries: dict[str, Info]) -> dict[str, Info]:
     """Remove folders from a listing, and the empty objects that mark non-empty folders."""
     files = {path: info for path, info in entries.items() if info["type"] == "file"}
     empty = {path for path, info in files.items() if info.get("size") == 0}

@@ -2,9 +2,11 @@
 
     web                 HTTP and HTTPS
     logins, sftp, ftp   servers with one connection, which threads share
+    ftp_listings        the listings of an FTP server
     known_hosts, ssh_transport
                         the check of an SFTP server's key
     buckets             object stores
+    lookups             whether a path exists, without mistaking an error for "no"
     versions            version strings that reveal when a file has changed
 
 Start with `opened` in this file.
@@ -33,6 +35,7 @@ from mapreduce.data.remote.buckets import has_buckets as has_buckets
 from mapreduce.data.remote.buckets import protocols_of
 from mapreduce.data.remote.ftp import FtpLogin
 from mapreduce.data.remote.logins import Login
+from mapreduce.data.remote.lookups import WEB
 from mapreduce.data.remote.sftp import SftpLogin
 from mapreduce.errors import JobError
 
@@ -40,11 +43,10 @@ FileSystem = Any
 """An `fsspec.AbstractFileSystem`; fsspec has no type hints."""
 Opened = tuple[FileSystem, str]
 
-_WEB = {"http", "https"}
 _LOGINS: dict[str, type[Login]] = {"sftp": SftpLogin, "ssh": SftpLogin, "ftp": FtpLogin}
 _LIBRARIES = {
     **dict.fromkeys(("s3", "s3a"), "s3fs"),
-    **dict.fromkeys(_WEB, "aiohttp"),
+    **dict.fromkeys(WEB, "aiohttp"),
     **dict.fromkeys(("sftp", "ssh"), "paramiko"),
 }
 """Protocol -> the library that it needs."""
@@ -80,7 +82,7 @@ def _open(url: str) -> Opened:
         return cast(
             Opened, url_to_fs(url, **{name: opts for name, opts in options.items() if opts})
         )
-    if scheme in _WEB:
+    if scheme in WEB:
         from mapreduce.data.remote import web  # imported late because aiohttp is optional
 
         return web.WebFileSystem(**web.OPTIONS), url
@@ -97,7 +99,7 @@ def _open(url: str) -> Opened:
 def _options_in_chain(link: str) -> dict[str, Any]:
     """Return the options for one link of a chained URL, which fsspec opens with its own class."""
     scheme = link.partition("://")[0]
-    if scheme in _WEB:
+    if scheme in WEB:
         from mapreduce.data.remote import web
 
         return dict(web.OPTIONS)
@@ -151,19 +153,6 @@ def is_local(fs: FileSystem) -> bool:
 def is_archive(fs: FileSystem) -> bool:
     """Return whether `fs` is an archive, whose members can only be read from their beginning."""
     return isinstance(fs, AbstractArchiveFileSystem)
-
-
-def web_failure(error: FileNotFoundError) -> str:
-    """Describe the web server failure behind `error`, or return "" if the file is really missing.
-
-    fsspec raises `FileNotFoundError` for any failure of a web server.
-    """
-    cause: Any = error.__cause__
-    if cause is None or str(error).partition("://")[0] not in _WEB:
-        return ""
-    if status := getattr(cause, "status", None):
-        return "" if status in (404, 410) else f"its server answered {status} {cause.message}"
-    return str(cause) or type(cause).__name__
 
 
 @contextlib.contextmanager

@@ -6,14 +6,13 @@ import ftplib
 import io
 import os
 import posixpath
-import re
 from collections.abc import Iterator
 from typing import Any
 
+import mapreduce.data.remote.ftp_listings as ftp_listings
 from mapreduce.data.remote.logins import Connection, Download, Login
 
 _SEND_BYTES = 64 << 10
-_DOS_ENTRY = re.compile(r"\d\d-\d\d-\d+ +\d\d:\d\d")
 
 
 class FtpLogin(Login):
@@ -22,8 +21,8 @@ class FtpLogin(Login):
     def info(self, path: str, **_: Any) -> dict[str, Any]:
         if path == "/":
             return {"name": path, "size": 0, "type": "directory"}
-        if file_entry := self._request(path, lambda connection: _file_entry(connection, path)):
-            return file_entry
+        if file := self._request(path, lambda fs: ftp_listings.file_entry(fs.ftp, path)):
+            return file
         for entry in self.ls(posixpath.dirname(path)):
             if entry["name"] == path:
                 return dict(entry)
@@ -44,23 +43,13 @@ class FtpLogin(Login):
         connection.ftp.close()
 
     def _is_refusal(self, connection: Connection, error: BaseException) -> bool:
-        return isinstance(error, ftplib.error_perm | FileNotFoundError)
+        return isinstance(error, ftplib.error_perm)
 
     def _refusal(self, connection: Connection, error: BaseException, path: str) -> OSError:
         return _refusal(connection, error, path)
 
     def _list(self, connection: Connection, path: str) -> list[dict[str, Any]]:
-        connection.invalidate_cache()
-        entries = connection.ls(path, detail=True)
-        if not entries:  # fsspec also returns an empty list when the listing failed
-            lines: list[str] = []
-            connection.ftp.dir(path, lines.append)
-            if any(map(_DOS_ENTRY.match, lines)):  # fsspec silently skips lines in this style
-                raise OSError(
-                    "it lists folders in the style of MS-DOS, which can't be read: set the server "
-                    "to the style of UNIX, or download the files first"
-                )
-        return [{**e, "type": "link", "size": 0} if _is_link(e) else e for e in entries]
+        return ftp_listings.entries_in(connection.ftp, path)
 
     def _write(self, connection: Connection, path: str, offset: int, data: bytes) -> None:
         source = io.BytesIO(data)
@@ -116,54 +105,27 @@ class _Download(Download):
             raise ConnectionError(f"the transfer of {self._path!r} broke off: {error}") from error
 
 
-def _file_entry(connection: Connection, path: str) -> dict[str, Any] | None:
-    """Look up a regular file without listing its folder; return None if that is inconclusive."""
-    try:
-        entries = _entries_by_mlst(connection, path)
-    except ftplib.error_perm as error:
-        is_unknown_command = str(error).startswith(("500", "502"))
-        entries = _entries_by_list(connection, path) if is_unknown_command else []
-    if len(entries) != 1 or entries[0].get("type") != "file" or _is_link(entries[0]):
-        return None
-    size = str(entries[0].get("size"))
-    return {**entries[0], "name": path, "size": int(size)} if size.isdecimal() else None
-
-
-def _entries_by_mlst(connection: Connection, path: str) -> list[dict[str, Any]]:
-    """Look up a path with MLST, which replies " NAME=VALUE;NAME=VALUE; PATH" (RFC 3659, 7.2)."""
-    lines = connection.ftp.sendcmd(f"MLST {path}").splitlines()[1:-1]
-    facts = ([e.partition("=") for e in line.split()[0].split(";")] for line in lines if line)
-    return [{name.lower(): value for name, _, value in entry if name} for entry in facts]
-
-
-def _entries_by_list(connection: Connection, path: str) -> list[dict[str, Any]]:
-    try:
-        connection.ftp.voidcmd("TYPE I")
-        connection.ftp.size(path)  # rules out a folder, whose contents LIST would return
-        connection.invalidate_cache()
-        entries = connection.ls(path, detail=True)
-    except (ftplib.error_perm, FileNotFoundError):
-        return []
-    # Some servers treat the name as a glob, so keep only exact matches.
-    return [e for e in entries if posixpath.basename(e["name"]) == posixpath.basename(path)]
-
-
-def _is_link(entry: dict[str, Any]) -> bool:
-    """Return whether a listing entry is a symbolic link, whose size is not its target's."""
-    return "link" in entry["type"].lower() or entry.get("unix.mode", "").startswith("l")
-
-
 def _refusal(connection: Connection, error: BaseException, path: str) -> OSError:
     """Convert an FTP error to `OSError`, checking whether the file is missing or forbidden."""
-    # The reply code is 550 in both cases.
-    connection.invalidate_cache()
+    message = f"the server refused {path!r}: {error}"
     try:
-        connection.info(path)
-    except FileNotFoundError:
-        return _missing(path)
-    except ftplib.all_errors:
-        pass
-    return OSError(f"the server refused {path!r}: {error}")
+        if _is_missing(connection.ftp, path):  # the reply code is 550 in both cases
+            return _missing(path)
+    except ftplib.all_errors as failure:
+        connection.ftp.close()  # a late reply would answer the next request
+        return OSError(f"{message}; the lookup of that path then failed: {failure}")
+    return PermissionError(message) if str(error).startswith("550") else OSError(message)
+
+
+def _is_missing(client: ftplib.FTP, path: str) -> bool:
+    """Return whether the listing of a folder above `path` shows that the path does not exist."""
+    if path == "/":
+        return False
+    folder = posixpath.dirname(path)
+    try:
+        return all(entry["name"] != path for entry in ftp_listings.entries_in(client, folder))
+    except ftplib.error_perm:
+        return _is_missing(client, folder)
 
 
 def _missing(path: str) -> FileNotFoundError:

@@ -67,7 +67,7 @@ class Login(AbstractFileSystem):  # type: ignore[misc]
 
     def rm(self, path: str, recursive: bool = False, **_: Any) -> None:
         """Delete a file, or with `recursive` a folder. Wildcards in `path` are not expanded."""
-        if not recursive or not self.isdir(path):
+        if not recursive or self.info(path)["type"] != "directory":
             self.rm_file(path)
             return
         for entry in self.ls(path):

@@ -30,6 +30,9 @@ class SftpLogin(Login):
     def info(self, path: str, **_: Any) -> dict[str, Any]:
         return dict(self._request(path, lambda connection: connection.info(path)))
 
+    def mv(self, path: str, to: str, **_: Any) -> None:
+        self._request(path, lambda connection: _rename(connection.ftp, path, to))
+
     def _connect(self) -> Connection:
         connection = super()._connect()
         connection.ftp.get_channel().settimeout(SILENCE_S)
@@ -72,6 +75,28 @@ class SftpLogin(Login):
 
     def _download(self, path: str) -> Download:
         return _Download(self, path)
+
+
+def _rename(client: Any, path: str, to: str) -> None:
+    """Rename a file, replacing any file at the destination.
+
+    The standard request refuses to replace a file, and many servers lack OpenSSH's extension.
+    """
+    # paramiko hides the status code of most failures, so "unsupported" can't be recognized.
+    for rename in client.posix_rename, client.rename:
+        try:
+            rename(path, to)
+            return
+        except (FileNotFoundError, TimeoutError):
+            raise
+        except OSError as error:
+            failure = error
+    if failure.errno:  # a lack of permission
+        raise failure
+    client.stat(path)  # never delete the destination unless its replacement exists
+    with contextlib.suppress(FileNotFoundError):
+        client.remove(to)
+    client.rename(path, to)
 
 
 class _Download(Download):

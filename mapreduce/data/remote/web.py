@@ -10,7 +10,7 @@ codec, as `.tgz` does. Compressions that we have no codec for, such as `br`, are
 import asyncio
 import re
 import time
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Generator, Iterable, Iterator, Mapping
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any
 from urllib.parse import quote
@@ -110,15 +110,8 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
         response = sync(self.loop, self._response, "GET", url)
         try:
             encoding = _encoding(response)
-            blocks = self._body(response)
-            if not encoding or encoding == _codec_by_name(file_name(url)):
-                yield from blocks
-            elif codec := next((name for name in SUFFIXES.values() if name == encoding), None):
-                yield from decompress(codec, blocks, url)
-            else:
-                raise JobError(
-                    f"{url!r} can't be read: its server sends it in the encoding {encoding!r}"
-                )
+            is_named_so = encoding == _codec_by_name(file_name(url))
+            yield from _decoded(url, "" if is_named_so else encoding, self._body(response))
         finally:
             self.loop.call_soon_threadsafe(response.close)
 
@@ -145,17 +138,24 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
 
     async def _ls_real(self, url: str, detail: bool = True, **_: Any) -> list[Any]:
         """List the files and folders that the page at `url` links to; none if it is not HTML."""
-        session: ClientSession = await self.set_session()
-        async with session.get(self.encode_url(url), **self.kwargs) as response:
-            if response.status in (404, 410):
-                raise FileNotFoundError(url)
-            response.raise_for_status()
-            is_page = response.content_type == "text/html" or "Content-Type" not in response.headers
-            names = linked_below(url, await response.text(errors="ignore") if is_page else "")
+        names = linked_below(url, await self._page(url))
         if not names and url.endswith("/"):
             return await self._ls_real(url.rstrip("/"), detail)
         kinds = {name: "directory" if name.endswith("/") else "file" for name in sorted(names)}
         return [{"name": n, "size": None, "type": kinds[n]} if detail else n for n in kinds]
+
+    async def _page(self, url: str) -> str:
+        try:
+            response = await self._response("GET", url)
+        except ClientResponseError as error:
+            if error.status in (404, 410):
+                raise FileNotFoundError(url) from None
+            raise
+        async with response:
+            if response.content_type != "text/html" and "Content-Type" in response.headers:
+                return ""
+            blocks = _decoded(url, _encoding(response), [await response.read()])
+            return b"".join(blocks).decode(response.get_encoding(), errors="ignore")
 
     async def _info(self, url: str, **_: Any) -> dict[str, Any]:
         """Look up a URL. As in fsspec, any failure raises a chained `FileNotFoundError`."""
@@ -214,6 +214,15 @@ def _encoding(response: ClientResponse) -> str:
     labels = response.headers.get("Content-Encoding", "").lower().split(",")
     names = (label.strip().removeprefix("x-") for label in labels)
     return ", ".join(name for name in names if name in _CODINGS)
+
+
+def _decoded(url: str, encoding: str, blocks: Iterable[bytes]) -> Iterable[bytes]:
+    """Undo the `Content-Encoding` of a response's body."""
+    if not encoding:
+        return blocks
+    if codec := next((name for name in SUFFIXES.values() if name == encoding), None):
+        return decompress(codec, blocks, url)
+    raise JobError(f"{url!r} can't be read: its server sends it in the encoding {encoding!r}")
 
 
 def _codec_by_name(name: str) -> Codec | None:

@@ -79,6 +79,9 @@ def plan_copies(
         Reading([item.path for item in Plan(spec).files(index)], step.max_splits and first_bytes)
         for index, step in enumerate(spec.steps)
     ]
+    for item in spec.inputs:
+        if item.partitions and item.path in local:
+            local_inputs.check_partition_links(item)
     planned = find(store, local_paths, shown, readings)
     paths = dict(zip(local_paths, planned.paths, strict=True))
     inputs = tuple(replace(item, path=paths.get(item.path, item.path)) for item in spec.inputs)

@@ -12,13 +12,15 @@ from typing import NamedTuple
 from dynamo.errors import RequestError
 from dynamo.store import Store
 from dynamo.system import lookup
+from mapreduce.data.formats import hive
 from mapreduce.data.inputs import hidden_files, lake_tables
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
 from mapreduce.data.inputs.sources import InputFile
 from mapreduce.data.inputs.store import StoreSource, paths_of
 from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_scan, is_url
-from mapreduce.errors import InputMissing
+from mapreduce.data.slices import InputSpec
+from mapreduce.errors import InputMissing, JobError
 
 log = logging.getLogger(__name__)
 
@@ -109,3 +111,21 @@ def group(path: str) -> Group:
     folder, _ = split_glob(path, lookup.lexists)
     name = Path(os.path.abspath(folder)).name  # noqa: PTH100  # a link keeps its name
     return Group(name, files, listed)
+
+
+def check_partition_links(spec: InputSpec) -> None:
+    """Raise `JobError` if an input's partition filter chooses a file only through a link.
+
+    A file is uploaded under one name, so the cluster would find no such partition.
+    """
+    try:
+        files = list(LocalSource().find(spec.path, 1))
+    except InputMissing:  # the input is in the store, or is a table without data files
+        return
+    is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
+    for file in files:
+        if (alias := file.chosen_alias(is_chosen)) and not is_chosen(file.path):
+            raise JobError(
+                f"`partitions` chooses {str(Path(alias.path).parent)!r}, but links are not "
+                f"uploaded: choose the values of its target, {str(Path(file.path).parent)!r}"
+            )

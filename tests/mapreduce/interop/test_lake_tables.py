@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+from pathlib import Path
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -100,6 +101,55 @@ def test_delta_table_folder_can_be_named_like_a_partition(table, changed, scheme
     rows = [row | {"shop": "x"} for row in changed]
     assert read(f"{scheme}{table}") == read(f"{scheme}{table.parent}") == rows
     assert read(f"{scheme}{table}/town=Rome") == [row for row in rows if row["town"] == "Rome"]
+
+
+@pytest.mark.max_cases(quick=1)
+@pytest.mark.parametrize("cache", ["simplecache", "filecache"])
+def test_delta_table_behind_a_cache_is_read_in_its_current_version(table, changed, cache):
+    assert read(f"{cache}::file://{table}") == changed
+
+
+@pytest.mark.max_cases(quick=2)
+@pytest.mark.parametrize("scheme", ["", "file://"])
+@pytest.mark.parametrize("link", ["latest", "links/latest", "lake/t/town=latest"])
+def test_link_to_a_partition_of_a_delta_table_reads_its_current_rows(
+    table, changed, link, scheme, tmp_path
+):
+    (tmp_path / link).parent.mkdir(exist_ok=True)
+    (tmp_path / link).symlink_to(table / "town=Rome")
+    path = f"{scheme}{tmp_path}/{link.removesuffix('/latest')}"
+    assert [row["id"] for row in read(path)] == [6]
+    [current] = (uri for uri in deltalake.DeltaTable(table).file_uris() if "=Rome/" in uri)
+    Path(current).unlink()
+    with pytest.raises(JobError, match="missing or hidden"):
+        read(path)
+
+
+def test_delta_table_is_read_through_links_to_it_and_to_another_disk(table, changed, tmp_path):
+    (table / "town=Rome").symlink_to((table / "town=Rome").rename(tmp_path / "disk"))
+    (tmp_path / "link").symlink_to(table)
+    assert read(tmp_path / "link") == read(f"{tmp_path}/link/../t") == changed
+
+
+@pytest.mark.max_cases(quick=3)
+@pytest.mark.parametrize("kind", ["local", "store", "memory", "file", "s3", "http", "ftp"])
+@pytest.mark.parametrize("name", ["", "a/*/*/*.parquet"])
+def test_delta_log_is_found_in_any_folder_between_the_input_and_a_file(kind, name, tmp_path):
+    def names_in(path):
+        spec = inputs.InputSpec(place.path(path), "parquet")
+        return [file.name for file in inputs.find(place.plain, spec, place.store, None, False)]
+
+    deltalake.write_deltalake(tmp_path / "t", pa.table({"id": [1]}))
+    [data] = tmp_path.glob("t/*.parquet")
+    log = (tmp_path / f"t/_delta_log/{0:020}.json").read_text()
+    (tmp_path / "place").mkdir()
+    with places.place_of(kind, tmp_path / "place") as place:
+        place.put(f"a/t/_delta_log/{0:020}.json", log.replace(data.name, "f9/new.parquet").encode())
+        for path in "a/t/f9/new.parquet", "a/t/07/old.parquet", "a/u/07/plain.parquet":
+            place.put(path, data.read_bytes())
+        names = [path.removeprefix("a/") for path in names_in(name)]
+        assert names == ["t/f9/new.parquet", "u/07/plain.parquet"]
+        assert names_in("a/t/07/") == ["old.parquet"]
 
 
 def test_internal_columns_outside_the_delta_schema_are_hidden(tmp_path, monkeypatch):

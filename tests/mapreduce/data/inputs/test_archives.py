@@ -188,3 +188,18 @@ def test_archive_read_as_whole_bytes_is_not_unpacked(name: str, tmp_path: Path) 
     path.write_bytes(packed(name, {"a.txt": b"1\n"}))
     found = dict(Job("whole", input_format="whole:bytes=yes").run(path, runner="inline"))
     assert found == {str(path): path.read_bytes()}
+
+
+@pytest.mark.filterwarnings("ignore:Duplicate name")
+@pytest.mark.parametrize("name", ["all.tar", "all.zip"])
+@pytest.mark.parametrize("second", ["a.txt", "b/a.txt"])
+def test_repeated_member_name_causes_a_warning(name, second, tmp_path):
+    file = tmp_path / name
+    file.write_bytes(packed(name, {"a.txt": b"old\n"}))
+    (update := tmp_path / "update").write_text("new\n")
+    with zipfile.ZipFile(file, "a") if name == "all.zip" else tarfile.open(file, "a") as archive:
+        (archive.write if name == "all.zip" else archive.add)(update, second)
+    result = Job("read", reducers=0).run(file, runner="inline")
+    assert [line for _, line in result] == ["old", "new"]
+    notes = " ".join(note["text"] for note in result.summary.get("notes", ()))
+    assert ("contains 'a.txt' more than once" in notes) == (second == "a.txt")

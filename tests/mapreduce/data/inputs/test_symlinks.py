@@ -3,8 +3,10 @@
 import pytest
 
 from dynamo.store import MemoryStore
+from mapreduce import Dataset
 from mapreduce.data import inputs
 from mapreduce.errors import JobError
+from mapreduce.runners.cluster import local_inputs
 
 FORMS = ["{}", "{}/**", "{}/*/*.txt", "{}/**/*.txt", "file://{}", "file://{}/**/*.txt"]
 
@@ -59,3 +61,42 @@ def test_a_file_system_that_follows_no_links_reports_them(logs):
     pytest.importorskip("fsspec", "2026.9")
     with pytest.raises(JobError, match="june' is a link"):
         found(f"dir://logs::file://{logs.parent}")
+
+
+@pytest.fixture
+def sales(tmp_path):
+    """A table in which `year=current` and `month=last` are links to partitions."""
+    for number, folder in enumerate(["year=1/month=12", "year=2/month=1", "year=2/month=2"]):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / "a.jsonl").write_text(f'{{"id": {number}}}\n')
+    (tmp_path / "year=current").symlink_to("year=2")
+    (tmp_path / "year=2/month=last").symlink_to("month=2")
+    (tmp_path / "newest").symlink_to("year=2/month=2")
+    return tmp_path
+
+
+@pytest.mark.max_cases(quick=5)
+@pytest.mark.parametrize("scheme", ["", "file://"])
+@pytest.mark.parametrize(
+    ("partitions", "rows"),
+    [
+        ({}, [(0, 1, 12), (1, 2, 1), (2, 2, 2)]),
+        ({"year": 2}, [(1, 2, 1), (2, 2, 2)]),
+        ({"year": "current"}, [(1, "current", 1), (2, "current", 2)]),
+        ({"year": "current", "month": "last"}, [(2, "current", "last")]),
+        ({"month": [2, "last"]}, [(2, 2, 2)]),
+    ],
+)
+def test_partition_filter_can_choose_a_link(sales, scheme, partitions, rows):
+    read = Dataset.read(f"{scheme}{sales}", partitions=partitions).collect(runner="inline")
+    assert [(row["id"], row["year"], row["month"]) for row in read] == rows
+
+
+def test_upload_is_refused_if_the_partition_filter_chooses_a_link(sales):
+    def check(folder):
+        spec = inputs.InputSpec(str(sales), partitions=(("year", (folder,)),))
+        local_inputs.check_partition_links(spec)
+
+    check("year=2")
+    with pytest.raises(JobError, match=r"year=current.*not uploaded.*year=2"):
+        check("year=current")

@@ -3,6 +3,7 @@
 import random
 from concurrent.futures import ThreadPoolExecutor
 
+import paramiko
 import pytest
 
 from dynamo.cli.store.backup import open_folder
@@ -107,6 +108,53 @@ def test_an_ftp_listing_in_the_style_of_dos_is_not_taken_for_an_empty_one(tmp_pa
     (tmp_path / "a.txt").write_text("line")
     with logins.ftp_server(Dos) as server, pytest.raises(JobError, match="style of MS-DOS"):
         read(f"{server.address}{tmp_path}")
+
+
+@pytest.mark.parametrize(
+    ("sent", "reply", "message"),
+    [
+        (b"", "226 Transfer done (but failed to open directory).", "failed to open"),
+        (b"-rw-r--r-- 1 ann 4 Jan 02 09:30 b.txt\r\n", "226 Done.", "lines such as"),
+    ],
+)
+def test_an_ftp_listing_that_succeeds_without_readable_entries_is_refused(
+    sent, reply, message, tmp_path
+):
+    class Odd(FTPHandler):
+        is_odd = False
+
+        def process_command(self, command, *arguments, **options):
+            if command.startswith("MLS"):
+                return self.respond("500 Unknown command.")
+            self.is_odd = command == "LIST" and arguments[0].endswith("/odd")
+            if self.is_odd:
+                return self.push_dtp_data(sent, cmd=command)
+            return super().process_command(command, *arguments, **options)
+
+        def respond(self, line, **options):
+            super().respond(reply if self.is_odd and line.startswith("226") else line, **options)
+
+    (tmp_path / "odd").mkdir()
+    (tmp_path / "a.txt").write_text("line")
+    with logins.ftp_server(Odd) as server, pytest.raises(JobError, match=message):
+        read(f"{server.address}{tmp_path}")
+
+
+@pytest.mark.slow
+def test_sftp_server_without_the_rename_extension_can_replace_files(tmp_path, monkeypatch):
+    def unknown_extension(client, *paths):
+        client._request(paramiko.sftp.CMD_EXTENDED, "unknown-rename", *paths)
+
+    monkeypatch.setattr(paramiko.SFTPClient, "posix_rename", unknown_extension)
+    for name in "ab":
+        (tmp_path / name).write_text(name)
+    with logins.sftp_server() as server:
+        fs, folder = remote.opened(f"{server.address}{tmp_path}")
+        fs.mv(f"{folder}/a", f"{folder}/c")
+        fs.mv(f"{folder}/b", f"{folder}/c")
+        with pytest.raises(FileNotFoundError):
+            fs.mv(f"{folder}/a", f"{folder}/c")
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"c": "b"}
 
 
 @pytest.mark.parametrize("resumes", [True, False])

@@ -1,6 +1,7 @@
 """Reading from web servers that send wrong headers, check signatures, or are behind a proxy."""
 
 import gzip
+import io
 import itertools
 import os
 import tarfile
@@ -286,3 +287,18 @@ def test_an_unknown_compression_is_not_read_as_text(tmp_path):
         pytest.raises(JobError, match="encoding 'br'"),
     ):
         read(f"{address}/a.txt")
+
+
+def test_folder_page_that_is_sent_compressed_is_listed(tmp_path):
+    class Compressing(WithRanges):
+        def list_directory(self, path):
+            page = gzip.compress(b'<a href="a.txt">a.txt</a>')
+            self.send_response(200)
+            self.send_header("Content-Type", "text/html")
+            self.send_header("Content-Encoding", "gzip")
+            self.send_header("Content-Length", str(len(page)))
+            self.end_headers()
+            return io.BytesIO(page)
+
+    with served(Compressing, tmp_path) as address:
+        assert read(f"{address}/") == LINES

@@ -1,0 +1,122 @@
+"""The search for logs and markers breaks no job on plain files, and misses no log that was seen."""
+
+from contextlib import contextmanager
+from urllib.parse import unquote
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.errors import JobError
+from tests.integration.storage import storages
+from tests.mapreduce import logins
+from tests.mapreduce.data.inputs.places import WithRanges, served
+
+deltalake = pytest.importorskip("deltalake")
+
+pytestmark = pytest.mark.slow
+
+WARNING = "are read as plain files"
+
+
+def ids_in(url):
+    return sorted(row["id"] for row in Dataset.read(url).collect(runner="inline", max_attempts=1))
+
+
+@pytest.fixture
+def folder(tmp_path):
+    """A folder with plain files in `plain`, and a Delta table whose only row has the id 1."""
+    rows = pa.table({"id": [1, 2], "day": ["mon", "mon"]})
+    pq.write_to_dataset(rows, tmp_path / "plain", partition_cols=["day"])
+    (tmp_path / "csv").mkdir()
+    (tmp_path / "csv/part-00000.csv").write_text("id\nx\n")
+    deltalake.write_deltalake(tmp_path / "delta", rows, partition_by="day")
+    deltalake.DeltaTable(tmp_path / "delta").delete("id = 2")
+    return tmp_path
+
+
+def web(folder, status):
+    """Serve a folder, and answer with `status` for missing files."""
+
+    class Handler(WithRanges):
+        def send_error(self, code, *arguments):
+            super().send_error(status)
+
+    return served(Handler, folder)
+
+
+@contextmanager
+def ftp(folder, is_refused):
+    class Handler(logins.FTPHandler):
+        def process_command(self, command, *arguments, **options):
+            if command in ("MLST", "MLSD", "LIST", "RETR") and is_refused(arguments[0]):
+                return self.respond("550 Permission denied.")
+            return super().process_command(command, *arguments, **options)
+
+    with logins.ftp_server(Handler) as server:
+        yield f"{server.address}{folder}"
+
+
+@pytest.mark.parametrize("status", [401, 403])
+def test_web_server_that_forbids_missing_paths_is_read_without_a_warning(folder, status, capsys):
+    with web(folder, status) as address:
+        for path in "plain/", "plain/day=mon/", "plain/*/*.parquet":
+            assert ids_in(f"{address}/{path}") == [1, 2]
+        assert ids_in(f"{address}/csv/") == ["x"]
+        assert ids_in(f"{address}/delta/") == ids_in(f"{address}/delta/day%3Dmon/") == [1]
+    assert WARNING not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("path", "ids"), [("plain/", [1, 2]), ("csv/", ["x"])])
+def test_failed_probe_on_a_web_server_causes_a_warning(folder, path, ids, capsys):
+    with web(folder, 500) as address:
+        assert ids_in(f"{address}/{path}") == ids
+    assert capsys.readouterr().err.count(WARNING) == 1
+
+
+@pytest.mark.parametrize("partition", ["day=mon/", "day%3Dmon/", "day=mon/*.parquet"])
+def test_failed_probe_above_a_partition_on_a_web_server_fails_the_job(folder, partition):
+    with web(folder, 500) as address, pytest.raises(JobError, match="500"):
+        ids_in(f"{address}/plain/{partition}")
+
+
+def test_web_server_that_allows_no_wildcard_in_a_path_can_be_read_with_a_glob(folder):
+    class Strict(WithRanges):
+        def send_error(self, code, *arguments):
+            super().send_error(400 if "*" in self.path else code)
+
+    with served(Strict, folder) as address:
+        assert ids_in(f"{address}/plain/day=mon/*.parquet") == [1, 2]
+
+
+@pytest.mark.parametrize("status", [403, 404, 500])
+@pytest.mark.parametrize(
+    ("path", "affected"),
+    [("", "_delta_log"), ("delta/", "_delta_log"), ("delta/day=mon/", "1.json")],
+)
+def test_every_error_fails_the_job_once_a_listing_has_shown_the_log(folder, status, path, affected):
+    class Handler(WithRanges):
+        def send_head(self):
+            return self.send_error(status) if affected in self.path else super().send_head()
+
+    with served(Handler, folder) as address, pytest.raises(JobError, match=r"_delta_log|Delta"):
+        ids_in(f"{address}/{path}")
+
+
+def test_ftp_user_needs_no_rights_above_a_partition(folder):
+    with ftp(folder, lambda path: "day=mon" not in path) as address:
+        assert ids_in(f"{address}/plain/day=mon/") == [1, 2]
+
+
+def test_ftp_user_who_can_list_a_log_but_not_read_it_is_refused(folder):
+    server = ftp(folder, lambda path: path.endswith(".json"))
+    with server as address, pytest.raises(JobError, match="550"):
+        ids_in(f"{address}/delta/day=mon/")
+
+
+def test_s3_user_needs_no_rights_above_a_partition(folder):
+    with storages.bucket(folder, "403 AccessDenied") as storage:
+        _, url = storage.copy_of(folder / "plain")
+        storage.fails = lambda request: "day=mon" not in unquote(request)
+        assert ids_in(f"{url}/day=mon/") == [1, 2]
