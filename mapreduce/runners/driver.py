@@ -151,11 +151,31 @@ class Driver:
         try:
             commit_locking.recover(self._output, self.run.unique_id)
         except (OSError, DynamoError) as error:
+            if self.run.end and self.run.end.state is JobState.SUCCEEDED:
+                warn_once(self._untidy(error))
+                return
             error.add_note(
                 f"if {self._output} has no _SUCCESS, it is incomplete, and the missing files of "
                 f"the old output are in its folder _backup-{self.run.unique_id}"
             )
             raise
+
+    def _publish(self, request: requests.Publish) -> None:
+        try:
+            effects.publish(self._store, self.run, request)
+        except (OSError, DynamoError) as error:
+            # A complete output can't be undone, and a repeated job would append its rows again.
+            if not (self._has_published and self._is_output_replaced()):
+                raise
+            warn_once(self._untidy(error))
+
+    def _is_output_replaced(self) -> bool:
+        with contextlib.suppress(OSError, DynamoError):  # the commit's own error says more
+            return self._output.is_replaced_by(self.run.unique_id)
+        return False
+
+    def _untidy(self, error: Exception) -> str:
+        return f"the output {self._output} is complete, but cleaning up its folder failed: {error}"
 
     @contextlib.contextmanager
     def keep_work_on_error(self) -> Iterator[None]:
@@ -287,7 +307,7 @@ class Driver:
             case requests.Publish(subjob, _, summary):
                 self._summary = dict(summary) if subjob is self.run.last else {}
                 self._has_published |= subjob is self.run.last
-                effects.publish(self._store, self.run, request)
+                self._publish(request)
             case requests.Delete(results):
                 effects.delete(self._store, self.run, results)
             case requests.DeletePieces(subjob, map_results):

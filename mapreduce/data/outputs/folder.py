@@ -7,6 +7,7 @@ import itertools
 import os
 import posixpath
 import shutil
+import stat
 import tempfile
 import unicodedata
 from collections.abc import Iterable, Iterator
@@ -16,6 +17,7 @@ from typing import BinaryIO
 
 import mapreduce.data.outputs.claims as claims
 import mapreduce.data.outputs.folder_lock as folder_lock
+from dynamo.system import lookup
 from mapreduce.data.locations import TEMPORARY
 from mapreduce.data.outputs.file_list import folders_around, is_reserved
 from mapreduce.data.outputs.parts import Part
@@ -37,9 +39,9 @@ class FolderOutput(TreeOutput):
         return str(self._folder)
 
     def occupied(self) -> bool:
-        if self._folder.is_dir():
+        if lookup.is_dir(self._folder):
             return not all(map(self._is_harmless, self.names_in("")))
-        return self._folder.exists()
+        return lookup.exists(self._folder)
 
     def _is_harmless(self, name: str) -> bool:
         """Return whether `name` is a temporary folder of only this run and unlocked runs."""
@@ -85,13 +87,13 @@ class FolderOutput(TreeOutput):
             return []
 
     def entries(self) -> list[str]:
-        if not self._folder.is_dir():
-            return [str(self._folder.absolute())] if self._folder.exists() else []
-        others = (entry.name for entry in self._folder.iterdir() if not entry.is_file())
+        if not lookup.is_dir(self._folder):
+            return [str(self._folder.absolute())] if lookup.exists(self._folder) else []
+        others = (entry.name for entry in self._folder.iterdir() if not lookup.is_file(entry))
         return [*self.names(), *(name for name in others if "=" not in name)]
 
     def all_entries(self) -> list[str]:
-        return sorted(self._entries_in("")) if self._folder.is_dir() else []
+        return sorted(self._entries_in("")) if lookup.is_dir(self._folder) else []
 
     def _entries_in(self, folder: str) -> Iterator[str]:
         for entry in list(os.scandir(self._folder / folder)):
@@ -111,9 +113,9 @@ class FolderOutput(TreeOutput):
 
     def check_writable(self) -> None:
         above = self._folder.absolute()
-        while not above.exists():
+        while not lookup.exists(above):
             above = above.parent
-        if not above.is_dir() or not os.access(above, os.W_OK | os.X_OK):
+        if not lookup.is_dir(above) or not os.access(above, os.W_OK | os.X_OK):
             raise JobError(f"the output {self} can't be written: {above} is not a writable folder")
 
     @contextlib.contextmanager
@@ -144,7 +146,7 @@ class FolderOutput(TreeOutput):
         (self._folder / self.own_folder).mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=self._folder / self.own_folder) as trial:
             Path(trial, name).mkdir(parents=True)
-            return Path(trial, other).exists()
+            return lookup.exists(Path(trial, other))
 
     def create(self, name: str) -> BinaryIO:
         path = self._folder / name
@@ -160,7 +162,7 @@ class FolderOutput(TreeOutput):
                 yield block
 
     def exists(self, name: str) -> bool:
-        return (self._folder / name).exists()
+        return lookup.exists(self._folder / name)
 
     def move(self, name: str, to: str) -> None:
         (self._folder / to).parent.mkdir(parents=True, exist_ok=True)
@@ -188,16 +190,17 @@ class FolderOutput(TreeOutput):
                 path.rmdir()
 
     def files(self) -> dict[str, int]:
-        if not self._folder.is_dir():
+        if not lookup.is_dir(self._folder):
             return {}
         return dict(sorted(self._files_in("")))
 
     def _files_in(self, folder: str) -> Iterator[tuple[str, int]]:
         for path in (self._folder / folder).iterdir():
             with contextlib.suppress(FileNotFoundError):  # another job has just moved it
-                if path.is_file():
-                    yield folder + path.name, path.stat().st_size
-                elif "=" in path.name and path.is_dir():
+                status = lookup.status(path)
+                if status and stat.S_ISREG(status.st_mode):
+                    yield folder + path.name, status.st_size
+                elif status and stat.S_ISDIR(status.st_mode) and "=" in path.name:
                     yield from self._files_in(f"{folder}{path.name}/")
 
 

@@ -12,6 +12,8 @@ import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from dynamo.system import lookup
+
 LOCK = "_LOCK"
 
 
@@ -33,7 +35,7 @@ def held(folder: Path, on_wait: Callable[[str], object]) -> Iterator[bool]:
                 on_wait("")
 
     with contextlib.ExitStack() as stack:
-        if not folder.exists():
+        if not lookup.exists(folder):
             folder.mkdir(parents=True, exist_ok=True)
             stack.callback(_try, folder.rmdir)
         descriptor = os.open(folder, os.O_RDONLY)

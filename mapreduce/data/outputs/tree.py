@@ -288,10 +288,16 @@ class TreeOutput(Output):
 
     def _roll_back(self, parts: Sequence[Part], merged: str) -> None:
         """Hide the parts of an incomplete output again, as far as possible, `_SUCCESS` first."""
-        for name in filter(None, (SUCCESS, merged)):
-            with contextlib.suppress(Exception):
+        try:
+            self.check_leader()
+            self.remove(SUCCESS)
+        except Exception:
+            if self._may_exist(SUCCESS):
+                return  # without its parts, the output would look complete but lack rows
+        with contextlib.suppress(Exception):
+            if merged:
                 self.check_leader()
-                self.remove(name)
+                self.remove(merged)
         for part in parts:
             with contextlib.suppress(Exception):
                 if self.exists(part.name):
@@ -300,6 +306,12 @@ class TreeOutput(Output):
         with contextlib.suppress(Exception):
             if self.file_list and not any(self.exists(part.name) for part in parts):
                 self.unmark(FILES)
+
+    def _may_exist(self, name: str) -> bool:
+        try:
+            return self.exists(name)
+        except Exception:
+            return True
 
 
 class TreePartWriter:

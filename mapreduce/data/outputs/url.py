@@ -17,7 +17,7 @@ from mapreduce.data import remote
 from mapreduce.data.outputs.folder import sync_all
 from mapreduce.data.outputs.parts import tag_for
 from mapreduce.data.outputs.tree import TreeOutput, partitions_around
-from mapreduce.data.remote import buckets, uploads
+from mapreduce.data.remote import buckets, lookups, uploads
 from mapreduce.errors import JobError
 
 _BLOCK_BYTES = 4 << 20
@@ -47,13 +47,13 @@ class UrlOutput(TreeOutput):
     def occupied(self) -> bool:
         self._check_name()
         with remote.job_errors(self._url, "looked up", "the output "):
-            return bool(self._list()) or bool(self._fs.isfile(self._root))
+            return bool(self._list()) or lookups.is_file(self._fs, self._root)
 
     def entries(self) -> list[str]:
         self._check_name()
         with remote.job_errors(self._url, "looked up", "the output "):
             if not (entries := self._list()):
-                return [self._url] if self._fs.isfile(self._root) else []
+                return [self._url] if lookups.is_file(self._fs, self._root) else []
         names = (entry["name"].rstrip("/").rpartition("/")[2] for entry in entries)
         return [*self.names(), *(name for name in names if "=" not in name)]
 
@@ -88,7 +88,16 @@ class UrlOutput(TreeOutput):
             yield True
         finally:
             self._is_locked = False
+            self._release(claim)
+
+    def _release(self, claim: str) -> None:
+        try:
             self.unmark(claim)
+        except (OSError, JobError) as error:
+            raise JobError(
+                f"the lock {self}/{claim} can't be deleted ({error}): delete it yourself, because "
+                "other updates of the table wait for it"
+            ) from error
 
     def _take(self, claim: str) -> None:
         deadline = time.monotonic() + LOCK_WAIT_S
@@ -134,7 +143,7 @@ class UrlOutput(TreeOutput):
     def exists(self, name: str) -> bool:
         self._fs.invalidate_cache()
         with remote.job_errors(self._url, "looked up"):
-            return bool(self._fs.exists(self._path(name)))
+            return lookups.exists(self._fs, self._path(name))
 
     def move(self, name: str, to: str) -> None:
         with remote.job_errors(self._url, "written to"):
