@@ -8,6 +8,7 @@ All methods block, and leave it to the caller to advance the run.
 """
 
 import math
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -114,6 +115,8 @@ class Lookup:
             own = fingerprints.recipe(run, subjob, named, self._files[step], self.recipes)
             self.recipes[subjob], self.fingerprints[subjob] = own, own.fingerprint
         self._fingerprinted = self._fingerprinted_files()
+        self.check_s = 0.0
+        """How long `first_change` last took to examine this machine's files."""
         self.job_key = digest("last run", run.spec.series or run.spec.name)
         self.last_run = effects.read_record(using, self.job_key, LastRun) or LastRun()
 
@@ -333,10 +336,15 @@ class Lookup:
         self.checker.learn(answer)
         if began_ns is None:
             return answer.changed
-        folder = versions.located(self._run, "")
-        return (
-            yield from UseCache(lambda _: changes.first_change(paths, depends_on, began_ns, folder))
-        )
+
+        def check_here(using: Resources) -> str:
+            began = time.monotonic()
+            folder = versions.located(using.run, "")
+            changed = changes.first_change(paths, depends_on, began_ns, folder)
+            self.check_s = time.monotonic() - began
+            return changed
+
+        return (yield from UseCache(check_here))
 
     def _fingerprinted_files(self) -> set[str]:
         prints = [code for recipe in self.recipes.values() for code in recipe.all_code]

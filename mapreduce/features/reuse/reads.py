@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from mapreduce.engine.runs.run import Run
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY, Query
+from mapreduce.features.reuse.code.messages import COPIED, CURRENT, MAX_FILES_READ, TOO_MANY, Query
 from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
@@ -51,7 +51,7 @@ class Total:
         self._written: set[str] = set()
         self._context: dict[str, str] = {}
         self._libraries: set[str] = set()
-        self._definitions: dict[str, str] = {}
+        self._definitions: dict[str, set[str]] = {}
         self._changed = ""
         self._never = ""
         self._has_rejects = False
@@ -65,7 +65,8 @@ class Total:
             self._files[path] = version if self._files.get(path, version) == version else ""
         self._written.update(reads.written)
         self._libraries.add(reads.libraries)
-        self._definitions |= reads.definitions
+        for name, digests in reads.definitions.items():
+            self._definitions.setdefault(name, set()).update(digests.split(" "))
         self._changed = self._changed or reads.changed
         self._context |= reads.context
         self._never = self._never or reads.never
@@ -82,9 +83,9 @@ class Total:
             return Reads(never=TOO_MANY)
         return Reads(
             dict(self._files),
-            # If tasks saw different versions of a library, all are kept, and one fails the check.
+            # If tasks saw different versions of code, all are kept, so that the check fails.
             libraries="/".join(sorted(_split(*self._libraries))),
-            definitions=dict(self._definitions),
+            definitions={name: " ".join(sorted(seen)) for name, seen in self._definitions.items()},
             changed=self._changed,
             context=dict(self._context),
             never=self._never,
@@ -173,8 +174,12 @@ class Checker:
         if context.pop("task", None) and not all(code.sees_task for code in maps):
             never = "the code reads `context.task` by a computed name"
         files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
-        names = (name for name in reads.definitions if name not in covered)
-        definitions = {name: self._definitions.get(name, "") for name in names}
+        definitions = {}
+        for name, digests in reads.definitions.items():
+            # A reused map task may have run another version than the one that is covered.
+            if name not in covered or digests != CURRENT:
+                known = digests.replace(CURRENT, self._definitions.get(name, ""))
+                definitions[name] = " ".join(sorted(set(known.split(" "))))
         return replace(
             reads, files=files, written=(), definitions=definitions, context=context, never=never
         )

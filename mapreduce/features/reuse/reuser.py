@@ -29,6 +29,8 @@ WORTH_KEEPING_S = 60.0
 """A failed run without reuse is cached only if its finished tasks took longer than this in all."""
 BATCH_S = 1.0
 """Finished tasks are saved in a batch once their total running time reaches this."""
+CHECKING_SHARE = 0.01
+"""Batches grow if the check for changed files takes more than this share of their running time."""
 _NOT_SAVED = "finished tasks could not be saved"
 
 
@@ -152,7 +154,9 @@ class Reuser(Hooks):
     # Saving --------------------------------------------------------------------------------------
 
     def background(self) -> Procedure | None:
-        is_due = self._run.spec.reuses and not self._is_busy and self._unsaved_s >= BATCH_S
+        check_s = self._lookup.check_s if self._lookup else 0.0
+        batch_s = max(BATCH_S, check_s / CHECKING_SHARE)
+        is_due = self._run.spec.reuses and not self._is_busy and self._unsaved_s >= batch_s
         return self._save_all() if is_due else None
 
     def run_fails(self, end: End) -> Steps[str]:

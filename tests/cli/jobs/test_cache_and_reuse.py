@@ -18,6 +18,7 @@ from dynamo.config import ClusterConfig
 from mapreduce.features.reuse.cluster.entries import ENTRIES, CacheEntry
 from tests.cli.conftest import Call, done, failed
 from tests.cli.pages import assert_prints, blocks, commands
+from tests.mapreduce.features.reuse.changing import CHANGES, ChangingJob
 from tests.mapreduce.features.reuse.here import read
 from tests.mapreduce.features.reuse.rows import (
     ALL,
@@ -56,6 +57,18 @@ class OnTheCluster:
 def place(mapreduce: Call) -> Iterator[OnTheCluster]:
     yield OnTheCluster(mapreduce)
     done(mapreduce("rm", "words*", "--yes", "--output"))
+
+
+@pytest.mark.max_cases(slow=2)
+@pytest.mark.parametrize("name", CHANGES)
+def test_results_are_not_saved_after_a_file_has_changed_during_the_run(
+    place: OnTheCluster, tmp_path: Path, name: str
+) -> None:
+    job = ChangingJob(tmp_path, place, name)
+    job.run("--reuse", changes=True)
+    job.restore()
+    assert job.rates(job.run("--reuse")) == ["old", "old"]
+    assert job.run("--reuse").tasks == [0, 0]
 
 
 class TestRows(Rows):

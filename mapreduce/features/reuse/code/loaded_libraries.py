@@ -14,7 +14,7 @@ import re
 import sys
 import time
 import weakref
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
@@ -40,33 +40,41 @@ class LoadedLibraries:
     def __init__(self) -> None:
         self._modules_seen: tuple[int, str] | None = None
         self._libraries: dict[str, _Library] = {}
+        self._search()
 
-    def versions(self) -> str:
-        """Return the libraries and their versions, in the form of `Reads.libraries`."""
-        # An import appends to `sys.modules`, so the search is repeated only after an import.
-        if (modules := (len(sys.modules), next(reversed(sys.modules)))) != self._modules_seen:
-            self._modules_seen = modules
-            self._libraries |= {library.name: library for library in _loaded()}
-        return _joined(self._libraries.values())
-
-    def replaced(self) -> list[str]:
-        """Return the libraries of `versions` whose installed version is not the loaded version."""
+    def versions(self) -> tuple[str, list[str]]:
+        """Return the value of `Reads.libraries`, and the libraries replaced since their import."""
+        self._search()
         for name, loaded in self._libraries.items():
-            if loaded.version and any(files.stamp(p) != old for p, old in loaded.stamps.items()):
-                installed = _find(name)
-                is_same = installed.version == loaded.version
-                self._libraries[name] = installed if is_same else loaded._replace(version="")
-        return [name for name, library in self._libraries.items() if not library.version]
+            if any(files.stamp(path) != old for path, old in loaded.stamps.items()):
+                self._libraries[name] = _after_installing(loaded)
+        replaced = [name for name, library in self._libraries.items() if not library.version]
+        return _joined(self._libraries.values()), replaced
+
+    def _search(self) -> None:
+        # An import appends to `sys.modules`, so the search is repeated only after an import.
+        if (modules := (len(sys.modules), next(reversed(sys.modules)))) == self._modules_seen:
+            return
+        self._modules_seen = modules
+        for library in _loaded():
+            if library.name not in self._libraries:
+                is_known = bool(library.version)
+                self._libraries[library.name] = library if is_known else _after_installing(library)
 
 
 def installed_versions(names: Iterable[str]) -> str:
-    """Return the versions that a new process would load, in the form of `Reads.libraries`."""
-    return _joined(map(_find, names))
+    """Return the versions that a task would load now, in the form of `Reads.libraries`."""
+    installed = {name: _find(name) for name in names}
+    if not all(installed.values()):  # Inline tasks still use what this process has loaded.
+        for library in _loaded():
+            if library.name in installed and not installed[library.name]:
+                installed[library.name] = _after_installing(library)
+    return _joined(filter(None, installed.values()))
 
 
 def note_for_forks() -> None:
     """Read the versions of the loaded libraries before forking, so that children need not."""
-    list(_loaded())
+    _loaded()
 
 
 def hear_of_import(_caller: object, module: str, *_: object) -> None:
@@ -91,18 +99,25 @@ def _process_start_ns() -> int:
 
 _STARTED_NS = _process_start_ns()
 """When the interpreter started. A fork inherits this time, as it inherits the libraries."""
+_searched_ns = _STARTED_NS
+"""When `_loaded` last searched. A module that is not `_known` was imported later."""
 _imported_ns: dict[str, int] = {}
 _known: weakref.WeakKeyDictionary[ModuleType, _Library | None] = weakref.WeakKeyDictionary()
 
 
-def _loaded() -> Iterator[_Library]:
+def _loaded() -> list[_Library]:
+    global _searched_ns
+    now_ns = time.time_ns()
+    libraries = []
     for name, module in sys.modules.copy().items():
-        is_candidate = "." not in name and name not in sys.stdlib_module_names
-        if is_candidate and name != "__main__" and issubclass(type(module), ModuleType):
+        if "." in name or name in sys.stdlib_module_names or name == "__main__":
+            continue
+        if issubclass(type(module), ModuleType):
             if module not in _known:
                 _known[module] = _as_loaded(name, module)
-            if library := _known[module]:
-                yield library
+            libraries.append(_known[module])
+    _searched_ns = now_ns
+    return list(filter(None, libraries))
 
 
 def _as_loaded(name: str, module: ModuleType) -> _Library | None:
@@ -110,31 +125,42 @@ def _as_loaded(name: str, module: ModuleType) -> _Library | None:
 
     The version is "" if the library may have been replaced since the module was imported.
     """
-    location = location_of(module) or ""
-    place = location and (
-        _INSTALLED.match(location) or _INSTALLED.match(os.path.realpath(location))
-    )
+    location = location_of(module)
+    place = _place_of(location) if location else None
     if not place:
         return None
     library = _read(place[1], place[2], is_namespace=not vars(module).get("__file__"))
-    imported_ns = _imported_ns.get(name, _STARTED_NS)
+    imported_ns = max(_imported_ns.get(name, 0), _searched_ns)
     is_older = not any(files.has_changed_since(path, imported_ns) for path in library.stamps)
     is_confirmed = str(vars(module).get("__version__")) == library.version
     return library if is_older or is_confirmed else library._replace(version="")
 
 
-def _find(name: str) -> _Library:
+def _after_installing(loaded: _Library) -> _Library:
+    """Return a loaded library whose files may have been replaced, with "" for a mixed version.
+
+    If another version is installed now, later imports of submodules load that version.
+    """
+    installed = _find(loaded.name)
+    if installed is None:
+        return _Library(loaded.name, loaded.version or f"unknown-{_STARTED_NS}", {})
+    return installed if installed.version == loaded.version else _Library(loaded.name, "", {})
+
+
+def _find(name: str) -> _Library | None:
+    """Return the library that an import would find, if any."""
     for entry in map(str, sys.path):
-        places = (_INSTALLED.match(f"{folder}/{name}") for folder in _spellings(entry))
-        for place in filter(None, places):
-            if place[2] == name and (path := Path(place[0])).exists():
-                is_namespace = path.is_dir() and not any(path.glob("__init__.*"))
+        if os.path.exists(path := os.path.join(entry, name)):  # noqa: PTH110, PTH118
+            place = _place_of(path)
+            if place and place[2] == name:
+                is_namespace = Path(path).is_dir() and not any(Path(path).glob("__init__.*"))
                 return _read(place[1], name, is_namespace=is_namespace)
-    return _Library(name, files.MISSING, {})
+    return None
 
 
-def _spellings(folder: str) -> tuple[str, str]:
-    return files.absolute(folder), os.path.realpath(folder)
+def _place_of(path: str) -> re.Match[str] | None:
+    """Match the site-packages folder that contains `path`, and the entry in that folder."""
+    return _INSTALLED.match(files.absolute(path)) or _INSTALLED.match(os.path.realpath(path))
 
 
 def _read(folder: str, name: str, *, is_namespace: bool) -> _Library:

@@ -11,6 +11,8 @@ MAX_FILES_READ = 5000
 TOO_MANY = f"the code opens more than {MAX_FILES_READ:,} files, which are not compared"
 COPIED = "copied"
 """A key of `Reads.context` that means the task's context was copied to another process."""
+CURRENT = "current"
+"""A value in `Reads.definitions` that stands for the definition's digest in the current run."""
 
 # The labels of the ingredients that are not code, which `reuse_despite_changes` must not ignore.
 VARIABLE = "the variable "

@@ -24,7 +24,7 @@ from mapreduce.engine.usercode.task_context import RunningContext
 from mapreduce.features.environments.masking import masked_ours
 from mapreduce.features.outcomes import Reads
 from mapreduce.features.reuse.code import files, loaded_libraries, watching
-from mapreduce.features.reuse.code.messages import COPIED, MAX_FILES_READ, TOO_MANY
+from mapreduce.features.reuse.code.messages import COPIED, CURRENT, MAX_FILES_READ, TOO_MANY
 
 T = TypeVar("T")
 
@@ -131,14 +131,14 @@ class Recorder:
             for path in self._written | opened.written
             if self._can_tell(path) and opened.stamp(path) != files.MISSING
         )
-        libraries = self._libraries.versions()
+        libraries, replaced = self._libraries.versions()
         changed = [path for path in read if opened.has_changed(path, read[path])]
-        changed += (f"the library {name}" for name in self._libraries.replaced())
+        changed += (f"the library {name}" for name in replaced)
         return Reads(
             files={path: read[path].version for path in read},
             written=tuple(written)[:MAX_FILES_WRITTEN],
             libraries=libraries,
-            definitions=dict.fromkeys(sorted(self._definitions | _own(unpickled)), ""),
+            definitions=dict.fromkeys(sorted(self._definitions | _own(unpickled)), CURRENT),
             changed=min(changed, default=""),
             context=noticed,
         )

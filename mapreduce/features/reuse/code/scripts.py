@@ -40,7 +40,7 @@ class Scripts:
         self.ingredients: dict[str, str] = {}
         """The digests of the programs, scripts and modules, except those that are side files."""
         self.paths: list[str] = []
-        """The scripts and modules in `ingredients`."""
+        """The local paths of all scripts and modules."""
         self.imports: set[str] = set()
         """The top-level modules that the scripts import from elsewhere, such as libraries."""
         self._side_files = side_files
@@ -54,30 +54,32 @@ class Scripts:
         for word in sorted(arguments):
             if word.startswith("/") and _is_file(Path(word)):
                 self._add_file(f"the file {word}", Path(word))
-        self._follow(commands, None)
+        self._follow(commands, folder=None)
         self.imports -= self._own_modules
         self._add_programs(arguments)
 
     def _follow(self, text: str, folder: Path | None) -> None:
         """Search the scripts that `text` mentions. `folder` contains the script `text`."""
         for name in sorted(mentioned_in(text, self._side_files)):
-            self._search(self._find(name), is_side_file=True)
+            self._search(self._find(name))
         for word in sorted(set(_WORD.findall(text))):
             paths = [Path(word)] if word.startswith("/") else []
-            if folder:  # as in `source "$(dirname "$0")/common.sh"` or `"$HERE/common.sh"`
+            if folder and ("/" in word or "." in word):
+                # The word may follow the script's folder, as in `$(dirname $0)/a` or `$HERE/a`.
                 paths += (folder / word.lstrip("/"), folder / word.partition("/")[2])
             for path in paths:
                 if _is_script(path):
                     self._add_file(f"the file {path}", path)
 
     def _add_file(self, label: str, path: Path) -> None:
-        if label not in self.ingredients and path not in self._searched:
-            self.ingredients[label] = digest_of(path)
-            if _is_script(path):  # Other files are data, which `named` finds.
-                self.paths.append(str(path))
-            self._search(path, is_side_file=False)
+        is_side_file = path.name in self._side_files and self._find(path.name).samefile(path)
+        if is_side_file:
+            self._search(self._find(path.name))
+        elif path not in self._searched:
+            self.ingredients[label] = self.ingredients.get(label, "") + digest_of(path)
+            self._search(path)
 
-    def _search(self, path: Path, *, is_side_file: bool) -> None:
+    def _search(self, path: Path) -> None:
         if path in self._searched:
             return
         self._searched.add(path)
@@ -87,7 +89,9 @@ class Scripts:
         self._may_run += f" {script if is_shell else _interpreter(script)}"
         if script and not is_shell:
             self._follow_imports(path)
-        self._follow(script, None if is_side_file or not _is_script(path) else path.parent)
+        if is_script := _is_script(path):  # Other files are data, which `named` finds.
+            self.paths.append(str(path))
+        self._follow(script, path.parent if is_script else None)
 
     def _follow_imports(self, script: Path) -> None:
         source = script.read_bytes()
@@ -99,13 +103,7 @@ class Scripts:
         for module in sorted(modules_beside(source, script)):
             self._own_modules.add(module.name.partition(".")[0])
             for file in _code_in(module):
-                if file.name not in self._side_files or not self._find(file.name).samefile(file):
-                    self._add_file(self._label(file.relative_to(module.parent), file), file)
-
-    def _label(self, name: Path, file: Path) -> str:
-        label = f"the module {name}"
-        is_taken = label in self.ingredients and file not in self._searched
-        return f"the module {file}" if is_taken else label
+                self._add_file(f"the module {file.relative_to(module.parent)}", file)
 
     def _add_programs(self, arguments: Iterable[str]) -> None:
         for word in sorted({*_WORD.findall(self._may_run), *arguments}):

@@ -172,6 +172,32 @@ def test_executables_fingerprint_includes_its_scripts_and_programs(
     assert [[one for one in side if "is gone" not in one] for side in found] == [maps, reduce]
 
 
+BESIDE = {
+    "tools/map.py": "#!/usr/bin/env python3\n# A remark.\nimport words\nHERE + '/rates.db'",
+    "tools/words.py": "from lists import stop",
+    "tools/lists/__init__.py": "",
+    "tools/lists/stop.py": "import os\nWORDS = os.getenv('STOP_WORDS', 'listed')",
+    "tools/unused.py": "WORDS = 'spare'",
+    "tools/rates.db": "",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_absolute", [False, True])
+def test_scripts_fingerprint_includes_what_the_modules_beside_it_use(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_absolute: bool
+) -> None:
+    options = {"mapper": f"{tmp_path if is_absolute else '.'}/tools/map.py", "reducers": 0}
+    for irrelevant in ("remark", "spare"):
+        assert changes(tmp_path, BESIDE, irrelevant, "edited", **options)[0] == []
+    found = changes(tmp_path, BESIDE, "listed", "edited", **options)
+    assert found[0] == ["the module lists/stop.py changed"]
+    monkeypatch.setenv("STOP_WORDS", "the")
+    [step] = source_fingerprints(tmp_path, BESIDE, **options)
+    assert "the variable STOP_WORDS" in step.maps[0].ingredients
+    assert {Path(path).name for path in step.maps[0].named} == {"rates.db"}
+
+
 def test_fingerprint_includes_a_command_and_the_task_variables_it_reads(tmp_path: Path) -> None:
     commands = ("cut -f 1", "printenv mapreduce_task_partition mapreduce_job_name")
     cut, printenv = (

@@ -1,0 +1,267 @@
+"""Reuse compares what tasks have loaded: files, libraries and unpickled classes, and no more."""
+
+import importlib
+import shutil
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.features.reuse import fingerprints
+from tests.mapreduce.features.reuse.code.taking import write
+from tests.mapreduce.features.reuse.here import LocalPlace
+
+pytestmark = pytest.mark.slow
+
+DESPITE = "--reuse-despite-changes"
+JOB = """
+import glob, mapreduce, os, pathlib, pickle
+def reduced(): return ""
+{}
+class MyMapper(mapreduce.Mapper):
+    def map(self, key, line): yield mapped(), 1
+class MyReducer(mapreduce.Reducer):
+    def reduce(self, key, values): yield key, reduced()
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "dont_write_bytecode", True)
+    write(tmp_path, {"in/a": "a", "in/b": "b", "word": "old"})
+
+
+def run(code, *flags):
+    """Run a job that outputs `mapped()`. Return its keys, how many tasks ran, and its notes."""
+    Path("job.py").write_text(JOB.format(textwrap.dedent(code)))
+    flags = "--reuse", "--task-per-file", "--reducers", "1", *flags
+    ran = LocalPlace("--runner", "inline").run(Path("job.py").resolve(), Path("in"), flags)
+    keys = [line.split("\t")[0] for line in ran.files["part-00000"].decode().splitlines()]
+    return " ".join(keys), ran.tasks, ran.notes
+
+
+# Files that are read while the job loads ---------------------------------------------------------
+
+
+def test_file_read_while_loading_counts_for_every_task_even_despite_changes():
+    code = """
+        @mapreduce.per_process
+        def mapped(): return pathlib.Path("WORD".lower()).read_text()
+        mapped()
+    """
+    run(code)
+    assert run(code)[1] == [0, 0]
+    Path("word").write_text("new")
+    keys, _, notes = run(code, DESPITE)
+    assert keys == "new"
+    assert "word changed" in notes
+
+
+def test_listing_and_opening_the_inputs_while_loading_reruns_only_their_own_tasks():
+    code = """
+        assert all(pathlib.Path(path).read_text() for path in glob.glob("IN/*".lower()))
+        def mapped(): return "same"
+    """
+    run(code)
+    Path("in/c").write_text("c")
+    assert run(code)[1] == [1, 1]
+    Path("in/a").write_text("new")
+    assert run(code)[1] == [1, 1]
+
+
+def test_input_that_per_process_reads_while_loading_counts_for_every_task():
+    code = """
+        @mapreduce.per_process
+        def mapped(): return pathlib.Path("IN/A".lower()).read_text()
+        mapped()
+    """
+    run(code)
+    Path("in/a").write_text("new")
+    assert run(code)[0] == "new"
+
+
+# Libraries ---------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def install(tmp_path, monkeypatch):
+    """Return a function that installs a module, in a distribution that has another name."""
+    site = tmp_path / "site-packages"
+    site.mkdir()
+    monkeypatch.syspath_prepend(site)
+
+    def install(version, module="glossary", *, restarts=True):
+        for old in site.glob(f"py_{module[::-1]}-*"):
+            shutil.rmtree(old)
+        info = f"py_{module[::-1]}-{version}.dist-info"
+        files = {
+            f"{module}/__init__.py": f"WORD = 'v{version}'",
+            f"{info}/METADATA": f"Name: py-{module[::-1]}\nVersion: {version}\n",
+            f"{info}/RECORD": f"{module}/__init__.py,,\n",
+        }
+        write(site, files)
+        importlib.invalidate_caches()
+        if restarts:
+            sys.modules.pop(module, None)
+
+    yield install
+    sys.modules.pop("glossary", None)
+
+
+UNNAMED_LIBRARY = 'def mapped(): return pickle.loads(b"cglossary\\nWORD\\n.")'
+
+
+def test_library_that_only_a_pickle_names_is_compared_but_other_libraries_are_not(install):
+    install(1)
+    run(UNNAMED_LIBRARY)
+    install(1)
+    install(1, "unrelated")
+    assert run(UNNAMED_LIBRARY)[1] == [0, 0]
+    install(2)
+    keys, _, notes = run(UNNAMED_LIBRARY)
+    assert keys == "v2"
+    assert "had to run: the library glossary changed" in notes
+
+
+def test_despite_changes_ignores_a_recorded_library_for_one_run(install):
+    install(1)
+    run(UNNAMED_LIBRARY)
+    install(2)
+    Path("in/c").write_text("c")
+    keys, tasks, notes = run(UNNAMED_LIBRARY, DESPITE)
+    assert (keys, tasks) == ("v1 v2", [1, 1])
+    assert "2 tasks are from older code" in notes
+    assert run(UNNAMED_LIBRARY)[:2] == ("v2", [2, 1])
+
+
+def test_nothing_is_saved_after_a_loaded_library_was_upgraded(install):
+    install(1)
+    run(UNNAMED_LIBRARY)
+    install(2, restarts=False)
+    keys, _, notes = run(UNNAMED_LIBRARY)
+    assert keys == "v1"
+    assert "could not be saved: the library glossary" in notes
+    del sys.modules["glossary"]
+    assert run(UNNAMED_LIBRARY)[0] == "v2"
+
+
+def test_library_that_is_loaded_but_no_longer_importable_does_not_prevent_reuse(install):
+    install(1)
+    importlib.import_module("glossary")
+    shutil.rmtree("site-packages")
+    code = "def mapped(): return 'same'"
+    run(code)
+    assert run(code)[1] == [0, 0]
+
+
+def test_entries_of_a_release_that_recorded_less_are_not_used_despite_changes(monkeypatch):
+    code = "def mapped(): return 'same'"
+    with monkeypatch.context() as older:
+        older.setattr(fingerprints, "_FORMAT", 1)
+        run(code)
+    assert run(code + " * 1", DESPITE)[1] == [2, 1]
+
+
+# Unpickled classes -------------------------------------------------------------------------------
+
+SHAPES = """
+class Shape:
+    def name(self): return "{}"
+class Other:
+    def name(self): return "{}"
+def reduced(): return Shape.__name__ + Other.__name__
+def mapped(): return pickle.loads(b"cmapreduce_job\\n" + b"sHAPE".swapcase() + b"\\n)R.").name()
+"""
+
+
+def test_unpickled_class_counts_but_a_class_of_the_reducer_does_not():
+    run(SHAPES.format("old", "old"))
+    assert run(SHAPES.format("old", "new"))[1] == [0, 1]
+    keys, _, notes = run(SHAPES.format("new", "new"))
+    assert keys == "new"
+    assert "`Shape` in the job file changed" in notes
+
+
+def test_reduce_of_maps_that_were_kept_despite_a_changed_class_is_not_reused_later():
+    run(SHAPES.format("old", "old"))
+    Path("in/c").write_text("c")
+    assert run(SHAPES.format("new", "old"), DESPITE)[:2] == ("new old", [1, 1])
+    assert run(SHAPES.format("new", "old"))[0] == "new"
+
+
+def test_sent_module_that_only_a_pickle_imports_is_compared():
+    code = 'def mapped(): return pickle.loads(b"cmodel\\nWORD\\n.")'
+    for word in "old", "new":
+        Path("model.py").write_text(f"WORD = {word!r}")
+        assert run(code, "--module", "model.py")[:2] == (word, [2, 1])
+    assert run(code, "--module", "model.py")[1] == [0, 0]
+
+
+PROGRAM = """
+import mapreduce, pickle, time
+class Base:
+    pass
+class Counts(Base, mapreduce.Reducer):
+    def reduce(self, key, values): yield key, {reducer}
+class Stamps(Base, mapreduce.Mapper):
+    def map(self, key, line): yield (pickle.loads(b"c__main__\\nModel\\n)R.").n, time.time()), 1
+class Model:
+    n = {model}
+class Unused:
+    n = {unused}
+job = mapreduce.Job("job", mapper=Stamps, reducer=Counts, reducers=1)
+print(*(key for key, _ in job.run("in/a", reuse=True, processes=1)))
+"""
+
+
+def test_only_the_classes_that_a_scripts_mapper_uses_rerun_it():
+    def printed(**numbers):
+        Path("program.py").write_text(PROGRAM.format(**numbers))
+        return subprocess.check_output([sys.executable, "program.py"], text=True)
+
+    first = printed(reducer=1, model=1, unused=1)
+    assert printed(reducer=2, model=1, unused=2) == first
+    assert printed(reducer=2, model=7, unused=2).startswith("(7, ")
+
+
+# What --reuse-despite-changes does not ignore ----------------------------------------------------
+
+
+@pytest.mark.parametrize(("old", "new"), [("old", "new"), (None, "new"), ("old", None)])
+def test_changed_variable_reruns_tasks_despite_changes(monkeypatch, old, new):
+    code = "def mapped(): return os.getenv('SHOP_WORD', 'unset')"
+    for value in old, new:
+        with monkeypatch.context() as patch:
+            if value:
+                patch.setenv("SHOP_WORD", value)
+            assert run(code, DESPITE)[0] == (value or "unset")
+
+
+def test_edit_that_names_another_variable_is_ignored_despite_changes(monkeypatch):
+    monkeypatch.setenv("SHOP_WORD", "new")
+    run("def mapped(): return 'old'")
+    assert run("def mapped(): return os.getenv('SHOP_WORD')", DESPITE)[0] == "old"
+
+
+def test_changed_mentioned_file_reruns_tasks_despite_changes():
+    code = "def mapped(): return os.path.getsize('rates.db')"
+    for size in 1, 2:
+        Path("rates.db").write_bytes(bytes(size))
+        assert run(code, DESPITE)[0] == str(size)
+
+
+def test_polars_lazy_frame_mentions_all_the_files_that_it_scans():
+    polars = pytest.importorskip("polars")
+    names = "a.csv", "the rates of all the days of the year 2024.csv"
+    for name in names:
+        Path(name).write_text("rate\n1\n")
+    rates = polars.concat([polars.scan_csv(name) for name in names])
+    total = Dataset.range(1).map(lambda _: rates.collect()["rate"].sum())
+    assert total.collect(runner="inline", reuse=True) == [2]
+    for name, expected in zip(names, (6, 10)):
+        Path(name).write_text("rate\n5\n")
+        assert total.collect(runner="inline", reuse=True) == [expected]
