@@ -6,7 +6,6 @@ Task processes don't import this module, because it imports the runners.
 import copy
 import dataclasses
 import functools
-import glob
 import inspect
 import os
 import tempfile
@@ -16,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, Never, NewType, get_args
 
 import msgspec
 
+from dynamo.system import lookup
 from mapreduce.api import (
     Given,
     Input,
@@ -30,11 +30,9 @@ from mapreduce.api import (
 )
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
-from mapreduce.data.inputs.naming import is_hidden
-from mapreduce.data.locations import KEYS, RANGE
-from mapreduce.data.outputs.parts import tag_in
 from mapreduce.engine.plan import graph, options
 from mapreduce.engine.plan.options import JobOptions
+from mapreduce.engine.plan.result_parts import ResultParts
 from mapreduce.engine.plan.specs import (
     INTERMEDIATE_FORMAT,
     Code,
@@ -54,7 +52,7 @@ from mapreduce.executor.templates import early
 from mapreduce.features.checks import check_spec
 from mapreduce.features.environments import masking, variables
 from mapreduce.features.environments import requirements as requirements_file
-from mapreduce.runners import dispatch
+from mapreduce.runners import dispatch, result_inputs
 from mapreduce.runners.result import Progress, RunResult, warn_of_modules
 
 if TYPE_CHECKING:
@@ -358,7 +356,7 @@ class Job:
         except BaseException as error:
             if isinstance(error, InputMissing) and any(error.path in paths for paths in lists):
                 error.add_note("strings in a list are paths; to map the strings, use Items([...])")
-            if temp_folder is not None and temp_folder.exists():
+            if temp_folder is not None and lookup.exists(temp_folder):
                 temp_folder.rmdir()
             raise
         if temp_folder is not None:
@@ -477,13 +475,14 @@ class Job:
         input_format: str,
         output_format: str,
     ) -> JobSpec:
-        """Build the `JobSpec` from the job's steps and options, without reading any file."""
+        """Build the `JobSpec` from the job's steps and options, without reading any side file."""
         streaming.check_output(self.steps[-1], output_format)
-        files, steps = _compile_steps(self.steps, inputs, input_format)
+        files, results, steps = _compile_steps(self.steps, inputs, input_format)
         values = {option: getattr(self, option) for option in options.names(JobOptions)}
         return JobSpec(
             name=self.name,
             inputs=files,
+            results=results,
             output=output,
             code=code,
             steps=tuple(map(self._completed, self.steps, steps)),
@@ -530,8 +529,8 @@ def _compared(code: list[Any], by_value: Set[str], **job: Any) -> Compared:
 
 def _compile_steps(
     steps: Sequence[Step], inputs: Sequence[Input], input_format: str
-) -> tuple[tuple[InputSpec, ...], tuple[StepSpec, ...]]:
-    """Return the specs of all input files, and of the steps, which refer to them by index."""
+) -> tuple[tuple[InputSpec, ...], dict[int, ResultParts], tuple[StepSpec, ...]]:
+    """Return the fields `inputs`, `results` and `steps` of a job's spec."""
     specs = [pickling.named(step) for step in steps]
 
     def label(index: int) -> str:
@@ -541,6 +540,7 @@ def _compile_steps(
     numbers = {mapper: at for at, mapper in enumerate(graph.mappers_of(steps, inputs)[1:], 1)}
     lists = items.paths_of(steps, inputs)
     files: dict[InputSpec, int] = {}
+    results: dict[int, ResultParts] = {}
 
     for index, (step, step_edges) in enumerate(zip(steps, edges)):
         called = [edge.input.mapper or step.mapper for edge in step_edges]
@@ -554,12 +554,15 @@ def _compile_steps(
         if edge.step is not None:
             _check_tables(mapper, INTERMEDIATE_FORMAT)
             return Read(step=edge.step, mapper=number)
-        path, name = _path_and_format(edge.input, input_format, lists)
+        path, name, parts = _locate(edge.input, input_format, lists)
         _check_tables(mapper, name)
         is_copy = getattr(edge.input.path, "_is_temporary", False)
         name = streaming.input_format(mapper, name)
         file = InputSpec(path, name, number, is_copy, edge.input._partitions)
-        return Read(input=files.setdefault(file, len(files)))
+        index = files.setdefault(file, len(files))
+        if parts:
+            results[index] = parts
+        return Read(input=index)
 
     reads = [
         tuple(read(step, edge) for edge in step_edges) for step, step_edges in zip(steps, edges)
@@ -571,7 +574,7 @@ def _compile_steps(
             )
             for at, (spec, step_reads) in enumerate(zip(specs, reads))
         ]
-    return tuple(files), tuple(specs)
+    return tuple(files), results, tuple(specs)
 
 
 def _is_graph(steps: Sequence[Step]) -> bool:
@@ -579,37 +582,17 @@ def _is_graph(steps: Sequence[Step]) -> bool:
     return any(step.inputs or step.broadcast for step in steps)
 
 
-def _path_and_format(
+def _locate(
     source: Input, input_format: str, lists: Mapping[Items, str]
-) -> tuple[str, str]:
-    """Return the path or glob from which tasks read an input, and the input's format."""
-    result = source.path
-    if isinstance(result, Items):
-        return lists[result], INTERMEDIATE_FORMAT
-    if not isinstance(result, Result):
-        return str(source.path), source.format or input_format
-    if result.output_format == formats.FILES and result.parts:
-        return _folder_of_files(result), source.format or formats.FILES
-    # Match only the part files, because the folder may contain named outputs in other formats.
-    is_partitioned = any("/" in name for name in result.parts)
-    # A folder that jobs append to also contains other jobs' parts, so match this run's tag.
-    tag = tag_in(result.parts[0]) if result.parts else ""
-    pattern = "**/" * is_partitioned + "part-*" + f".{tag}*" * bool(tag)
-    name = result.parts[0] if len(result.parts) == 1 else pattern
-    is_empty = not result.parts and not result.output.startswith(KEYS)
-    path = f"{RANGE}0" if is_empty else f"{glob.escape(result.output)}/{name}"
-    return path, source.format or formats.reading_back(
-        result.output_format, is_partitioned=is_partitioned
-    )
-
-
-def _folder_of_files(result: Result) -> str:
-    if hidden := next(filter(is_hidden, result.parts), None):
-        raise JobError(
-            f"the result has the hidden file {hidden!r}, which would not be read: give its folder "
-            f"{result.output!r} and a glob for the hidden files as inputs, with the format files"
-        )
-    return result.output
+) -> tuple[str, str, ResultParts | None]:
+    """Return the path or glob of an input, its format, and the files to expect of a result."""
+    origin = source.path
+    if isinstance(origin, Items):
+        return lists[origin], INTERMEDIATE_FORMAT, None
+    if not isinstance(origin, Result):
+        return str(origin), source.format or input_format, None
+    path, parts = result_inputs.resolve(origin)
+    return path, source.format or result_inputs.format_of(origin), parts
 
 
 def _check_tables(mapper: Any, input_format: str) -> None:

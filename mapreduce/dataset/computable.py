@@ -21,6 +21,7 @@ from mapreduce.dataset.shuffles import aggregation
 from mapreduce.dataset.verbs import batches, summaries
 from mapreduce.errors import JobError
 from mapreduce.job import Job, Runner
+from mapreduce.runners.local import pipes
 from mapreduce.runners.result import RunResult, import_pandas, report, warn
 
 if TYPE_CHECKING:
@@ -380,12 +381,13 @@ class Computable(Generic[T_co]):
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("schema()")
         schemas = self._then(batches.ToTables(*batches.limits(None)), batches.Schemas())
-        first_schemas, result = taking.taken(schemas._node, 1, settings)
-        if first_schemas:
-            return first_schemas[0]
-        # Empty files report their columns only when they are read as rows, so read them again.
-        if isinstance(self._node, Source | Union):
-            _, result = taking.taken(self._node, 1, settings)
+        with pipes.sharing_copies():
+            first_schemas, result = taking.taken(schemas._node, 1, settings)
+            if first_schemas:
+                return first_schemas[0]
+            # Empty files report their columns only when they are read as rows, so read them again.
+            if isinstance(self._node, Source | Union):
+                _, result = taking.taken(self._node, 1, settings)
         return frames.table_of_batches(list(result._frames())).schema or None
 
     def __iter__(self) -> Iterator[T_co]:

@@ -2,6 +2,7 @@
 
 import contextlib
 from collections.abc import Iterator, Mapping
+from pathlib import Path
 
 from mapreduce.engine.plan.specs import Compared, JobSpec
 from mapreduce.engine.processes import inheritance
@@ -10,6 +11,7 @@ from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import Progress, RunResult
+from mapreduce.runners.start_warnings import warn_once
 
 
 def run_with(
@@ -29,6 +31,11 @@ def run_with(
     A `runner` of None means "local". But under `mapreduce cluster`, and without `processes`, the
     job runs on that command's cluster if it can.
     """
+    if any(not source.path for source in spec.inputs):
+        warn_once(
+            "an input is an empty path, so the job reads all files in the current folder, "
+            f"{Path.cwd()}; if you mean that folder, write '.'"
+        )
     if runner != "inline":
         spec = recursion.with_import_sites(spec)
     with (

@@ -19,7 +19,7 @@ import msgspec
 from mapreduce.api import Pair
 from mapreduce.data.formats import FILES, Batch, hive
 from mapreduce.data.formats.pickled import unpacked
-from mapreduce.data.locations import ITEMS, RANGE
+from mapreduce.data.locations import ITEMS, RANGE, is_uploaded
 from mapreduce.engine.plan.notes import DELETED, ONCE_PER_PROGRAM, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
@@ -83,6 +83,8 @@ class RunResult:
         """Internal: runners create results."""  # noqa: D401
         self.output = output
         """The output folder."""
+        self._absolute_output = os.path.abspath(output) if is_uploaded(output) else ""  # noqa: PTH100
+        """The absolute path of `output` if that is a relative local path, and otherwise ""."""
         self.summary = summary
         """The job's summary as plain data: its state, times, stages and counters."""
         self._summary = msgspec.convert(summary, Summary)
@@ -144,6 +146,13 @@ class RunResult:
         if self._files is None or self._is_temporary:
             return self.parts, self._read_part
         return self._files.snapshot()
+
+    def _check_as_input(self) -> bool:
+        """Raise if the result has lost files. Return True, with a warning, if it was replaced."""
+        if self._loss:
+            raise JobError(self._loss)
+        files = None if self._is_temporary or not self.parts else self._files
+        return files is not None and files.warn_if_replaced()
 
     def _pairs(self) -> Iterator[Pair]:
         parts, read_part = self._snapshot()

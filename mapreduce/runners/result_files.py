@@ -6,11 +6,13 @@ file names no longer exists. After an append, the result of the job that created
 reads only its own files. At a URL, a replaced file is recognized by its size and its ETag or time.
 """
 
+import contextlib
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from operator import call
 
+from dynamo.errors import DynamoError
 from dynamo.files.downloads import Retry
 from dynamo.store import Store
 from mapreduce.data.outputs import Output, appends, holds_output, snapshots
@@ -44,13 +46,23 @@ class ResultFiles:
         pinned: Snapshot = self.retry(lambda: snapshots.committed(self.folder, self._pin))
         return pinned
 
+    def warn_if_replaced(self) -> bool:
+        """Return True, with a warning, if the folder is known to have the output of a later run."""
+        # After an error, the job that reads the result still checks its files as it lists them.
+        with contextlib.suppress(DynamoError, OSError):
+            return snapshots.committed(self.folder, self._is_replaced)
+        return False
+
+    def _is_replaced(self, success: Success) -> bool:
+        if is_replaced := success is not None and not self.is_own(appends.origin_of(success)):
+            self._warn()
+        return is_replaced
+
     def _pin(self, success: Success) -> Snapshot:
         names = self.parts
-        if success is not None and not self.is_own(appends.origin_of(success)):
-            self._warn()
-            # Reading only the original names would return a fraction of a larger output.
-            if set(names) < set(current := self._current_parts()):
-                names = current
+        # Reading only the original names would return a fraction of a larger output.
+        if self._is_replaced(success) and set(names) < set(current := self._current_parts()):
+            names = current
         return names, snapshots.pin(self.folder, self.store, names, self.retry)
 
     def _current_parts(self) -> list[str]:

@@ -14,9 +14,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Siz
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
+import msgspec
+
 from dynamo.store import MemoryStore, Store
 from dynamo.system import lookup
-from mapreduce.api import JOB_INPUTS, Input
+from mapreduce.api import JOB_INPUTS, Input, Result
 from mapreduce.data import columnar, formats, inputs
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import shown
@@ -31,6 +33,7 @@ from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.verbs.inferred_types import DECLARED, InferredTypes
 from mapreduce.dataset.verbs.rows import SelectOrNone
 from mapreduce.errors import JobError
+from mapreduce.runners import result_inputs
 from mapreduce.runners.start_warnings import warn_once
 
 OPTION = "_inferred_types"
@@ -237,7 +240,13 @@ def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[
             f"infer_types=True can't sample {spec.path!r}, because a pipe can be read only once: "
             f"save its data as a file, or {_USE_TYPES}"
         )
+    parts = None
+    if isinstance(job_input.path, Result) and job_input.path.parts:
+        path, parts = result_inputs.resolve(job_input.path)
+        spec = msgspec.structs.replace(spec, path=path)
     store = MemoryStore() if store is None else store
     listing = inputs.find(kind, spec, store, None, task_per_file=True)
+    if parts:
+        listing = parts.select(spec.path, listing)
     splits = inputs.plan(kind, [spec], store, split_bytes=1 << 60, listed={spec.path: listing})
     return [file.path for file in listing], [part for split in splits for part in split.slices]

@@ -36,6 +36,7 @@ from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.inferred_types import DECLARED, Inferred, InferredTypes
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
+from mapreduce.runners import result_inputs
 from mapreduce.runners.result import RunResult
 
 ITEM_BYTES = 100
@@ -89,7 +90,7 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
         return Input(origin), Listed()
     own_format = source.format
     if isinstance(origin, Result) and own_format is None:
-        is_partitioned = any("/" in name for name in origin.parts)
+        is_partitioned = result_inputs.is_partitioned(origin)
         own_format = formats.reading_back(origin.output_format, is_partitioned=is_partitioned)
     name = own_format or job_format
     if not isinstance(origin, Result):
@@ -266,7 +267,9 @@ def has_tables(job_input: Input, store: Callable[[], Store | None]) -> bool:
 def locate(job_input: Input, store: Store | None) -> tuple[Files, InputSpec]:
     """Return where the client finds an input. `store` is None unless the job is for a cluster."""
     origin = job_input.path
-    path = glob.escape(origin.output) if isinstance(origin, Result) else str(origin)
+    path = (
+        glob.escape(result_inputs.folder_of(origin)) if isinstance(origin, Result) else str(origin)
+    )
     files: Files = "local" if store is None or is_uploaded(path) else "store"
     return files, InputSpec(path, job_input.format or "auto", partitions=job_input._partitions)
 

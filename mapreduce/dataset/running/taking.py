@@ -23,6 +23,7 @@ from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Node
 from mapreduce.dataset.running import actions
 from mapreduce.errors import NotUploaded
+from mapreduce.runners.local import pipes
 from mapreduce.runners.result import RunResult, as_one_action, report
 
 FIRST_BYTES = 4 << 20
@@ -42,6 +43,7 @@ class Limits(NamedTuple):
 
 
 @as_one_action()
+@pipes.sharing_copies()
 def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:
     """Return the first `count` items, and the result of the run that produced them."""
     actions.check_has_inputs(last)
@@ -126,9 +128,12 @@ def _with_limits(step: Step, items: int, splits: int, earlier: Mapping[int, Step
         reducer = _chain(step.reducer)
         return replace(step, reducer=reducer.between([], [_Limit(items)]))
 
+    limited: dict[Chain, Chain] = {}  # inputs that share a mapper must still share it
+
     def mapper_for(source: Input) -> Chain:
+        chain = _chain(source.mapper or step.mapper)
         first = [_StopAtGap()] if id(source.path) in earlier else []
-        return _chain(source.mapper or step.mapper).between(first, [_Limit(items, splits)])
+        return limited.setdefault(chain, chain.between(first, [_Limit(items, splits)]))
 
     inputs = [
         replace(source, path=earlier.get(id(source.path), source.path), mapper=mapper_for(source))

@@ -6,6 +6,7 @@ compiled by the rules with which it was created, and `Code.pipeline` records the
 1. Releases up to 0.6.0, which recorded no version.
 2. `shuffle` has a second pass, and joins of pairs send the left keys along with their values.
 3. SQL operations blank the columns that nothing uses after them.
+4. The paths of one `Dataset.read` share a mapper, so a file that several match is read once.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """
@@ -17,7 +18,7 @@ from typing import Any
 
 KEY = "_plan_version"
 """The version's key in `Code.pipeline`."""
-LATEST = 3
+LATEST = 4
 _version = ContextVar("plan_version", default=LATEST)
 
 

@@ -52,7 +52,11 @@ class Listings:
                     listed[_key(source)] = self._list(store, source)
             if ahead is None:
                 self.keep(step, listed)
-        return {source.path: listed[_key(source)] for source in sources}
+        files = {source.path: listed[_key(source)] for source in sources}
+        for index, parts in self._spec.results.items():
+            if (path := self._spec.inputs[index].path) in files:
+                files[path] = parts.select(path, files[path])
+        return files
 
     def keep(self, step: int, listed: Listed) -> None:
         """Cache the step's listings that another subjob or the commit will need again."""

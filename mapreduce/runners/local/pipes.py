@@ -12,6 +12,7 @@ import sys
 import tempfile
 import uuid
 from collections.abc import Callable, Generator, Iterator
+from contextvars import ContextVar
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -32,6 +33,37 @@ from mapreduce.runners.bars import copy_bar
 _BLOCK_BYTES = 1 << 20
 _consumed_stdin: list[BinaryIO] = []
 """The stdin streams from which a run has read data."""
+_consumed_pipes: set[tuple[int, int]] = set()
+"""The device and inode of each pipe such as /dev/fd/63 from which a run has read data."""
+
+
+class _Copies:
+    """The temporary copies of the pipes that one action reads. `stack` deletes them."""
+
+    def __init__(self, stack: contextlib.ExitStack) -> None:
+        self._stack = stack
+        self._files: dict[str, str] = {}
+
+    def file_for(self, pipe: str, progress: bool) -> str:
+        """Return the path of a pipe's copy, which the first call makes."""
+        if pipe not in self._files:
+            temporary = tempfile.TemporaryDirectory(prefix="mapreduce-input-", dir=allocation())
+            folder = Path(self._stack.enter_context(temporary))
+            with copy_bar(f"reading {pipe}", shown=progress) as moved:
+                self._files[pipe] = str(_copy(pipe, folder, moved))
+        return self._files[pipe]
+
+
+_copies: ContextVar[_Copies] = ContextVar("copies")
+
+
+@contextlib.contextmanager
+def sharing_copies() -> Iterator[_Copies]:
+    """Keep the copies of pipes until the outermost such block ends, for all runs within it."""
+    with contextlib.ExitStack() as stack:
+        copies = _copies.get(_Copies(stack))
+        stack.callback(_copies.reset, _copies.set(copies))
+        yield copies
 
 
 @contextlib.contextmanager
@@ -44,11 +76,8 @@ def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
     update = uuid.uuid4().hex if spec.updates_table else ""
     output = outputs.open_output("local", spec.output, MemoryStore(), update=update)
     output.check_free(spec.changes_output)  # Fail now rather than after a long copy.
-    with tempfile.TemporaryDirectory(prefix="mapreduce-input-", dir=allocation()) as folder:
-        files = {}
-        for number, path in enumerate(pipes):
-            with copy_bar(f"reading {path}", shown=progress) as moved:
-                files[path] = str(_copy(path, Path(folder, str(number)), moved))
+    with sharing_copies() as copies:
+        files = {path: copies.file_for(path, progress) for path in pipes}
         inputs = tuple(
             msgspec.structs.replace(item, path=files[item.path], is_copy=True)
             if item.path in files
@@ -69,13 +98,14 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
 
     If the data is compressed or an archive, the file name receives the matching suffix.
     """
-    folder.mkdir()
     name = "stdin" if path == STDIN else Path(path).name
     try:
         with contextlib.closing(_blocks(path)) as blocks, (folder / name).open("wb") as file:
             first = next(blocks, b"")
             if _is_stdin(path):
                 _record_stdin_use(path, has_data=bool(first))
+            elif is_open_file(path) and lookup.is_fifo(path):
+                _record_pipe_use(path, has_data=bool(first))
             end = "" if codec_of(name) or archive_of(name) else packed_as(first)
             for block in chain([first], blocks):
                 file.write(block)
@@ -87,7 +117,7 @@ def _copy(path: str, folder: Path, moved: Callable[[int], None]) -> Path:
         ) from error
     except OSError as error:
         raise JobError(
-            f"the input {path!r} can't be copied to a file in {str(folder.parents[1])!r}: "
+            f"the input {path!r} can't be copied to a file in {str(folder.parent)!r}: "
             f"{error.strerror}; if the disk is full, set TMPDIR to a folder on a larger one"
         ) from error
     return (folder / name).rename(folder / (name + end))
@@ -101,6 +131,18 @@ def _record_stdin_use(path: str, *, has_data: bool) -> None:
         raise JobError(
             f"the input {path!r} can't be read again, because an earlier run has read all of "
             "stdin: save the data to a file, and use that file as the input"
+        )
+
+
+def _record_pipe_use(path: str, *, has_data: bool) -> None:
+    """Raise `JobError` if a pipe is empty only because an earlier run has consumed its data."""
+    status = Path(path).stat()
+    if has_data:
+        _consumed_pipes.add((status.st_dev, status.st_ino))
+    elif (status.st_dev, status.st_ino) in _consumed_pipes:
+        raise JobError(
+            f"the input {path!r} can't be read again, because an earlier run has read all of the "
+            "pipe: save the data to a file, and use that file as the input"
         )
 
 

@@ -1,0 +1,173 @@
+"""An action reads each file of its sources once: overlapping paths, pipes and earlier results."""
+
+import os
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset, Job
+from mapreduce.engine.plan import plan_version
+from mapreduce.errors import JobError
+from mapreduce.runners import result_inputs
+
+INLINE = {"runner": "inline"}
+
+
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def overlapping():
+    for name in "ax", "ay", "bx", "by":
+        Path(f"{name}.txt").write_text(f"{name}\n")
+    return Dataset.read("a*", "*x.txt")
+
+
+def write(numbers, per_task=1, folder="out", **options):
+    rows = Dataset.from_items([{"n": n} for n in numbers], per_task=per_task)
+    return rows.write(folder, **{"format": "jsonlines", **INLINE, **options})
+
+
+def numbers_in(result):
+    return sorted(row["n"] for row in Dataset.read(result).collect(**INLINE))
+
+
+@contextmanager
+def pipe(content):
+    reading, writing = os.pipe()
+    os.write(writing, content)
+    os.close(writing)
+    try:
+        yield f"/dev/fd/{reading}"
+    finally:
+        os.close(reading)
+
+
+# Overlapping paths -------------------------------------------------------------------------------
+
+
+def test_file_that_matches_two_paths_is_read_once(overlapping):
+    assert overlapping.collect(**INLINE) == overlapping.take(9, **INLINE) == ["ax", "ay", "bx"]
+    pairs = overlapping.map(lambda line: (line, 1))
+    assert sorted(pairs.join(pairs).collect(**INLINE)) == [
+        (line, (1, 1)) for line in ("ax", "ay", "bx")
+    ]
+
+
+def test_union_repeats_the_files_of_both_sides(overlapping):
+    assert overlapping.union(overlapping).collect(**INLINE) == ["ax", "ay", "bx"] * 2
+    separate = Dataset.read("a*").union(Dataset.read("*x.txt"))
+    assert separate.collect(**INLINE) == ["ax", "ay", "ax", "bx"]
+
+
+def test_result_between_overlapping_paths_keeps_its_own_format(overlapping):
+    mixed = Dataset.read("a*", write([1]), "*x.txt")
+    assert mixed.collect(**INLINE) == ["ax", "ay", {"n": 1}, "bx"]
+
+
+@pytest.mark.parametrize(("version", "mappers"), [(3, 2), (plan_version.LATEST, 1)])
+def test_stored_job_keeps_its_mapper_for_each_path(overlapping, version, mappers):
+    with plan_version.recorded_in({plan_version.KEY: version}):
+        [step] = overlapping.to_job().steps
+    assert len({source.mapper for source in step.inputs}) == mappers
+
+
+# Pipes -------------------------------------------------------------------------------------------
+
+
+def test_all_runs_of_take_read_the_same_copy_of_a_pipe(tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    with pipe(b"".join(b"%d\n" % n for n in range(1000))) as path:
+        late = Dataset.read(path).filter(lambda line: int(line) > 990)
+        assert late.take(2, split_bytes=500, **INLINE) == ["991", "992"]
+        assert list(tmp_path.glob("mapreduce-input-*")) == []
+        with pytest.raises(JobError, match="can't be read again"):
+            late.count(**INLINE)
+
+
+def test_schema_reads_the_header_of_a_pipe_without_rows():
+    pytest.importorskip("pyarrow")
+    with pipe(b"town,price\n") as path:
+        assert Dataset.read(path, format="csv").schema(**INLINE).names == ["town", "price"]
+
+
+# Results -----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("old", "new"), [(1, 3), (3, 2), (2, 1)])
+def test_replaced_result_gives_all_new_rows_and_a_warning(old, new, capsys):
+    result = write(range(old))
+    write(range(10, 10 + new), overwrite=True)
+    assert numbers_in(result) == list(range(10, 10 + new))
+    assert len(list(Job("copy").run(result, **INLINE))) == new
+    assert capsys.readouterr().err.count("warning: another run has written to") == 1
+
+
+def test_result_that_is_replaced_after_the_job_was_built_is_read_whole(monkeypatch):
+    result = write([0])
+    resolved = result_inputs.resolve(result)
+    monkeypatch.setattr(result_inputs, "resolve", lambda _: resolved)
+    write([1, 2, 3], overwrite=True)
+    assert numbers_in(result) == [1, 2, 3]
+
+
+def test_result_that_was_replaced_in_another_format_is_refused():
+    result = write([0, 1])
+    write([2, 3], format="csv", overwrite=True)
+    with pytest.raises(JobError, match="replaced by files of another format"):
+        numbers_in(result)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_result_does_not_include_later_appends(count, capsys):
+    first = write(range(count))
+    second = write([10, 11], append=True)
+    write([20], append=True)
+    assert (numbers_in(first), numbers_in(second)) == (list(range(count)), [10, 11])
+    assert capsys.readouterr().err == ""
+
+
+def test_types_are_inferred_only_from_the_files_of_a_result():
+    result = write([1, 2], format="csv")
+    write(["many"], format="csv", append=True)
+    assert Dataset.read(result, infer_types=True).collect(**INLINE) == [{"n": 1}, {"n": 2}]
+
+
+@pytest.mark.parametrize("options", [{}, {"append": True}, {"partition_by": "n", "append": True}])
+def test_result_that_has_lost_a_file_is_refused(options):
+    rows = Dataset.from_items([{"n": n, "m": n} for n in range(3)], per_task=1)
+    result = rows.write("out", format="jsonlines", **options, **INLINE)
+    Path("out", result.parts[1]).unlink()
+    with pytest.raises(JobError, match="has only 2 of its 3 files"):
+        numbers_in(result)
+
+
+def test_result_is_found_after_a_change_of_directory(monkeypatch):
+    result = write([1, 2])
+    Path("other").mkdir()
+    monkeypatch.chdir("other")
+    write([3, 4])
+    assert numbers_in(result) == [1, 2]
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_result_has_the_same_seeds_as_its_files(count):
+    result = write(range(200), per_task=200 // count)
+    path = f"out/{result.parts[0]}" if count == 1 else "out/part-*"
+    samples = [Dataset.read(source).sample(0.5).collect(**INLINE) for source in (result, path)]
+    assert samples[0] == samples[1]
+
+
+# The empty path ----------------------------------------------------------------------------------
+
+
+def test_empty_path_reads_the_current_folder_with_a_warning(tmp_path, capsys):
+    Path("diary.txt").write_text("private\n")
+    assert Dataset.read(".").collect(**INLINE) == ["private"]
+    assert capsys.readouterr().err == ""
+    assert Dataset.read("").collect(**INLINE) == ["private"]
+    warning = capsys.readouterr().err
+    assert "empty path" in warning and str(tmp_path) in warning
