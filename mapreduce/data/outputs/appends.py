@@ -123,12 +123,16 @@ class Appends:
         for folder in self._candidates:
             self.watch(folder)
 
-    def watch(self, folder: str) -> None:
-        """Add a folder to `tables` if its latest commit is an append. Call this before listing."""
+    def watch(self, folder: str) -> bool:
+        """Add a folder to `tables` if its latest commit is an append, and return whether it is.
+
+        Call this before the folder is listed.
+        """
         if state := self._state(folder):
             self.tables[folder] = state
             if state.success is None:
                 self._later_tags.add(state.tags[-1])
+        return state is not None
 
     def check(self) -> None:
         """Note the new appends to the tables. Raise `BeingPublished` after any other commit."""
@@ -146,7 +150,9 @@ class Appends:
         `names` are relative to `folder`. `pattern` is the glob that will select among them.
         """
         names = list(names)
-        paths = (f"{folder}/{name}" for name in names if name.rpartition("/")[2] in _MARKERS)
+        markers = (name for name in names if name.rpartition("/")[2] in _MARKERS)
+        # Outside the store, a commit moves the old `_SUCCESS` to a folder `_backup-*`.
+        paths = (f"{folder}/{name}" for name in markers if "/_backup-" not in f"/{name}")
         self._candidates.update(map(posixpath.dirname, paths), enclosing_outputs(folder))
         self._candidates -= {"", "/"}  # no job writes to the root
         if not self.tables:

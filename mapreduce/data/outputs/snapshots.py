@@ -58,8 +58,7 @@ def sizes_in(folder: Output) -> dict[str, int]:
     """
     path = str(folder)
     later = appends.Appends(functools.partial(_content, folder))
-    later.watch(path)
-    if not later.tables and appends.log_in(_success(folder)):  # the state has just changed
+    if not later.watch(path) and appends.log_in(_success(folder)):  # the state has just changed
         raise InCommit(refusal(path))
     sizes = folder.files()
     names = later.committed(path, sizes)

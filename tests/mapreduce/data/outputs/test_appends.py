@@ -101,8 +101,8 @@ def at_each_listing(place, action):
     """Call `action` whenever a reader is about to list the table, and when it has done so."""
     if place.kind == "store":
         owner, name, folder = place.store, "list", "/out/"
-    elif place.kind == "folder":
-        owner, name, folder = publishing.os, "path", ""
+    elif place.kind in ("folder", "file"):
+        owner, name, folder = Path, "iterdir", "day=2"
     else:
         owner, name, folder = type(place.fs), "ls", "day=2"
     original = getattr(owner, name)
