@@ -184,7 +184,8 @@ class Scrub:
         span = copy_range(current.partition, "", current.after)
         behind = (key_of_copy(key) for key, _ in readable(self._staging.disk.outlines, *span))
         end = next(behind, "")
-        named = sorted(key for key in self._trees.keys(current.partition) if key > current.after)
+        indexed = self._trees.compared_keys(current.partition)
+        named = sorted(key for key in indexed if key > current.after)
         if end:
             named = [key for key in named if key < end] + [end]
         return current._replace(after=end, named=tuple(named))

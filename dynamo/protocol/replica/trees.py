@@ -138,6 +138,13 @@ class Trees:
         entries = readable(self._staging.disk.scan, *index_range(partition, 0, SEGMENTS))
         return (segment_and_key_of_index(disk_key)[1].decode() for disk_key, _ in entries)
 
+    def compared_keys(self, partition: int) -> Iterator[str]:
+        """Return the keys that comparisons report, which are in memory if the index is corrupt."""
+        memory = self._memory_indexes.get(partition)
+        if memory and memory.is_built:
+            return (key.decode() for _, key, _ in memory.scan(0, SEGMENTS))
+        return self.keys(partition)
+
     def has_gaps(self, partition: int) -> bool:
         """Return whether corrupt blocks may hide some of a partition's keys from comparisons."""
         return partition in self._memory_indexes and self._memory_indexes[partition].has_gaps
