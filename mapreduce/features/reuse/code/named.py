@@ -10,12 +10,11 @@ To find the files that a job mentions, reuse examines:
   mentions its file. In a list, set or dict of 32 or more items, only strings with `.` or `/` among
   the first 1,000 elements are examined, counting keys and values separately.
 - Paths that the code builds from several strings, as in `root / "data" / "rates.db"` or
-  `f"{root}/rates.db"`, provided that the file name has an extension.
-  Reuse does not know the value of `root`, so it looks for
-  `rates.db` in the likely folders: the current folder and the code's folder, their parents and
-  grandparents, and the home folder. In each of these folders, it also searches subfolders whose
-  names appear in the code, such as `data`, up to three levels deep. It looks only at the first
-  10,000 entries of each folder.
+  `f"{root}/rates.db"`, provided that the file name has an extension. Reuse does not know the value
+  of `root`, so it looks for `rates.db` in the likely folders: the current folder and the code's
+  folder, their parents and grandparents, and the home folder. In each of these folders, it also
+  searches subfolders whose names appear in the code, such as `data`, up to three levels deep. It
+  looks only at the first 10,000 entries of each folder.
 - The contents of SQL files and configuration files (such as JSON, YAML or TOML) of up to 64 KiB, if
   the job mentions these files. For example, if the code mentions `query.sql`, and that file
   mentions `rates.parquet`, both files are checked for changes. A path inside an SQL or
@@ -130,7 +129,10 @@ class Files:
         ends = list(filter(_FILE.fullmatch, (path.lstrip("/") for path in paths)))
         joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
         versions: dict[str, str] = {}
-        for path in (*map(files.normalized, paths), *map(os.path.normpath, joined)):
+        for path in (
+            *map(files.normalized, dict.fromkeys([*paths, *ends])),
+            *map(os.path.normpath, joined),
+        ):
             if inside := [file for file in self._files(path, code) if self._counts(file, code)]:
                 is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
                 version = self._version if is_small else files.stamp

@@ -13,7 +13,8 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 
 from mapreduce.engine.usercode.executables.streaming import Executable
-from mapreduce.engine.usercode.shipping.imports import modules_beside, named_by
+from mapreduce.engine.usercode.shipping.imports import named_by
+from mapreduce.engine.usercode.shipping.modules import package_files, with_sibling_modules
 from mapreduce.engine.usercode.shipping.source_check import parsed
 from mapreduce.features.reuse.code import statements
 from mapreduce.features.reuse.code.files import file_digest, is_data
@@ -40,7 +41,7 @@ class Scripts:
         self.ingredients: dict[str, str] = {}
         """The digests of the programs, scripts and modules, except those that are side files."""
         self.paths: list[str] = []
-        """The local paths of all scripts and modules."""
+        """The local paths of all scripts and modules, and of the data files of their packages."""
         self.imports: set[str] = set()
         """The top-level modules that the scripts import from elsewhere, such as libraries."""
         self._side_files = side_files
@@ -76,8 +77,12 @@ class Scripts:
         if is_side_file:
             self._search(self._find(path.name))
         elif path not in self._searched:
-            self.ingredients[label] = self.ingredients.get(label, "") + digest_of(path)
+            self._add_digest(label, path)
             self._search(path)
+
+    def _add_digest(self, label: str, path: Path) -> None:
+        # Scripts in two folders may have modules of the same name.
+        self.ingredients[label] = self.ingredients.get(label, "") + digest_of(path)
 
     def _search(self, path: Path) -> None:
         if path in self._searched:
@@ -100,10 +105,16 @@ class Scripts:
         except (SyntaxError, ValueError):  # It is not Python.
             return
         self.imports |= {name.partition(".")[0] for node in nodes for name in named_by(node, "")}
-        for module in sorted(modules_beside(source, script)):
+        for module in sorted(with_sibling_modules((), source, script), key=lambda side: side.name):
             self._own_modules.add(module.name.partition(".")[0])
-            for file in _code_in(module):
-                self._add_file(f"the module {file.relative_to(module.parent)}", file)
+            top = Path(module.path)
+            for file in package_files(top, module.code_only) if top.is_dir() else [top]:
+                name = file.relative_to(top.parent)
+                if file.suffix == ".py":
+                    self._add_file(f"the module {name}", file)
+                else:
+                    self._add_digest(f"the file {name}", file)
+                    self.paths.append(str(file))
 
     def _add_programs(self, arguments: Iterable[str]) -> None:
         for word in sorted({*_WORD.findall(self._may_run), *arguments}):
@@ -130,12 +141,6 @@ def digest_of(path: Path) -> str:
         with contextlib.suppress(SyntaxError, ValueError):
             return f"{statements.digest_of_script(source)} {_interpreter(source.decode())}"
     return file_digest(path)
-
-
-def _code_in(module: Path) -> list[Path]:
-    if not module.is_dir():
-        return [module]
-    return sorted(file for file in module.rglob("*") if file.suffix in (".py", ".so"))
 
 
 def _text_of(path: Path) -> str:

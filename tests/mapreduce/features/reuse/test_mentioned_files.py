@@ -87,6 +87,18 @@ def test_reuse_tracks_a_file_in_a_database_url(url):
     assert_follows("r.csv", JOB.format(f"query('from ' + repr({path}))"))
 
 
+@pytest.mark.parametrize(
+    ("path", "file"),
+    [
+        ('f"{os.getcwd()}/r.csv"', "r.csv"),
+        ('"%s/tables/r.csv" % os.getcwd()', "tables/r.csv"),
+        ('os.getcwd() + "/../r.csv"', "../r.csv"),
+    ],
+)
+def test_reuse_tracks_a_path_whose_folder_is_filled_in(path, file):
+    assert_follows(file, JOB.format(f"query('from ' + repr({path}))"))
+
+
 def test_reuse_tracks_a_glob_in_an_environment_variable(monkeypatch):
     monkeypatch.setenv("RATES", "tables/*.csv")
     assert_follows("tables/r.csv", JOB.format("query('from ' + repr(os.environ['RATES']))"))

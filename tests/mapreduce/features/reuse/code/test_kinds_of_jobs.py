@@ -177,6 +177,7 @@ BESIDE = {
     "tools/words.py": "from lists import stop",
     "tools/lists/__init__.py": "",
     "tools/lists/stop.py": "import os\nWORDS = os.getenv('STOP_WORDS', 'listed')",
+    "tools/lists/more": "stored",
     "tools/unused.py": "WORDS = 'spare'",
     "tools/rates.db": "",
 }
@@ -192,6 +193,8 @@ def test_scripts_fingerprint_includes_what_the_modules_beside_it_use(
         assert changes(tmp_path, BESIDE, irrelevant, "edited", **options)[0] == []
     found = changes(tmp_path, BESIDE, "listed", "edited", **options)
     assert found[0] == ["the module lists/stop.py changed"]
+    found = changes(tmp_path, BESIDE, "stored", "edited", **options)
+    assert found[0] == ["the file lists/more changed"]
     monkeypatch.setenv("STOP_WORDS", "the")
     [step] = source_fingerprints(tmp_path, BESIDE, **options)
     assert "the variable STOP_WORDS" in step.maps[0].ingredients
