@@ -35,7 +35,7 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
 	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
 
-.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-storage-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
 
 help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -115,6 +115,10 @@ test-newest:  ## Run the quick tests on the newest Python, without a compiler, w
 	cp tests/support/many_cores.py build/newest/lib/$(NEWEST)/site-packages/sitecustomize.py
 	PRETEND_CORES=16 PYTEST_ADDOPTS="$$PYTEST_ADDOPTS --may-lack-compiled" $(MAKE) $(IN_NEWEST) test
 
+test-storage-newest:  ## Fail each call to the storage in turn, on the newest Python
+	CC=false $(MAKE) $(IN_NEWEST) install
+	$(subst $(BIN),build/newest/bin,$(PYTEST)) -m long --timeout 3600 --may-lack-compiled tests/integration/storage
+
 test-rest: $(LARGE)  ## Run the CI tests that `make test` skips (TESTS=folder)
 	$(PYTEST) -m '(slow or faults or systems) and not long' $(TESTS)
 
@@ -126,8 +130,8 @@ test-more: $(LARGE)  ## Run the tests marked long, and all property tests with m
 
 # The simulation starts at seed 51, because the tests already cover the first 50 seeds.
 test-long: $(LARGE)  ## Run all tests that CI skips, and continue after failures
-	$(MAKE) --no-print-directory --keep-going test-more test-spawn test-python test-lowest fuzz-core simulate \
-		EXAMPLES=300 SEED=51 SEEDS=500
+	$(MAKE) --no-print-directory --keep-going test-more test-spawn test-python test-lowest test-storage-newest \
+		fuzz-core simulate EXAMPLES=300 SEED=51 SEEDS=500
 
 # Tracing can disturb tests of memory and signals, so the report follows even if a test fails.
 MARKS := $(QUICK)
