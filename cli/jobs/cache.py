@@ -2,7 +2,6 @@
 
 import fnmatch
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
 import click
@@ -124,7 +123,7 @@ def _listed(listings: Mapping[str, Listing]) -> Iterator[str | show.Table]:
 
 
 def _has_cluster(path: str) -> bool:
-    return lookup.exists(Path(path)) or bool((key := keyfiles.chosen()) and key.addresses)
+    return lookup.is_visible(path) or bool((key := keyfiles.chosen()) and key.addresses)
 
 
 def _clear(

@@ -30,7 +30,7 @@ class StoredSource(NamedTuple):
 
 def local_or_stored(store: Store, path: Path | None) -> Path | StoredSource | None:
     """Resolve the SOURCE argument to a local path, or else to a file in the store."""
-    if path is None or not path.is_absolute() or lookup.lexists(path):
+    if path is None or not path.is_absolute() or lookup.is_visible(path):
         return path
     try:
         return take(store, path)

@@ -35,13 +35,13 @@ def load_for_client(
     `key` defaults to this process's key file.
     """
     is_default = Path(path).absolute() == Path("cluster.ini").absolute()
-    key_file = keyfiles.chosen(key) if is_default and not lookup.lexists(path) else None
+    key_file = keyfiles.chosen(key) if is_default and not lookup.is_visible(path) else None
     return _config_of(key_file) if key_file else load(path)
 
 
 def check_environment_path() -> None:
     """Raise `ConfigError` if DYNAMO_CONFIG names a file that does not exist."""
-    if (path := os.environ.get(ENVIRONMENT)) and not lookup.lexists(path):
+    if (path := os.environ.get(ENVIRONMENT)) and not lookup.is_visible(path):
         raise ConfigError(
             f"{path}: no such file; this path comes from the environment variable {ENVIRONMENT}: "
             "correct or unset the variable"

@@ -59,9 +59,8 @@ def client_of_nodes(
 
 
 def _cluster(path: Path, key: LocalPath | None) -> config.ClusterConfig:
-    return (
-        _load(path, path.stat().st_mtime_ns) if lookup.exists(path) else load_for_client(path, key)
-    )
+    status = lookup.status(path) if lookup.is_visible(path) else None
+    return _load(path, status.st_mtime_ns) if status else load_for_client(path, key)
 
 
 @lru_cache(maxsize=1)

@@ -41,6 +41,17 @@ def lexists(path: AnyPath) -> bool:
     return status(path, follow_links=False) is not None
 
 
+def is_visible(path: AnyPath) -> bool:
+    """Return `lexists(path)`, or False if this user may not look the path up.
+
+    Use this only for a path that need not be local, or for an optional file.
+    """
+    try:
+        return lexists(path)
+    except PermissionError:
+        return False
+
+
 def is_file(path: AnyPath) -> bool:
     return stat.S_ISREG(_mode(path))
 

@@ -152,7 +152,7 @@ class Driver:
             commit_locking.recover(self._output, self.run.unique_id)
         except (OSError, DynamoError) as error:
             if self.run.end and self.run.end.state is JobState.SUCCEEDED:
-                warn_once(self._untidy(error))
+                warn_once(self._cleanup_warning(error))
                 return
             error.add_note(
                 f"if {self._output} has no _SUCCESS, it is incomplete, and the missing files of "
@@ -167,14 +167,14 @@ class Driver:
             # A complete output can't be undone, and a repeated job would append its rows again.
             if not (self._has_published and self._is_output_replaced()):
                 raise
-            warn_once(self._untidy(error))
+            warn_once(self._cleanup_warning(error))
 
     def _is_output_replaced(self) -> bool:
         with contextlib.suppress(OSError, DynamoError):  # the commit's own error says more
             return self._output.is_replaced_by(self.run.unique_id)
         return False
 
-    def _untidy(self, error: Exception) -> str:
+    def _cleanup_warning(self, error: Exception) -> str:
         return f"the output {self._output} is complete, but cleaning up its folder failed: {error}"
 
     @contextlib.contextmanager

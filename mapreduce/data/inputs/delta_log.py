@@ -95,6 +95,16 @@ def is_entry(name: str) -> bool:
     return bool(_COMMIT.fullmatch(name) or _CHECKPOINT.fullmatch(name))
 
 
+def tables_among(paths: Iterable[str]) -> set[str]:
+    """Return the folders in which a listing shows a log. Folders' paths end with a slash.
+
+    >>> tables_among(["/t/_delta_log/", "/t/a.parquet", "/u/_delta_log"])
+    {'/t/'}
+    """
+    inside = f"/{LOG}/"
+    return {path[: path.rindex(inside) + 1] for path in paths if inside in path}
+
+
 def current(table: str, log: Log) -> Current | None:
     """Return the current version of the Delta table in folder `table`, or None for an empty log.
 

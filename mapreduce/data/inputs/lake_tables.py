@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, cast
 import mapreduce.data.inputs.uploads as uploads
 from mapreduce.data.inputs.naming import WILDCARDS
 from mapreduce.data.inputs.sources import FolderSource, InputFile, InputSource
-from mapreduce.data.inputs.table_search import Search, Tables, above, search_around
+from mapreduce.data.inputs.table_search import Search, Tables, search_around, without_partitions
 from mapreduce.data.locations import file_name, is_url, links
 from mapreduce.data.slices import Source
 from mapreduce.errors import InputMissing, JobError
@@ -118,18 +118,14 @@ def _without_removed(
 
 def _other_format(search: Search, data: Sequence[InputFile]) -> str:
     """Return "Hudi" or "Iceberg" if the `data` files are in such a table, and otherwise ""."""
-    top = _without_partitions(search.named)
+    top = without_partitions(search.input_folder)
     markers = (top, ".hoodie/"), (search.folder_of(data[0]), ".hoodie_partition_metadata")
-    if any(search.find(folder, name) for folder, name in markers):
+    if any(search.probe(folder, name) for folder, name in markers):
         return "Hudi"
-    folders = {top, *map(_without_partitions, set(map(search.folder_of, data)))}
+    folders = {top, *map(without_partitions, set(map(search.folder_of, data)))}
     tables = (folder.removesuffix("data/") for folder in folders if folder.endswith("/data/"))
-    is_iceberg = any(search.find(table, "metadata/*.metadata.json*") for table in tables)
+    is_iceberg = any(search.probe(table, "metadata/*.metadata.json*") for table in tables)
     return "Iceberg" if is_iceberg else ""
-
-
-def _without_partitions(folder: str) -> str:
-    return [folder, *above(folder)][-1]
 
 
 def warning(table_format: str) -> str:

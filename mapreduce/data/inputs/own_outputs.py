@@ -44,7 +44,7 @@ def marked(
         # A refusal means "no" even inside the input, because S3 answers 403 for a missing key if
         # the user may list only some prefixes.
         look = functools.partial(has_success, source, folder)
-        return bool(probes.probe(look, input_folder, is_above=True))
+        return bool(probes.probe(look, input_folder, may_be_refused=True))
 
     input_folders = [split_glob(spec.path, lambda path: False)[0] for spec in inputs]
     for part in slices:

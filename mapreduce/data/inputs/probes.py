@@ -22,16 +22,16 @@ Answer = TypeVar("Answer")
 _warnings: ContextVar[dict[str, str]] = ContextVar("warnings of probes")
 
 
-def probe(look: Callable[[], Answer], input_folder: str, *, is_above: bool) -> Answer | None:
+def probe(look: Callable[[], Answer], input_folder: str, *, may_be_refused: bool) -> Answer | None:
     """Return the result of `look`, or None if it raises an error that a probe may ignore.
 
-    `input_folder` is the folder that the input names, or in which its glob begins. `is_above`
-    says whether `look` searches outside of that folder.
+    `input_folder` is the folder that the input names, or in which its glob begins.
+    `may_be_refused` says that the user needs no rights there, as above that folder.
     """
     try:
         return look()
     except (JobError, OSError) as error:
-        if _is_refusal(error) and (is_above or is_web(input_folder)):
+        if _is_refusal(error) and (may_be_refused or is_web(input_folder)):
             return None
         if not is_web(input_folder) or is_partition(input_folder):
             raise

@@ -12,6 +12,7 @@ from dynamo.files.paths import parents
 from dynamo.files.publishing import Markers, marked, outputs_of
 from dynamo.store import Reading, Store
 from mapreduce.data.formats.ranges import READ_ON_BYTES
+from mapreduce.data.inputs.delta_log import tables_among
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.data.locations import is_open_file
@@ -77,6 +78,10 @@ class StoreSource:
     def names_in(self, folder: str) -> list[str] | None:
         keys = self._store.list(folder, delimiter="/")
         return [key.removeprefix(folder).rstrip("/") for key in keys] or None
+
+    def folders_with_logs(self, folder: str) -> set[str]:
+        """Return the folders that contain a Delta table's log, among `folder` and all below it."""
+        return tables_among(self._store.list(folder))
 
     def prepare(self, slices: Sequence[Slice]) -> None:
         slices = [part for part in slices if uploads.is_stored(part.missing)]

@@ -2,14 +2,14 @@
 
 import functools
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 import mapreduce.data.inputs.probes as probes
 from mapreduce.data import remote
-from mapreduce.data.inputs.delta_log import LOG
+from mapreduce.data.inputs.delta_log import tables_among
 from mapreduce.data.inputs.local_walk import WalkedFile, files_below
 from mapreduce.data.inputs.naming import may_name, select, split_glob
 from mapreduce.data.inputs.publishing import (
@@ -34,7 +34,7 @@ class Listing(NamedTuple):
 
     files: dict[str, tuple[str, Info]]
     """Maps each `InputFile.name` to the file's path in the file system, and its info."""
-    with_logs: frozenset[str] = frozenset()
+    with_logs: Collection[str] = ()
     """The folders in which a Delta table's log was seen. Empty for the local disk."""
 
 
@@ -91,7 +91,10 @@ def _listing(fs: FileSystem, inside: str, url: str) -> Listing:
     check_listing(folder.rstrip("/"), by_name, pattern)
     _check_above(fs, folder.rstrip("/"))
     names = select(url, by_name, unquote(pattern) if is_http else pattern)
-    return Listing({name: _with_size(fs, *by_name[name]) for name in names}, _with_logs(entries))
+    files = {name: _with_size(fs, *by_name[name]) for name in names}
+    # A link that is named like a log may lead to a folder.
+    paths = (f"{path}/" if info["type"] == "link" else path for path, info in entries.items())
+    return Listing(files, tables_among(paths))
 
 
 def _local_listing(fs: FileSystem, root: Path, pattern: str, url: str) -> Listing:
@@ -114,21 +117,14 @@ def _is_literal(fs: FileSystem, path: str) -> bool:
             raise
 
     # If access is refused, the listing of the glob's folder still has to succeed.
-    return bool(probes.probe(look, path.rpartition("/")[0], is_above=True))
+    return bool(probes.probe(look, path.rpartition("/")[0], may_be_refused=True))
 
 
 def _check_above(fs: FileSystem, folder: str) -> None:
     def exists(marker: str) -> bool:
-        return bool(probes.probe(lambda: lookups.exists(fs, marker), folder, is_above=True))
+        return bool(probes.probe(lambda: lookups.exists(fs, marker), folder, may_be_refused=True))
 
     check_above(re.sub("%3[Dd]", "=", folder) if remote.is_http(fs) else folder, exists)
-
-
-def _with_logs(entries: dict[str, Info]) -> frozenset[str]:
-    """Return the folders that contain a Delta table's log, according to a listing."""
-    candidates = ((path, info) for path, info in entries.items() if LOG in path)
-    paths = (path if info["type"] == "file" else f"{path}/" for path, info in candidates)
-    return frozenset(path[: path.rindex(f"/{LOG}/") + 1] for path in paths if f"/{LOG}/" in path)
 
 
 def _marks_folder(fs: FileSystem, path: str, info: Info) -> bool:

@@ -47,15 +47,23 @@ class UrlOutput(TreeOutput):
     def occupied(self) -> bool:
         self._check_name()
         with remote.job_errors(self._url, "looked up", "the output "):
-            return bool(self._list()) or lookups.is_file(self._fs, self._root)
+            return bool(self._list()) or self._is_file()
 
     def entries(self) -> list[str]:
         self._check_name()
         with remote.job_errors(self._url, "looked up", "the output "):
             if not (entries := self._list()):
-                return [self._url] if lookups.is_file(self._fs, self._root) else []
+                return [self._url] if self._is_file() else []
         names = (entry["name"].rstrip("/").rpartition("/")[2] for entry in entries)
         return [*self.names(), *(name for name in names if "=" not in name)]
+
+    def _is_file(self) -> bool:
+        try:
+            return lookups.is_file(self._fs, self._root)
+        except PermissionError:
+            if self._has_buckets:  # the user's rights may cover only the keys below the folder
+                return False
+            raise
 
     def _check_name(self) -> None:
         if _WILDCARD.search(self._root):

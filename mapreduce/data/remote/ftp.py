@@ -21,7 +21,8 @@ class FtpLogin(Login):
     def info(self, path: str, **_: Any) -> dict[str, Any]:
         if path == "/":
             return {"name": path, "size": 0, "type": "directory"}
-        if file := self._request(path, lambda fs: ftp_listings.file_entry(fs.ftp, path)):
+        file = self._request(path, lambda connection: ftp_listings.file_entry(connection.ftp, path))
+        if file:
             return file
         for entry in self.ls(posixpath.dirname(path)):
             if entry["name"] == path:
@@ -43,7 +44,7 @@ class FtpLogin(Login):
         connection.ftp.close()
 
     def _is_refusal(self, connection: Connection, error: BaseException) -> bool:
-        return isinstance(error, ftplib.error_perm)
+        return _is_refusal(error)
 
     def _refusal(self, connection: Connection, error: BaseException, path: str) -> OSError:
         return _refusal(connection, error, path)
@@ -105,11 +106,18 @@ class _Download(Download):
             raise ConnectionError(f"the transfer of {self._path!r} broke off: {error}") from error
 
 
+def _is_refusal(error: BaseException) -> bool:
+    """Return whether the server's reply may mean that a path is missing or forbidden."""
+    # ProFTPD answers 450, a temporary error, if it is asked to list a missing folder.
+    is_unavailable = isinstance(error, ftplib.error_temp) and str(error).startswith("450")
+    return is_unavailable or isinstance(error, ftplib.error_perm)
+
+
 def _refusal(connection: Connection, error: BaseException, path: str) -> OSError:
     """Convert an FTP error to `OSError`, checking whether the file is missing or forbidden."""
     message = f"the server refused {path!r}: {error}"
     try:
-        if _is_missing(connection.ftp, path):  # the reply code is 550 in both cases
+        if _is_missing(connection.ftp, path):  # the reply code is the same in both cases
             return _missing(path)
     except ftplib.all_errors as failure:
         connection.ftp.close()  # a late reply would answer the next request
@@ -124,7 +132,9 @@ def _is_missing(client: ftplib.FTP, path: str) -> bool:
     folder = posixpath.dirname(path)
     try:
         return all(entry["name"] != path for entry in ftp_listings.entries_in(client, folder))
-    except ftplib.error_perm:
+    except ftplib.Error as error:
+        if not _is_refusal(error):
+            raise
         return _is_missing(client, folder)
 
 

@@ -327,4 +327,4 @@ def _noting_local_inputs(spec: JobSpec) -> Iterator[None]:
 
 
 def _is_local(path: str) -> bool:
-    return lookup.exists(Path(path)) or any(Path("/").glob(path.lstrip("/")))
+    return lookup.is_visible(path) or any(Path("/").glob(path.lstrip("/")))

@@ -81,7 +81,7 @@ def _default_configuration(key: LocalPath | None) -> ClusterConfig:
     try:
         config = _loaded(DEFAULT_FILE, key)
     except ConfigError:
-        if not named or lookup.lexists(DEFAULT_FILE):
+        if not named or lookup.is_visible(DEFAULT_FILE):
             raise
         check_environment_path()
         return _loaded(named, key)
@@ -96,7 +96,7 @@ def _default_configuration(key: LocalPath | None) -> ClusterConfig:
 
 def _loaded(path: LocalPath, key: LocalPath | None) -> ClusterConfig:
     file = Path(path)
-    if not lookup.is_file(file) or not os.access(file, os.R_OK):
+    if not os.access(file, os.R_OK) or not lookup.is_file(file):
         return load_for_client(path, key)
     return _parsed(file, file.parent.resolve(), file.read_bytes())
 

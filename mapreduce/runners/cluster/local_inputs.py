@@ -57,8 +57,9 @@ def _is_local(path: str, is_in_store: Callable[[str], bool]) -> bool:
         raise RequestError(
             f"{path!r} can be read only once: store it first, as in `dynamo put - /input.txt`"
         )
-    is_here = lookup.lexists(path) or any(glob.iglob(path, recursive=True))  # noqa: PTH207
     is_there = path.startswith("/") and is_in_store(path)
+    exists = lookup.is_visible if is_there else lookup.lexists
+    is_here = exists(path) or any(glob.iglob(path, recursive=True))  # noqa: PTH207
     if is_here and is_there:
         raise RequestError(
             f"{path!r} is on this machine and in the store: write {os.path.relpath(path)!r} for "

@@ -1,6 +1,8 @@
 """The search for logs and markers breaks no job on plain files, and misses no log that was seen."""
 
+import io
 from contextlib import contextmanager
+from pathlib import Path
 from urllib.parse import unquote
 
 import pyarrow as pa
@@ -8,10 +10,11 @@ import pyarrow.parquet as pq
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.data import inputs
 from mapreduce.errors import JobError
 from tests.integration.storage import storages
 from tests.mapreduce import logins
-from tests.mapreduce.data.inputs.places import WithRanges, served
+from tests.mapreduce.data.inputs.places import StorePlace, WithRanges, served
 
 deltalake = pytest.importorskip("deltalake")
 
@@ -120,3 +123,50 @@ def test_s3_user_needs_no_rights_above_a_partition(folder):
         _, url = storage.copy_of(folder / "plain")
         storage.fails = lambda request: "day=mon" not in unquote(request)
         assert ids_in(f"{url}/day=mon/") == [1, 2]
+
+
+def test_s3_user_needs_no_rights_on_the_key_of_the_output_folder(folder):
+    with storages.bucket(folder, "403 AccessDenied") as storage:
+        url = f"{storage.address}/out"
+        storage.fails = lambda request: request.startswith("HEAD") and request.endswith("/out")
+        for options in {}, {"overwrite": True}:
+            Dataset.from_items([{"id": 1}]).write(
+                url, format="jsonlines", **options, runner="inline"
+            )
+        assert ids_in(f"{url}/") == [1]
+
+
+def test_ftp_server_that_answers_450_for_a_missing_folder_can_be_read_and_written(folder):
+    class Handler(logins.FTPHandler):
+        def process_command(self, command, *arguments, **options):
+            if command == "LIST" and not Path(arguments[0]).exists():
+                return self.respond("450 No such file or directory.")
+            return super().process_command(command, *arguments, **options)
+
+    with logins.ftp_server(Handler) as server:
+        rows = Dataset.read(f"{server.address}{folder}/plain/day=mon")
+        rows.write(f"{server.address}{folder}/new/out", format="jsonlines", runner="inline")
+    assert ids_in(folder / "new/out") == [1, 2]
+
+
+def test_log_is_found_on_a_web_server_whose_pages_omit_it(folder):
+    class Handler(WithRanges):
+        def list_directory(self, path):
+            page = super().list_directory(path).read()
+            return io.BytesIO(page.replace(b'href="_delta_log/"', b'name="_delta_log/"'))
+
+    (folder / "lake").mkdir()
+    (folder / "delta").rename(folder / "lake/delta")
+    with served(Handler, folder) as address:
+        assert ids_in(f"{address}/lake/") == ids_in(f"{address}/lake/*/*/*.parquet") == [1]
+
+
+def test_search_in_the_store_reaches_hidden_folders_and_ignores_other_commits(folder):
+    place = StorePlace()
+    place.put("report/_PUBLISHING", b"")
+    for path in filter(Path.is_file, (folder / "delta").rglob("*")):
+        place.put(f"2024/_raw/{path.relative_to(folder / 'delta')}", path.read_bytes())
+    spec = inputs.InputSpec(place.path("20*/_raw/*/*.parquet"), "parquet")
+    [file] = inputs.find("store", spec, place.store, None, task_per_file=False)
+    [current] = deltalake.DeltaTable(folder / "delta").file_uris()
+    assert Path(file.path).name == Path(current).name
