@@ -186,9 +186,9 @@ def coalesce(
 def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     """Return a value that is equal for operations that may share a batch, or None to send alone."""
     request = operation.request
-    if operation.has_many_keys or operation.keeps_time or not isinstance(request, Put | Get):
+    if not isinstance(request, (Put, Get)) or request.round:
         return None
-    if request.round:
+    if operation.has_many_keys or operation.keeps_time:
         return None
     common = operation.name, operation.timeout_s, operation.is_strict, operation.traffic
     if isinstance(request, Get):
@@ -197,10 +197,10 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     if item.context is not None or request.condition or len(item.value or b"") > SMALL_BYTES:
         return None
     kind = request.durable, request.expires_at, request.ephemeral, request.first_try
-    owners = frozenset(ring.preference_list(request.key, min(request.n or n, n)))
+    owners = frozenset(ring.preference_list(item.key, min(request.n or n, n)))
     # The timestamp of another key's put could move a followed put past the write that follows it.
     # And a timestamp that is ahead of the clock must not spread to other keys.
-    only_key = request.key if operation.is_ahead or operation.is_followed else None
+    only_key = item.key if operation.is_ahead or operation.is_followed else None
     return *common, owners, request.n, request.w, kind, only_key
 
 

@@ -384,24 +384,25 @@ class Client(Store):
     def _begin_write(
         self, key: str, value: bytes | None, options: PutOptions, is_async: bool = False
     ) -> RemoteResult[Written]:
+        session = self._sessions.here()
         orders = NO_ORDERS
         if _is_blind(options):
-            order = self._sessions.here().put_order
+            order = session.put_order
             orders = order.for_async_put(key) if is_async else order.for_awaited_write([key])
         began_at = time.monotonic()
-        request = self._put_request({key: value}, [key], options, _time_of(options))
-        name = "delete" if value is None else "put"
-        return self._begin(
-            name,
-            [(key, request)],
-            options.timeout_s,
-            lambda done: next(_written(_only(done))),
-            traffic.of_key(key, self._in_task),
+        write = Operation(
+            "delete" if value is None else "put",
+            key,
+            self._put_request({key: value}, [key], options, _time_of(options)),
+            self._limit_s(options.timeout_s),
             began_at,
             bool(options.written_at),
-            is_async,
-            orders,
-        ).future
+            bool(options.timeout_s) or self._is_strict,
+            traffic.of_key(key, self._in_task),
+        )
+        write.orders = orders
+        call = Call([write], lambda done: next(_written(_only(done))), is_async, self)
+        return self._dispatch(call, session).future
 
     def _read(self, key: str, options: ReadOptions) -> Reading:
         return self._begin_read(key, options).result()
@@ -649,8 +650,8 @@ class Client(Store):
     def _limit_s(self, timeout_s: float | None) -> float:
         return check_timeout("timeout_s", timeout_s) or self._timeout_s
 
-    def _dispatch(self, call: Call[Result]) -> Call[Result]:
-        session = self._sessions.here()
+    def _dispatch(self, call: Call[Result], session: Session | None = None) -> Call[Result]:
+        session = session or self._sessions.here()
         if not call.is_async:
             session.hub.check_may_wait()
         session.hub.post(partial(session.router.dispatch, call))

@@ -14,7 +14,7 @@ with newer puts, and when it is rewritten after it has met a newer write
 No write waits for an earlier one.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from heapq import heappop, heappush
 from threading import RLock
 from weakref import WeakValueDictionary
@@ -31,22 +31,32 @@ class KeyOrder:
     Each write has a *turn*, a number that is higher for later writes.
     """
 
-    __slots__ = ("__weakref__", "_running", "_stored", "_waiting", "last_turn", "latest_at")
+    __slots__ = (
+        "__weakref__",
+        "_running",
+        "_stored_reply",
+        "_stored_turn",
+        "_waiting",
+        "last_turn",
+        "latest_at",
+    )
 
     def __init__(self) -> None:
         self.last_turn = 0
         self.latest_at = 0.0
         """The timestamp that the next write must exceed."""
         self._running = 0
-        self._stored: tuple[int, PutReply | None] = 0, None
-        """The turn of the last write that has succeeded, and its reply."""
-        self._waiting: list[int] = []
-        """A heap of the turns of the puts that wait for a later write."""
+        self._stored_turn = 0
+        """The turn of the last write that has succeeded."""
+        self._stored_reply: PutReply | None = None
+        self._waiting: list[int] | None = None
+        """A heap of the turns of the puts that wait for a later write. Few orders need one."""
 
     def begin(self, turn: int, written_at: float) -> None:
+        """Record a new write, whose timestamp exceeds `latest_at`."""
         self._running += 1
         self.last_turn = turn
-        self.note(written_at)
+        self.latest_at = written_at
 
     def note(self, written_at: float) -> None:
         """Make all further writes later than this timestamp."""
@@ -55,22 +65,25 @@ class KeyOrder:
 
     def wait(self, turn: int) -> None:
         """Make a followed put depend on the later writes. Call `end` for the put next."""
+        self._waiting = self._waiting or []
         heappush(self._waiting, turn)
 
-    def end(self, turn: int, reply: PutReply | None) -> Iterator[tuple[int, PutReply | None]]:
+    def end(self, turn: int, reply: PutReply | None) -> list[tuple[int, PutReply | None]]:
         """Record the reply to a successful write, or None for any other end.
 
-        Yields:
+        Returns:
             The turn of each waiting put that is now decided, with the reply to the later write
             that has replaced it, or with None if no such write is left.
         """
         self._running -= 1
-        if reply is not None and turn > self._stored[0]:
-            self._stored = turn, reply
-        while self._waiting and self._waiting[0] < self._stored[0]:
-            yield heappop(self._waiting), self._stored[1]
-        while self._waiting and not self._running:
-            yield heappop(self._waiting), None
+        if reply is not None and turn > self._stored_turn:
+            self._stored_turn = turn
+            self._stored_reply = reply
+        decided: list[tuple[int, PutReply | None]] = []
+        while self._waiting and (self._waiting[0] < self._stored_turn or not self._running):
+            waiting = heappop(self._waiting)
+            decided.append((waiting, self._stored_reply if waiting < self._stored_turn else None))
+        return decided
 
 
 class PutOrder:

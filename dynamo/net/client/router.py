@@ -288,7 +288,8 @@ class Router:
     def _end_turn(self, write: Operation, outcome: Outcome) -> None:
         """Complete a write and the puts that waited for it, or let it wait for a later write."""
         orders = write.orders
-        if write.is_followed and isinstance(error := share_of(outcome, write.key), OutcomeUnknown):
+        error = share_of(outcome, write.key)
+        if isinstance(error, OutcomeUnknown) and write.is_followed:
             write.await_follower(error)
             self._open[write.turn] = write
         else:

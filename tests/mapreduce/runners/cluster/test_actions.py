@@ -104,9 +104,9 @@ def test_each_job_has_its_own_process_which_ends_with_it(cluster):
 
 def test_action_that_prints_nothing_needs_five_requests(ini, monkeypatch):
     kept, requests = connections.kept(ini), []
-    begin, call = kept.store._begin, kept.master._call
+    dispatch, call = kept.store._dispatch, kept.master._call
     monkeypatch.setattr(
-        kept.store, "_begin", lambda *a, **k: requests.append(a[0]) or begin(*a, **k)
+        kept.store, "_dispatch", lambda *a: requests.append(a[0].operations[0].name) or dispatch(*a)
     )
     monkeypatch.setattr(kept.master, "_call", lambda *a: requests.append(a[0]) or call(*a))
     result = WORDS.to_job().run(cluster=ini)

@@ -292,7 +292,7 @@ def test_a_program_with_another_python_is_refused_before_any_upload(cluster, tmp
     monkeypatch.setattr(loading, "PYTHON", "3.1")
     monkeypatch.chdir(tmp_path)
     Path("local.txt").write_text("to be\n")
-    monkeypatch.setattr(cluster.store, "_begin", lambda *args: pytest.fail("it has used the store"))
+    monkeypatch.setattr(cluster.store, "_dispatch", lambda *_: pytest.fail("it has used the store"))
     job = Job("foreign", mapper=Words, reducer=Sum, files=["local.txt"])
     with pytest.raises(JobError, match=rf"by Python 3\.1, .*run the program with Python {theirs},"):
         cluster.submit(job, "local.txt")
