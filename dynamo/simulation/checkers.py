@@ -40,9 +40,11 @@ def check(
         gets = [op for op in history.of_kind("get") if op.key == key and op.succeeded]
         violations += invented_values(key, writes, gets, copies[key])
         violations += lost_writes(key, writes, gets, owners[key], w)
-        violations += resurrected(key, writes, gets, owners[key], w)
-        violations += read_again(key, writes, gets, owners[key], w)
+        if key not in history.may_return:
+            violations += resurrected(key, writes, gets, owners[key], w)
+            violations += read_again(key, writes, gets, owners[key], w)
         violations += written_twice(key, writes, gets)
+        violations += reordered_puts(key, writes)
         violations += false_siblings(key, writes, gets)
         violations += differing_copies(key, copies[key])
     violations += wrong_lists(history, owners, w)
@@ -211,6 +213,16 @@ def written_twice(key: str, writes: Writes, gets: Iterable[Operation]) -> Iterat
         if version.written_at != writes.all[number].written_at:
             text = f"{get} shows {version}, but {writes.all[number]} got a later time"
             yield Violation("written twice", key, text)
+
+
+def reordered_puts(key: str, writes: Writes) -> Iterator[Violation]:
+    """Check that a blind write is later than its client's unfinished puts, so that it wins."""
+    for number, put in enumerate(writes.all):
+        for later in () if put.is_awaited else writes.all[number + 1 :]:
+            is_follower = later.client == put.client and later.is_blind
+            overlaps = later.began_at < (put.ended_at or math.inf)
+            if is_follower and overlaps and later.written_at <= put.written_at:
+                yield Violation("reordered put", key, f"{put} has a later time than {later}")
 
 
 def _versions_read(

@@ -16,16 +16,17 @@ from dynamo.disk.contract import (
     owner_and_key_of_hint,
     tombstone_key,
 )
+from dynamo.protocol.messages import Envelope, StoreCopies
 from dynamo.simulation.network import Way, both_ways
-from dynamo.simulation.plan import stream
+from dynamo.simulation.plan import MAX_PARTITIONS, stream
 from dynamo.simulation.slow_links import SlowLink
-from dynamo.simulation.world import PARTITIONS, Machine, World, siblings_in
-from dynamo.values.versions import Siblings, reconcile
+from dynamo.simulation.world import Machine, World, siblings_in
+from dynamo.values.versions import Siblings, is_ephemeral, knows, reconcile
 
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
 """The offsets by which a `clock_jumps` fault may put a machine's wall clock wrong."""
 
-TOMBSTONES = (tombstone_key(0, ""), tombstone_key(PARTITIONS, ""))
+TOMBSTONES = (tombstone_key(0, ""), tombstone_key(MAX_PARTITIONS, ""))
 """Start and stop of a scan over the tombstone index."""
 
 Snapshot = dict[bytes, bytes]
@@ -67,6 +68,17 @@ class Faults:
             "absent_disks": self._unmount,
             "lost_domains": self._lose_domain,
         }
+        for name in world.plan.client_names[: world.plan.slow_clients]:
+            self._slow_client(name)
+        self._uncut = set(self._names)
+        """The machines whose handoff has not been cut yet."""
+        self._handoff_random = stream(world.plan.seed, "cut_handoffs")
+        if world.plan.cut_handoffs:
+            world.network.before_request = self._cut_handoff
+        self._early_disks: dict[str, Snapshot] = {}
+        """The disks' contents halfway through the faults, for `lose_records`."""
+        if world.plan.late_losses:
+            self._after(world.plan.faults_last_s / 2, self._keep_early_disks)
         for kind, inject in kinds.items():
             random = stream(world.plan.seed, kind)
             for _ in range(getattr(world.plan, kind)):
@@ -125,7 +137,25 @@ class Faults:
     # Network partitions ---------------------------------------------------------------------------
 
     def _cut(self, random: Random) -> None:
-        name = random.choice(self._names)
+        self._cut_off(random.choice(self._names), random)
+
+    def _cut_handoff(self, request: Envelope) -> None:
+        """Cut off a former owner that hands off an ephemeral copy, which is often the only one.
+
+        This continues after `end`, because most membership changes are completed later.
+        """
+        message = request.message
+        if not (
+            request.sender in self._uncut and isinstance(message, StoreCopies) and message.copies
+        ):
+            return
+        key, stored = message.copies[0]
+        is_former_owner = request.sender not in self._world.owners(key)
+        if is_former_owner and not message.written_at and is_ephemeral(siblings_in(stored)):
+            self._uncut.remove(request.sender)
+            self._cut_off(request.sender, self._handoff_random)
+
+    def _cut_off(self, name: str, random: Random) -> None:
         others = [other for other in self._world.network.receivers if other != name]
         self._block(name, "is cut off", both_ways([name], others), random)
 
@@ -172,6 +202,16 @@ class Faults:
             machine.note("has a fast link again")
 
         self._end_after(random.uniform(0.5, 3.0), restore)
+
+    def _slow_client(self, name: str) -> None:
+        """Give a client a slow link for as long as faults last."""
+        links = self._world.network.slow_links
+        links[name] = SlowLink(name, stream(self._world.plan.seed, name).choice((600, 2_000)), 0.0)
+
+        def restore() -> None:
+            del links[name]
+
+        self._active[next(self._ids)] = restore
 
     def _slow_down(self, random: Random) -> None:
         machine = self._any_machine(random)
@@ -259,6 +299,37 @@ class Faults:
         if self._losses.may_lose(machine.name, lost) and self._losses.unsound() <= {machine.name}:
             self._losses.lose(machine.name, lost)
             self._swap_disk(machine, snapshot, random.random(), "gets an old copy of its disk")
+
+    def _keep_early_disks(self) -> None:
+        self._early_disks = {name: m.disk.snapshot() for name, m in self._world.machines.items()}
+        for machine in self._world.machines.values():  # a later start makes an old disk detectable
+            self._stop(machine, 0.01)
+
+    def lose_records(self) -> None:
+        """Erase a member's disk, flip bits on it, or set it back, in a cluster that has settled.
+
+        An old disk may bring back the values whose tombstones have been reaped. The other losses
+        must bring back nothing.
+        """
+        world = self._world
+        random = stream(world.plan.seed, "late_losses")
+        machine = world.machines[random.choice(world.cluster.ring_state.live)]
+        disk = random.choice((None, {}, self._early_disks[machine.name]))
+        if self._losses.unsound() or len(world.cluster.ring_state.live) < 3:
+            return
+        if disk is None or not world.would_detect_old_disk(machine, disk):
+            for disk_key, stored in list(stored_copies(machine.disk).items())[::3]:
+                machine.disk.flip_bit(disk_key, random.randrange(8 * len(stored)))
+            machine.note("has corrupt records")
+            return
+        old_disk = MemoryDisk()
+        old_disk.restore(disk)
+        for disk_key, stored in stored_copies(old_disk).items():
+            key = key_of(disk_key)
+            context = reconcile(world.stored_copies(key).values()).context
+            if not all(knows(context, version) for version in siblings_in(stored).versions):
+                world.history.may_return.add(key)
+        self._swap_disk(machine, disk, 0.1, "gets an old disk" if disk else "loses its disk")
 
     def _swap_disk(self, machine: Machine, disk: Snapshot, for_s: float, note: str) -> Snapshot:
         """Stop a machine for `for_s`, replace its disk's contents, and return the old contents."""

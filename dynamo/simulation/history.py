@@ -37,11 +37,15 @@ class Operation:
     limit: int = 1000
     """The maximum number of keys in each page of a listing."""
     with_neighbour: bool = False
-    """Whether the request also carries a second key with the same owners, to exercise batches."""
+    """Whether the client uses a second key with the same owners at once, to exercise batches."""
+    is_awaited: bool = True
+    """Whether the client waits for the operation. A put that it does not wait for must be blind."""
+    has_waited: bool = False
+    """Whether the outcome of a put depended on its client's later writes of the key."""
     is_direct: bool = False
-    """Whether a get asks R owners directly. It is cleared if a coordinator has to take over."""
+    """Whether a get's last request went to R owners directly, without a coordinator."""
     at_node: str = ""
-    """The node to send the request to, or "" to choose at random."""
+    """The only node that the client can reach, or "" to let the client choose."""
     client: str = ""
     number: int = 0
     written_at: float = 0.0
@@ -54,7 +58,7 @@ class Operation:
     ended_at: float | None = None
     succeeded: bool = False
     refusal: ErrorReason | None = None
-    """The reason if a node answered with an error."""
+    """`CONFLICT` if a node has refused a conditional put."""
     nodes: tuple[str, ...] = ()
     """The nodes that had stored the write when it was acknowledged."""
     lists: tuple[tuple[str, ...], ...] = ()
@@ -161,6 +165,8 @@ class History:
     A context remembers only the latest `MARKS` writes. These writes arrived after at least
     that many newer writes, or arrived again after more than that many others.
     """
+    may_return: set[str] = field(default_factory=set)
+    """The keys whose deleted values may come back, because an old disk outlived the tombstones."""
     crashed_at: list[float] = field(default_factory=list)
     changed_at: list[float] = field(default_factory=list)
     """When membership changes were committed."""
@@ -186,6 +192,14 @@ class History:
         operation.earlier_times += (operation.written_at,)
         self._stamp(operation, put.written_at)
         return msgspec.structs.replace(put, written_at=operation.written_at)
+
+    def move(self, operation: Operation, written_at: float) -> None:
+        """Record that a write is sent with this timestamp, which may be a new one."""
+        if written_at > operation.written_at:
+            operation.overtaken = False
+            operation.earlier_times += (operation.written_at,)
+            operation.written_at = written_at
+            self._stamps.add(written_at)
 
     def _stamp(self, operation: Operation, written_at: float) -> None:
         while written_at in self._stamps:

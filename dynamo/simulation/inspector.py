@@ -19,7 +19,8 @@ from dynamo.protocol.messages import (
     Round,
 )
 from dynamo.simulation.caller import Caller
-from dynamo.simulation.world import PARTITIONS, World
+from dynamo.simulation.plan import MAX_PARTITIONS
+from dynamo.simulation.world import World
 from dynamo.simulation.writes import Violation
 from dynamo.values.ring import ACCEPTED
 
@@ -36,7 +37,7 @@ INVALID_REQUESTS: tuple[tuple[type, dict[str, object]], ...] = (
     (Get, {"keys": ("key1",), "round": Round(-1, 0, 0, 1.0)}),
     (ListKeys, {"prefix": "", "after": "", "limit": 0}),
     (ListKeys, {"prefix": "", "after": "", "limit": 1, "r": 100}),
-    (ListKeys, {"prefix": "", "after": "", "limit": 1, "partition": PARTITIONS}),
+    (ListKeys, {"prefix": "", "after": "", "limit": 1, "partition": MAX_PARTITIONS}),
     (DropCorrupt, {"key": "never written"}),
     (DropEphemeral, {"prefix": ""}),
 )

@@ -112,9 +112,12 @@ class Network:
         self._unchecked: dict[Way, dict[int, Envelope]] = {}
         """The unanswered requests that `_check` may report as lost, by direction and request id."""
         self.slow_links: dict[str, SlowLink] = {}
-        """The slow link of each machine that has one. Traffic with clients is never slowed."""
+        """The slow links, by owner. A machine's delays its peers, and a client's its replies."""
+        self._replies_arrive_at: dict[Call, float] = {}
         self._on_slow_links: Counter[Call] = Counter()
         """For each request, how many of its copies and replies are in transit on slow links."""
+        self.before_request: Callable[[Envelope], None] = lambda request: None
+        """Called with each request of a machine, so that a fault can strike at a chosen moment."""
         self.calm = False
         """Whether faults have ended, so that no more messages are lost, duplicated or held up."""
         self._blocked: Counter[Way] = Counter()
@@ -140,6 +143,7 @@ class Network:
                 return  # a real link does not resend a request that the receiver is handling
             if self._on_slow_links and call_of(envelope) in self._on_slow_links:
                 return  # a real link does not resend while the request or reply is in transit
+            self.before_request(envelope)
             self._watch(envelope)
         if self._blocked and (envelope.sender, envelope.receiver) in self._blocked:
             self._end(self._clock.now, envelope, "cut off")
@@ -159,10 +163,14 @@ class Network:
             delay_s += link.carry(envelope, self._clock.now)
             self._on_slow_links[call_of(envelope)] += 1
             self._move(call_of(envelope), delay_s)
+            if not isinstance(envelope.message, Request | Progress):
+                self._replies_arrive_at[call_of(envelope)] = self._clock.now + delay_s
         self._clock.after(delay_s, self._arrive, self._clock.now, envelope)
 
     def _slow_link_of(self, envelope: Envelope) -> SlowLink | None:
-        if envelope.sender not in self.machines or envelope.receiver not in self.machines:
+        if envelope.receiver not in self.machines:
+            return self.slow_links.get(envelope.receiver)
+        if envelope.sender not in self.machines:
             return None
         return self.slow_links.get(envelope.sender) or self.slow_links.get(envelope.receiver)
 
@@ -181,7 +189,7 @@ class Network:
 
     def _report_progress(self, call: Call, left_s: float) -> None:
         requester, responder, id = call
-        if self._is_answering((requester, responder)):
+        if self.is_answering((requester, responder)):
             self.receivers[requester](Envelope(responder, requester, Progress(id)))
         self._move(call, left_s)
 
@@ -211,11 +219,22 @@ class Network:
 
     def _check(self, way: Way) -> None:
         requests = self._unchecked.pop(way)
-        if not self._is_answering(way):
+        if not self.is_answering(way):
             for request in requests.values():
                 self._lose(request)
 
-    def _is_answering(self, way: Way) -> bool:
+    def is_arriving(self, call: Call) -> bool:
+        """Return whether the reply to a request is moving over a slow link."""
+        return self._clock.now < self._replies_arrive_at.get(call, 0.0)
+
+    def is_under_way(self, request: Envelope) -> bool:
+        """Return whether a real link would see that `request` may still be answered."""
+        is_moving = call_of(request) in self._on_slow_links
+        is_alive = is_moving or self.machines[request.receiver].works_on(request)
+        return is_alive and self.is_answering((request.sender, request.receiver))
+
+    def is_answering(self, way: Way) -> bool:
+        """Return whether the receiver's node runs, and both directions are open."""
         sender, receiver = way
         is_cut = self._blocked and (way in self._blocked or (receiver, sender) in self._blocked)
         return not is_cut and self.machines[receiver].answers()

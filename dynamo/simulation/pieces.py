@@ -19,7 +19,7 @@ TTL_S = 1e9
 
 
 class Pieces:
-    """Writes `plan.pieces` pieces under each of the two prefixes while faults are injected."""
+    """Makes `plan.pieces` puts under each of the two prefixes while faults are injected."""
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -33,17 +33,17 @@ class Pieces:
             )
 
     def _work(self, number: int) -> None:
-        self._puts[f"{KEPT}{number}"] = self._put(f"{KEPT}{number}")
-        self._put(f"{DROPPED}{number}")
+        kept = [f"{KEPT}{{{number}}}{letter}" for letter in "abc"]  # a batch in one partition
+        self._puts |= dict.fromkeys(kept, self._put(kept))
+        self._put([f"{DROPPED}{number}"])
         if self._random.random() < 0.3:
             self._caller.send(self._random.choice(self._world.running), DropEphemeral, DROPPED)
 
-    def _put(self, key: str) -> int:
+    def _put(self, keys: list[str]) -> int:
         wall = self._world.wall
         options = {"n": 1, "ephemeral": True, "expires_at": wall + TTL_S}
-        return self._caller.send(
-            self._world.owners(key)[0], Put, (Item(key, b"1"),), wall, **options
-        )
+        items = tuple([Item(key, b"1") for key in keys])
+        return self._caller.send(self._world.owners(keys[0])[0], Put, items, wall, **options)
 
     def check(self) -> Iterator[Violation]:
         """Repeat the drop in the settled cluster, and check that exactly the kept pieces remain."""

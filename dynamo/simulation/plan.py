@@ -12,11 +12,13 @@ FAULTS = {
     "duplication": "envelopes arrive twice",
     "slow": "envelopes are delayed, so that later ones overtake them",
     "slow_links": "a machine reaches the others over a link with a low rate and a delay",
+    "slow_clients": "a client's link has such a low rate that a reply takes a while to arrive",
     "crashes": "a machine crashes and restarts; half of the time it loses writes without fsync",
     "restarts": "a machine stops in order, saves its hash trees, and starts again",
     "outages": "a machine is down long enough for the others to notice",
     "blackouts": "all machines crash at the same time",
     "cuts": "a node is cut off from all others",
+    "cut_handoffs": "a node is cut off just when it begins to hand off ephemeral copies",
     "splits": "the nodes are divided into two groups that can't reach each other",
     "one_way_cuts": "a node receives nothing from one or all others, but can send",
     "broken_links": "two nodes can't reach each other, but reach all others",
@@ -33,6 +35,7 @@ FAULTS = {
     "bad_blocks": "a range of one machine's copies, hints or indexes can't be read or scanned",
     "tiny_limits": "limits on hints, requests, queues, siblings and slices are soon reached",
     "old_disks": "a machine restarts with an old copy of its disk",
+    "late_losses": "after tombstones are reaped, a disk is erased, damaged or set back",
     "absent_disks": "several machines start with empty folders, and later get their disks back",
     "changes": "machines join, leave, are replaced or destroyed, or the layout changes",
     "lost_domains": "all machines of a host or zone lose their disks, or are destroyed",
@@ -40,6 +43,8 @@ FAULTS = {
     "careless": "writes ask for no fsync",
 }
 """A description of each kind of fault, by the name of the `Plan` field that sets its amount."""
+
+MAX_PARTITIONS = 16
 
 REAPING_EVERY = 25
 """One seed in this many reaps tombstones; the other runs are too short for that."""
@@ -61,6 +66,12 @@ TINY_LIMITS_EVERY = 4
 """One seed in this many has tiny limits."""
 BAD_BLOCKS_EVERY = 9
 """One seed in this many has corrupt blocks, unless it loses hosts or unmounts disks."""
+STREAMS_EVERY = 4
+"""One seed in this many has streams of puts and skewed clocks, unless it reaps tombstones."""
+SLOW_CLIENTS_EVERY = 6
+"""One seed in this many has a client with a slow link, unless it reaps tombstones."""
+LARGE_EVERY = 19
+"""One seed in this many has more than ten nodes, unless it reaps tombstones or loses hosts."""
 
 
 def stream(seed: int, name: str) -> Random:
@@ -98,7 +109,7 @@ class Plan:
     pause_s: float = 0.05
     """A client's mean pause between operations."""
     patience_s: float = 0.7
-    """How long a client waits for a node before it tries the next."""
+    """How long a client's link waits before it reports a request as lost."""
     loss: float = 0.0
     duplication: float = 0.0
     slow: float = 0.0
@@ -119,20 +130,26 @@ class Plan:
     """The fraction of puts that have a time to live."""
     conditional: float = 0.0
     """The fraction of puts that have a condition."""
-    direct_reads: float = 0.0
-    """The fraction of gets that are first sent directly to R owners."""
+    streams: float = 0.0
+    """The fraction of operations that follow a stream of unawaited puts."""
+    immediate_reads: bool = False
+    """Whether nodes answer reads of their own copies between steps and during commits."""
     scans: float = 0.0
     """The fraction of operations that scan a partition."""
     ephemeral_keys: int = 0
     """Number of additional keys with ephemeral values."""
     pieces: int = 0
     """The number of ephemeral values that must outlast the run; see `dynamo.simulation.pieces`."""
+    few_copies: int = 0
+    """The number of ordinary values with a lower `n`; see `dynamo.simulation.few_copies`."""
     inspections: int = 0
     """How often tools query a node; see `dynamo.simulation.inspector`."""
+    cut_handoffs: bool = False
     splits: int = 0
     one_way_cuts: int = 0
     broken_links: int = 0
     slow_links: int = 0
+    slow_clients: int = 0
     slowdowns: int = 0
     loads: int = 0
     pauses: int = 0
@@ -150,6 +167,7 @@ class Plan:
     inbox_limit: float = math.inf
     """The number of waiting envelopes at which a machine declines requests while faults last."""
     old_disks: int = 0
+    late_losses: int = 0
     absent_disks: int = 0
     changes: int = 0
     lost_domains: int = 0
@@ -197,7 +215,8 @@ class Plan:
         if seed % BAD_BLOCKS_EVERY == 0 and not (plan.lost_domains or plan.absent_disks):
             plan = plan.with_bad_blocks()
         pieces = 12 if plan.changes else 0
-        return replace(plan, direct_reads=0.4, scans=0.04, pieces=pieces, inspections=4)
+        plan = replace(plan, pieces=pieces, few_copies=pieces, cut_handoffs=pieces > 0)
+        return replace(plan, immediate_reads=True, scans=0.04, inspections=4)
 
     @classmethod
     def _with_brief_faults(cls, seed: int) -> "Plan":
@@ -205,7 +224,14 @@ class Plan:
         if seed % APPLICATION_EVERY == APPLICATION_EVERY - 1:
             plan = plan.with_application()
         if seed % REAPING_EVERY == 0:
-            return replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+            plan = replace(plan.soon_reaped(), fast_clocks=1, expiring=0.5, outages=2)
+            return replace(plan, late_losses=1).scrubbed()
+        if seed % STREAMS_EVERY == 3:
+            plan = replace(plan, streams=0.06, clock_skew_s=0.9)
+        if seed % SLOW_CLIENTS_EVERY == 2:
+            plan = replace(plan, slow_clients=1)
+        if seed % LARGE_EVERY == 8:
+            plan = replace(plan, nodes=stream(seed, "size").randint(11, 13))
         if seed % RESTARTS_EVERY == RESTARTS_EVERY - 1:
             plan = replace(plan, restarts=6)
         if seed % SLOW_LINKS_EVERY == SLOW_LINKS_EVERY - 1:
@@ -390,8 +416,12 @@ class Plan:
     @property
     def loses_data(self) -> bool:
         """Whether some fault destroys data that a disk has synced."""
-        damages = self.bit_flips or self.bad_blocks
+        damages = self.bit_flips or self.bad_blocks or self.late_losses
         return bool(damages or self.old_disks or self.absent_disks or self.lost_domains)
+
+    @property
+    def partitions(self) -> int:
+        return 8 if self.nodes <= 8 else MAX_PARTITIONS
 
     @property
     def node_names(self) -> list[str]:

@@ -16,7 +16,7 @@ from dynamo.protocol.cluster.gossip import load
 from dynamo.protocol.cluster.view import View
 from dynamo.protocol.messages import Envelope, ErrorReason, Progress, Put, Request
 from dynamo.protocol.node import Node, Step
-from dynamo.simulation import tree_checks
+from dynamo.simulation import read_checks, tree_checks
 from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.simulation.history import Clocks, History
 from dynamo.simulation.network import EVENT_LIMIT, Clock, Network, Note, Trace
@@ -25,7 +25,6 @@ from dynamo.simulation.writes import Violation
 from dynamo.values.cluster import ClusterState, initial_state
 from dynamo.values.versions import EMPTY, Siblings
 
-PARTITIONS = 8
 NEIGHBOURS = 16
 """The number of candidates that `neighbour_of` tries to find a second key with the same owners."""
 
@@ -239,13 +238,17 @@ class Machine:
 
     def _read_now(self, request: Envelope) -> bool:
         """Try to answer `request` without a step, even during a commit. Return True on success."""
-        if self.node is None or self._paused or not self._world.plan.direct_reads:
+        if self.node is None or self._paused or not self._world.plan.immediate_reads:
             return False
         is_overdue = self._watch and self._watch.is_overdue(self._now)
         if is_overdue or self._batching.random() < BATCHED_SHARE:
             return False
         reply = self.node.read_now(request, self._now, self._world.wall + self.wall_error_s)
         if reply is not None:
+            committing = self._committing.writes if self._committing else ()
+            self._world.violations += read_checks.check(
+                self.node, self.disk, committing, request.message, reply.message
+            )
             self.node.on_answered(request, reply.message, self._work_s, self._now)
             self.send([reply])
         return reply is not None
@@ -461,7 +464,7 @@ class World:
         node_type: NodeMaker = Node,
         machine_type: type[Machine] = Machine,
         network_type: NetworkMaker = Network,
-        partitions: int = PARTITIONS,
+        partitions: int = 0,
         event_limit: int = EVENT_LIMIT,
     ) -> None:
         self.plan = plan
@@ -470,10 +473,10 @@ class World:
         self.history = History(clocks=Clocks(EPOCH_S))
         self.wrong_trees: set[Violation] = set()
         self.violations: list[Violation] = []
-        """The violations that the workload has found during the run."""
+        """The violations that were found during the run."""
         self.network = network_type(self.clock, plan, self.trace)
         self._node_type = node_type
-        self._partitions = partitions
+        self._partitions = partitions or plan.partitions
         self._latest = self._initial = self._initial_state(plan.node_names)
         self.machines = {name: machine_type(name, self) for name in plan.machine_names}
         for name, machine in self.machines.items():

@@ -19,10 +19,10 @@ from dynamo.disk.contract import HINTS, owner_and_key_of_hint
 from dynamo.protocol.messages import CommitPlan, Envelope, Request, StageChange
 from dynamo.protocol.settings import Settings
 from dynamo.simulation import ladder
+from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.history import Operation
 from dynamo.simulation.network import Note, Passage
 from dynamo.simulation.plan import Plan
-from dynamo.simulation.workload import VirtualClient
 from dynamo.simulation.world import World
 from dynamo.values.cluster import Change, ChangeKind, Phase, RingState
 from dynamo.values.contexts import MARK

@@ -12,14 +12,15 @@ from typing import NamedTuple
 
 from dynamo.protocol.messages import CommitPlan, Condition, Envelope, GetTreeRootsReply, StageChange
 from dynamo.protocol.node import Node
+from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.faults import key_of, stored_copies
 from dynamo.simulation.history import Operation
 from dynamo.simulation.network import both_ways
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
-from dynamo.simulation.workload import REST_S, VirtualClient
+from dynamo.simulation.workload import REST_S
 from dynamo.simulation.world import Machine, World
-from dynamo.values.cluster import Change, ChangeKind, Phase
+from dynamo.values.cluster import Change, ChangeKind, Layout, Phase
 from dynamo.values.versions import NOTHING_SEEN
 
 KEY = "key1"
@@ -271,3 +272,24 @@ def a_write_follows_the_bootstrap(run: Director) -> None:
     run.get(reader.name, key)
     for machine in others:
         machine.resume()
+
+
+@schedule(keys=10, settings=replace(NO_ANTI_ENTROPY, r=0, w=0))
+def a_stale_owner_becomes_the_only_one(run: Director) -> None:
+    """Reduce N to 1 after n3 has missed all writes, and read from n3 as soon as it is alone."""
+    world, stale = run.world, run.machines["n3"]
+    stale.crash()
+    run.put_all("n1")
+    run.wait(5.0)
+    stale.start()
+    run.wait()
+    world.network.receivers["operator"] = lambda envelope: True
+    commit = CommitPlan(0, world.cluster.ring_state.ring_version, Layout(1, ()))
+    world.network.send(Envelope("operator", "n1", commit))
+    world.clock.run(until=lambda: stale.view.ring.replicas == 1)
+    ways = both_ways(["n3"], ["n1", "n2"])
+    world.network.block(ways)
+    for key in world.plan.key_names:
+        if world.owners(key) == ("n3",):
+            run.get("n3", key)
+    world.network.unblock(ways)

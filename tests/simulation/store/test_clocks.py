@@ -52,7 +52,8 @@ def test_rewriting_a_replaced_put_with_a_later_timestamp_is_detected(rule, monke
 
 
 def test_retried_put_disguised_as_a_first_try_is_detected(monkeypatch):
-    monkeypatch.setattr("dynamo.simulation.workload.repeated", lambda put: put)
+    for module in "router", "calls":
+        monkeypatch.setattr(f"dynamo.net.client.{module}.repeated", lambda put: put)
     expect_violation("read again", map(racing, range(1, 201)), monkeypatch)
 
 

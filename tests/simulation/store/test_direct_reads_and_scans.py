@@ -10,7 +10,7 @@ from dynamo.simulation.run import simulate
 from dynamo.simulation.world import Machine
 from dynamo.values.versions import EMPTY
 
-PLAN = Plan(seed=1, keys=6, direct_reads=1.0, scans=0.3)
+PLAN = Plan(seed=1, keys=6, immediate_reads=True, scans=0.3)
 
 
 class HidesValues(Machine):
@@ -43,7 +43,7 @@ def test_nodes_answer_reads_immediately_even_during_a_commit():
                 outcomes.add((type(request.message), self._committing is not None))
             return is_answered
 
-    plan = Plan(seed=1, keys=12, operations=80, direct_reads=0.5)
+    plan = Plan(seed=1, keys=12, operations=80, immediate_reads=True)
     assert not simulate(plan, machine_type=Recording).violations
     assert outcomes == {(Get, False), (Get, True), (FetchCopies, False), (FetchCopies, True)}
 

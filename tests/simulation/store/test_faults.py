@@ -10,11 +10,12 @@ from dynamo.disk.contract import Write, copy_key
 from dynamo.disk.record import Copy, encode
 from dynamo.protocol.messages import Envelope, Ping, Pong
 from dynamo.protocol.node import Node, Step
+from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.faults import Losses
 from dynamo.simulation.history import Operation
 from dynamo.simulation.network import Clock, Note, Passage
 from dynamo.simulation.plan import FAULTS, Plan
-from dynamo.simulation.workload import VirtualClient, work
+from dynamo.simulation.workload import work
 from dynamo.simulation.world import World
 from dynamo.values.versions import EMPTY, update
 

@@ -7,10 +7,10 @@ import pytest
 from dynamo.protocol.messages import Envelope, Get, GetReply
 from dynamo.simulation import ladder
 from dynamo.simulation.__main__ import main
+from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.history import Operation
 from dynamo.simulation.network import Note, Passage
 from dynamo.simulation.plan import Plan
-from dynamo.simulation.workload import VirtualClient
 from dynamo.simulation.world import World
 from dynamo.values import versions
 
@@ -19,18 +19,18 @@ PUT_AND_GET = """\
                0.000  |        #        |        |        n1 starts
                0.000  |        |        #        |        n2 starts
                0.000  |        |        |        #        n3 starts
-  1000.000  1000.956  o------->|        |        |        Put colour=green blind
-  1000.956  1005.290  |        o---------------->|        StoreCopies colour green
-  1000.956  1010.243  |        o------->|        |        StoreCopies colour green
-  1008.580  1011.314  |        |<----------------o        StoreCopiesReply
-  1011.314  1013.793  |<-------o        |        |        PutReply on n3,n1
-  1013.793  1016.525  o------------------------->|        Get colour
-  1014.915  1017.228  |        |<-------o        |        StoreCopiesReply
-  1016.525  1018.420  |        |<----------------o        FetchCopies colour
-  1016.525  1020.329  |        |        |<-------o        FetchCopies colour
-  1020.329  1021.762  |        |        o------->|        FetchCopiesReply green
-  1021.762  1022.735  |<-------------------------o        GetReply green by n3,n2
-  1018.420  1025.018  |        o---------------->|        FetchCopiesReply green"""
+  1000.000  1000.956  o------------------------->|        Put colour=green blind
+  1000.956  1005.290  |        |<----------------o        StoreCopies colour green
+  1000.956  1010.243  |        |        |<-------o        StoreCopies colour green
+  1008.096  1010.831  |        o---------------->|        StoreCopiesReply
+  1010.831  1013.310  |<-------------------------o        PutReply on n3,n1
+  1013.310  1016.042  o------------------------->|        Get colour
+  1014.915  1017.228  |        |        o------->|        StoreCopiesReply
+  1016.042  1017.937  |        |<----------------o        FetchCopies colour
+  1016.042  1019.845  |        |        |<-------o        FetchCopies colour
+  1019.845  1021.278  |        |        o------->|        FetchCopiesReply green
+  1021.278  1022.252  |<-------------------------o        GetReply green by n3,n2
+  1017.937  1024.535  |        o---------------->|        FetchCopiesReply green"""
 
 
 def small_world() -> World:

@@ -10,6 +10,7 @@ from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
 from dynamo.simulation.world import World
 from dynamo.values.domains import Domains
+from tests.simulation.store import schedules
 from tests.simulation.store.worlds import report
 
 
@@ -33,11 +34,6 @@ def is_lost_in_a_change(run):
     return any(0 < note.at - at < 0.5 for note in notes for at in run.history.changed_at)
 
 
-def finds_a_lost_write(world, node_type=Node, first_seed=1):
-    runs = (simulate(world(seed), node_type) for seed in range(first_seed, first_seed + 60))
-    return any(violation.rule == "lost write" for run in runs for violation in run.violations)
-
-
 @pytest.mark.slow
 def test_losing_hosts_or_zones_or_reducing_replicas_violates_no_invariant():
     runs = [simulate(in_domains(seed)) for seed in range(1, 9)]
@@ -53,9 +49,10 @@ class DoesNotCatchUp(Node):
         self.gossip._catch_up = lambda partitions: None
 
 
-@pytest.mark.slow
 def test_reducing_replicas_loses_writes_unless_remaining_replicas_catch_up():
-    assert finds_a_lost_write(shrinking, DoesNotCatchUp, first_seed=104)
+    schedule = schedules.a_stale_owner_becomes_the_only_one
+    assert "lost write" in schedule.broken_rules(DoesNotCatchUp)
+    assert not schedule.broken_rules()
 
 
 @pytest.mark.slow

@@ -10,10 +10,11 @@ import pytest
 from dynamo.protocol.node import Node
 from dynamo.protocol.repair.reaper import Reaper
 from dynamo.simulation.checkers import check
+from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.history import Operation
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import Run, simulate
-from dynamo.simulation.workload import VirtualClient, read_back
+from dynamo.simulation.workload import read_back
 from dynamo.simulation.world import World
 from dynamo.simulation.writes import Violation
 from dynamo.values import versions

@@ -14,10 +14,11 @@ from dynamo.protocol.messages import Condition, Envelope, ErrorReason, Item, Put
 from dynamo.protocol.requests import coordinator
 from dynamo.protocol.requests.conditional_put import PendingConditionalPut
 from dynamo.protocol.requests.pending import PendingRequest
+from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.history import Operation
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
-from dynamo.simulation.workload import REST_S, VirtualClient
+from dynamo.simulation.workload import REST_S
 from dynamo.simulation.world import Machine
 from tests.simulation.store.worlds import report
 from tests.support import lengths
@@ -30,7 +31,7 @@ RUSH_S = 0.2
 
 
 class StickyClient(VirtualClient):
-    """Asks the first owner and keeps using a node that answers, as the real client does."""
+    """Reaches all owners, and works hardest while puts move to another owner."""
 
     def nodes_for(self, operation):
         return list(self._world.owners(operation.key))
@@ -40,9 +41,10 @@ class StickyClient(VirtualClient):
         until_rush_s = [max(at - RUSH_S / 2 - now, 0.0) for at in RUSHES if now < at + RUSH_S / 2]
         self._world.clock.after(min([0.4 * self._random.random(), *until_rush_s]), self._begin)
 
-    def _take_back(self, operation, reply):
+    def on_replies(self, replies):
         """Delay the retry of an already written put until other clients have replaced it."""
-        self._world.clock.after(0.4 if reply.dots else 0.0, super()._take_back, operation, reply)
+        is_written = getattr(replies[0].message, "dots", None)
+        self._world.clock.after(0.4 if is_written else 0.0, super().on_replies, replies)
 
 
 def updates(world, client):
