@@ -6,8 +6,10 @@ pieces, or a part with a fixed text.
 
 import hashlib
 import threading
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -52,37 +54,51 @@ class FillableStore(MemoryStore):
         return super()._write(key, value, options)
 
 
+class Moment(NamedTuple):
+    """A point before or after a leader's call, counted from 0."""
+
+    number: int
+    is_at_raft: bool = False
+    """True if only Raft calls are counted, whose numbers vary less between runs than all calls'."""
+
+
 class Tripwire:
     """A counter that interrupts a leader at a chosen moment, before or after one of its calls."""
 
     def __init__(self) -> None:
-        self.moments = 0
+        self.moments: list[Moment] = []
+        """The moments that the leader has passed. One at a Raft call is listed in both forms."""
         self.tripped_at = ""
         """A description of the interrupted call, or "" before the interruption."""
         self.death = threading.Event()
         """An event that marks the leader's death, after which none of its calls take effect."""
+        self._counts = Counter()
         self._chosen = None
         self._interrupt = lambda: None
         self._lock = threading.Lock()
 
-    def arm(self, moment: int | None, interrupt: Callable[[], object]) -> None:
+    def arm(self, moment: Moment | None, interrupt: Callable[[], object]) -> None:
         """Count from zero, and call `interrupt` in the thread that reaches `moment`."""
         with self._lock:
-            self.moments = 0
+            self.moments = []
+            self._counts.clear()
             self._chosen = moment
             self._interrupt = interrupt
 
     def call(self, function, *args):
-        self._pass(f"before {function.__name__}({args[0]})")
+        is_raft = function.__name__ in RAFT_CALLS
+        self._pass(f"before {function.__name__}({args[0]})", is_raft)
         result = function(*args)
         if function.__name__ not in READS:
-            self._pass(f"after {function.__name__}({args[0]})")
+            self._pass(f"after {function.__name__}({args[0]})", is_raft)
         return result
 
-    def _pass(self, description: str) -> None:
+    def _pass(self, description: str, is_raft: bool) -> None:
         with self._lock:
-            is_chosen = self.moments == self._chosen
-            self.moments += 1
+            now = [Moment(self._counts[kind], kind) for kind in {False, is_raft}]
+            self._counts.update({False, is_raft})
+            self.moments += now
+            is_chosen = self._chosen in now
         if is_chosen:
             self.tripped_at = description
             self._interrupt()

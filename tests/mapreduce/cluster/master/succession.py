@@ -77,14 +77,15 @@ class Succession:
         That master and its successors use `store`. Only that master uses `election`.
         """
         self.store = store or self.store
+        number = self.election.leader_info.term if self.terms else 0
         if self.terms:
-            self.election.raise_above(self.election.leader_info.term)
-        number = self.terms[-1].dispatcher.term if self.terms else 0
+            self.election.raise_above(number)
         yield_until(lambda: self.election.leader_info.term > number, "a new term")
         election = election or self.election
         dispatcher = Dispatcher(self.store, election, election.leader_info.term, POLICY)
-        dispatcher.start()
+        # Listed first, so that the dispatcher is stopped in the end even if its start fails.
         self.terms.append(Term(dispatcher, ClientService(dispatcher), WorkerService(dispatcher)))
+        dispatcher.start()
         return self.terms[-1]
 
 

@@ -7,6 +7,7 @@ Whatever the interruption, and whatever users do once they have seen the job end
 - on a full store, the job can be killed and removed, and it frees its space.
 """
 
+import contextlib
 import random
 from typing import NamedTuple
 
@@ -18,14 +19,17 @@ from dynamo.files.catalog import keys, sharing, trash
 from dynamo.files.catalog.collector import Collector
 from dynamo.files.catalog.scan import Scan
 from mapreduce.cluster import inline_output, records
+from mapreduce.cluster.consensus.election import Undecided
 from mapreduce.cluster.master.run_driver import RunDriver
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.runs.run import End
 from mapreduce.engine.scheduling.events import JobState
+from mapreduce.errors import TermOver
 from tests.mapreduce.cluster.master.interruptions import (
     FillableStore,
+    Moment,
     Tripwire,
     TripwireElection,
     TripwireStore,
@@ -38,7 +42,9 @@ from tests.support.waiting import DEADLINE_S, FOREVER_S, yield_until
 
 FOLDER = "/out/wc"
 STEP = StepSpec(reducers=2)
-SAMPLED_MOMENTS = 3
+SAMPLED_MOMENTS = 1
+"""How many random moments CI tries, besides those around Raft calls."""
+NEVER = Moment(-1)
 
 
 class Job(NamedTuple):
@@ -53,6 +59,7 @@ class Job(NamedTuple):
 class Fault(NamedTuple):
     kills_leader: bool
     fills_store: bool
+    loses_raft_message: bool = False
 
 
 JOBS = {
@@ -86,6 +93,7 @@ def masters(tmp_path, monkeypatch):
             "cluster.master.masterlog.SAVE_S": FOREVER_S,
             "cluster.master.run_driver.OUTAGE_S": FOREVER_S,
             "cluster.master.run_driver.RETRY_S": 0.01,
+            "cluster.master.stored.decisions.RETRY_S": 0.001,
             "cluster.master.stored.journal.LINGER_S": 0.002,
             "cluster.master.stored.journal.RETRY_S": 0.01,
             "cluster.master.stored.runs.COMMIT_TRIES": 1,
@@ -114,11 +122,14 @@ class Trial:
         self.announced = None
         """The job's record when a user first saw that the job had ended."""
         self.has_sequel_begun = False
+        self.second_tripwire = Tripwire()
+        self.awaits_dropped_decisions = False
 
-    def run(self, moment: int | None) -> int:
+    def run(self, moment: Moment | None, second: Moment | None = None) -> list[Moment]:
         """Interrupt the job at `moment` and check the invariants.
 
-        Return the number of moments at which the leader could have been interrupted so far.
+        With `second`, the next leader dies at that moment of its own term. Return the moments at
+        which the first leader could have been interrupted so far.
         """
         try:
             self.start(moment)
@@ -127,7 +138,7 @@ class Trial:
             self.tripwire.arm(None, lambda: None)
             self.store.is_full = self.fault.fills_store
             if self.fault.kills_leader:
-                self.take_over()
+                self.take_over(second)
             if self.fault.fills_store:
                 self.free_space()
             self.work_until(lambda: self.announced, "the end of the job")
@@ -138,6 +149,7 @@ class Trial:
             self.check_chunks()
         except Exception as error:
             error.add_note(f"interrupted at moment {moment}: {self.tripwire.tripped_at}")
+            error.add_note(f"and the next leader at {second}: {self.second_tripwire.tripped_at}")
             raise
         finally:
             self.term.dispatcher.stop()
@@ -147,7 +159,7 @@ class Trial:
 
     # Driving the job and its faults --------------------------------------------------------------
 
-    def start(self, moment: int | None) -> None:
+    def start(self, moment: Moment | None) -> None:
         self.worker.step(self.term)
         if self.job.earlier is not None:
             self.submit("earlier", **self.job.earlier)
@@ -165,19 +177,39 @@ class Trial:
 
     def interrupt(self) -> None:
         self.store.is_full = self.fault.fills_store
+        if self.fault.loses_raft_message:
+            raise Undecided("no majority has answered")
         if self.fault.kills_leader:  # the call hangs, so that users can act before the leader dies
             assert self.tripwire.death.wait(DEADLINE_S)
 
-    def take_over(self) -> None:
+    def take_over(self, second: Moment | None = None) -> None:
         if self.announced and not self.store.is_full and self.sequel in ("overwrite", "append"):
             self.begin_sequel()
             self.work_until(lambda: self.has_ended_or_waits("later"), "the later job")
         self.watch()
-        self.term.dispatcher.stop()
-        self.tripwire.death.set()
-        self.term.dispatcher.threads._pool.join()
+        self.end_term(self.tripwire)
+        if second:
+            self.lead_until(second)
         self.term = self.masters.lead(self.store)
         self.watch()
+
+    def lead_until(self, moment: Moment) -> None:
+        """Let a master lead until it dies at `moment`, which may be while it takes over."""
+        tripwire = self.second_tripwire
+        tripwire.arm(moment, tripwire.death.set)
+        with contextlib.suppress(TermOver):
+            self.term = self.masters.lead(
+                TripwireStore(self.store, tripwire),
+                TripwireElection(self.masters.election, tripwire),
+            )
+            self.work_until(lambda: tripwire.tripped_at or self.is_cleaned_up(), "the next moment")
+        self.end_term(tripwire)
+
+    def end_term(self, tripwire: Tripwire) -> None:
+        dispatcher = self.masters.terms[-1].dispatcher
+        dispatcher.stop()
+        tripwire.death.set()
+        dispatcher.threads._pool.join()
 
     def free_space(self) -> None:
         """End the job on the full store, and accept puts once the job has freed its space."""
@@ -236,6 +268,8 @@ class Trial:
 
     def is_cleaned_up(self) -> bool:
         """Return whether all jobs have ended, and their cleanup is over."""
+        if self.awaits_dropped_decisions and self.masters.election.decided:
+            return False
         lives = self.term.dispatcher.tracker._lives.values()
         return all(life.run.is_closed and life.is_idle for life in lives)
 
@@ -315,14 +349,32 @@ def outcome(record) -> tuple:
     )
 
 
+def at_raft(moments: list[Moment]) -> list[Moment]:
+    return [moment for moment in moments if moment.is_at_raft]
+
+
+def at_any_call(moments: list[Moment]) -> list[Moment]:
+    return [moment for moment in moments if not moment.is_at_raft]
+
+
+def sample(moments: list[Moment], seed: str) -> list[Moment]:
+    """Return the moments around all Raft calls, and a few random ones.
+
+    A decision changes what the next leader must do, and a random sample would rarely hit the short
+    window around it.
+    """
+    count = len(at_any_call(moments))
+    # Users can see that the job has ended only late in the run, so favour late interruptions.
+    dice = random.Random(seed)
+    late = (Moment(int(dice.triangular(0, count, count))) for _ in range(SAMPLED_MOMENTS))
+    return [*at_raft(moments), *late]
+
+
 @pytest.mark.slow
 @lengths.pairs(job=JOBS, fault=FAULTS, sequel=SEQUELS)
 def test_job_invariants_hold_at_sampled_interruption_points(masters, job, fault, sequel, request):
-    moments = Trial(masters, job, fault, sequel).run(None)
-    # Users can see that the job has ended only late in the run, so favour late interruptions.
-    dice = random.Random(request.node.name)
-    for _ in range(SAMPLED_MOMENTS):
-        Trial(masters, job, fault, sequel).run(int(dice.triangular(0, moments, moments)))
+    for moment in sample(Trial(masters, job, fault, sequel).run(None), request.node.name):
+        Trial(masters, job, fault, sequel).run(moment)
 
 
 @pytest.mark.long
@@ -331,7 +383,58 @@ def test_job_invariants_hold_at_sampled_interruption_points(masters, job, fault,
 @pytest.mark.parametrize("job", JOBS)
 def test_job_invariants_hold_at_every_interruption_point(masters, job, fault, sequel):
     arguments = masters, JOBS[job], FAULTS[fault], sequel
-    for moment in range(Trial(*arguments).run(None)):
+    for moment in at_any_call(Trial(*arguments).run(None)):
+        Trial(*arguments).run(moment)
+
+
+def moments_of_second_leader(arguments: tuple, first: Moment) -> list[Moment]:
+    trial = Trial(*arguments)
+    trial.run(first, second=NEVER)
+    return trial.second_tripwire.moments
+
+
+@pytest.mark.slow
+@pytest.mark.max_cases(slow=4)
+@lengths.each(job=JOBS, sequel=SEQUELS)
+def test_job_invariants_hold_after_two_sampled_takeovers(masters, job, sequel, request):
+    arguments = masters, job, FAULTS["takeover"], sequel
+    first = random.Random(request.node.name).choice(at_raft(Trial(*arguments).run(None)))
+    for second in sample(moments_of_second_leader(arguments, first), request.node.name):
+        Trial(*arguments).run(first, second)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("job", "sequel"), list(zip(JOBS, SEQUELS[::-1] * len(JOBS))))
+def test_job_invariants_hold_wherever_the_second_leader_dies(masters, job, sequel):
+    arguments = masters, JOBS[job], FAULTS["takeover"], sequel
+    for first in at_raft(Trial(*arguments).run(None)):
+        for second in at_any_call(moments_of_second_leader(arguments, first)):
+            Trial(*arguments).run(first, second)
+
+
+@pytest.mark.slow
+@pytest.mark.max_cases(slow=3)
+@pytest.mark.parametrize("job", ["append", "failed overwrite", "keys", "kill", "two steps"])
+def test_job_invariants_hold_if_leaders_drop_decisions_at_once(masters, job, monkeypatch, request):
+    for name in "FORGET_S", "SECOND_LOAD_S":
+        monkeypatch.setattr(f"mapreduce.cluster.master.dispatcher.{name}", 0.002)
+
+    def run(moment):
+        trial = Trial(masters, JOBS[job], FAULTS["takeover"], "overwrite")
+        trial.awaits_dropped_decisions = True
+        return trial.run(moment), trial.tripwire.tripped_at
+
+    moments, _ = run(None)
+    interrupted = [run(moment)[1] for moment in sample(moments, request.node.name)]
+    assert any(call.startswith("after forget") for call in interrupted)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("job", ["append", "failed overwrite"])
+def test_job_invariants_hold_if_a_raft_request_or_its_answer_is_lost(masters, job):
+    fault = Fault(kills_leader=False, fills_store=False, loses_raft_message=True)
+    arguments = masters, JOBS[job], fault, "nothing"
+    for moment in at_raft(Trial(*arguments).run(None)):
         Trial(*arguments).run(moment)
 
 
