@@ -45,10 +45,10 @@ class OutputWithoutMarker(StoreOutput):
     run that each seed produces.
     """
 
-    def mark(self):
+    def mark(self, *arguments):
         pass
 
-    def unmark(self):
+    def unmark(self, *arguments):
         pass
 
 
