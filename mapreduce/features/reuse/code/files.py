@@ -28,7 +28,7 @@ def stamp(path: str) -> str:
     Copies of the file on other machines have different stamps.
     """
     try:
-        status = Path(path).stat()
+        status = os.stat(path)  # noqa: PTH116 - each task calls this, and `Path` is much slower
     except (OSError, ValueError):
         return MISSING
     return f"{status.st_size}:{status.st_mtime_ns}:{status.st_ino}:{status.st_ctime_ns}"

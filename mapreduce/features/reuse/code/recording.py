@@ -233,7 +233,7 @@ class _Opened:
             self.read[path] = _Read(files.version(path) if self._spec.reuses else stamp, stamp)
 
     def stamp(self, path: str) -> str:
-        return files.stamp(str(Path(self.folder, path)))
+        return files.stamp(os.path.join(self.folder, path))  # noqa: PTH118
 
     def has_changed(self, path: str, read: _Read) -> bool:
         """Return whether a file was written, or a folder's listing has changed, since `read`."""
