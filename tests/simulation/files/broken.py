@@ -10,7 +10,7 @@ from dynamo.files.catalog.collector import Collector
 from dynamo.files.catalog.scan import Scan
 from dynamo.s3 import buckets, multipart
 from tests.simulation.files.gateway import GatewayRun
-from tests.simulation.files.run import Run
+from tests.simulation.files.run import Run, StoppedUploadsRun
 from tests.simulation.files.stores import SimulatedStore
 
 
@@ -106,9 +106,24 @@ def patched(changes):
         yield
 
 
+NEED_STOPPED_UPLOADS = {
+    "a stopped process loses its lease",
+    "a witness that has restarted is believed",
+    "no upload waits for its connections",
+    "an upload does not confirm its lease",
+}
+"""The bugs that ordinary runs expose only once in hundreds of seeds."""
+
+
+def run_for(name, seed):
+    """Return the violations of the kind of run that exposes the bug `name`, without planting it."""
+    run_type = StoppedUploadsRun if name in NEED_STOPPED_UPLOADS else Run
+    return run_type(seed, SingleScanCollector, on_nodes="replica" in name).run()
+
+
 def broken_run(name, seed):
     with patched(BROKEN[name]):
-        return Run(seed, SingleScanCollector, on_nodes="replica" in name).run()
+        return run_for(name, seed)
 
 
 def broken_gateway_run(name, seed):

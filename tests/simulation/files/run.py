@@ -54,6 +54,7 @@ class OutputWithoutMarker(StoreOutput):
 
 class Run:
     collected_s = COLLECTED_S
+    stops_s = (0.3, 1, 3, 3 * LEASE_S)
 
     def __init__(self, seed, collector_type=Collector, on_nodes=False):
         self.random = random = Random(seed)
@@ -125,7 +126,7 @@ class Run:
         if random.random() < 0.3:
             process.is_killed = True
         else:
-            process.stop(random.choice([0.3, 1, 3, 3 * LEASE_S]))
+            process.stop(random.choice(self.stops_s))
             if (draw := random.random()) < 0.5:
                 process.is_given_up = process.was_disturbed = True
             elif draw < 0.65:
@@ -352,3 +353,24 @@ class Run:
         chunks = {key for manifest in manifests.values() for key in self._chunk_keys(manifest)}
         marks = {keys.SHARED + upload for upload in self._uploads(manifests.values())}
         return {*manifests, *chunks, *marks, store_keys.status("job")}
+
+
+class StoppedUploadsRun(Run):
+    """A run of uploads that are often stopped for longer than their leases last."""
+
+    stops_s = (0.3, 4 * LEASE_S)
+
+    def __init__(self, *arguments, **options):
+        super().__init__(*arguments, **options)
+        self._actions = [self._pipe]
+        self._disturbing = 0.15
+        self._pause_s = 2.0
+        self._uploaders = set()
+
+    def _pipe(self):
+        self._uploaders.add(current())
+        super()._pipe()
+
+    def _disturb(self):
+        if current() in self._uploaders:
+            super()._disturb()

@@ -8,6 +8,7 @@ from tests.simulation.files.broken import (
     SingleScanCollector,
     broken_gateway_run,
     broken_run,
+    run_for,
 )
 from tests.simulation.files.gateway import GatewayRun
 from tests.simulation.files.indexed import IndexedRun
@@ -18,12 +19,11 @@ FIRST_SEEDS = {
     "the scan reads one replica": 28,
     "the scan reads no backups": 18,
     "an upload has no heartbeat": 6,
-    "an upload does not confirm its lease": 34,
     "a copy does not confirm its source": 154,
-    "an unsettled record frees chunks": 45,
-    "a stopped process loses its lease": 468,
-    "a witness that has restarted is believed": 366,
-    "no upload waits for its connections": 414,
+    "an unsettled record frees chunks": 89,
+    "a stopped process loses its lease": 1,
+    "a witness that has restarted is believed": 7,
+    "no upload waits for its connections": 1,
     "a small upload is not repeated": 1021,
 }
 """The first seed to try for each bug that only a few seeds expose."""
@@ -58,7 +58,7 @@ def test_simulation_detects_a_collector_that_ignores_file_indexes(monkeypatch):
 def test_simulation_detects_each_omitted_garbage_collection_safeguard(name):
     first = FIRST_SEEDS.get(name, 0)
     seed = next(seed for seed in range(first, first + 500) if broken_run(name, seed))
-    assert Run(seed, SingleScanCollector, on_nodes="replica" in name).run() == []
+    assert run_for(name, seed) == []
 
 
 @pytest.mark.long
