@@ -140,7 +140,7 @@ class Faults:
         self._cut_off(random.choice(self._names), random)
 
     def _cut_handoff(self, request: Envelope) -> None:
-        """Cut off a former owner that hands off an ephemeral copy, which is often the only one.
+        """Cut off a former owner that hands off a piece, which has no other copy.
 
         This continues after `end`, because most membership changes are completed later.
         """
@@ -151,7 +151,8 @@ class Faults:
             return
         key, stored = message.copies[0]
         is_former_owner = request.sender not in self._world.owners(key)
-        if is_former_owner and not message.written_at and is_ephemeral(siblings_in(stored)):
+        is_piece = key not in self._world.plan.key_names and is_ephemeral(siblings_in(stored))
+        if is_former_owner and is_piece and not message.written_at:
             self._uncut.remove(request.sender)
             self._cut_off(request.sender, self._handoff_random)
 

@@ -28,14 +28,14 @@ class Pieces:
         self._puts: dict[str, int] = {}
         """The request id of each kept piece's put."""
         for number in range(world.plan.pieces):
-            world.clock.after(
-                self._random.uniform(0.0, world.plan.faults_last_s), self._work, number
-            )
+            # Most pieces are written early, so that they must move in the first change.
+            at = world.plan.faults_last_s * self._random.random() ** 3
+            world.clock.after(at, self._work, number)
 
     def _work(self, number: int) -> None:
         kept = [f"{KEPT}{{{number}}}{letter}" for letter in "abc"]  # a batch in one partition
         self._puts |= dict.fromkeys(kept, self._put(kept))
-        self._put([f"{DROPPED}{number}"])
+        self._put([f"{DROPPED}{{{number}}}"])
         if self._random.random() < 0.3:
             self._caller.send(self._random.choice(self._world.running), DropEphemeral, DROPPED)
 

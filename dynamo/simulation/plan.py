@@ -18,7 +18,7 @@ FAULTS = {
     "outages": "a machine is down long enough for the others to notice",
     "blackouts": "all machines crash at the same time",
     "cuts": "a node is cut off from all others",
-    "cut_handoffs": "a node is cut off just when it begins to hand off ephemeral copies",
+    "cut_handoffs": "a node is cut off just when it begins to hand off pieces",
     "splits": "the nodes are divided into two groups that can't reach each other",
     "one_way_cuts": "a node receives nothing from one or all others, but can send",
     "broken_links": "two nodes can't reach each other, but reach all others",

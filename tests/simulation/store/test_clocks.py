@@ -45,10 +45,10 @@ def replace_verdict(monkeypatch, right, wrong):
     monkeypatch.setattr(OvertakenPut, "_verdict", verdict)
 
 
-@pytest.mark.parametrize("rule", ["read again", "written twice"])
-def test_rewriting_a_replaced_put_with_a_later_timestamp_is_detected(rule, monkeypatch):
+@pytest.mark.parametrize(("rule", "first"), [("read again", 17), ("written twice", 11)])
+def test_rewriting_a_replaced_put_with_a_later_timestamp_is_detected(rule, first, monkeypatch):
     replace_verdict(monkeypatch, Verdict.DONE, Verdict.REWRITE)
-    expect_violation(rule, range(7, 207), monkeypatch)
+    expect_violation(rule, range(first, first + 200), monkeypatch)
 
 
 def test_retried_put_disguised_as_a_first_try_is_detected(monkeypatch):
@@ -82,7 +82,7 @@ def test_writes_are_lost_if_replicas_trust_the_reaping_nodes_clock(monkeypatch):
         return reapable(reaper, msgspec.structs.replace(request, expire_at={}))
 
     monkeypatch.setattr(Reaper, "_reapable", trusting)
-    expect_violation("lost write", range(4 * REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
+    expect_violation("lost write", range(8 * REAPING_EVERY, 2001, REAPING_EVERY), monkeypatch)
 
 
 @lengths.seeds(in_ci=2, long=5)

@@ -136,7 +136,7 @@ def test_false_conflict_for_an_already_applied_put_is_detected(monkeypatch):
 @pytest.mark.slow
 def test_node_that_continues_a_put_after_handing_it_back_is_detected(monkeypatch):
     monkeypatch.setattr(PendingConditionalPut, "give_back", PendingRequest.give_back)
-    assert is_found("two puts have won", first_seed=12)
+    assert is_found("two puts have won", first_seed=30)
 
 
 @pytest.mark.slow

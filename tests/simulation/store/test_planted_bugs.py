@@ -1,0 +1,92 @@
+"""The ordinary seeds detect bugs in the client, in direct reads and in the relay.
+
+Each bug lists a seed of `test_run.py` that exposes it. If a change of the protocol hides the bug
+from that seed, the test goes on to the other seeds; put the one that it finds into the list.
+"""
+
+import msgspec
+import pytest
+
+from dynamo.disk.write_batch import WriteBatch
+from dynamo.net.client import direct_reads, router
+from dynamo.net.client.calls import Operation
+from dynamo.protocol.node import Node
+from dynamo.protocol.repair import relay
+from dynamo.protocol.replica.replica import Replica
+from dynamo.protocol.requests import coordinator
+from dynamo.simulation.run import simulate
+
+SEEDS = range(1, 51)
+
+
+def followed_put_ignores_newer_writes(patch):
+    next_round = Operation.next_round
+
+    def careless(put, reply, *arguments):
+        kept = tuple(w for w in reply.overtakers if not put.writer_of(w.key).is_followed)
+        return next_round(put, msgspec.structs.replace(reply, overtakers=kept), *arguments)
+
+    patch.setattr(Operation, "next_round", careless)
+
+
+def followed_put_takes_a_later_timestamp(patch):
+    patch.setattr(Operation, "is_followed", False)
+
+
+def direct_read_ignores_an_arriving_reply(patch):
+    patch.setattr(direct_reads, "is_arriving", lambda *arguments: False)
+
+
+def hedged_request_ignores_an_arriving_reply(patch):
+    patch.setattr(router, "is_arriving", lambda *arguments: False)
+
+
+def direct_read_ignores_uncommitted_changes(patch):
+    may_read_now = Node._may_read_now
+
+    def hasty(node, sender, key):
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(WriteBatch, "is_uncommitted", lambda *arguments: False)
+            return may_read_now(node, sender, key)
+
+    patch.setattr(Node, "_may_read_now", hasty)
+
+
+def bootstrapping_node_answers_direct_reads(patch):
+    direct_read_reply = coordinator.direct_read_reply
+
+    def hasty(*arguments):
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(Replica, "has_complete", lambda *arguments: True)
+            return direct_read_reply(*arguments)
+
+    patch.setattr(coordinator, "direct_read_reply", hasty)
+
+
+def relay_drops_a_record_that_nobody_has_stored(patch):
+    has_succeeded = relay._Delivery.has_succeeded.fget
+
+    def careless(delivery):
+        delivery.is_acknowledged = True
+        return has_succeeded(delivery)
+
+    patch.setattr(relay._Delivery, "has_succeeded", property(careless))
+
+
+BUGS = [
+    (followed_put_ignores_newer_writes, "resurrected", 3),
+    (followed_put_takes_a_later_timestamp, "reordered put", 3),
+    (direct_read_ignores_an_arriving_reply, "fetched twice", 8),
+    (hedged_request_ignores_an_arriving_reply, "fetched twice", 20),
+    (direct_read_ignores_uncommitted_changes, "uncommitted read", 1),
+    (bootstrapping_node_answers_direct_reads, "incomplete read", 13),
+    (relay_drops_a_record_that_nobody_has_stored, "lost piece", 19),
+]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("plant", "rule", "seed"), BUGS, ids=[bug[0].__name__ for bug in BUGS])
+def test_ordinary_seeds_detect_a_planted_bug(plant, rule, seed, monkeypatch):
+    plant(monkeypatch)
+    runs = map(simulate, (seed, *SEEDS))
+    assert any(violation.rule == rule for run in runs for violation in run.violations)
