@@ -71,6 +71,15 @@ def test_results_are_not_saved_after_a_file_has_changed_during_the_run(
     assert job.run("--reuse").tasks == [0, 0]
 
 
+def test_failed_run_keeps_its_work_if_the_files_that_it_mentions_are_unchanged(
+    place: OnTheCluster, tmp_path: Path
+) -> None:
+    job = ChangingJob(tmp_path, place, "mentioned file")
+    with pytest.raises(Failed):
+        job.run("--reuse", fails=True)
+    assert job.run("--reuse").tasks == [1, 0]
+
+
 class TestRows(Rows):
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Parametrize the inherited tests by the kind of job source.
