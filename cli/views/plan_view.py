@@ -237,7 +237,8 @@ def _stale_quorums(present: Ring, target: Ring, statuses: Answers, r: int, w: in
 def _lack_of_space(present: Ring, after: RingState, statuses: Answers) -> str:
     """Return why a change would wait for read-only nodes and so block all other changes, or "".
 
-    A plan that removes a dead node is never refused, because no other plan could end without it.
+    A plan that removes a dead node is never refused, because no change can end while a dead node
+    is a member.
     """
     if after.dead:
         return ""

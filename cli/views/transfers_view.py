@@ -150,14 +150,17 @@ def _node(name: str, survey: ClusterReport, statuses: Answers) -> dict[str, Any]
         "stray_partitions": transfer.get("stray_partitions", 0),
         "hints_without_owner": transfer.get("hints_without_owner", 0),
         "moved_keys": entropy.get("repaired", 0) + transfer.get("dropped", 0),
-        "obstacle": _obstacle(name, status) if filling else "",
+        "obstacle": _obstacle(name, status, ring_state) if filling else "",
         "waits_for": list(_waits(name, survey, entropy if filling else {}, down_by)),
     }
 
 
-def _obstacle(name: str, status: Mapping[str, Any]) -> str:
+def _obstacle(name: str, status: Mapping[str, Any], ring_state: RingState) -> str:
     """Describe a problem that blocks a node's bootstrap until an operator acts, or return ""."""
     if status.get("read_only"):
+        is_old_member = name in ring_state.writing[0].members
+        if is_old_member and status["disk"].get("space") == "full":  # its replicas are intact
+            return f"{status['read_only']}. Free space on {name}, or enlarge its disk"
         return (
             f"{status['read_only']}. If its share of the data can't fit, stop the node and run "
             f"`dynamo remove {name}`"

@@ -78,14 +78,8 @@ def promotions(present: Ring, target: Ring, node: str) -> list[int]:
 
 
 def receivers(present: Ring, target: Ring) -> set[str]:
-    """Return the nodes that gain a partition or, unless the replicas shrink, are promoted in one.
-
-    When the number of replicas shrinks, all remaining owners sync anyway, and also free space.
-    """
-    nodes = {taker for move in moves(present, target) for taker in move.takers}
-    if target.replicas >= present.replicas:
-        nodes.update(node for node in target.members if promotions(present, target, node))
-    return nodes
+    """Return the nodes that gain a partition, and so need free space for the change to end."""
+    return {taker for move in moves(present, target) for taker in move.takers}
 
 
 def warnings(ring: Ring, sites: Collection[Site]) -> list[str]:

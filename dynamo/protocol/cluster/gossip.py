@@ -446,7 +446,7 @@ class Gossiper(Requester):
         if self._bootstrapped_for != ring_state.ring_version and states.all_have_seen(cluster):
             self._bootstrapped_for = ring_state.ring_version
             self._start_bootstrap(_gained(ring_state, me))
-            self._catch_up(_to_catch_up(ring_state, me))
+            self._catch_up(_to_catch_up(ring_state, me, is_full=bool(self._staging.full)))
 
     def _is_ready(self, cluster: ClusterState) -> bool:
         """Return whether this node has all the copies that it needs for the next phase.
@@ -515,14 +515,15 @@ def _gained(ring_state: RingState, me: str) -> list[int]:
     return sorted(_owned([after], me) - _owned([before], me))
 
 
-def _to_catch_up(ring_state: RingState, me: str) -> list[int]:
+def _to_catch_up(ring_state: RingState, me: str, *, is_full: bool) -> list[int]:
     """Return the partitions that `me` keeps, but must sync before reads use the new ring.
 
     If the number of replicas shrinks, a read quorum of the remaining owners could miss a write that
     a quorum of the old owners acknowledged. The same is true for a put with a lower `n` if `me`
-    moves forward in the preference list.
+    moves forward in the preference list. A full node skips that second case, because it could not
+    store the values and would block the change.
     """
     before, after = ring_state.writing
     if after.replicas >= before.replicas:
-        return promotions(before, after, me)
+        return [] if is_full else promotions(before, after, me)
     return sorted(_owned([after], me) & _owned([before], me))

@@ -19,7 +19,8 @@ have. It *catches up* in the same way, but goes on serving reads, which still as
 
 A put with a lower `n` is only on the first owners until anti-entropy spreads it. So during a change
 of the ring, a node that enters the first places of a preference list must also sync with the nodes
-that were ahead of it (`dynamo.values.moves.predecessors`). An old owner catches up for that.
+that were ahead of it (`dynamo.values.moves.predecessors`). An old owner catches up for that. A
+full node does not wait for its predecessors, so it lacks their values until it has free space.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
@@ -117,8 +118,9 @@ class Bootstrap:
     def cancel_needless_catch_up(self) -> None:
         """Stop catching up if reads have switched to the new ring.
 
-        This node has then caught up before, and has begun again because it restarted or its disk
-        filled up. On a full disk that may never end, and would block the next change.
+        A catch-up that is still pending then is a repetition. Its progress is only in memory, which
+        is lost in a restart, and also when the disk fills up, because the driver then replaces the
+        `Node`. On a full disk the repetition may never end, and would block the next change.
         """
         if self._view.table.phase is not Phase.BOOTSTRAPPING:
             for partition in list(filter(self.is_complete, self.pending)):
@@ -186,7 +188,7 @@ class Bootstrap:
 
     def _predecessors(self, partition: int) -> Sequence[str]:
         view = self._view
-        if view.table.phase is not Phase.BOOTSTRAPPING:
+        if view.table.phase is not Phase.BOOTSTRAPPING or self._staging.full:
             return ()
         before, after = (ring.preference_lists[partition] for ring in view.table.writing)
         return predecessors(before, after, view.me)

@@ -7,6 +7,7 @@ from dynamo.cli.views import plan_view
 from dynamo.config import load
 from dynamo.values.changes import advance, stage
 from dynamo.values.cluster import Change, ChangeKind, Layout, Seen, initial_state
+from dynamo.values.domains import Site
 from mapreduce.cluster.launch.loopback import write_config
 
 MEMBERS = [f"n{number}" for number in range(1, 12)]
@@ -41,6 +42,21 @@ def refusal(tmp_path):
 def test_a_node_may_join_or_replace_full_nodes(refusal):
     assert refusal(JOIN, full=MEMBERS) == ""
     assert refusal(Change(ChangeKind.REPLACE, "n2", "n12", "n12:1"), full=MEMBERS[1:2]) == ""
+
+
+@pytest.mark.parametrize(
+    ("changes", "larger"),
+    [
+        pytest.param([JOIN], "n12", id="larger joiner"),
+        pytest.param([Change(ChangeKind.REPLACE, "n3", "n12", "n12:1")], "n12", id="replacement"),
+        pytest.param([], "n3", id="raised capacity"),
+    ],
+)
+def test_full_nodes_may_move_forward_in_their_preference_lists(refusal, changes, larger):
+    members = MEMBERS[:4]
+    sites = (Site(name, name, capacity=10 if name == larger else 5) for name in {*members, larger})
+    layout = Layout(3, tuple(sorted(sites)))
+    assert refusal(*changes, full=["n1", "n2", "n4"], members=members, layout=layout) == ""
 
 
 def test_a_full_node_may_leave(refusal):

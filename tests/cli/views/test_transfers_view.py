@@ -93,6 +93,23 @@ def test_transfers_names_a_blocking_member_and_suggests_starting_or_removing_it(
     assert row(told, "n3")[-1] == "an answer: no answer"
 
 
+@pytest.mark.parametrize(
+    ("name", "space", "advice"),
+    [
+        ("n1", "full", "Free space on n1, or enlarge its disk"),
+        ("n1", "ok", "stop the node and run `dynamo remove n1`"),
+        ("n4", "full", "stop the node and run `dynamo remove n4`"),
+    ],
+)
+def test_transfers_does_not_suggest_removing_an_old_member_that_is_merely_full(name, space, advice):
+    statuses = {node: status() for node in (*NAMES, "n4")}
+    statuses[name] = status(
+        read_only="no writes", disk={"space": space}, anti_entropy={"filling": {"1": []}}
+    )
+    told = described(changing(ChangeKind.JOIN, "n4", "10.0.0.4:7400"), **statuses)
+    assert told["summary"].endswith(advice)
+
+
 def test_transfers_names_the_nodes_that_cannot_reach_a_member() -> None:
     sees_down = {"members": {**dict.fromkeys(NAMES, True), "n3": False}, "down_s": {"n3": 7.0}}
     told = described(stable_cluster(), n1=sees_down, n2=status(), n3=status())

@@ -47,6 +47,7 @@ def test_only_the_joiner_receives_data(count, zones):
     sites = equal_sites(count + 1, zones)
     before, after = joined(new_cluster(sites[:-1]), sites).ring_state.writing
     assert moves.receivers(before, after) == {sites[-1].node}
+    assert not any(moves.promotions(before, after, node) for node in before.members)
 
 
 @given(clusters(), N, st.integers(1, 3))
