@@ -8,6 +8,7 @@ import os
 from collections.abc import Iterable
 from pathlib import Path
 
+from dynamo.system import lookup
 from mapreduce.engine.plan.specs import Dependency
 from mapreduce.features.reuse.code import files
 
@@ -32,7 +33,7 @@ def _has_changed(path: str, began_ns: int) -> bool:
 
 def _has_new_link(path: str, began_ns: int) -> bool:
     """Return whether a symbolic link in the path was replaced, which leaves its target as it is."""
-    links = (part for part in (Path(path), *Path(path).parents) if part.is_symlink())
+    links = (part for part in (Path(path), *Path(path).parents) if lookup.is_symlink(part))
     return any(link.lstat().st_ctime_ns > began_ns for link in links)
 
 
@@ -46,7 +47,7 @@ def _has_declared_changed(dependency: Dependency, began_ns: int, folder: str) ->
         return True
     if any(_has_new_link(top, began_ns) for top in tops):
         return True
-    is_single_file = Path(folder, os.path.expanduser(dependency.path)).is_file()  # noqa: PTH111
+    is_single_file = lookup.is_file(Path(folder, os.path.expanduser(dependency.path)))  # noqa: PTH111
     # A deleted file changes only its folder. So does a temporary file, which is harmless, and
     # so the content decides.
     folders = {*tops, *(str(Path(path).parent) for path in paths if not is_single_file)}
