@@ -55,7 +55,10 @@ class EndlessFaults:
         """Return whether a full node must receive partitions, or all owners are full."""
         state = self._world.cluster.ring_state
         nodes = [self._world.machines[name].node for name in self._full if name in state.live]
-        must_receive = any(node and node.bootstrap.pending for node in nodes)
+        # A full node may wait for a catch-up if the replicas shrink, but not for a promotion.
+        shrinks = state.final.replicas < state.writing[0].replicas
+        bootstraps = [node.bootstrap for node in nodes if node]
+        must_receive = any(b.pending if shrinks else b.incomplete for b in bootstraps)
         return must_receive or set(state.final.members).issubset(self._full)
 
     def _missed_deletes(self) -> Iterator[Violation]:
