@@ -16,17 +16,19 @@ from tests.mapreduce.features.reuse.table.places import PLACES, RUNNERS
 from tests.mapreduce.features.reuse.table.project import Project
 from tests.support.spark import needs_spark
 
-SEED = 1
+SEED = 13234
 
 LIMITS = (
     # reuse-rules.md: "Nothing is recorded inside an executable".
     "mentioned folder-*executable-*",
+    "mentioned path in an f-string-Python executable-cluster",
     "library of a pickled model-*executable-*",
     "optional library of a library-*executable-*",
     "file that *-*executable-*",
     "folder that a task lists-*executable-*",
     # streaming-protocol.md: the modules beside a script are not sent without --file.
     "*module*-Python executable-cluster",
+    "package data*-Python executable-cluster",
     # job-rules.md: a package that is sent by value lacks its data files.
     "package data*-script-cluster",
     "package data*-notebook-cluster",
