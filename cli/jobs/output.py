@@ -14,6 +14,7 @@ from dynamo.cli.store.file_transfer import appearing
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError
 from dynamo.files import Progress
+from dynamo.system import lookup
 from mapreduce.data import formats, merging, outputs
 from mapreduce.data.outputs import snapshots
 from mapreduce.data.outputs.file_list import FILES
@@ -62,7 +63,7 @@ def output(
     """
     if merged and named:
         raise RequestError("--merged can't be combined with --named")
-    if to and to.is_dir():
+    if to and lookup.is_dir(to):
         raise RequestError(f"{to} is a folder; name a file for the output")
     master = open_master(config)
     record = of_reply(master.job_status(name))
