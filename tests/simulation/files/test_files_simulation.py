@@ -19,7 +19,7 @@ FIRST_SEEDS = {
     "the scan reads one replica": 28,
     "the scan reads no backups": 18,
     "an upload has no heartbeat": 6,
-    "a copy does not confirm its source": 154,
+    "a copy does not confirm its source": 201,
     "an unsettled record frees chunks": 89,
     "a stopped process loses its lease": 1,
     "a witness that has restarted is believed": 7,
