@@ -15,7 +15,6 @@ from mapreduce.data.inputs.local_walk import (
     unreadable,
 )
 from mapreduce.data.inputs.naming import split_glob
-from mapreduce.data.inputs.publishing import between_commits
 from mapreduce.data.inputs.sources import BLOCK_BYTES, Extent, InputFile, changed, check_version
 from mapreduce.data.slices import Slice
 
@@ -38,7 +37,7 @@ class LocalSource:
             described = _input_file(root / file.name, named, file.name, file.real_path)
             return described._replace(aliases=file.aliases) if file.aliases else described
 
-        return between_commits(lambda: files_below(path, root, pattern, look_up))
+        return files_below(path, root, pattern, look_up)
 
     def names_in(self, folder: str) -> list[str] | None:
         path = self.joined(folder)

@@ -5,6 +5,7 @@ neither a cycle nor a link such as `latest -> 2024-05` repeats records.
 """
 
 import contextlib
+import itertools
 import stat
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
@@ -15,7 +16,8 @@ from typing import NamedTuple, TypeVar
 from dynamo.files.publishing import enclosing_outputs
 from dynamo.system import lookup
 from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_as_data, fits_unless_hidden, select
-from mapreduce.data.inputs.publishing import watching
+from mapreduce.data.inputs.publishing import between_commits, check_same, watching
+from mapreduce.data.outputs.appends import Appends
 from mapreduce.errors import JobError
 
 File = TypeVar("File")
@@ -39,18 +41,49 @@ def files_below(
     An empty pattern matches all files that are not hidden. `input_path` is used in messages.
 
     Raises `InputMissing` if nothing matches, and `JobError` if a file, folder or link can't be
-    read or a job commits to one of the folders meanwhile.
+    read or a job's commit to one of the folders does not end soon.
     """
+    tries = itertools.count()
+
+    def list_once() -> list[File]:
+        # Reading the markers of every folder is worthwhile only after a commit has interfered.
+        appends = Appends(_content) if next(tries) else None
+        return _list_once(input_path, root, pattern, look_up, appends)
+
+    return between_commits(list_once)
+
+
+def _list_once(
+    input_path: str,
+    root: Path,
+    pattern: str,
+    look_up: Callable[[WalkedFile], File],
+    appends: Appends | None,
+) -> list[File]:
     parts = tuple((pattern or "**").split("/"))
     if parts[-1] == "**":
         parts += ("*",)
-    with job_errors(), watching(input_path) as enter:
+    with job_errors(), watching(input_path, appends) as enter:
         for output in enclosing_outputs(lookup.real_path(root)):
             enter(output)
         walk = _Walk(root, enter)
-        # If nothing matches, look for hidden files too, so that the error can mention them.
-        names = walk.names(parts, fits_unless_hidden) or walk.names(parts, fnmatchcase)
+
+        def committed_names() -> list[str]:
+            # If nothing matches, look for hidden files too, so that the error can mention them.
+            names = walk.names(parts, fits_unless_hidden) or walk.names(parts, fnmatchcase)
+            return appends.committed(str(root), names, pattern) if appends else names
+
+        names = committed_names()
+        if appends and appends.tables:
+            check_same(input_path, names, committed_names())
         return [look_up(walk.file(name)) for name in select(input_path, names, pattern)]
+
+
+def _content(marker: str) -> bytes | None:
+    with contextlib.suppress(FileNotFoundError, PermissionError):
+        if lookup.is_file(marker):
+            return Path(marker).read_bytes()
+    return None
 
 
 def real_path(file: Path) -> str:

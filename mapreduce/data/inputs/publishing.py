@@ -27,6 +27,7 @@ from dynamo.files.publishing import (
 )
 from dynamo.system import lookup
 from mapreduce.data.inputs.naming import may_name
+from mapreduce.data.outputs.appends import Appends
 from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
 
@@ -55,16 +56,19 @@ def between_commits(list_once: Callable[[], Listing]) -> Listing:
 
 
 @contextlib.contextmanager
-def watching(input_path: str) -> Iterator[Callable[[str], None]]:
+def watching(input_path: str, appends: Appends | None = None) -> Iterator[Callable[[str], None]]:
     """Detect commits to the local folders that are listed during the block.
 
     Yields a function to call before listing each folder. If a job committed to any of them,
-    `InCommit` is raised on exit, replacing any other exception.
+    `InCommit` is raised on exit, replacing any other exception. With `appends`, folders that are
+    tables are passed to that object, and appends to them are no error.
     """
     seen: dict[str, object] = {}
 
     def enter(folder: str) -> None:
-        if folder not in seen:
+        if folder in seen or (appends and folder in appends.tables):
+            return
+        if not (appends and appends.watch(folder)):
             seen[folder] = _last_commit(folder)
 
     try:
@@ -72,6 +76,8 @@ def watching(input_path: str) -> Iterator[Callable[[str], None]]:
     finally:
         if any(_last_commit(folder) != before for folder, before in seen.items()):
             raise _changed(input_path)
+        if appends:
+            appends.check()
 
 
 def _last_commit(folder: str) -> object:

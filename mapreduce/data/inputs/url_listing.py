@@ -1,5 +1,6 @@
 """Finds the files that a URL names: a file, a folder or a glob of a remote file system."""
 
+import contextlib
 import functools
 import re
 from collections.abc import Collection, Iterator
@@ -20,6 +21,7 @@ from mapreduce.data.inputs.publishing import (
     parts_among,
 )
 from mapreduce.data.locations import links
+from mapreduce.data.outputs.appends import Appends
 from mapreduce.data.remote import FileSystem, lookups
 from mapreduce.errors import InputMissing, JobError
 
@@ -43,30 +45,44 @@ def files_at(fs: FileSystem, inside: str, url: str) -> Listing:
 
     `inside` is the URL's path within `fs`. For local files it may be percent-encoded.
     """
+    appends = Appends(functools.partial(_content, fs))
 
     def afresh() -> Listing:
         fs.invalidate_cache()
-        return _decoded_listing(fs, inside, url)
+        return _decoded_listing(fs, inside, url, appends)
 
     def list_once() -> Listing:
+        appends.begin()
         listing = afresh()
-        if parts_among(listing.files):
+        # The walk of a local folder detects commits itself.
+        if (parts_among(listing.files) or appends.tables) and not remote.is_local(fs):
             check_same(url, listing.files, afresh().files)
         return listing
 
     return between_commits(list_once)
 
 
-def _decoded_listing(fs: FileSystem, inside: str, url: str) -> Listing:
+def _content(fs: FileSystem, marker: str) -> bytes | None:
+    def read() -> bytes | None:
+        fs.invalidate_cache()
+        with contextlib.suppress(FileNotFoundError):  # a commit has just removed the file
+            if lookups.exists(fs, marker):
+                return bytes(fs.cat_file(marker))
+        return None
+
+    return probes.probe(read, marker.rpartition("/")[0], may_be_refused=True)
+
+
+def _decoded_listing(fs: FileSystem, inside: str, url: str, appends: Appends) -> Listing:
     try:
-        return _listing(fs, inside, url)
+        return _listing(fs, inside, url, appends)
     except (FileNotFoundError, InputMissing):
         if "%" not in inside or not remote.is_local(fs):
             raise
-        return _listing(fs, unquote(inside), url)
+        return _listing(fs, unquote(inside), url, appends)
 
 
-def _listing(fs: FileSystem, inside: str, url: str) -> Listing:
+def _listing(fs: FileSystem, inside: str, url: str, appends: Appends) -> Listing:
     is_http = remote.is_http(fs)
     if is_http and "?" in inside:  # a query may have any characters, and end with a slash
         return Listing({"": (inside, fs.info(inside))})
@@ -88,9 +104,10 @@ def _listing(fs: FileSystem, inside: str, url: str) -> Listing:
     }
     if is_http:  # skip links that sort the listing
         by_name = {name: file for name, file in by_name.items() if "/?" not in f"/{name}"}
-    check_listing(folder.rstrip("/"), by_name, pattern)
-    _check_above(fs, folder.rstrip("/"))
-    names = select(url, by_name, unquote(pattern) if is_http else pattern)
+    names = list(by_name) if is_http else appends.committed(folder.rstrip("/"), by_name, pattern)
+    check_listing(folder.rstrip("/"), names, pattern)
+    _check_above(fs, folder.rstrip("/"), appends)
+    names = select(url, names, unquote(pattern) if is_http else pattern)
     files = {name: _with_size(fs, *by_name[name]) for name in names}
     # A link that is named like a log may lead to a folder.
     paths = (f"{path}/" if info["type"] == "link" else path for path, info in entries.items())
@@ -120,8 +137,10 @@ def _is_literal(fs: FileSystem, path: str) -> bool:
     return bool(probes.probe(look, path.rpartition("/")[0], may_be_refused=True))
 
 
-def _check_above(fs: FileSystem, folder: str) -> None:
+def _check_above(fs: FileSystem, folder: str, appends: Appends) -> None:
     def exists(marker: str) -> bool:
+        if appends.is_marker(marker):
+            return False
         return bool(probes.probe(lambda: lookups.exists(fs, marker), folder, may_be_refused=True))
 
     check_above(re.sub("%3[Dd]", "=", folder) if remote.is_http(fs) else folder, exists)

@@ -8,7 +8,8 @@ as complete. `discard` deletes a part that is not needed.
 new `_SUCCESS` is written.
 
 The marker `_PUBLISHING` is written before the first visible change. Readers refuse a folder
-with that marker and no `_SUCCESS`. It is removed when `commit`, `retract` or `recover` ends.
+with that marker and no `_SUCCESS`, except during an append (`appends`). The marker is removed when
+`commit`, `retract` or `recover` ends.
 
 A partitioned output without rows contains only `_SUCCESS`, and can be read as an empty input.
 """
@@ -19,6 +20,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
+import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.file_list as file_list
 import mapreduce.data.outputs.ownership as ownership
 from dynamo import foreign
@@ -200,7 +202,7 @@ class Output(ABC):
         if not of_any_job and previous is not None and previous.get("job") != summary.get("job"):
             raise OutputExists(str(self))
         if not self.is_replaced_by(run):
-            self.mark()
+            self.mark(PUBLISHING, appends.marker(summary))
             self.back_up(run, old, merged)
         self.commit(parts, {**summary, "run": run}, merged)
         with contextlib.suppress(DynamoError, OSError):  # `recover` tries it again

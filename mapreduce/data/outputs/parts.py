@@ -9,7 +9,7 @@
     errors-2-m-00003.jsonl  the same in the job's second step
     merged.csv              replaces all parts of the main output: their concatenation
     _SUCCESS                the summary as JSON; it marks the output as complete
-    _PUBLISHING             empty; it exists while a commit changes the folder
+    _PUBLISHING             exists while a commit changes the folder; empty except in `appends`
     _FILES                  lists the files if the user has named them (`file_list`)
     _UPDATE                 names the commit that is in progress (`commit_locking`)
     _LOCK                   locked by the process that commits to a local folder (`folder_lock`)

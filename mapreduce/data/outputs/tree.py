@@ -25,6 +25,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, BinaryIO
 
+import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.claims as claims
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
@@ -118,7 +119,7 @@ class TreeOutput(Output):
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
         with self.locked():
-            self._commit(parts, as_json(summary), merged)
+            self._commit(parts, as_json(summary), merged, appends.marker(summary))
 
     def replace(
         self,
@@ -141,7 +142,7 @@ class TreeOutput(Output):
         if self._is_replacing:
             self.sync(names)
 
-    def _commit(self, parts: Sequence[Part], success: bytes, merged: str) -> None:
+    def _commit(self, parts: Sequence[Part], success: bytes, merged: str, marker: bytes) -> None:
         if self.exists(SUCCESS):
             if self._content(SUCCESS) != success:
                 raise OutputExists(str(self))  # another job committed here while this one ran
@@ -151,7 +152,8 @@ class TreeOutput(Output):
                 return  # already committed; a failed repeat would roll back a complete output
         to_merge = [part for part in parts if merged and is_main(part.name)]
         to_move = [part for part in parts if not (merged and is_main(part.name))]
-        self.mark()
+        if not (marker and self.exists(PUBLISHING)):  # a rewritten marker is empty for a moment
+            self.mark(PUBLISHING, marker)
         try:
             if self.file_list:
                 self._write(FILES, [self.file_list])

@@ -24,7 +24,7 @@ from tests.mapreduce.data.outputs.table_updates import (
     written,
 )
 
-KINDS = ["store"]
+KINDS = ["store", "folder", "file", "memory"]
 ROWS = [("day=1", b"more"), ("day=2", b"more"), ("day=3", b"new")]
 REFUSAL = "is publishing its output"
 
