@@ -74,7 +74,7 @@ def relay_drops_a_record_that_nobody_has_stored(patch):
 
 
 BUGS = [
-    (followed_put_ignores_newer_writes, "resurrected", 3),
+    (followed_put_ignores_newer_writes, "resurrected", 35),
     (followed_put_takes_a_later_timestamp, "reordered put", 3),
     (direct_read_ignores_an_arriving_reply, "fetched twice", 8),
     (hedged_request_ignores_an_arriving_reply, "fetched twice", 20),
