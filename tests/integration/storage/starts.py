@@ -4,6 +4,7 @@ As a program, this performs one start. Its arguments are a key of `SERVERS` and 
 """
 
 import gzip
+import os
 import pickle
 import sys
 from contextlib import closing
@@ -19,9 +20,8 @@ from mapreduce.cluster.allocation.keep_folder import Kept
 from mapreduce.cluster.consensus.raftlog import RaftLog
 from tests.dynamo.disk.records import large
 
-BEGINS = "the start begins"
-ENDS = "the start has ended"
-"""Messages that show in a trace which calls belong to the start."""
+END = "end-of-start"
+"""A node looks up this name in its folder, to show in a trace where its start ends."""
 
 
 class Node:
@@ -45,7 +45,7 @@ class Node:
     def start(self, folder):
         """Open the folder, and return the data that it contains."""
         with self.open(folder) as disk:
-            print(ENDS, flush=True)
+            os.access(folder / END, os.F_OK)
             return dict(disk.scan(copy_key(1, "a"), copy_key(1, "z")))
 
 
@@ -109,7 +109,6 @@ SERVERS = {
 
 def main(name, folder):
     server = SERVERS[name]
-    print(BEGINS, flush=True)
     try:
         print("complete" if server.start(Path(folder)) == server.data else "incomplete")
     except (DynamoError, OSError) as error:
