@@ -116,6 +116,8 @@ class Gossiper(Requester):
         """False until this node can assume that its cluster state is up to date."""
         self._has_heard_peer = False
         """True once another member has sent its cluster state or confirmed ours."""
+        self._asked = range(0)
+        """The span of the ids of this incarnation's `Gossip` requests."""
         self._has_other_disk = False
         """True if this node has found that its last incarnation ran on another disk."""
         self.on_other_disk: list[Callable[[Iterable[int]], None]] = []
@@ -204,10 +206,12 @@ class Gossiper(Requester):
         interval_s = self._interval_s if self._has_heard_peer else self._settings.resend_s
         self._schedule_round(now + interval_s)
         digest = self._current_digest()
-        return [
-            Envelope(self._view.me, peer, Gossip(self._next_id(), digest))
-            for peer in self._random_peers(1 if self._has_heard_peer else FANOUT)
-        ]
+        sent = []
+        for peer in self._random_peers(1 if self._has_heard_peer else FANOUT):
+            id = self._next_id()
+            self._asked = range(self._asked.start if self._asked else id, id + 1)
+            sent.append(Envelope(self._view.me, peer, Gossip(id, digest)))
+        return sent
 
     def _schedule_round(self, at: float) -> None:
         if self._members.others:
@@ -247,6 +251,8 @@ class Gossiper(Requester):
         message = envelope.message
         if not isinstance(message, GossipReply):
             return []
+        if not self._has_heard_peer and message.id not in self._asked:
+            return []  # a reply to an earlier incarnation can't show whether the disk is an old copy
         sent = []
         if message.cluster is not None:
             if not self._accepts(message.cluster.ring_state, envelope.sender):

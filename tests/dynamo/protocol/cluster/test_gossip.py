@@ -161,6 +161,16 @@ def test_idle_node_sends_one_gossip_message_per_round() -> None:
         assert wake_at < number * SETTINGS.gossip_s + 1.0
 
 
+def test_reply_to_an_earlier_incarnation_does_not_settle_a_starting_node() -> None:
+    gossiping = GossipBench(SEVEN_NODES, SETTINGS)
+    ids = [message.id for message in gossiping.at(0.0) if isinstance(message, Gossip)]
+    for foreign_id in min(ids) - 1, max(ids) + 1:
+        gossiping.hears(GossipReply(foreign_id, None))
+    assert not gossiping.gossip.settled
+    gossiping.hears(GossipReply(ids[0], None))
+    assert gossiping.gossip.settled
+
+
 def test_rumours_are_forwarded_even_if_periodic_gossip_is_disabled() -> None:
     gossiping = settled(settings=replace(SETTINGS, gossip_s=0.0))
     assert gossiping.gossip.next_wake() == math.inf
