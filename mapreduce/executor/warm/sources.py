@@ -46,8 +46,12 @@ class Sources:
             return
         if watching.is_written(path, flags):
             self.written.add(whole)
-        elif flags is None or not Path(path).is_dir():
-            self.read[path] = files.version(path)
+            return
+        try:
+            if flags is None or not files.is_visible_folder(path):
+                self.read[path] = files.version(path)
+        except OSError:
+            self.read[path] = files.unknown_version()
 
     def _hear_of_path(self, caller: FrameType, path: str, use: Use) -> None:
         if frames.is_for_user(caller):
@@ -100,7 +104,10 @@ def _state(path: str, use: Use) -> object:
     A folder's content matters only if the folder is "loaded". Other folders, and the home
     folder, are just prefixes of other paths.
     """
-    is_folder = os.path.isdir(path)  # noqa: PTH112 - it raises nothing
+    try:
+        is_folder = files.is_visible_folder(path)
+    except OSError:
+        return files.unknown_version()
     if use == "loaded" and path != os.path.expanduser("~"):  # noqa: PTH111
         pattern = f"{glob.escape(path)}/**" if is_folder else path
         paths = list(itertools.islice(glob.iglob(pattern, recursive=True), MAX_PATHS))  # noqa: PTH207

@@ -10,7 +10,6 @@ All methods block, and leave it to the caller to advance the run.
 import math
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Literal, NamedTuple
 
 import msgspec
@@ -25,7 +24,7 @@ from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.features.outcomes import FullResult, Reads, StepPrints
 from mapreduce.features.reuse import effects, fingerprints, older_code, reasons, versions
-from mapreduce.features.reuse.code import changes
+from mapreduce.features.reuse.code import changes, files
 from mapreduce.features.reuse.code.messages import Query
 from mapreduce.features.reuse.contract import Wanted
 from mapreduce.features.reuse.fingerprints import Recipe, TaskPrints, digest
@@ -97,12 +96,12 @@ class Lookup:
         self._run = run = using.run
         self._listed: Listed = {}
         """The input listings behind the fingerprints. A reused step keeps them as its own."""
-        files = [
+        inputs = [
             versions.of_step(using.store, run, step, using.began_ns, self._listed)
             for step in range(len(code))
         ]
         self._rewritten = Rewritten(using)
-        self._files = [self._rewritten.with_first_versions(*pair) for pair in enumerate(files)]
+        self._files = [self._rewritten.with_first_versions(*pair) for pair in enumerate(inputs)]
         self.checker = Checker(using, code)
         self.whole_reads: dict[Subjob, Reads] = {}
         """The `Record.reads` of each subjob whose record this run has found or written."""
@@ -307,8 +306,8 @@ class Lookup:
     def _task_prints(self, subjob: Subjob, layout: Layout) -> TaskPrints:
         sampling = next((need for need in subjob.needs if need.sampling), None)
         points = effects.split_points(self._using, sampling.step) if sampling else b""
-        files = self._files[subjob.step]
-        return TaskPrints(self._run, subjob, layout, self.recipes[subjob], files, points)
+        inputs = self._files[subjob.step]
+        return TaskPrints(self._run, subjob, layout, self.recipes[subjob], inputs, points)
 
     # Before saving -------------------------------------------------------------------------------
 
@@ -350,7 +349,8 @@ class Lookup:
         prints = [code for recipe in self.recipes.values() for code in recipe.all_code]
         named = {path for code in prints for path in code.named}
         if self._using.began_ns is not None:  # Omit masked paths, and those of other folders.
-            named = {path for path in named if Path(versions.located(self._run, path)).is_file()}
+            stamps = {path: files.stamp(versions.located(self._run, path)) for path in named}
+            named = {path for path in named if stamps[path] != files.MISSING}
         return named.union(*(code.files for code in prints))
 
 

@@ -10,7 +10,6 @@ versioned bytes, or fails.
 
 import functools
 import hashlib
-import os
 import re
 from collections import defaultdict
 from collections.abc import Mapping
@@ -21,6 +20,7 @@ from msgspec.structs import astuple, replace
 
 from dynamo.files.manifest import SEALED
 from dynamo.store import Store
+from dynamo.system import lookup
 from mapreduce.data import inputs
 from mapreduce.data.inputs import InputSpec, Slice, uploads
 from mapreduce.data.locations import ITEMS, SUCCESS, is_url, links
@@ -98,7 +98,7 @@ def of_step(
 
     @functools.cache
     def is_output(folder: Path) -> bool:
-        has_marker = os.path.lexists(folder / SUCCESS)
+        has_marker = lookup.is_visible(folder / SUCCESS)
         return has_marker or (folder != folder.parent and is_output(folder.parent))
 
     by_path = {}

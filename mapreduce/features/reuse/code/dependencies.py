@@ -35,7 +35,10 @@ def _dependency(name: str, value: Any) -> Dependency:
     if not isinstance(value, str | os.PathLike):
         return Dependency(name, _digest(name, value))
     text = os.fsdecode(value)
-    here = version(text) if text.isprintable() else ""
+    try:
+        here = version(text) if text.isprintable() else ""
+    except OSError:  # The job can still run, but no earlier result matches it.
+        return Dependency(name, files.unknown_version())
     is_path = here or text.startswith("/") or not isinstance(value, str)
     path = str.__str__(text) if is_path and text.isprintable() else ""
     return Dependency(path or name, f"{_digest(name, text)} {here}", path)
@@ -79,14 +82,14 @@ def matches(path: str, folder: str) -> tuple[list[str], list[str]]:
     Relative paths start in `folder`, and are returned as relative paths.
     """
     path = os.path.expanduser(path)  # noqa: PTH111 - it raises nothing
-    exists = os.path.lexists(Path(folder, path))
+    exists = files.visible_status(Path(folder, path), follow_links=False) is not None
     tops = [path] if exists else glob.glob(path, root_dir=folder or None, recursive=True)  # noqa: PTH207
     return sorted(tops), sorted({file for top in tops for file in _files(top, folder)})
 
 
 def _files(top: str, folder: str) -> list[str]:
     below = [top, *(top + log for log in files.LOGS)]
-    if Path(folder, top).is_dir():
+    if files.is_visible_folder(Path(folder, top)):
         pattern = f"{glob.escape(top)}/**"
         below = glob.glob(pattern, root_dir=folder or None, recursive=True, include_hidden=True)  # noqa: PTH207
     return [file for file in below if _has_data(Path(folder, file))]
@@ -96,7 +99,7 @@ def _has_data(file: Path) -> bool:
     """Return whether a path is a file, except one that merely reading a database creates."""
     if file.name.endswith(files.LOGS):
         return files.has_content(str(file))
-    return file.is_file() and not file.name.endswith("-shm")
+    return files.is_visible_file(file) and not file.name.endswith("-shm")
 
 
 def ingredients(dependencies: Iterable[Dependency]) -> dict[str, str]:

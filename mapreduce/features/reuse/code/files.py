@@ -1,11 +1,13 @@
 """The versions of the files that tasks read besides their input."""
 
+import errno
 import hashlib
 import os
 import stat
 from collections.abc import Iterable
 from pathlib import Path
 
+from dynamo.system import lookup
 from mapreduce.engine.usercode.shipping.ownership import is_own_file
 
 MISSING = "missing"
@@ -14,6 +16,8 @@ COMPARED_BYTES = 16 << 20
 LOGS = ("-wal", ".wal")
 """The suffixes of the write-ahead logs in which SQLite and DuckDB keep their latest changes."""
 _NO_DATA = ("/dev/", "/proc/", "/sys/")
+_OUT_OF_REACH = (errno.EACCES, errno.EPERM, errno.ENAMETOOLONG)
+"""The errors that a task would also receive, each time that it used the path."""
 
 
 def is_data(path: str) -> bool:
@@ -22,14 +26,45 @@ def is_data(path: str) -> bool:
     return not is_of_system and is_own_file.__wrapped__(path)
 
 
+def visible_status(path: str | Path, *, follow_links: bool = True) -> os.stat_result | None:
+    """Return a path's status, or None if the path is missing or no task could open it either.
+
+    Raises:
+        OSError: The answer is unknown, for example because a disk has failed.
+    """
+    try:
+        return lookup.status(path, follow_links=follow_links)
+    except OSError as error:
+        if error.errno not in _OUT_OF_REACH:
+            raise
+        return None
+
+
+def is_visible_file(path: str | Path) -> bool:
+    status = visible_status(path)
+    return status is not None and stat.S_ISREG(status.st_mode)
+
+
+def is_visible_folder(path: str | Path) -> bool:
+    status = visible_status(path)
+    return status is not None and stat.S_ISDIR(status.st_mode)
+
+
+def unknown_version() -> str:
+    """Return a version that equals no other, for a file that could not be examined."""
+    return f"unknown-{os.urandom(8).hex()}"
+
+
 def stamp(path: str) -> str:
     """Return a string of file metadata that changes with every write.
 
     Copies of the file on other machines have different stamps.
     """
     try:
-        status = os.stat(path)  # noqa: PTH116 - each task calls this, and `Path` is much slower
-    except (OSError, ValueError):
+        status = lookup.status(path)
+    except OSError as error:
+        return f"error-{error.errno}" if error.errno in _OUT_OF_REACH else unknown_version()
+    if status is None:
         return MISSING
     return f"{status.st_size}:{status.st_mtime_ns}:{status.st_ino}:{status.st_ctime_ns}"
 
@@ -62,7 +97,8 @@ def digest_of_code(places: Iterable[str | Path]) -> str:
     """Return one digest of these files, and of the source files in these folders."""
     digest = hashlib.sha256()
     for place in map(Path, places):
-        sources = [place] if place.is_file() else [*place.rglob("*.py"), *place.rglob("*.pyx")]
+        is_file = lookup.is_file(place)
+        sources = [place] if is_file else [*place.rglob("*.py"), *place.rglob("*.pyx")]
         for file in sorted(sources):
             digest.update(f"{file.relative_to(place)} {file_digest(file)}".encode())
     return digest.hexdigest()[:32]
@@ -89,10 +125,8 @@ def with_logs(file: str) -> list[str]:
 
 def has_content(path: str) -> bool:
     """Return whether a file exists and is not empty."""
-    try:
-        return Path(path).stat().st_size > 0
-    except OSError:
-        return False
+    status = visible_status(path)
+    return status is not None and status.st_size > 0
 
 
 def is_within(path: str, folder: str) -> bool:

@@ -19,6 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
 
+from dynamo.system import lookup
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.features.reuse.code import files
 
@@ -40,7 +41,8 @@ class LoadedLibraries:
     def __init__(self) -> None:
         self._modules_seen: tuple[int, str] | None = None
         self._libraries: dict[str, _Library] = {}
-        self._search()
+        with contextlib.suppress(OSError):  # `versions` searches again, and raises the error.
+            self._search()
 
     def versions(self) -> tuple[str, list[str]]:
         """Return the value of `Reads.libraries`, and the libraries replaced since their import."""
@@ -55,11 +57,11 @@ class LoadedLibraries:
         # An import appends to `sys.modules`, so the search is repeated only after an import.
         if (modules := (len(sys.modules), next(reversed(sys.modules)))) == self._modules_seen:
             return
-        self._modules_seen = modules
         for library in _loaded():
             if library.name not in self._libraries:
                 is_known = bool(library.version)
                 self._libraries[library.name] = library if is_known else _after_installing(library)
+        self._modules_seen = modules
 
 
 def installed_versions(names: Iterable[str]) -> str:
@@ -74,7 +76,8 @@ def installed_versions(names: Iterable[str]) -> str:
 
 def note_for_forks() -> None:
     """Read the versions of the loaded libraries before forking, so that children need not."""
-    _loaded()
+    with contextlib.suppress(OSError):  # The children try again.
+        _loaded()
 
 
 def hear_of_import(_caller: object, module: str, *_: object) -> None:
@@ -150,10 +153,10 @@ def _after_installing(loaded: _Library) -> _Library:
 def _find(name: str) -> _Library | None:
     """Return the library that an import would find, if any."""
     for entry in map(str, sys.path):
-        if os.path.exists(path := os.path.join(entry, name)):  # noqa: PTH110, PTH118
+        if files.visible_status(path := os.path.join(entry, name)):  # noqa: PTH118
             place = _place_of(path)
             if place and place[2] == name:
-                is_namespace = Path(path).is_dir() and not any(Path(path).glob("__init__.*"))
+                is_namespace = lookup.is_dir(path) and not any(Path(path).glob("__init__.*"))
                 return _read(place[1], name, is_namespace=is_namespace)
     return None
 
@@ -164,7 +167,10 @@ def _place_of(path: str) -> re.Match[str] | None:
 
 
 def _read(folder: str, name: str, *, is_namespace: bool) -> _Library:
-    """Read the version of the library `name` in `folder`, or else digest the library's code."""
+    """Read the version of the library `name` in `folder`, or else digest the library's code.
+
+    If `folder` is inside a zip archive, the archive is digested.
+    """
     stamps: dict[str, str] = {}
     versions = []
     for info in _metadata_folders(folder, name):
@@ -174,16 +180,18 @@ def _read(folder: str, name: str, *, is_namespace: bool) -> _Library:
             versions.append(_version(info, metadata))
             if not is_namespace:  # Only a namespace package belongs to several distributions.
                 break
-    if not versions:
-        path = f"{folder}/{name}"
-        return _Library(name, files.digest_of_code([path]), {path: files.stamp(path)})
-    return _Library(name, ",".join(versions), stamps)
+    if versions:
+        return _Library(name, ",".join(versions), stamps)
+    path = f"{folder}/{name}"
+    if archive := next(filter(lookup.is_file, map(str, Path(path).parents)), None):
+        return _Library(name, files.version(archive), {archive: files.stamp(archive)})
+    return _Library(name, files.digest_of_code([path]), {path: files.stamp(path)})
 
 
 def _metadata_folders(folder: str, name: str) -> list[str]:
     """Return the metadata folders of all distributions, starting with those named like `name`."""
     entries: list[str] = []
-    with contextlib.suppress(FileNotFoundError):
+    with contextlib.suppress(FileNotFoundError, NotADirectoryError):
         entries = [entry for entry in os.listdir(folder) if entry.endswith("-info")]  # noqa: PTH208
     stem = name.partition(".")[0].strip("_").lower()
     entries.sort(key=lambda entry: (stem not in entry.lower(), entry))
@@ -191,9 +199,12 @@ def _metadata_folders(folder: str, name: str) -> list[str]:
 
 
 def _provides(info: str, name: str) -> bool:
-    if top_level := _content(f"{info}/top_level.txt").split():
-        return os.fsencode(name.partition(".")[0]) in top_level
-    record = b"\n" + _content(f"{info}/RECORD")
+    try:
+        if top_level := _content(f"{info}/top_level.txt").split():
+            return os.fsencode(name.partition(".")[0]) in top_level
+        record = b"\n" + _content(f"{info}/RECORD")
+    except PermissionError:  # If no readable distribution provides the library, it is digested.
+        return False
     return any(os.fsencode(f"\n{name}{end}") in record for end in "/,")
 
 

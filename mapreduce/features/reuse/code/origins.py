@@ -2,7 +2,6 @@
 
 import functools
 import linecache
-import os
 import sys
 from collections.abc import Iterator
 from importlib.machinery import EXTENSION_SUFFIXES, all_suffixes
@@ -14,7 +13,7 @@ from mapreduce.api import Input, Step
 from mapreduce.engine.usercode.shipping.imports import location_of_name, with_packages
 from mapreduce.engine.usercode.shipping.loading import MODULE, SentModule
 from mapreduce.engine.usercode.shipping.ownership import is_own, is_own_file, location_of
-from mapreduce.features.reuse.code import statements
+from mapreduce.features.reuse.code import files, statements
 from mapreduce.features.reuse.code.parts import names_in
 
 Namespace = dict[str, Any]
@@ -96,7 +95,7 @@ def _location(name: str) -> str | None:
         return None
     stems = (f"{folder}/{last}/__init__", f"{folder}/{last}")
     paths = [*(stem + suffix for stem in stems for suffix in all_suffixes()), stems[1]]
-    return next(filter(os.path.exists, paths), None)
+    return next(filter(files.visible_status, paths), None)
 
 
 def folder_of(location: str | None) -> str:
@@ -104,7 +103,7 @@ def folder_of(location: str | None) -> str:
     path = Path(location or "")
     if path.name.startswith("__init__."):
         return str(path.parent)
-    return location if location and path.is_dir() else ""
+    return location if location and files.is_visible_folder(path) else ""
 
 
 def loaded_with(module: Module) -> Iterator[Namespace]:

@@ -22,7 +22,7 @@ from mapreduce.engine.usercode.shipping.imports import with_packages
 from mapreduce.engine.usercode.shipping.loading import MODULE
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.reuse.code import mentions, origins, parts, statements
-from mapreduce.features.reuse.code.files import file_digest
+from mapreduce.features.reuse.code.files import file_digest, is_visible_file
 from mapreduce.features.reuse.code.mentions import Mentions
 from mapreduce.features.reuse.code.origins import Module, Modules, Namespace, place
 from mapreduce.features.reuse.code.statements import Statement
@@ -145,7 +145,10 @@ class Reach:
             size = self._size()
             while self._todo:
                 self._digest(*self._todo.popleft())
-            self._follow_imports()
+            try:
+                self._follow_imports()
+            except OSError as error:  # The tasks may never import that module, so they can run.
+                self.never = self.never or str(error)
             for module in list(self.modules.values()):
                 self._follow_names(module)
             for base in self.classes:
@@ -365,7 +368,7 @@ class Reach:
                     self.libraries.add(name.partition(".")[0])
                 elif location and name in sys.modules:
                     self._module(sys.modules[name])
-                elif location and location not in self.code_files and Path(location).is_file():
+                elif location and location not in self.code_files and is_visible_file(location):
                     self.add_file(name, location)
 
     def add_file(self, name: str, path: str) -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 from types import FrameType
 from typing import NamedTuple, TypeVar
 
+from dynamo.system import lookup
 from mapreduce.api import Context
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.usercode import frames
@@ -62,6 +63,8 @@ class Recorder:
         self._written: dict[str, None] = {}
         self._definitions: set[str] = set()
         self._context: dict[str, str] = {}
+        self._error: OSError | None = None
+        """An error that has left a read unrecorded, which any later task may depend on."""
         watching.listen("import", loaded_libraries.hear_of_import)
 
     def load(self, load_code: Callable[[], T]) -> T:
@@ -73,6 +76,7 @@ class Recorder:
             opened.make_absolute()
         self._files = opened.existing() | self._files
         self._written |= opened.written
+        self._error = self._error or opened.error
         self._definitions |= _own(name for name, by_user in unpickled.items() if by_user)
         return loaded
 
@@ -110,6 +114,7 @@ class Recorder:
         is_kept = bool(unpickled) and (bool(subjob.broadcast) or current_scope().has_results)
         self._definitions |= _own(name for name, by_user in unpickled.items() if by_user or is_kept)
         self._definitions |= opened.sent_modules
+        self._error = self._error or opened.error
 
     def _reads(
         self,
@@ -118,9 +123,20 @@ class Recorder:
         unpickled: Iterable[tuple[str, str]],
         context: Context,
     ) -> Reads:
+        noticed = self._noticed(task_spec, context)
+        error = self._error
+        if error is None:
+            try:
+                return self._known_reads(opened, unpickled, noticed)
+            except OSError as raised:
+                error = raised
+        return Reads(never=masked_ours(f"what a task has read is unknown: {error}", self._spec.env))
+
+    def _known_reads(
+        self, opened: "_Opened", unpickled: Iterable[tuple[str, str]], noticed: dict[str, str]
+    ) -> Reads:
         # A task may use the version of a file that its process read first, so that one counts.
         read = opened.existing() | self._files
-        noticed = self._noticed(task_spec, context)
         if len(opened.read) > MAX_FILES_READ or len(read) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
         if unfit := [path for path in read if not self._can_tell(path)]:
@@ -199,6 +215,8 @@ class _Opened:
         self.written: dict[str, None] = {}
         self.sent_modules: set[str] = set()
         """The imported modules that were sent with the job, as keys of `Reads.definitions`."""
+        self.error: OSError | None = None
+        """An error that prevented the recording of a file."""
 
     @functools.cached_property
     def _side_files(self) -> set[str]:
@@ -206,6 +224,12 @@ class _Opened:
 
     def hear(self, path: str, flags: int | None, frame: FrameType) -> None:
         """Record that user code opened `path`. `flags` is None for a listing or an import."""
+        try:
+            self._record(path, flags, frame)
+        except OSError as error:
+            self.error = error.with_traceback(None)
+
+    def _record(self, path: str, flags: int | None, frame: FrameType) -> None:
         whole = files.absolute(path)
         path = path if current_folder() == self.folder else whole
         if path in self.written or path in self.in_per_process or whole in self._side_files:
@@ -228,7 +252,9 @@ class _Opened:
             return
         if watching.is_written(path, flags):
             self.written[path] = None
-        elif (flags is None or not Path(path).is_dir()) and len(self.read) <= MAX_FILES_READ:
+            return
+        is_read = flags is None or not files.is_visible_folder(path)
+        if is_read and len(self.read) <= MAX_FILES_READ:
             stamp = files.stamp(path)
             self.read[path] = _Read(files.version(path) if self._spec.reuses else stamp, stamp)
 
@@ -241,7 +267,7 @@ class _Opened:
             return False
         # Temporary files change a folder's stamp without changing its listing.
         whole = Path(self.folder, path)
-        return not (whole.is_dir() and files.version(str(whole)) == read.version)
+        return not (lookup.is_dir(whole) and files.version(str(whole)) == read.version)
 
     def existing(self) -> dict[str, _Read]:
         """Return the files that were read, without temporary files that were deleted since."""

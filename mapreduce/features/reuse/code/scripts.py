@@ -12,12 +12,13 @@ import shutil
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 
+from dynamo.system import lookup
 from mapreduce.engine.usercode.executables.streaming import Executable
 from mapreduce.engine.usercode.shipping.imports import named_by
 from mapreduce.engine.usercode.shipping.modules import package_files, with_sibling_modules
 from mapreduce.engine.usercode.shipping.source_check import parsed
 from mapreduce.features.reuse.code import statements
-from mapreduce.features.reuse.code.files import file_digest, is_data
+from mapreduce.features.reuse.code.files import file_digest, is_data, is_visible_file
 
 _SCRIPT_BYTES = 1 << 20
 """The maximum size of a file that is searched as a script."""
@@ -108,7 +109,7 @@ class Scripts:
         for module in sorted(with_sibling_modules((), source, script), key=lambda side: side.name):
             self._own_modules.add(module.name.partition(".")[0])
             top = Path(module.path)
-            for file in package_files(top, module.code_only) if top.is_dir() else [top]:
+            for file in package_files(top, module.code_only) if lookup.is_dir(top) else [top]:
                 name = file.relative_to(top.parent)
                 if file.suffix == ".py":
                     self._add_file(f"the module {name}", file)
@@ -151,7 +152,7 @@ def _text_of(path: Path) -> str:
 
 
 def _is_file(path: Path) -> bool:
-    return os.path.isfile(path) and os.access(path, os.R_OK)  # noqa: PTH113 - it raises nothing
+    return is_visible_file(path) and os.access(path, os.R_OK)
 
 
 def _is_script(path: Path) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any
 
+from dynamo.system import lookup
 from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.engine.plan.specs import ITEMS_FILE, OUR_FILES, SideFile
@@ -74,6 +75,6 @@ def module_data() -> dict[str, str]:
     return {
         f"the file {file.relative_to(folder)}": file_digest(file)
         for folder in folders
-        for file in sorted(folder.rglob("*"))
-        if file.is_file() and file.suffix not in (".py", ".pyc")
+        for file in lookup.tree(folder)
+        if file.suffix not in (".py", ".pyc") and lookup.is_file(file)
     }

@@ -8,7 +8,6 @@ import functools
 import os
 import sys
 from collections.abc import Callable, Collection, Iterator
-from pathlib import Path
 from types import FrameType
 from typing import Any, Protocol
 
@@ -28,7 +27,7 @@ class Listener(Protocol):
 
 def is_written(path: str, flags: int | None) -> bool:
     flags = flags or 0
-    return bool(flags & _WRITES or (flags & os.O_CREAT and not Path(path).exists()))
+    return bool(flags & _WRITES or (flags & os.O_CREAT and files.stamp(path) == files.MISSING))
 
 
 _watches: list[Listener] = []

@@ -22,7 +22,7 @@ from typing import NamedTuple, Self
 
 from dynamo import foreign
 from dynamo.crc import crc32
-from dynamo.system import atomic
+from dynamo.system import atomic, lookup
 from mapreduce.data.locations import cache_home
 from mapreduce.errors import JobError
 
@@ -114,7 +114,7 @@ class CacheFolder:
     def _write(
         self, name: str, job: str, frames: Iterable[bytes], size_bytes: int, ttl_s: float | None
     ) -> bool:
-        if self._others is None or not self.path.is_dir():
+        if self._others is None or not lookup.is_dir(self.path):
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             self.trim()
         self._used.add(name)
@@ -171,7 +171,7 @@ class CacheFolder:
 
     def _files(self) -> Iterator[tuple[str, os.stat_result]]:
         """Yield each cache file's name and status, removing expired and abandoned files."""
-        names = os.listdir(self.path) if self.path.is_dir() else []  # noqa: PTH208 - faster
+        names = os.listdir(self.path) if lookup.is_dir(self.path) else []  # noqa: PTH208 - faster
         for name in foreign.skip(str(self.path), names, _OWN_NAME.fullmatch):
             with contextlib.suppress(FileNotFoundError):
                 status = (self.path / name).stat()

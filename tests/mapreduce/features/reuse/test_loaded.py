@@ -4,45 +4,15 @@ import importlib
 import shutil
 import subprocess
 import sys
-import textwrap
 from pathlib import Path
 
 import pytest
 
 from mapreduce import Dataset
 from mapreduce.features.reuse import fingerprints
-from tests.mapreduce.features.reuse.code.taking import write
-from tests.mapreduce.features.reuse.here import LocalPlace
+from tests.mapreduce.features.reuse.inline_jobs import DESPITE, UNNAMED_LIBRARY, run
 
-pytestmark = pytest.mark.slow
-
-DESPITE = "--reuse-despite-changes"
-JOB = """
-import glob, mapreduce, os, pathlib, pickle
-def reduced(): return ""
-{}
-class MyMapper(mapreduce.Mapper):
-    def map(self, key, line): yield mapped(), 1
-class MyReducer(mapreduce.Reducer):
-    def reduce(self, key, values): yield key, reduced()
-"""
-
-
-@pytest.fixture(autouse=True)
-def folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(sys, "dont_write_bytecode", True)
-    write(tmp_path, {"in/a": "a", "in/b": "b", "word": "old"})
-
-
-def run(code, *flags):
-    """Run a job that outputs `mapped()`. Return its keys, how many tasks ran, and its notes."""
-    Path("job.py").write_text(JOB.format(textwrap.dedent(code)))
-    flags = "--reuse", "--task-per-file", "--reducers", "1", *flags
-    ran = LocalPlace("--runner", "inline").run(Path("job.py").resolve(), Path("in"), flags)
-    keys = [line.split("\t")[0] for line in ran.files["part-00000"].decode().splitlines()]
-    return " ".join(keys), ran.tasks, ran.notes
-
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]
 
 # Files that are read while the job loads ---------------------------------------------------------
 
@@ -85,34 +55,6 @@ def test_input_that_per_process_reads_while_loading_counts_for_every_task():
 
 
 # Libraries ---------------------------------------------------------------------------------------
-
-
-@pytest.fixture
-def install(tmp_path, monkeypatch):
-    """Return a function that installs a module, in a distribution that has another name."""
-    site = tmp_path / "site-packages"
-    site.mkdir()
-    monkeypatch.syspath_prepend(site)
-
-    def install(version, module="glossary", *, restarts=True):
-        for old in site.glob(f"py_{module[::-1]}-*"):
-            shutil.rmtree(old)
-        info = f"py_{module[::-1]}-{version}.dist-info"
-        files = {
-            f"{module}/__init__.py": f"WORD = 'v{version}'",
-            f"{info}/METADATA": f"Name: py-{module[::-1]}\nVersion: {version}\n",
-            f"{info}/RECORD": f"{module}/__init__.py,,\n",
-        }
-        write(site, files)
-        importlib.invalidate_caches()
-        if restarts:
-            sys.modules.pop(module, None)
-
-    yield install
-    sys.modules.pop("glossary", None)
-
-
-UNNAMED_LIBRARY = 'def mapped(): return pickle.loads(b"cglossary\\nWORD\\n.")'
 
 
 def test_library_that_only_a_pickle_names_is_compared_but_other_libraries_are_not(install):
