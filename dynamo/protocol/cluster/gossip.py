@@ -252,7 +252,7 @@ class Gossiper(Requester):
         if not isinstance(message, GossipReply):
             return []
         if not self._has_heard_peer and message.id not in self._asked:
-            return []  # a reply to an earlier incarnation can't show whether the disk is an old copy
+            return []  # a reply to an earlier incarnation says nothing about the present disk
         sent = []
         if message.cluster is not None:
             if not self._accepts(message.cluster.ring_state, envelope.sender):
