@@ -26,11 +26,11 @@ AVOID_S = 3.0
 class HedgedRequests:
     """A client's budget of hedged requests, and its record of node latencies. Times are monotonic.
 
-    >>> second = HedgedRequests()
-    >>> second.spend("n2", waited_s=0.01), second.spend("n2", waited_s=0.1), second.has_budget
+    >>> hedged = HedgedRequests()
+    >>> hedged.spend("n2", waited_s=0.01), hedged.spend("n2", waited_s=0.1), hedged.has_budget
     (False, True, False)
-    >>> second.answered("n2", asked={"n1": 5.0, "n2": 5.1}, now=5.102)
-    >>> second.quick(["n1", "n2"], now=6.0), second.quick(["n1", "n2"], now=9.0)
+    >>> hedged.answered("n2", asked={"n1": 5.0, "n2": 5.1}, now=5.102)
+    >>> hedged.quick(["n1", "n2"], now=6.0), hedged.quick(["n1", "n2"], now=9.0)
     (['n2'], ['n1', 'n2'])
     """
 

@@ -62,7 +62,7 @@ def is_arriving(id: int, asked: Iterable[str], nodes: Nodes) -> bool:
 def choose(
     operation: Operation,
     nodes: Nodes,
-    second: HedgedRequests,
+    hedged: HedgedRequests,
     chosen: Mapping[str, Sequence[Envelope]],
     now: float,
 ) -> str | None:
@@ -82,7 +82,7 @@ def choose(
     if _keeps_order(operation):
         # Don't skip a node that was slow earlier: it gives the request back if it still is.
         return candidates[0]
-    candidates = second.quick(candidates, now) or candidates
+    candidates = hedged.quick(candidates, now) or candidates
     if not isinstance(request, KeyRequest):
         return candidates[0]
     if operation.overtaken:

@@ -98,7 +98,7 @@ class Router:
         """All unfinished operations, by request id."""
         self._async_bytes = 0
         self._window = WriteWindow()
-        self._second = HedgedRequests()
+        self._hedged = HedgedRequests()
         self._unrouted: list[Operation] = []
         """Operations that wait for a retry: the ring is unknown, or all nodes are down or busy."""
         self._has_ring = False
@@ -189,7 +189,7 @@ class Router:
         by_node: dict[str, list[Envelope]] = {}
         now = self._clock.monotonic()
         for operation in operations:
-            node = choose(operation, self._nodes, self._second, by_node, now)
+            node = choose(operation, self._nodes, self._hedged, by_node, now)
             if node is None:
                 self._postpone(operation, RETRY_S if operation.failed or operation.refusal else 0.0)
             else:
@@ -225,8 +225,8 @@ class Router:
                 continue
             [asked_at] = operation.asked.values()
             owners = candidates_for(operation, self._nodes, forwards=False)
-            nodes = self._second.quick(owners, now)
-            if nodes and self._second.spend(nodes[0], now - asked_at):
+            nodes = self._hedged.quick(owners, now)
+            if nodes and self._hedged.spend(nodes[0], now - asked_at):
                 operation.asked[nodes[0]] = now
                 operation.was_delayed = True
                 request = Envelope(self._client_id, nodes[0], operation.request)
@@ -241,7 +241,7 @@ class Router:
                 self._settle(operation.request.id, self._timeout_outcome(operation))
         self._direct.check(now)
         self._send_unrouted()
-        if self._second.has_budget:
+        if self._hedged.has_budget:
             self._send_hedged_requests(now)
 
     def on_ring_change(self) -> None:
@@ -402,7 +402,7 @@ class Router:
             operation.leave_race(node, answer)
             return []
         if not self._may_wait(operation):  # throttled bulk work says nothing about a node's speed
-            self._second.answered(node, operation.asked, now)
+            self._hedged.answered(node, operation.asked, now)
         operation.asked.clear()
         if isinstance(answer, PutReply) and self._begin_next_round(operation, answer):
             return [operation]
@@ -416,7 +416,7 @@ class Router:
         if error.reason in (*_DECLINED, ErrorReason.QUORUM) and node not in operation.asked:
             return []  # a late reply over a link that had failed
         if error.reason in _DECLINED:
-            self._second.avoid(node, now)
+            self._hedged.avoid(node, now)
         if error.reason is ErrorReason.QUORUM:
             after_s = operation.timeout_s - (operation.deadline - now)
             error = operation.failed = closest(operation.failed, error, after_s)
