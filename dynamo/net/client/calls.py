@@ -71,6 +71,7 @@ class Operation:
         "ends_by",
         "failed",
         "is_ahead",
+        "is_awaited",
         "is_moving",
         "is_strict",
         "keeps_time",
@@ -136,6 +137,8 @@ class Operation:
         """The write's place in its `orders`. It is also an unused request id."""
         self.is_ahead = False
         """Whether `orders` made the write's timestamp later than the client's clock reading."""
+        self.is_awaited = False
+        """Whether a blocking call is still waiting for the operation."""
         self.unknown: OutcomeUnknown | None = None
         """While a followed put waits for a later write, its error in case none succeeds."""
         self.failed: ErrorReply | None = None
@@ -189,9 +192,12 @@ class Operation:
 
     @property
     def is_followed(self) -> bool:
-        """Whether this is a write of one key, after which the client has written that key again."""
+        """Whether nobody waits for this write, and the client has written its key again.
+
+        While a caller is blocked, a later write comes from another thread, and is concurrent.
+        """
         order = self.orders.get(self.key)
-        return order is not None and order.last_turn > self.turn and not self.has_many_keys
+        return order is not None and order.last_turn > self.turn and not self.is_awaited
 
     def writer_of(self, key: str) -> "Operation":
         """Return the caller's operation whose value this put writes to `key`."""
@@ -355,6 +361,7 @@ class Call(Generic[Result]):
         self._outcomes: dict[int, Outcome] = {}
         for operation in operations:
             operation.call = self
+            operation.is_awaited = not is_async
 
     def settle(self, operation: Operation, outcome: Outcome) -> None:
         """Record the outcome of one operation; the last one completes the future.
@@ -368,6 +375,7 @@ class Call(Generic[Result]):
             outcome = failure(outcome, operation.name, operation.key)
         if not isinstance(outcome, DynamoError):
             self.answered_after_s = time.monotonic() - self._created_at
+        operation.is_awaited = False  # after a timeout, its batch may still be in progress
         self._outcomes[operation.request.id] = outcome
         if len(self._outcomes) == len(self.operations):
             self._complete()

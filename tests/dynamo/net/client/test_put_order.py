@@ -3,6 +3,7 @@
 import math
 import random
 import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
 import pytest
@@ -131,6 +132,25 @@ def test_put_behind_a_fast_clock_succeeds_only_with_the_write_that_follows_it(
     assert isinstance(refused.exception(), RequestError)
     assert isinstance(first.exception(), OutcomeUnknown)
     assert client.get("unreplaced").values == (b"from the future",)
+
+
+def test_blocking_put_keeps_its_quorum_when_another_thread_writes_its_key(
+    client, monkeypatch, no_hedged_requests
+):
+    with clock_ahead():
+        client.put("shared", b"from the future", w=3)
+    with ThreadPoolExecutor(1) as thread:
+        with monkeypatch.context() as patch:
+            delayed, send = hold_back(client, patch)
+            before = client.put_async("shared", b"before")
+            blocking = thread.submit(client.put, "shared", b"blocking", w=3, durable=True)
+            wait_until(lambda: len(delayed) == 2, "the blocking put to be routed")
+            after = client.put_async("shared", b"after", w=1, durable=False)
+            wait_until(lambda: len(delayed) == 3, "the last put to be routed")
+        send()
+        assert len(blocking.result().nodes) == 3
+    before.result()
+    after.result()
 
 
 def ordered_put(order, key, written_at, turn):
