@@ -10,7 +10,7 @@ whether a node can answer a get depends on the partition (`dynamo.protocol.repli
 A node refuses puts whose owners differ by its own ring state; then each is sent alone.
 """
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -72,6 +72,18 @@ def singly(batches: Iterable[Batch]) -> Iterator[Batch]:
             yield batch
         else:
             yield from ([key] for key in batch)
+
+
+def isolating(keys: Container[str], batches: Iterable[Batch]) -> Iterator[Batch]:
+    """Yield the batches, with each of `keys` moved into a batch of its own.
+
+    >>> list(isolating({"b", "d"}, [["a", "b", "c"], ["d"]]))
+    [['b'], ['a', 'c'], ['d']]
+    """
+    for batch in batches:
+        yield from ([key] for key in batch if key in keys)
+        if others := [key for key in batch if key not in keys]:
+            yield others
 
 
 def _cut(keys: Sequence[str], size_bytes: SizeBytes, max_keys: int) -> Iterator[Batch]:

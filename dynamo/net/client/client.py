@@ -25,7 +25,7 @@ import dynamo.users as users
 from dynamo.addresses import check_all
 from dynamo.arguments import check_key, check_replicas, check_string, check_timeout, check_value
 from dynamo.errors import BatchFailed, DynamoError, Unreachable
-from dynamo.net.client.batches import Batch, SizeBytes, batches_of, singly
+from dynamo.net.client.batches import Batch, SizeBytes, batches_of, isolating, singly
 from dynamo.net.client.calls import NO_ORDERS, Call, Operation, Outcome, PartlyWritten
 from dynamo.net.client.deletion_log import tell_nodes
 from dynamo.net.client.flow_control import FIRST_KEYS, Window, WindowCall, WindowSender
@@ -518,6 +518,8 @@ class Client(Store):
             return self._put_request(items, batch, options, now)
 
         batches = self._batches(tally.operation, list(items), size_bytes, timeout_s)
+        if orders:  # an order can move a batch's timestamp ahead, which must not affect other keys
+            batches = isolating(orders, batches)
         keeps_time = bool(options.written_at)
         self._send_all(tally, batches, size_bytes, request, timeout_s, began_at, keeps_time, orders)
         return tally.result(items)

@@ -153,6 +153,19 @@ def test_blocking_put_keeps_its_quorum_when_another_thread_writes_its_key(
     after.result()
 
 
+def test_timestamp_that_is_ahead_does_not_spread_to_other_keys_of_a_multi_put(client):
+    hot, other = "{spread}hot", "{spread}other"
+    # Holding the order has the same effect as an unfinished put_async of the key.
+    orders = client._sessions.here().put_order.for_async_put(hot)
+    with clock_ahead():
+        client.put(hot, b"from the future", w=3)
+    assert orders[hot].latest_at > time.time()
+    client.multi_put({hot: b"last", other: b"other"})
+    reading, siblings = client._read_with_versions(other)
+    assert (client.get(hot).value, reading.value) == (b"last", b"other")
+    assert siblings.versions[0].written_at <= time.time()
+
+
 def ordered_put(order, key, written_at, turn):
     request = Put(turn, (Item(key, b""),), written_at, first_try=True)
     put = Operation("put", key, request, DEADLINE_S)
