@@ -132,6 +132,8 @@ class StepPrints(msgspec.Struct, frozen=True):
     reduce: CodePrint = CodePrint()
     variables: tuple[int, ...] = ()
     """The checksums of the names of all environment variables that were set."""
+    folder: str = ""
+    """The tasks' working folder, in which relative paths start."""
 
     @property
     def all(self) -> tuple[CodePrint, ...]:

@@ -323,7 +323,7 @@ class Lookup:
 
         This also fetches the digests of `definitions`, so that one task does both on a cluster.
         """
-        paths = tuple(sorted(self._fingerprinted - self.checker.written))
+        paths = tuple(sorted(self.checker.unwritten(self._fingerprinted)))
         depends_on = [dependency for dependency in self._run.spec.depends_on if dependency.path]
         began_ns = self._using.began_ns
         needs_worker = began_ns is None and bool(paths or depends_on)

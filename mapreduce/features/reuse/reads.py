@@ -13,7 +13,9 @@ changed. A task that has skipped records might skip other records with other lim
 only with the same time and memory limits, `memory_bytes`, CPUs, reserved memory and concurrency.
 """
 
+import os
 from collections.abc import Iterable, Iterator, Sequence, Set
+from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
@@ -21,7 +23,14 @@ from msgspec.structs import replace
 from mapreduce.engine.runs.run import Run
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
-from mapreduce.features.reuse.code.messages import COPIED, CURRENT, MAX_FILES_READ, TOO_MANY, Query
+from mapreduce.features.reuse.code.messages import (
+    COPIED,
+    CURRENT,
+    MAX_FILES_READ,
+    SIDE_FILE,
+    TOO_MANY,
+    Query,
+)
 from mapreduce.features.reuse.fingerprints import digest
 from mapreduce.features.reuse.requests import Resources
 from mapreduce.features.skipping.selection import LIMITS, limits_of
@@ -140,15 +149,26 @@ class Checker:
         """The files that earlier tasks of this code have read."""
         return {path for record in self._records.values() for path in record.read}
 
-    @property
-    def written(self) -> set[str]:
-        return {path for record in self._records.values() for path in record.written}
+    def unwritten(self, paths: set[str]) -> set[str]:
+        """Return the paths that no task of this code has written."""
+        written = (path for record in self._records.values() for path in record.written)
+        return paths.difference(self._same_files(paths, written))
+
+    def _same_files(self, paths: Iterable[str], others: Iterable[str]) -> list[str]:
+        """Return the `paths` that are among `others`, if both are made absolute."""
+
+        def absolute(path: str) -> str:
+            return os.path.normpath(Path(self._code[0].folder, path))
+
+        wanted = set(map(absolute, others))
+        return [path for path in paths if absolute(path) in wanted] if wanted else []
 
     def with_named_files(self, step: int) -> StepPrints:
         """Return a step's code fingerprints, extended with the files that the code names."""
 
         def completed(code: CodePrint) -> CodePrint:
-            named = code.named | self._records[self._load(code)].written
+            written = self._records[self._load(code)].written
+            named = code.named | dict.fromkeys(self._same_files(code.named, written), "") | written
             existing = {path: version for path, version in named.items() if version}
             return replace(code, ingredients=code.ingredients | existing)
 
@@ -189,7 +209,10 @@ class Checker:
         for key, code in zip(self._keys[step], self._code[step].all):
             old = self._records[key]
             read = tuple(dict.fromkeys([*used.read, *old.read]))[:MAX_PATHS]
-            added = [path for path in used.written if path not in old.written]
+            # The code may mention a written file by another path.
+            written = dict.fromkeys([*used.written, *self._same_files(code.named, used.written)])
+            known = set(self._same_files(written, old.written))
+            added = [path for path in written if path not in known]
             capacity = max(0, MAX_FILES_READ - len(old.written))
             new = Paths(
                 old.read if set(read) == set(old.read) else read,
@@ -219,11 +242,11 @@ class Checker:
         for name, value in reads.context.items():
             if now[name] != value:
                 yield _OF_CONTEXT[name]
-        yield from (f"{path} changed" for path in self._changed(reads) if not is_module(path))
+        yield from (f"{path} changed" for path in self._changed(reads) if not self._is_code(path))
 
     def code_changes(self, reads: Reads) -> Iterator[str]:
         """Yield a message for each module, definition or library in `reads` that has changed."""
-        yield from (f"{path} changed" for path in self._changed(reads) if is_module(path))
+        yield from (f"{path} changed" for path in self._changed(reads) if self._is_code(path))
         for name, version in reads.definitions.items():
             if not version:
                 yield f"{_described(name)} can't be compared with an earlier run"
@@ -231,6 +254,10 @@ class Checker:
                 yield f"{_described(name)} changed"
         for library in sorted(_split(reads.libraries) - self._libraries):
             yield f"the library {_name_of(library).partition('.')[0]} changed"
+
+    def _is_code(self, path: str) -> bool:
+        """Return whether a recorded file is Python source, or a link to a side file."""
+        return is_module(path) or SIDE_FILE in self._files.get(path, "").split()
 
     def _changed(self, reads: Reads) -> Iterator[str]:
         for path, version in reads.files.items():

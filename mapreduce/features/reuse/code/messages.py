@@ -13,6 +13,8 @@ COPIED = "copied"
 """A key of `Reads.context` that means the task's context was copied to another process."""
 CURRENT = "current"
 """A value in `Reads.definitions` that stands for the definition's digest in the current run."""
+SIDE_FILE = "side-file"
+"""Follows a path's versions in the answer to a `Query` if the path leads to a side file."""
 
 # The labels of the ingredients that are not code, which `reuse_despite_changes` must not ignore.
 VARIABLE = "the variable "

@@ -4,18 +4,19 @@ Only a process that runs the job's tasks has the code, the libraries and the Pyt
 """
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.engine.usercode.isolation.working_folder import current_folder
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.features.environments.masking import MASK, masked_ours
 from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
 from mapreduce.features.reuse.code import changes, files, loaded_libraries, steps
-from mapreduce.features.reuse.code.messages import LookTask, checksum
+from mapreduce.features.reuse.code.messages import SIDE_FILE, LookTask, checksum
 
 
 def look(spec: JobSpec, side_files: SideFiles, scratch: Path, task: LookTask) -> FullResult:
@@ -31,14 +32,21 @@ def look(spec: JobSpec, side_files: SideFiles, scratch: Path, task: LookTask) ->
     if query.fingerprinted is not None:
         findable = (path for path in query.fingerprinted if MASK not in path)
         changed = changes.first_change(findable, spec.depends_on, task.began_ns)
+    side_paths = {side.path for side in spec.files if not side.digest}
     reads = Reads(
-        # A cached task may have recorded either the stamp or the version.
-        files={path: f"{files.stamp(path)} {files.version(path)}" for path in query.files},
+        files={path: _versions(path, side_paths) for path in query.files},
         libraries=loaded_libraries.installed_versions(query.libraries),
         definitions=digests,
         changed=masked_ours(changed, spec.env),
     )
     return FullResult(reads=reads)
+
+
+def _versions(path: str, side_paths: Set[str]) -> str:
+    # A cached task may have recorded either the stamp or the version.
+    versions = f"{files.stamp(path)} {files.version(path)}"
+    is_side_file = bool(side_paths) and os.path.realpath(path) in side_paths
+    return f"{versions} {SIDE_FILE}" if is_side_file else versions
 
 
 def run(
@@ -53,11 +61,14 @@ def run(
         return replace(code, files=own, named=named, never=masked_ours(code.never, spec.env))
 
     variables = tuple(sorted(map(checksum, os.environ)))
+    folder = masked_ours(current_folder(), spec.env)
+    folder = folder if files.is_printable(folder) else ""
     prints = (
         StepPrints(
             {n: without_copies(code) for n, code in step.maps.items()},
             without_copies(step.reduce),
             variables,
+            folder,
         )
         for step in steps.of_program(spec, program, side_files.find, missed)
     )

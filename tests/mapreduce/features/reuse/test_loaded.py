@@ -170,30 +170,21 @@ def test_only_the_classes_that_a_scripts_mapper_uses_rerun_it():
     assert printed(reducer=2, model=7, unused=2).startswith("(7, ")
 
 
-# What --reuse-despite-changes does not ignore ----------------------------------------------------
+# Mentioned files ---------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("old", "new"), [("old", "new"), (None, "new"), ("old", None)])
-def test_changed_variable_reruns_tasks_despite_changes(monkeypatch, old, new):
-    code = "def mapped(): return os.getenv('SHOP_WORD', 'unset')"
-    for value in old, new:
-        with monkeypatch.context() as patch:
-            if value:
-                patch.setenv("SHOP_WORD", value)
-            assert run(code, DESPITE)[0] == (value or "unset")
-
-
-def test_edit_that_names_another_variable_is_ignored_despite_changes(monkeypatch):
-    monkeypatch.setenv("SHOP_WORD", "new")
-    run("def mapped(): return 'old'")
-    assert run("def mapped(): return os.getenv('SHOP_WORD')", DESPITE)[0] == "old"
-
-
-def test_changed_mentioned_file_reruns_tasks_despite_changes():
-    code = "def mapped(): return os.path.getsize('rates.db')"
-    for size in 1, 2:
-        Path("rates.db").write_bytes(bytes(size))
-        assert run(code, DESPITE)[0] == str(size)
+@pytest.mark.parametrize("exists", [False, True])
+@pytest.mark.parametrize("path", ['f"{HERE}/job.log"', 'os.path.relpath(HERE + "/job.log")'])
+def test_log_does_not_prevent_reuse_however_its_path_is_spelled(path, exists):
+    code = f"""
+        HERE = os.getcwd()
+        def mapped():
+            with open({path}, "a") as log: return log.write("x")
+    """
+    if exists:
+        Path("job.log").touch()
+    assert "could not be saved" not in run(code)[2]
+    assert run(code)[1] == [0, 0]
 
 
 def test_polars_lazy_frame_mentions_all_the_files_that_it_scans():

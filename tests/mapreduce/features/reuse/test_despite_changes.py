@@ -1,0 +1,50 @@
+"""`--reuse-despite-changes` ignores code and side files, but no variables or data files."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.mapreduce.features.reuse.inline_jobs import DESPITE, run
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]
+
+
+@pytest.mark.parametrize(("old", "new"), [("old", "new"), (None, "new"), ("old", None)])
+def test_changed_variable_reruns_tasks_despite_changes(monkeypatch, old, new):
+    code = "def mapped(): return os.getenv('SHOP_WORD', 'unset')"
+    for value in old, new:
+        with monkeypatch.context() as patch:
+            if value:
+                patch.setenv("SHOP_WORD", value)
+            assert run(code, DESPITE)[0] == (value or "unset")
+
+
+def test_edit_that_names_another_variable_is_ignored_despite_changes(monkeypatch):
+    monkeypatch.setenv("SHOP_WORD", "new")
+    run("def mapped(): return 'old'")
+    assert run("def mapped(): return os.getenv('SHOP_WORD')", DESPITE)[0] == "old"
+
+
+def test_changed_mentioned_file_reruns_tasks_despite_changes():
+    code = "def mapped(): return os.path.getsize('rates.db')"
+    for size in 1, 2:
+        Path("rates.db").write_bytes(bytes(size))
+        assert run(code, DESPITE)[0] == str(size)
+
+
+def test_side_file_that_is_a_symbolic_link_is_ignored_only_despite_changes():
+    code = "WORD = pathlib.Path('link').read_text()\ndef mapped(): return WORD"
+    Path("link").symlink_to("word")
+    run(code, "--file", "link")
+    Path("word").write_text("new")
+    assert run(code, "--file", "link", DESPITE)[0] == "old"
+    assert run(code, "--file", "link")[0] == "new"
+
+
+def test_link_that_no_longer_leads_to_a_side_file_is_changed_data():
+    code = "def mapped(): return pathlib.Path('LINK'.lower()).read_text()"
+    Path("link").symlink_to("word")
+    run(code, "--file", "word")
+    Path("link").unlink()
+    Path("link").symlink_to("in/a")
+    assert run(code, "--file", "word", DESPITE)[0] == "a"
