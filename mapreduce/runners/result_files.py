@@ -16,7 +16,6 @@ from dynamo.errors import DynamoError
 from dynamo.files.downloads import Retry
 from dynamo.store import Store
 from mapreduce.data.outputs import Output, appends, holds_output, snapshots
-from mapreduce.data.outputs.parts import tag_in
 from mapreduce.data.outputs.snapshots import ReadPart, Success
 from mapreduce.engine.runs import named_files
 from mapreduce.terminal import safe_name
@@ -66,9 +65,9 @@ class ResultFiles:
         return names, snapshots.pin(self.folder, self.store, names, self.retry)
 
     def _current_parts(self) -> list[str]:
-        """Return the names of the main output's files, without those that were appended."""
-        parts = filter(holds_output, self.folder.names())
-        return named_files.main_files(self.folder) or [name for name in parts if not tag_in(name)]
+        """Return the names of the main output's files, including those of table updates."""
+        listed = named_files.main_files(self.folder)
+        return listed or list(filter(holds_output, snapshots.sizes_in(self.folder)))
 
     def _warn(self) -> None:
         if not self.has_warned:

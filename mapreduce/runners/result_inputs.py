@@ -44,7 +44,7 @@ def resolve(result: Result) -> ResultInput:
     if len(result.parts) == 1 and is_unique:
         return ResultInput(f"{folder}/{first}")
     pattern = "**/" * is_partitioned(result) + (f"part-*.{tag}*" if tag else "part-[0-9]*")
-    return ResultInput(f"{folder}/{pattern}", ResultParts(count, first))
+    return ResultInput(f"{folder}/{pattern}", ResultParts(count, first, is_replaced))
 
 
 def folder_of(result: Result) -> str:

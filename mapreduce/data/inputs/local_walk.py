@@ -64,8 +64,6 @@ def _list_once(
     if parts[-1] == "**":
         parts += ("*",)
     with job_errors(), watching(input_path, appends) as enter:
-        for output in enclosing_outputs(lookup.real_path(root)):
-            enter(output)
         walk = _Walk(root, enter)
 
         def committed_names() -> list[str]:
@@ -132,6 +130,7 @@ class _Walk:
         files: list[str] = []
         seen: dict[tuple[str, _Parts], str] = {}
         waiting = deque([("", pattern)])
+        self._enter_outputs_around("")
         while waiting:
             prefix, parts = waiting.popleft()
             if (visit := (self._real_path(prefix), parts)) in seen:
@@ -155,10 +154,17 @@ class _Walk:
                 mode, is_link = self._mode(folder / name, is_recursive="**" in rest)
                 if not rest and stat.S_ISREG(mode):
                     files.append(prefix + name)
+                elif rest and stat.S_ISDIR(mode) and is_link:
+                    self._enter_outputs_around(f"{prefix}{name}/")
+                    waiting.append((f"{prefix}{name}/", rest))
                 elif rest and stat.S_ISDIR(mode):
-                    enqueue = waiting.append if is_link else waiting.appendleft
-                    enqueue((f"{prefix}{name}/", rest))
+                    waiting.appendleft((f"{prefix}{name}/", rest))
         return files
+
+    def _enter_outputs_around(self, prefix: str) -> None:
+        """Watch the outputs of which a folder, or the target of a link, may be a partition."""
+        for output in enclosing_outputs(self._real_path(prefix)):
+            self._enter(output)
 
     def file(self, name: str) -> WalkedFile:
         """Describe one of the files that `names` has returned."""

@@ -13,9 +13,11 @@ class ResultParts(msgspec.Struct, frozen=True):
     """What a job expects of an input that is the result of an earlier job."""
 
     count: int
-    """The minimum number of files."""
+    """The minimum number of files: that of the result, or 1 if the result was replaced."""
     first: str = ""
     """The name of the result's first part, or "" if the user has named the files."""
+    is_replaced: bool = False
+    """Whether a later run has replaced some or all of the files. All parts in the folder count."""
 
     def select(self, path: str, listing: Sequence[InputFile]) -> list[InputFile]:
         """Return the listed files without those of later appends.
@@ -23,13 +25,13 @@ class ResultParts(msgspec.Struct, frozen=True):
         Raises `InputChanged` if files are missing, or were replaced by files of another format.
         """
         files = list(listing)
-        if self.first:
+        if self.first and not self.is_replaced:
             files = [file for file in files if tag_in(file.name) == tag_in(self.first)]
-            if any(_extension(file.name) != _extension(self.first) for file in files):
-                raise InputChanged(
-                    f"the result {path!r} was replaced by files of another format: use the result "
-                    "of the later job as the input, or the path of its folder"
-                )
+        if self.first and any(_extension(file.name) != _extension(self.first) for file in files):
+            raise InputChanged(
+                f"the result {path!r} was replaced by files of another format: use the result of "
+                "the later job as the input, or the path of its folder"
+            )
         if len(files) < self.count:
             raise InputChanged(
                 f"the result {path!r} has only {len(files):,} of its {self.count:,} files: put "

@@ -55,7 +55,7 @@ class Listings:
         files = {source.path: listed[_key(source)] for source in sources}
         for index, parts in self._spec.results.items():
             if (path := self._spec.inputs[index].path) in files:
-                files[path] = parts.select(path, files[path])
+                files[path] = parts.select(path, listed[path.rstrip("/")])
         return files
 
     def keep(self, step: int, listed: Listed) -> None:
@@ -77,6 +77,11 @@ class Listings:
                     f"two masters have found different files in {path!r}, so the input has "
                     "changed: run the job again"
                 )
+
+    @property
+    def may_read_output(self) -> bool:
+        """Whether the job's commit may replace files that the job has read."""
+        return any(map(self._may_be_replaced, self._kept.values()))
 
     def check_unchanged(self, store: Store, is_replaced: Choice) -> None:
         """Raise `InputChanged` if the commit would undo a change to an input since its listing.

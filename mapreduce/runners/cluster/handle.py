@@ -364,10 +364,12 @@ def _parts_and_loss(record: JobRecord, folder: outputs.Output) -> tuple[Sequence
     def look(success: snapshots.Success = None) -> tuple[list[str], str]:
         if record.output_format == FILES and (listed := named_files.main_files(folder)):
             return listed, ""  # the folder's own list names the lost files too
-        sizes = {} if record.output_format == FILES else folder.files()
-        is_replaced = output_changes.later_writer(record, success)
-        loss = "" if is_replaced else output_changes.missing_files(record, sizes)
-        return output_changes.own_parts(record, sizes), loss
+        is_named = record.output_format == FILES
+        if output_changes.later_writer(record, success):  # it may have replaced some partitions
+            names = () if is_named else snapshots.sizes_in(folder)
+            return list(filter(outputs.holds_output, names)), ""
+        sizes = {} if is_named else folder.files()
+        return output_changes.own_parts(record, sizes), output_changes.missing_files(record, sizes)
 
     return look() if record.updates_table else snapshots.committed(folder, look)
 

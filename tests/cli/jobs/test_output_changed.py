@@ -73,6 +73,16 @@ def test_result_with_many_parts_raises_only_if_a_main_part_is_lost(cluster, appe
         list(job.results())
 
 
+def test_result_with_many_parts_includes_a_partition_that_was_replaced(cluster, capsys):
+    options = {"partition_by": "day", "format": "jsonlines", "cluster": cluster}
+    rows = Dataset.range(PARTS_LIMIT + 1, per_task=1000).map(lambda day: {"day": day, "n": 0})
+    job = cluster.job(rows.write("/out/corrected", **options).summary["job"])
+    correction = Dataset.from_items([{"day": 7, "n": 1}])
+    correction.write("/out/corrected", overwrite="partitions", **options)
+    assert len(list(job.results())) == PARTS_LIMIT + 1
+    assert "has written to" in capsys.readouterr().err
+
+
 def test_loss_is_detected_in_the_record_of_an_earlier_release(mapreduce, cluster):
     count_words(mapreduce, "older", "/out/older")
     record = replace(of_reply(cluster.job("older").record()), main_output_bytes=None)

@@ -1,14 +1,17 @@
 """An action reads each file of its sources once: overlapping paths, pipes and earlier results."""
 
 import os
+import uuid
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
 from mapreduce import Dataset, Job
+from mapreduce.data.outputs import commit_locking
+from mapreduce.data.outputs.tree import TreeOutput
 from mapreduce.engine.plan import plan_version
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 from mapreduce.runners import result_inputs
 
 INLINE = {"runner": "inline"}
@@ -171,3 +174,33 @@ def test_empty_path_reads_the_current_folder_with_a_warning(tmp_path, capsys):
     assert Dataset.read("").collect(**INLINE) == ["private"]
     warning = capsys.readouterr().err
     assert "empty path" in warning and str(tmp_path) in warning
+
+
+def test_result_with_one_part_can_be_read_twice_in_one_job():
+    result = Dataset.from_items([{"n": 1}]).write("out", format="jsonlines", **INLINE)
+    rows = Dataset.read(result)
+    assert rows.union(rows).collect(**INLINE) == [{"n": 1}] * 2
+
+
+def test_result_whose_partition_was_replaced_gives_all_current_rows(capsys):
+    options = {"format": "jsonlines", "partition_by": "day", **INLINE}
+    result = Dataset.from_items([{"day": day, "n": 0} for day in (1, 2)]).write("out", **options)
+    Dataset.from_items([{"day": 2, "n": 9}]).write("out", overwrite="partitions", **options)
+    assert [row["n"] for row in Dataset.read(result).collect(**INLINE)] == [0, 9]
+    assert "another run has written" in capsys.readouterr().err
+
+
+def test_job_does_not_replace_its_input_while_an_append_is_committing(monkeypatch):
+    def stop(*arguments):
+        raise KeyboardInterrupt
+
+    table = f"memory:///{uuid.uuid4().hex}"
+    options = {"format": "jsonlines", **INLINE}
+    Dataset.from_items([{"n": 1}]).write(table, append=True, **options)
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(TreeOutput, "_commit", stop)
+        patch.setattr(commit_locking, "recover", stop)
+        Dataset.from_items([{"n": 2}]).write(table, append=True, **options)
+    assert Dataset.read(table).collect(**INLINE) == [{"n": 1}]
+    with pytest.raises(JobFailed, match="is publishing its output"):
+        Dataset.read(table).write(table, overwrite=True, **options)

@@ -5,6 +5,7 @@ import pytest
 from dynamo.store import MemoryStore
 from mapreduce import Dataset
 from mapreduce.data import inputs
+from mapreduce.data.inputs import publishing
 from mapreduce.errors import JobError
 from mapreduce.runners.cluster import local_inputs
 
@@ -100,3 +101,12 @@ def test_upload_is_refused_if_the_partition_filter_chooses_a_link(sales):
     check("year=2")
     with pytest.raises(JobError, match=r"year=current.*not uploaded.*year=2"):
         check("year=current")
+
+
+def test_links_to_partitions_of_a_half_published_output_are_refused(sales, monkeypatch):
+    monkeypatch.setattr(publishing, "WAIT_S", 0)
+    (sales / "_PUBLISHING").touch()
+    (view := sales / "view").mkdir()
+    (view / "year=1").symlink_to(sales / "year=1")
+    with pytest.raises(JobError, match="is publishing its output"):
+        found(str(view))
