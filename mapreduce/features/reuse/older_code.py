@@ -17,6 +17,12 @@ def usable(old: StepPrints, new: StepPrints) -> StepPrints:
     def checked(old_code: CodePrint, new_code: CodePrint) -> CodePrint:
         before = old_code.ingredients
         now = new_code.ingredients
+        # If only one version mentions a file, then either the code was edited, or the file was
+        # added or deleted. It was the file if both versions contain a string that leads to it.
+        strings = old_code.mentions.keys() & new_code.mentions.keys()
+        of_same_strings = {
+            path for key in strings for path in (*old_code.mentions[key], *new_code.mentions[key])
+        }
         for label in before.keys() | now.keys():
             if before.get(label) == now.get(label):
                 continue
@@ -27,7 +33,7 @@ def usable(old: StepPrints, new: StepPrints) -> StepPrints:
                 name = checksum(label.removeprefix(VARIABLE))
                 is_data = is_in_both or (name in old.variables) != (name in new.variables)
             elif label in old_code.named or label in new_code.named:
-                is_data = is_in_both and not is_module(label)
+                is_data = (is_in_both or label in of_same_strings) and not is_module(label)
             else:
                 is_data = label in (TIME_ZONE, LOCALE) or label.endswith(DECLARED)
             if is_data:

@@ -25,9 +25,9 @@ TIME_ZONE = "the time zone"
 LOCALE = "the locale"
 
 
-def checksum(variable: str) -> int:
-    """Return the number that stands for a variable's name in `StepPrints.variables`."""
-    return zlib.crc32(os.fsencode(variable))
+def checksum(name: str) -> int:
+    """Return the number that stands for the name of a variable, or for a path, in fingerprints."""
+    return zlib.crc32(os.fsencode(name))
 
 
 class Query(msgspec.Struct, frozen=True, kw_only=True):

@@ -40,12 +40,13 @@ import re
 import tempfile
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
-from mapreduce.features.reuse.code.messages import VARIABLE
+from mapreduce.features.reuse.code.messages import VARIABLE, checksum
 
 MAX_FILES = 1000
 """A folder or glob pattern with more files than this is left out of the fingerprint."""
@@ -89,6 +90,13 @@ def _digest(value: object) -> str:
     return hashlib.sha256(ascii(value).encode()).hexdigest()[:32]
 
 
+class Mentioned(NamedTuple):
+    """The files that code mentions. The fields become `CodePrint.named` and `.mentions`."""
+
+    versions: dict[str, str]
+    by_string: dict[int, tuple[str, ...]]
+
+
 class Files:
     """Finds the files that the code of a job names."""
 
@@ -101,43 +109,52 @@ class Files:
         """Working paths. A folder that contains one is treated as a path prefix, not as data."""
         self._version = functools.cache(files.version)
 
-    def versions(
+    def mentioned(
         self,
         texts: Collection[str],
         code: Iterable[str],
         scripts: str = "",
         side_files: Iterable[Path] = (),
-    ) -> dict[str, str]:
-        """Return the version of each existing file that the string literals `texts` refer to.
+    ) -> Mentioned:
+        """Return the existing files that the string literals `texts` refer to.
 
         Paths are also taken from the environment variables, SQL files and configuration files
         that the strings name, from such files among `side_files`, and from the source `scripts` of
         executables. `code` lists the job's source files, which are left out.
         """
         code = {files.absolute(path) for path in code}
-        versions = self._named([*texts, *filter(_is_location, _values(texts).values())], code)
-        contents = [scripts, *map(_read_settings, [*map(Path, versions), *side_files])]
+        direct = self._named([*texts, *filter(_is_location, _values(texts).values())], code)
+        contents = [scripts, *map(_read_settings, [*map(Path, direct.versions), *side_files])]
         quoted = [path for content in contents for path in _data_paths_in(content)]
-        return self._named(quoted, code) | versions
+        indirect = self._named(quoted, code)
+        return Mentioned(indirect.versions | direct.versions, indirect.by_string | direct.by_string)
 
-    def _named(self, texts: Collection[str], code: Collection[str]) -> dict[str, str]:
+    def _named(self, texts: Collection[str], code: Collection[str]) -> Mentioned:
         names = {*texts, *(path for text in texts for path in _paths_in(text))}
         paths = [os.path.expanduser(name) for name in sorted(names) if _may_be_path(name)]  # noqa: PTH111
         starts = {*_origins(code), *_folders(paths, code)}
         starts = {start for start in starts if files.absolute(start) != self._busy[0]}
-        # A path that begins with a slash may follow a folder, as in `f"{HERE}/rates.db"`.
-        ends = list(filter(_FILE.fullmatch, (path.lstrip("/") for path in paths)))
-        joined = (f"{start}/{end}" for start in sorted(starts) for end in ends)
-        versions: dict[str, str] = {}
-        for path in (
-            *map(files.normalized, dict.fromkeys([*paths, *ends])),
-            *map(os.path.normpath, joined),
-        ):
-            if inside := [file for file in self._files(path, code) if self._counts(file, code)]:
-                is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
-                version = self._version if is_small else files.stamp
-                versions |= {file: version(file) for file in inside if files.is_printable(file)}
-        return versions
+        mentioned = Mentioned({}, {})
+        for path in paths:
+            candidates = [files.normalized(path)]
+            # A path that begins with a slash may follow a folder, as in `f"{HERE}/rates.db"`.
+            if is_file_name := _FILE.fullmatch(end := path.lstrip("/")):
+                candidates.append(files.normalized(end))
+                candidates += (os.path.normpath(f"{start}/{end}") for start in sorted(starts))
+            versions: dict[str, str] = {}
+            for candidate in dict.fromkeys(candidates):
+                versions |= self._versions(candidate, code)
+            mentioned.versions.update(versions)
+            may_match_later = is_file_name or _PATTERN.fullmatch(path) or os.path.isdir(path)  # noqa: PTH112
+            if versions or may_match_later:
+                mentioned.by_string[checksum(path)] = tuple(versions)
+        return mentioned
+
+    def _versions(self, path: str, code: Collection[str]) -> dict[str, str]:
+        inside = [file for file in self._files(path, code) if self._counts(file, code)]
+        is_small = sum(map(os.path.getsize, inside)) <= files.COMPARED_BYTES
+        version = self._version if is_small else files.stamp
+        return {file: version(file) for file in inside if files.is_printable(file)}
 
     def _files(self, path: str, code: Collection[str]) -> list[str]:
         """Expand a file, folder or glob pattern into a list of data files."""

@@ -222,7 +222,7 @@ class _Job:
                 "the seed of random numbers": Digests(repr).of("", self._seeds[stage.step]),
             }
             side_files = self._files.paths(texts)
-            named_files = self._named.versions(texts, followed, scripts.text, side_files)
+            mentioned = self._named.mentioned(texts, followed, scripts.text, side_files)
         except (OSError, SyntaxError) as error:
             return CodePrint(never=str(error))
         properties = " ".join([scripts.text, *reach.texts])
@@ -241,7 +241,8 @@ class _Job:
             ingredients,
             sees_task=sees_task,
             files=(*dict.fromkeys(paths), *local, *scripts.paths),
-            named=named_files,
+            named=mentioned.versions,
+            mentions=mentioned.by_string,
             may_read=tuple(sorted({"job", "run"} & reach.words)),
             definitions=tuple(sorted(reach.definitions | common.definitions)),
         )

@@ -58,7 +58,12 @@ def run(
         """Mask secrets, and drop the run's scratch copies of modules, which nobody edits."""
         own = tuple(file for file in code.files if not _is_copy(file, scratch))
         named = _masked_names(code, spec, scratch)
-        return replace(code, files=own, named=named, never=masked_ours(code.never, spec.env))
+        mentions = {
+            key: tuple(masked_ours(path, spec.env) for path in paths if not _is_copy(path, scratch))
+            for key, paths in code.mentions.items()
+        }
+        never = masked_ours(code.never, spec.env)
+        return replace(code, files=own, named=named, mentions=mentions, never=never)
 
     variables = tuple(sorted(map(checksum, os.environ)))
     folder = masked_ours(current_folder(), spec.env)

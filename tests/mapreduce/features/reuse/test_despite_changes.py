@@ -48,3 +48,21 @@ def test_link_that_no_longer_leads_to_a_side_file_is_changed_data():
     Path("link").unlink()
     Path("link").symlink_to("in/a")
     assert run(code, "--file", "word", DESPITE)[0] == "a"
+
+
+@pytest.mark.parametrize("mention", ["rates/*.csv", "rates", "rates/b.csv"])
+def test_mentioned_file_that_is_added_or_deleted_reruns_tasks_despite_changes(mention):
+    code = f"def mapped(): return {mention!r} and os.path.exists('RATES/B.CSV'.lower())"
+    Path("rates").mkdir()
+    assert run(code)[0] == "False"
+    Path("rates/b.csv").write_text("1")
+    assert run(code + " * 1", DESPITE)[0] == "1"
+    Path("rates/b.csv").unlink()
+    assert run(code + " * 2", DESPITE)[0] != "1"
+
+
+def test_edit_that_mentions_another_file_is_ignored_despite_changes():
+    Path("a.db").touch()
+    Path("b.db").touch()
+    run("def mapped(): return 'a.db'")
+    assert run("def mapped(): return 'b.db'", DESPITE)[0] == "a.db"
