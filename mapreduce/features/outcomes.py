@@ -63,7 +63,9 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     """The digests of the user's code that the task loaded by name, such as "shapes:Circle".
 
     These are unpickled classes and functions, and modules that were sent with the job, such as
-    "shapes:". A task reports only the names. The digests are added when its result is saved.
+    "shapes:". If a task has imported the module itself, the module's file takes the place of its
+    classes, as in "shapes:/models/shapes.py". A task reports only the names. The digests are added
+    when its result is saved.
     """
     changed: str = ""
     """A file or library that has changed since it was read. The result is then not saved."""

@@ -288,7 +288,7 @@ def _described(definition: str) -> str:
     module, _, name = definition.partition(":")
     places = {"__main__": "the main program", "mapreduce_job": "the job file"}
     place = places.get(module, f"the module {module}")
-    return f"`{name}` in {place}" if name else place
+    return f"`{name}` in {place}" if name and not name.startswith("/") else place
 
 
 _OF_CONTEXT = {

@@ -9,7 +9,7 @@ import functools
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from pathlib import Path
 from types import FrameType
 from typing import NamedTuple, TypeVar
@@ -150,11 +150,12 @@ class Recorder:
         libraries, replaced = self._libraries.versions()
         changed = [path for path in read if opened.has_changed(path, read[path])]
         changed += (f"the library {name}" for name in replaced)
+        definitions = {_by_file(name, read) for name in self._definitions | _own(unpickled)}
         return Reads(
             files={path: read[path].version for path in read},
             written=tuple(written)[:MAX_FILES_WRITTEN],
             libraries=libraries,
-            definitions=dict.fromkeys(sorted(self._definitions | _own(unpickled)), CURRENT),
+            definitions=dict.fromkeys(sorted(definitions), CURRENT),
             changed=min(changed, default=""),
             context=noticed,
         )
@@ -280,6 +281,18 @@ class _Opened:
     def make_absolute(self) -> None:
         self.read = {str(Path(self.folder, path)): read for path, read in self.read.items()}
         self.written = {str(Path(self.folder, path)): None for path in self.written}
+
+
+def _by_file(definition: str, read: Container[str]) -> str:
+    """Replace a definition with its module's file, if a task has imported that file.
+
+    The module may not be importable outside of tasks, and tasks may have changed its globals.
+    Unlike the recorded file, the definition also covers the variables that the module mentions.
+    """
+    module = definition.partition(":")[0]
+    path = str(getattr(sys.modules.get(module), "__dict__", {}).get("__file__"))
+    is_recorded = path.startswith("/") and files.normalized(path) in read
+    return f"{module}:{files.normalized(path)}" if is_recorded else definition
 
 
 def _own(unpickled: Iterable[tuple[str, str]]) -> set[str]:

@@ -137,7 +137,9 @@ class _Job:
         module, _, qualified = name.partition(":")
         reach = Reach(self._modules)
         try:
-            if qualified:
+            if qualified.startswith("/"):
+                reach.add_file(module, qualified)
+            elif qualified:
                 reach.add(name, pkgutil.resolve_name(name))
             elif location := self._modules.location(module):
                 reach.add_file(module, location)

@@ -10,6 +10,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.features.reuse import fingerprints
+from tests.mapreduce.features.reuse.code.taking import write
 from tests.mapreduce.features.reuse.inline_jobs import DESPITE, UNNAMED_LIBRARY, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]
@@ -141,6 +142,43 @@ def test_sent_module_that_only_a_pickle_imports_is_compared():
         Path("model.py").write_text(f"WORD = {word!r}")
         assert run(code, "--module", "model.py")[:2] == (word, [2, 1])
     assert run(code, "--module", "model.py")[1] == [0, 0]
+
+
+MODEL = """
+import os
+SEEN = {{}}
+class Model:
+    def name(self): return SEEN.setdefault("name", {!r} + os.getenv("SHOP_WORD", ""))
+"""
+
+
+@pytest.mark.parametrize("is_on_path", [False, True])
+def test_unpickled_class_of_a_module_that_the_task_imports_is_compared(monkeypatch, is_on_path):
+    code = """
+        import sys
+        @mapreduce.per_process
+        def model():
+            sys.path.insert(0, os.path.abspath("MODELS".lower()))
+            try: return pickle.loads(b"cshop_model\\nModel\\n)R.")
+            finally: del sys.path[0]
+        def mapped(): return model().name()
+    """
+
+    def run_anew():
+        try:
+            return run(code)[:2]
+        finally:
+            sys.modules.pop("shop_model", None)
+
+    write(Path("models"), {"shop_model.py": MODEL.format("old")})
+    if is_on_path:
+        monkeypatch.syspath_prepend(Path("models").resolve())
+    run_anew()
+    assert run_anew() == ("old", [0, 0])
+    write(Path("models"), {"shop_model.py": MODEL.format("new")})
+    assert run_anew()[0] == "new"
+    monkeypatch.setenv("SHOP_WORD", "er")
+    assert run_anew()[0] == "newer"
 
 
 PROGRAM = """
