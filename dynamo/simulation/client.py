@@ -187,6 +187,7 @@ class VirtualClient:
         traffic = Traffic.BULK if world.plan.application else Traffic.OTHER
         timeout_s = world.plan.settings.timeout_s
         routed = calls.Operation(operation.kind, key, request, timeout_s, traffic=traffic)
+        routed.is_strict = not (isinstance(request, Get) and world.plan.has_patient_gets)
         if isinstance(request, Put) and operation.is_blind:
             if operation.is_awaited:
                 routed.orders = self._put_order.for_awaited_write([key])

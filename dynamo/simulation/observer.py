@@ -80,7 +80,11 @@ class Observer:
         self._request = None
 
     def _check_not_arriving(self, get: Operation) -> None:
-        """Check that a get is not sent again while the reply to its last request is arriving."""
+        """Check that a get is not sent again early, while its last request's reply is arriving."""
+        plan = self._world.plan
+        waited_s = self._world.clock.now - get.began_at
+        if not plan.has_patient_gets or waited_s >= plan.settings.timeout_s / 2:
+            return
         for name, link in self._nodes.links.items():
             if self._request and link.is_receiving(self._request.id):
                 text = f"{get} was sent again while the reply of {name} was arriving"

@@ -242,6 +242,11 @@ class Plan:
             return plan.in_domains()
         return plan.with_absent_disks() if seed % ABSENT_EVERY == ABSENT_EVERY - 1 else plan
 
+    @property
+    def has_patient_gets(self) -> bool:
+        """Whether gets have no explicit timeout, so that they wait for a reply that is arriving."""
+        return bool(self.slow_clients or self.slow_links)
+
     @classmethod
     def drawn(cls, seed: int) -> "Plan":
         """Return a random plan, in which each kind of fault is enabled for only some seeds."""

@@ -72,6 +72,7 @@ class Operation:
         "failed",
         "is_ahead",
         "is_awaited",
+        "is_hedge_deferred",
         "is_moving",
         "is_strict",
         "keeps_time",
@@ -112,6 +113,8 @@ class Operation:
         self.is_strict = is_strict
         self.is_moving = False
         """Whether progress was reported: the request is on a slow link, or waits as bulk work."""
+        self.is_hedge_deferred = False
+        """Whether a get's reply was seen arriving. The get may then be hedged while it moves."""
         self.deadline = math.inf
         """When the operation times out. Delays before `start` don't count."""
         self.ends_by = math.inf
@@ -184,11 +187,20 @@ class Operation:
         of later writes, and two coordinators could both find that a put's condition holds.
         """
         request = self.request
-        if len(self.asked) != 1 or self.is_moving or self.overtaken or self.weight > RACING_BYTES:
+        if len(self.asked) != 1 or self.overtaken or self.weight > RACING_BYTES:
+            return False
+        if self.is_moving and not self.is_hedge_deferred:
             return False
         if not isinstance(request, Put):
             return not self.round  # two nodes must not propose with the same Paxos ballot
         return not request.condition and all(item.context is None for item in request.items)
+
+    def may_await_reply(self, now: float) -> bool:
+        """Return whether to wait for a reply that is arriving, instead of asking a second node.
+
+        A strict timeout allows no waiting, because the second node may need all the time left.
+        """
+        return not self.is_strict and now - self.began_at < self.timeout_s / 2
 
     @property
     def is_followed(self) -> bool:

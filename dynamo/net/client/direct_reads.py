@@ -16,7 +16,7 @@ from typing import NamedTuple
 import msgspec
 
 from dynamo.net.client.calls import Operation
-from dynamo.net.client.hedged_requests import MIN_WAIT_S
+from dynamo.net.client.hedged_requests import MIN_WAIT_S, HedgedRequests
 from dynamo.net.client.node_choice import candidates_for, is_arriving
 from dynamo.net.client.surroundings import Nodes
 from dynamo.net.traffic import Traffic
@@ -51,19 +51,22 @@ class DirectReads:
     """Coordinates a client's direct reads, one at a time.
 
     `settle` is called with the reply if the owners agree. Otherwise `hand_over` is called to
-    send the get to a coordinator.
+    send the get to a coordinator. If a reply is still arriving then, the direct read continues,
+    and may call `settle` before the coordinator answers.
     """
 
     def __init__(
         self,
         client_id: str,
         nodes: Nodes,
+        hedged: HedgedRequests,
         next_id: Callable[[], int],
         settle: Callable[[int, Message], None],
         hand_over: Callable[[list[Operation]], None],
     ) -> None:
         self._client_id = client_id
         self._nodes = nodes
+        self._hedged = hedged
         self._next_id = next_id
         self._settle = settle
         self._hand_over = hand_over
@@ -73,6 +76,7 @@ class DirectReads:
         self._replies: dict[str, GetReply | None] = {}
         self._gets = count()
         self._turns = count()
+        self._is_handed_over = False
         self._heard_at = -math.inf
         """When the read in progress began, or one of its replies was last seen arriving."""
         self._rests: dict[str, _Rest] = {}
@@ -95,11 +99,12 @@ class DirectReads:
         r = get.r or self._nodes.r
         if not 2 <= r <= len(owners):
             return False
-        first, *others = self._nearest(owners, r)
+        first, *others = self._hedged.by_link_speed(self._nearest(owners, r), now)
         turn = next(self._turns) % len(others)  # so that all copies are read now and then
         asked = (first, *(others[turn:] + others[:turn])[: r - 1])
         self.id = self._next_id()
         self._operation = operation
+        self._is_handed_over = False
         self._heard_at = now
         self._replies = dict.fromkeys(asked)
         request = msgspec.structs.replace(get, id=self.id, asked=asked)
@@ -122,12 +127,14 @@ class DirectReads:
     def on_reply(self, node: str, reply: Message | None, now: float) -> None:
         """Record an owner's reply, or None for a lost request. Finish when all have answered."""
         if type(reply) is Progress:
-            self._operation.on_progress(now)
+            self._operation.renew(now)
             return
         if not isinstance(reply, GetReply) or not reply.siblings:
-            self._give_up([node], now)
+            self.id = None
+            self._ask_coordinator([node], now)
             return
-        self._rests.pop(node, None)
+        if not self._is_handed_over:
+            self._rests.pop(node, None)
         self._replies[node] = reply
         first, *others = self._replies.values()
         if first is None or None in others:
@@ -137,24 +144,33 @@ class DirectReads:
         if all(other and other.siblings == outline for other in others):
             self._settle(self._operation.request.id, first)
         else:
-            self._hand_over([self._operation])
+            self._ask_coordinator([], now)
 
     def check(self, now: float) -> None:
-        """Give up the read in progress if an owner is slow, unless a reply is arriving."""
+        """Ask a coordinator if an owner is slow, unless the get may wait for an arriving reply."""
         if not self.id:
             return
         silent = [node for node, reply in self._replies.items() if reply is None]
         lacks_only_value = silent == list(self._replies)[:1]
         if now - self._heard_at <= (VALUE_WAIT_S if lacks_only_value else MIN_WAIT_S):
             return
-        if is_arriving(self.id, silent, self._nodes):
+        senders = [node for node in silent if is_arriving(self.id, node, self._nodes)]
+        for node in senders:
+            self._hedged.on_arriving(node, now - self._operation.began_at, now)
+        if not senders:
+            self.id = None
+        elif self._operation.may_await_reply(now):
             self._heard_at = now  # the other replies may be queued behind that one
             return
-        self._operation.tried.add(silent[0])  # so that another node coordinates the get
-        self._give_up(silent, now)
+        if not self._is_handed_over:
+            self._operation.tried.add(silent[0])  # so that another node coordinates the get
+            self._ask_coordinator(silent, now)
 
-    def _give_up(self, failed_nodes: list[str], now: float) -> None:
-        self.id = None
+    def _ask_coordinator(self, failed_nodes: list[str], now: float) -> None:
+        """Hand the get over and let the failed nodes rest, unless that has happened already."""
+        if self._is_handed_over:
+            return
+        self._is_handed_over = True
         for node in failed_nodes:
             doubled_s = 2 * self._rests.get(node, _NO_REST).duration_s
             rest_s = min(max(doubled_s, MIN_REST_S), MAX_REST_S)

@@ -21,6 +21,11 @@ BURST = 10
 """The maximum number of hedged requests that a client can save up. It starts with one."""
 AVOID_S = 3.0
 """How long a slow node is avoided before requests try it again."""
+SLOW_REPLY_S = 0.1
+"""A reply that is still arriving after this time indicates a slow link."""
+DEMOTION_FACTOR = 30
+MAX_DEMOTION_S = 300.0
+"""After a slow reply, gets prefer other nodes for this many times its duration, up to a limit."""
 
 
 class HedgedRequests:
@@ -38,6 +43,7 @@ class HedgedRequests:
         self._budget = 1.0
         self._usual: defaultdict[str, Patience] = defaultdict(Patience)
         self._avoided_until: dict[str, float] = {}
+        self._demoted_until: dict[str, float] = {}
 
     @property
     def has_budget(self) -> bool:
@@ -62,6 +68,20 @@ class HedgedRequests:
 
     def avoid(self, node: str, now: float) -> None:
         self._avoided_until[node] = now + AVOID_S
+
+    def on_arriving(self, node: str, waited_s: float, now: float) -> None:
+        """Record that a reply of `node` is still arriving `waited_s` after its request."""
+        if waited_s > SLOW_REPLY_S:
+            self._demoted_until[node] = now + min(DEMOTION_FACTOR * waited_s, MAX_DEMOTION_S)
+
+    def by_link_speed(self, nodes: list[str], now: float) -> list[str]:
+        """Return the nodes in their given order, but with the recent senders of slow replies last.
+
+        No node is left out, because a large value arrives slowly from all of them.
+        """
+        if not self._demoted_until:
+            return nodes
+        return sorted(nodes, key=lambda node: max(self._demoted_until.get(node, now), now))
 
     def quick(self, nodes: list[str], now: float) -> list[str]:
         """Return the nodes that are not currently avoided for being slow."""

@@ -1,11 +1,11 @@
 """Chooses the node to which a client sends a request."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.hedged_requests import HedgedRequests
 from dynamo.net.client.surroundings import Nodes
-from dynamo.protocol.messages import Envelope, KeyRequest, ListKeys, Put
+from dynamo.protocol.messages import Envelope, Get, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200
 """The queue length for one node at which requests go to another owner of the key instead."""
@@ -53,10 +53,9 @@ def candidates_for(operation: Operation, nodes: Nodes, *, forwards: bool) -> lis
     return candidates or (usable if forwards else [])
 
 
-def is_arriving(id: int, asked: Iterable[str], nodes: Nodes) -> bool:
-    """Return whether a reply to the request `id` may be arriving from one of the `asked` nodes."""
-    links = nodes.links
-    return any(links[node].is_receiving(id) for node in asked if node in links)
+def is_arriving(id: int, node: str, nodes: Nodes) -> bool:
+    """Return whether a reply to the request `id` may be arriving from `node`."""
+    return node in nodes.links and nodes.links[node].is_receiving(id)
 
 
 def choose(
@@ -85,6 +84,8 @@ def choose(
     candidates = hedged.quick(candidates, now) or candidates
     if not isinstance(request, KeyRequest):
         return candidates[0]
+    if isinstance(request, Get):
+        candidates = hedged.by_link_speed(candidates, now)
     if operation.overtaken:
         # The put needs to learn from each owner how old the competing write is. A coordinator
         # reports its own answer soonest, so the owners take turns.

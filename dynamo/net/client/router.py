@@ -44,6 +44,7 @@ from dynamo.protocol.messages import (
     Envelope,
     ErrorReason,
     ErrorReply,
+    Get,
     GetRing,
     Message,
     Progress,
@@ -105,7 +106,9 @@ class Router:
         self._has_warned_of_n = False
         self._arrived: list[Operation] = []
         """New operations since the router last ran; they are sent together."""
-        self._direct = DirectReads(client_id, self._nodes, self._next_id, self._settle, self._send)
+        self._direct = DirectReads(
+            client_id, nodes, self._hedged, next_id, self._settle, self._send
+        )
         self._closed = ""
         """The reason why the router was closed, or "" while it is open."""
 
@@ -221,11 +224,14 @@ class Router:
         """Send the oldest operations to a second node, if they have waited unusually long."""
         racing = (op for op in self._open.values() if op.may_race and not self._may_wait(op))
         for operation in list(islice(racing, BURST)):
-            if is_arriving(operation.request.id, operation.asked, self._nodes):
-                continue
-            [asked_at] = operation.asked.values()
+            [(asked, asked_at)] = operation.asked.items()
+            if is_arriving(operation.request.id, asked, self._nodes):
+                self._hedged.on_arriving(asked, now - asked_at, now)
+                operation.is_hedge_deferred = type(operation.request) is Get
+                if operation.may_await_reply(now):
+                    continue
             owners = candidates_for(operation, self._nodes, forwards=False)
-            nodes = self._hedged.quick(owners, now)
+            nodes = self._hedged.by_link_speed(self._hedged.quick(owners, now), now)
             if nodes and self._hedged.spend(nodes[0], now - asked_at):
                 operation.asked[nodes[0]] = now
                 operation.was_delayed = True
@@ -241,8 +247,7 @@ class Router:
                 self._settle(operation.request.id, self._timeout_outcome(operation))
         self._direct.check(now)
         self._send_unrouted()
-        if self._hedged.has_budget:
-            self._send_hedged_requests(now)
+        self._send_hedged_requests(now)
 
     def on_ring_change(self) -> None:
         """Retry the operations that were waiting for a node.

@@ -11,6 +11,7 @@ import pytest
 from dynamo.net.client import direct_reads
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.direct_reads import DirectReads
+from dynamo.net.client.hedged_requests import HedgedRequests
 from dynamo.protocol.messages import Envelope, Get, Item, Put
 from dynamo.simulation.network import both_ways
 from dynamo.simulation.plan import Plan
@@ -43,6 +44,7 @@ class Reader:
         self.reads = DirectReads(
             "client",
             self.nodes,
+            HedgedRequests(),
             count(1).__next__,
             lambda id, reply: self.outcomes.append(reply.siblings[0].values),
             lambda operations: self.outcomes.append("handed over"),
@@ -66,7 +68,7 @@ class Reader:
     def get(self, times, beside=()):
         clock, self.outcomes = self.world.clock, []
         for _ in range(times):
-            get = Operation("get", KEY, Get(0, (KEY,)), 1.0)
+            get = Operation("get", KEY, Get(0, (KEY,)), 10.0, clock.now, is_strict=False)
             if not self.reads.begin(get, [*beside, get], clock.now):
                 self.outcomes.append("not begun")
             while self.reads.id:

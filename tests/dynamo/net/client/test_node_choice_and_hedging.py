@@ -44,6 +44,7 @@ class Nodes:
             name: SimpleNamespace(
                 up=True,
                 idle=False,
+                round_trip_s=0.0,
                 backlog=0,
                 unanswered=0,
                 send=self._send,
@@ -75,8 +76,8 @@ class Nodes:
         self.router.route()
         return call.future
 
-    def get(self):
-        return self.call(Get(next(self._ids), (KEY,)))
+    def get(self, **options):
+        return self.call(Get(next(self._ids), (KEY,)), **options)
 
     def put(self, value=b"v", context=None, condition=Condition.NONE, **options):
         items = (Item(KEY, value, context),)
@@ -157,6 +158,64 @@ def test_get_is_not_hedged_while_its_reply_is_arriving(nodes):
     nodes.links["n1"].is_receiving = lambda id: False
     nodes.wait(0.05)
     assert nodes.asked == ["n1", "n2"]
+
+
+# Replies that arrive slowly ----------------------------------------------------------------------
+
+
+@pytest.fixture(params=["coordinated", "direct"])
+def trickling(request, nodes):
+    """The nodes, with a slow link to n1. The next gets are of the kind that the parameter names."""
+    nodes.get()  # a client's first get is never a direct read
+    nodes.answer("n1", GetReply, (EMPTY,), ("n1", "n2"))
+    for link in nodes.links.values():
+        link.idle = request.param == "direct"
+    nodes.links["n1"].is_receiving = lambda id: True
+    return nodes
+
+
+def begin_get(nodes, **options):
+    """Begin a get, and answer all its requests except the one for the value."""
+    got = nodes.get(**options)
+    for node in nodes.asked[1:]:
+        nodes.answer(node, GetReply, (EMPTY,), (node,))
+    return got
+
+
+@pytest.mark.parametrize("winner", ["n1", "n2"])
+@pytest.mark.parametrize(("is_strict", "patient_s"), [(True, 0.0), (False, 4.8)])
+def test_second_owner_races_a_slow_reply_before_the_get_times_out(
+    trickling, is_strict, patient_s, winner
+):
+    got = begin_get(trickling, is_strict=is_strict)
+    for _ in range(round(patient_s / 0.3)):
+        trickling.wait(0.3)
+        [request] = trickling.sent
+        trickling.router.on_replies([request.reply(Progress(request.message.id))])
+    assert trickling.asked == ["n1"]
+    trickling.wait(0.3)
+    assert trickling.asked == ["n1", "n2"]
+    trickling.answer(winner, GetReply, (EMPTY,), (winner,))
+    assert got.result(0).nodes == (winner,)
+
+
+def test_gets_prefer_the_owner_whose_replies_were_fastest(trickling):
+    for link in trickling.links.values():
+        link.is_receiving = lambda id: True
+    senders = []
+    for _ in range(5):
+        begin_get(trickling)
+        [sender] = trickling.asked
+        senders.append(sender)
+        trickling.wait(0.2 if sender == "n2" else 1.0)
+        trickling.answer(sender, GetReply, (EMPTY,), (sender,))
+    assert senders == ["n1", "n2", "n3", "n2", "n2"]
+    trickling.wait(60.0)
+    begin_get(trickling)
+    assert trickling.asked == ["n1"]
+
+
+# The budget, and hedged puts ---------------------------------------------------------------------
 
 
 def test_hedged_requests_are_limited_when_all_nodes_are_slow(nodes):
