@@ -67,6 +67,11 @@ class Reads(msgspec.Struct, frozen=True, omit_defaults=True):
     classes, as in "shapes:/models/shapes.py". A task reports only the names. The digests are added
     when its result is saved.
     """
+    definition_data: dict[str, str] = {}
+    """For each of `definitions` that mentions environment variables or data files, their digest.
+
+    It is separate because `reuse_despite_changes` ignores only the code.
+    """
     changed: str = ""
     """A file or library that has changed since it was read. The result is then not saved."""
     context: dict[str, str] = {}

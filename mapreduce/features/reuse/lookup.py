@@ -46,6 +46,8 @@ class LastRun(msgspec.Struct, frozen=True):
     """The fingerprints of older code whose results the run kept with `reuse_despite_changes`."""
     paths: tuple[str, ...] = ()
     """The files that the run's tasks read. A later `reuse_despite_changes` run must check them."""
+    definitions: tuple[str, ...] = ()
+    """The definitions that the run's tasks loaded by name, whose data must be checked too."""
 
 
 def label(run: Run, subjob: Subjob) -> str:
@@ -83,7 +85,8 @@ def prepared(*, takes: bool) -> Steps["Lookup"]:
     """
     code = yield from FingerprintCode()
     lookup = yield from UseCache(lambda using: Lookup(using, code))
-    if takes and (query := lookup.checker.query(lookup.paths_read())) != Query():
+    query = lookup.checker.query(lookup.paths_read(), lookup.definitions_loaded())
+    if takes and query != Query():
         lookup.checker.learn((yield from Look(query)))
     return lookup
 
@@ -130,6 +133,11 @@ class Lookup:
         """Return the files that cached tasks have read, which must be checked for changes."""
         older = self.last_run.paths if self._run.spec.reuse_despite_changes else ()
         return tuple(sorted(self.checker.paths.union(older)))
+
+    def definitions_loaded(self) -> tuple[str, ...]:
+        """Return the definitions that cached tasks have loaded, which must be checked too."""
+        older = self.last_run.definitions if self._run.spec.reuse_despite_changes else ()
+        return tuple(sorted(self.checker.definitions.union(older)))
 
     def _holds(self, subjob: str, reads: Reads, *, ignores_code: bool = False) -> bool:
         """Return whether `reads` are unchanged. If not, remember why for `why_it_runs`."""

@@ -7,8 +7,8 @@ environment variables, mentioned files and the paths of `depends_on`. These must
 from msgspec.structs import replace
 
 from mapreduce.features.outcomes import CodePrint, StepPrints
+from mapreduce.features.reuse.code.files import has_py_suffix
 from mapreduce.features.reuse.code.messages import DECLARED, LOCALE, TIME_ZONE, VARIABLE, checksum
-from mapreduce.features.reuse.reads import is_module
 
 
 def usable(old: StepPrints, new: StepPrints) -> StepPrints:
@@ -33,7 +33,7 @@ def usable(old: StepPrints, new: StepPrints) -> StepPrints:
                 name = checksum(label.removeprefix(VARIABLE))
                 is_data = is_in_both or (name in old.variables) != (name in new.variables)
             elif label in old_code.named or label in new_code.named:
-                is_data = (is_in_both or label in of_same_strings) and not is_module(label)
+                is_data = (is_in_both or label in of_same_strings) and not has_py_suffix(label)
             else:
                 is_data = label in (TIME_ZONE, LOCALE) or label.endswith(DECLARED)
             if is_data:

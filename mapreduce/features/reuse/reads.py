@@ -14,7 +14,7 @@ only with the same time and memory limits, `memory_bytes`, CPUs, reserved memory
 """
 
 import os
-from collections.abc import Iterable, Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from pathlib import Path
 
 import msgspec
@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from mapreduce.engine.runs.run import Run
 from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
+from mapreduce.features.reuse.code.files import has_py_suffix
 from mapreduce.features.reuse.code.messages import (
     COPIED,
     CURRENT,
@@ -61,6 +62,7 @@ class Total:
         self._context: dict[str, str] = {}
         self._libraries: set[str] = set()
         self._definitions: dict[str, set[str]] = {}
+        self._definition_data: dict[str, set[str]] = {}
         self._changed = ""
         self._never = ""
         self._has_rejects = False
@@ -76,6 +78,8 @@ class Total:
         self._libraries.add(reads.libraries)
         for name, digests in reads.definitions.items():
             self._definitions.setdefault(name, set()).update(digests.split(" "))
+        for name, digests in reads.definition_data.items():
+            self._definition_data.setdefault(name, set()).update(digests.split(" "))
         self._changed = self._changed or reads.changed
         self._context |= reads.context
         self._never = self._never or reads.never
@@ -94,7 +98,8 @@ class Total:
             dict(self._files),
             # If tasks saw different versions of code, all are kept, so that the check fails.
             libraries="/".join(sorted(_split(*self._libraries))),
-            definitions={name: " ".join(sorted(seen)) for name, seen in self._definitions.items()},
+            definitions=_joined(self._definitions),
+            definition_data=_joined(self._definition_data),
             changed=self._changed,
             context=dict(self._context),
             never=self._never,
@@ -118,14 +123,15 @@ class Checker:
         self._files: dict[str, str] = {}
         self._libraries: set[str] = set()
         self._definitions: dict[str, str] = {}
+        self._definition_data: dict[str, str] = {}
 
-    def query(self, files: Iterable[str]) -> Query:
-        """Return a query for `files`, and for the other things that this code's tasks have used."""
+    def query(self, files: Iterable[str], definitions: Iterable[str]) -> Query:
+        """Return a query for the arguments, and for the libraries of this code's earlier tasks."""
         records = self._records.values()
         return Query(
             files=tuple(files),
             libraries=tuple(sorted({name for record in records for name in record.libraries})),
-            definitions=tuple(sorted({name for record in records for name in record.definitions})),
+            definitions=tuple(definitions),
         )
 
     def learn(self, answer: Reads) -> None:
@@ -133,6 +139,7 @@ class Checker:
         self._files |= answer.files
         self._libraries |= _split(answer.libraries)
         self._definitions |= answer.definitions
+        self._definition_data |= answer.definition_data
 
     def unknown(self, definitions: Iterable[str]) -> tuple[str, ...]:
         """Return the definitions whose digests `settled` needs, but has not learnt."""
@@ -148,6 +155,11 @@ class Checker:
     def paths(self) -> set[str]:
         """The files that earlier tasks of this code have read."""
         return {path for record in self._records.values() for path in record.read}
+
+    @property
+    def definitions(self) -> set[str]:
+        """The definitions that earlier tasks of this code have loaded by name."""
+        return {name for record in self._records.values() for name in record.definitions}
 
     def unwritten(self, paths: set[str]) -> set[str]:
         """Return the paths that no task of this code has written."""
@@ -195,13 +207,22 @@ class Checker:
             never = "the code reads `context.task` by a computed name"
         files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
         definitions = {}
+        data = {name: set(digests.split(" ")) for name, digests in reads.definition_data.items()}
         for name, digests in reads.definitions.items():
             # A reused map task may have run another version than the one that is covered.
             if name not in covered or digests != CURRENT:
                 known = digests.replace(CURRENT, self._definitions.get(name, ""))
                 definitions[name] = " ".join(sorted(set(known.split(" "))))
+                if CURRENT in digests and name in self._definition_data:
+                    data.setdefault(name, set()).add(self._definition_data[name])
         return replace(
-            reads, files=files, written=(), definitions=definitions, context=context, never=never
+            reads,
+            files=files,
+            written=(),
+            definitions=definitions,
+            definition_data=_joined(data),
+            context=context,
+            never=never,
         )
 
     def note(self, step: int, used: Paths, ttl_s: float | None) -> None:
@@ -242,6 +263,9 @@ class Checker:
         for name, value in reads.context.items():
             if now[name] != value:
                 yield _OF_CONTEXT[name]
+        for name in reads.definitions:
+            if reads.definition_data.get(name) != self._definition_data.get(name):
+                yield f"a variable or file that {_described(name)} mentions has changed"
         yield from (f"{path} changed" for path in self._changed(reads) if not self._is_code(path))
 
     def code_changes(self, reads: Reads) -> Iterator[str]:
@@ -257,7 +281,7 @@ class Checker:
 
     def _is_code(self, path: str) -> bool:
         """Return whether a recorded file is Python source, or a link to a side file."""
-        return is_module(path) or SIDE_FILE in self._files.get(path, "").split()
+        return has_py_suffix(path) or SIDE_FILE in self._files.get(path, "").split()
 
     def _changed(self, reads: Reads) -> Iterator[str]:
         for path, version in reads.files.items():
@@ -265,14 +289,13 @@ class Checker:
                 yield path
 
 
-def is_module(path: str) -> bool:
-    """Return whether a recorded or mentioned file is code rather than data."""
-    return path.endswith(".py")
-
-
 def _split(*libraries: str) -> set[str]:
     """Return each "NAME=VERSION" in these values of `Reads.libraries`."""
     return {library for joined in libraries for library in joined.split("/") if library}
+
+
+def _joined(digests: Mapping[str, Set[str]]) -> dict[str, str]:
+    return {name: " ".join(sorted(seen)) for name, seen in digests.items()}
 
 
 def _name_of(library: str) -> str:

@@ -69,8 +69,8 @@ class Reuser(Hooks):
         self._difference = ""
         """The error message if `reuse_check` has found a differing result, or ""."""
         self._ttl_s = None if run.spec.reuses else KEPT_S
-        self._recorded: tuple[set[str], tuple[str, ...]] | None = None
-        """The `accepted` keys and `paths` of the `LastRun` that this run last wrote, if any."""
+        self._recorded: tuple[set[str], tuple[str, ...], tuple[str, ...]] | None = None
+        """The `accepted` keys, `paths` and `definitions` of this run's latest `LastRun`, if any."""
         self._is_busy = False
         """Whether fingerprinting or saving is in progress."""
 
@@ -324,11 +324,15 @@ class Reuser(Hooks):
             for subjob, work in self._work.items()
             if work.found and work.found.accepted
         }
-        if lookup is None or self._recorded == (set(accepted), paths := lookup.paths_read()):
+        if lookup is None:
             return
-        self._recorded = set(accepted), paths
+        paths = lookup.paths_read()
+        definitions = lookup.definitions_loaded()
+        if self._recorded == (set(accepted), paths, definitions):
+            return
+        self._recorded = set(accepted), paths, definitions
         recipes = {label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()}
-        record = LastRun(recipes, accepted, paths)
+        record = LastRun(recipes, accepted, paths, definitions)
         with contextlib.suppress(Exception):
             yield from UseCache(
                 lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)

@@ -58,7 +58,8 @@ class Fingerprinter:
         reads = self._result(run, gives_up, query, began_ns).reads
         known = CodePrint({name: digest for name, digest in reads.definitions.items() if digest})
         hidden = self._vault.hidden(known, run.spec.owner).ingredients
-        return replace(reads, definitions=reads.definitions | hidden)
+        data = self._vault.hidden(CodePrint(reads.definition_data), run.spec.owner).ingredients
+        return replace(reads, definitions=reads.definitions | hidden, definition_data=data)
 
     def _result(
         self, run: Run, gives_up: Callable[[], bool], query: Query | None = None, began_ns: int = 0

@@ -148,6 +148,10 @@ def normalized(path: str) -> str:
     return str(Path(path)) if ".." in path else os.path.normpath(path)
 
 
+def has_py_suffix(path: str) -> bool:
+    return path.endswith(".py")
+
+
 def is_printable(path: str) -> bool:
     """Return whether a path is valid UTF-8, so that it can be sent in a message."""
     return path == path.encode(errors="replace").decode()

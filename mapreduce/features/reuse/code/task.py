@@ -16,18 +16,24 @@ from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.features.environments.masking import MASK, masked_ours
 from mapreduce.features.outcomes import CodePrint, FullResult, Reads, StepPrints
 from mapreduce.features.reuse.code import changes, files, loaded_libraries, steps
-from mapreduce.features.reuse.code.messages import SIDE_FILE, LookTask, checksum
+from mapreduce.features.reuse.code.messages import SIDE_FILE, VARIABLE, LookTask, checksum
 
 
 def look(spec: JobSpec, side_files: SideFiles, scratch: Path, task: LookTask) -> FullResult:
     """Answer a task's query. Call this while the job's code is loaded."""
     query = task.query
     digests = {}
+    data_digests = {}
     for name, code in steps.of_definitions(spec, query.definitions, side_files.find).items():
         paths = [path for path in (*code.files, *code.named) if not _is_copy(path, scratch)]
         is_known = not code.never and not changes.first_change(paths, (), task.began_ns)
-        with_files = CodePrint(code.ingredients | _masked_names(code, spec, scratch))
-        digests[name] = with_files.digest[:32] if is_known else ""
+        named = _masked_names(code, spec, scratch)
+        digests[name] = CodePrint(code.ingredients | named).digest[:32] if is_known else ""
+        data = {key: value for key, value in code.ingredients.items() if key.startswith(VARIABLE)}
+        data |= {path: version for path, version in named.items() if not files.has_py_suffix(path)}
+        if data:
+            digest = CodePrint(data).digest[:32]
+            data_digests[name] = digest if is_known else files.unknown_version()
     changed = ""
     if query.fingerprinted is not None:
         findable = (path for path in query.fingerprinted if MASK not in path)
@@ -37,6 +43,7 @@ def look(spec: JobSpec, side_files: SideFiles, scratch: Path, task: LookTask) ->
         files={path: _versions(path, side_paths) for path in query.files},
         libraries=loaded_libraries.installed_versions(query.libraries),
         definitions=digests,
+        definition_data=data_digests,
         changed=masked_ours(changed, spec.env),
     )
     return FullResult(reads=reads)

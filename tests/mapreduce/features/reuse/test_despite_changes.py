@@ -66,3 +66,21 @@ def test_edit_that_mentions_another_file_is_ignored_despite_changes():
     Path("b.db").touch()
     run("def mapped(): return 'a.db'")
     assert run("def mapped(): return 'b.db'", DESPITE)[0] == "a.db"
+
+
+@pytest.mark.parametrize("edit", ["", " * 1"])
+def test_variable_of_an_unpickled_class_reruns_tasks_despite_changes(monkeypatch, edit):
+    code = """
+        class Shape:
+            def name(self): return os.environ["SHOP_WORD"] + {!r}
+        def reduced(): return Shape.__name__
+        def mapped():
+            return pickle.loads(b"cmapreduce_job\\n" + b"sHAPE".swapcase() + b"\\n)R.").name(){}
+    """
+    monkeypatch.setenv("SHOP_WORD", "old")
+    run(code.format("", ""))
+    assert run(code.format("!", edit), DESPITE)[0] == "old"
+    monkeypatch.setenv("SHOP_WORD", "new")
+    keys, _, notes = run(code.format("!", edit), DESPITE)
+    assert keys == "new!"
+    assert "a variable or file that `Shape` in the job file mentions has changed" in notes
