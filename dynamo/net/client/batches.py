@@ -213,7 +213,8 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
     # The timestamp of another key's put could move a followed put past the write that follows it.
     # And a timestamp that is ahead of the clock must not spread to other keys.
     only_key = item.key if operation.is_ahead or operation.is_followed else None
-    return *common, owners, request.n, request.w, kind, only_key
+    # A batch's puts of one key share their outcome, and a blocking put can't await a follower.
+    return *common, owners, request.n, request.w, kind, only_key, operation.is_awaited
 
 
 def _batch_request(id: int, members: Sequence[Operation]) -> Put | Get:

@@ -9,10 +9,11 @@ from itertools import count
 import pytest
 
 from dynamo.errors import OutcomeUnknown, RequestError
-from dynamo.net.client.batches import SMALL_BYTES, CoalescedOperation
-from dynamo.net.client.calls import Operation
+from dynamo.net.client.batches import SMALL_BYTES, CoalescedOperation, coalesce
+from dynamo.net.client.calls import Call, Operation
 from dynamo.net.client.put_order import PutOrder
 from dynamo.protocol.messages import Item, Overtaker, Put, PutReply
+from dynamo.values.ring import Ring
 from tests.dynamo.net.client.faults import clock_ahead, sent_together
 from tests.support.waiting import DEADLINE_S, wait_until
 
@@ -151,6 +152,14 @@ def test_blocking_put_keeps_its_quorum_when_another_thread_writes_its_key(
         assert len(blocking.result().nodes) == 3
     before.result()
     after.result()
+
+
+def test_blocking_put_does_not_share_the_batch_of_a_followed_put():
+    order = PutOrder()
+    blocking, followed, _ = (ordered_put(order, "a", 100.0, turn) for turn in (1, 2, 3))
+    Call([blocking], list)
+    blocking.is_ahead = True
+    assert list(coalesce([blocking, followed], Ring(("n1",)), 1, lambda: 4)) == [blocking, followed]
 
 
 def test_timestamp_that_is_ahead_does_not_spread_to_other_keys_of_a_multi_put(client):
