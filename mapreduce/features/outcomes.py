@@ -143,6 +143,8 @@ class StepPrints(msgspec.Struct, frozen=True):
     """The checksums of the names of all environment variables that were set."""
     folder: str = ""
     """The tasks' working folder, in which relative paths start."""
+    loadable: tuple[str, ...] = ()
+    """The keys of `Reads.definitions` that count for a task which has started a process pool."""
 
     @property
     def all(self) -> tuple[CodePrint, ...]:

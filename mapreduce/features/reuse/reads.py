@@ -25,6 +25,7 @@ from mapreduce.features.outcomes import CodePrint, Reads, StepPrints
 from mapreduce.features.reuse import effects
 from mapreduce.features.reuse.code.files import has_py_suffix
 from mapreduce.features.reuse.code.messages import (
+    ANY,
     COPIED,
     CURRENT,
     MAX_FILES_READ,
@@ -141,6 +142,15 @@ class Checker:
         self._definitions |= answer.definitions
         self._definition_data |= answer.definition_data
 
+    def expanded(self, step: int, definitions: Mapping[str, str]) -> dict[str, str]:
+        """Return `Reads.definitions`, with `ANY` replaced by the definitions that it stands for."""
+        expanded = dict(definitions)
+        if expanded.pop(ANY, None):
+            for name in self._code[step].loadable:
+                digests = {CURRENT, *expanded.get(name, CURRENT).split(" ")}
+                expanded[name] = " ".join(sorted(digests))
+        return expanded
+
     def unknown(self, definitions: Iterable[str]) -> tuple[str, ...]:
         """Return the definitions whose digests `settled` needs, but has not learnt."""
         return tuple(sorted(set(definitions) - self._definitions.keys()))
@@ -208,7 +218,7 @@ class Checker:
         files = {path: stamp for path, stamp in reads.files.items() if path not in self._modules}
         definitions = {}
         data = {name: set(digests.split(" ")) for name, digests in reads.definition_data.items()}
-        for name, digests in reads.definitions.items():
+        for name, digests in self.expanded(step, reads.definitions).items():
             # A reused map task may have run another version than the one that is covered.
             if name not in covered or digests != CURRENT:
                 known = digests.replace(CURRENT, self._definitions.get(name, ""))

@@ -20,6 +20,7 @@ from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, JobState, 
 from mapreduce.errors import JobError
 from mapreduce.features.outcomes import FullResult, Reads
 from mapreduce.features.reuse import effects, report
+from mapreduce.features.reuse.code.messages import CURRENT
 from mapreduce.features.reuse.contract import KEPT_S, Finished
 from mapreduce.features.reuse.lookup import Found, LastRun, Lookup, Record, label, prepared
 from mapreduce.features.reuse.reads import Paths, Total
@@ -231,8 +232,9 @@ class Reuser(Hooks):
             reads = Total([of_maps, result.reads]).reads() if kind == "reduce" else result.reads
             return replace(result, reads=lookup.checker.settled(subjob.step, reads, covered[kind]))
 
-        loaded = {*of_maps.definitions} - covered["map"]
-        loaded |= {*work.reads.paths().definitions} - covered["reduce"]
+        of_all = dict.fromkeys(work.reads.paths().definitions, CURRENT)
+        loaded = lookup.checker.expanded(subjob.step, of_maps.definitions).keys() - covered["map"]
+        loaded |= lookup.checker.expanded(subjob.step, of_all).keys() - covered["reduce"]
         if (used := replace(work.reads.paths(), definitions=tuple(loaded))) != Paths():
             yield from UseCache(lambda _: lookup.checker.note(subjob.step, used, self._ttl_s))
         if batch and (changed := (yield from lookup.first_change(loaded))):

@@ -13,6 +13,8 @@ COPIED = "copied"
 """A key of `Reads.context` that means the task's context was copied to another process."""
 CURRENT = "current"
 """A value in `Reads.definitions` that stands for the definition's digest in the current run."""
+ANY = "*"
+"""A key of `Reads.definitions` that means a child process may have unpickled any of the code."""
 SIDE_FILE = "side-file"
 """Follows a path's versions in the answer to a `Query` if the path leads to a side file."""
 

@@ -118,9 +118,19 @@ def classes_of_program() -> Iterator[type]:
     """Yield the top-level classes of the main program, and of the modules sent in its pickle."""
     for name, module in sorted(sys.modules.copy().items()):
         if name == "__main__" or isinstance(module, SentModule):
-            for _, value in sorted(vars(module).items()):
-                if issubclass(type(value), type) and value.__module__ == name:
-                    yield value
+            yield from classes_in(name)
+
+
+def classes_in(module: str) -> Iterator[type]:
+    """Yield the classes that a module defines at its top level, if the module is loaded."""
+    for _, value in sorted(getattr(sys.modules.get(module), "__dict__", {}).items()):
+        if issubclass(type(value), type) and value.__module__ == module:
+            yield value
+
+
+def has_importable_name(kind: type) -> bool:
+    """Return whether a class's own name leads to it, as a pickle requires."""
+    return getattr(sys.modules.get(kind.__module__), "__dict__", {}).get(kind.__qualname__) is kind
 
 
 def is_replaced(kind: type) -> bool:

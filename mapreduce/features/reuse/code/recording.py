@@ -25,7 +25,7 @@ from mapreduce.engine.usercode.task_context import RunningContext
 from mapreduce.features.environments.masking import masked_ours
 from mapreduce.features.outcomes import Reads
 from mapreduce.features.reuse.code import files, loaded_libraries, watching
-from mapreduce.features.reuse.code.messages import COPIED, CURRENT, MAX_FILES_READ, TOO_MANY
+from mapreduce.features.reuse.code.messages import ANY, COPIED, CURRENT, MAX_FILES_READ, TOO_MANY
 
 T = TypeVar("T")
 
@@ -66,6 +66,7 @@ class Recorder:
         self._error: OSError | None = None
         """An error that has left a read unrecorded, which any later task may depend on."""
         watching.listen("import", loaded_libraries.hear_of_import)
+        self._children_before = watching.children_started()
 
     def load(self, load_code: Callable[[], T]) -> T:
         """Call `load_code`, and count what the user's code reads meanwhile for every task."""
@@ -151,6 +152,8 @@ class Recorder:
         changed = [path for path in read if opened.has_changed(path, read[path])]
         changed += (f"the library {name}" for name in replaced)
         definitions = {_by_file(name, read) for name in self._definitions | _own(unpickled)}
+        if self._may_use_children():
+            definitions.add(ANY)
         return Reads(
             files={path: read[path].version for path in read},
             written=tuple(written)[:MAX_FILES_WRITTEN],
@@ -159,6 +162,14 @@ class Recorder:
             changed=min(changed, default=""),
             context=noticed,
         )
+
+    def _may_use_children(self) -> bool:
+        """Return whether tasks may use other Python processes, whose unpickling is not observed."""
+        if watching.children_started() != self._children_before:
+            return True
+        # A pool may be older than this run.
+        active_children = getattr(sys.modules.get("multiprocessing"), "active_children", list)
+        return bool(active_children())
 
     def _noticed(self, task_spec: TaskSpec, context: Context) -> dict[str, str]:
         """Return the context fields that this attempt, or an earlier one, has read."""

@@ -69,12 +69,25 @@ class SentFiles:
         return self._files[name].digest or file_digest(self._find(name))
 
 
+def _module_folders() -> list[Path]:
+    return [Path(folder) for folder in sys.path if Path(folder).parent.name == ".modules"]
+
+
+def module_names() -> list[str]:
+    """Return the full names of the Python modules that were sent with the job."""
+    return [
+        ".".join(file.relative_to(folder).with_suffix("").parts).removesuffix(".__init__")
+        for folder in _module_folders()
+        for file in lookup.tree(folder)
+        if file.suffix == ".py"
+    ]
+
+
 def module_data() -> dict[str, str]:
     """Digest the data files sent with the job's modules, which code finds through `__file__`."""
-    folders = [Path(folder) for folder in sys.path if Path(folder).parent.name == ".modules"]
     return {
         f"the file {file.relative_to(folder)}": file_digest(file)
-        for folder in folders
+        for folder in _module_folders()
         for file in lookup.tree(folder)
         if file.suffix not in (".py", ".pyc") and lookup.is_file(file)
     }

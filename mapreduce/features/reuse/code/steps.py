@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from mapreduce.api import Mapper, Step
+from mapreduce.api import Mapper, Step, TaskObject
 from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan.plan import Plan
 from mapreduce.engine.plan.specs import OUR_FILES, JobSpec
@@ -125,13 +125,30 @@ class _Job:
             *filter(None, reduces),
         ]
         common = unclaimed.reach([stage.reach for stage in stages], self._modules)
+        loadable = self._loadable(stages)
         return tuple(
             StepPrints(
                 {mapper: self._print(stage, common) for mapper, stage in by_mapper.items()},
                 self._print(reduce, common) if reduce else CodePrint(),
+                loadable=loadable,
             )
             for by_mapper, reduce in zip(maps, reduces)
         )
+
+    def _loadable(self, stages: Collection[_Stage]) -> tuple[str, ...]:
+        """Return the definitions that a pickle may refer to, except mappers and reducers."""
+        sent_modules = sent.module_names()
+        reached = (module.name for stage in stages for module in stage.reach.modules.values())
+        classes = [kind for name in {*reached, *sent_modules} for kind in origins.classes_in(name)]
+        if self._spec.code.kind == "pickle":
+            classes += origins.classes_of_program()
+        names = {
+            f"{kind.__module__}:{kind.__qualname__}"
+            for kind in classes
+            if not issubclass(kind, TaskObject) and origins.has_importable_name(kind)
+        }
+        names.update(f"{name}:" for name in sent_modules if name not in sys.modules)
+        return tuple(sorted(names))
 
     def print_of_definition(self, name: str) -> CodePrint:
         module, _, qualified = name.partition(":")

@@ -81,6 +81,7 @@ def run(
             without_copies(step.reduce),
             variables,
             folder,
+            step.loadable,
         )
         for step in steps.of_program(spec, program, side_files.find, missed)
     )

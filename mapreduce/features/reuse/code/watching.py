@@ -16,7 +16,7 @@ from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_o
 from mapreduce.features.reuse.code import files
 
 _FIND_CLASS = "pickle.find_class"
-_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec", _FIND_CLASS})
+_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "exec", "os.fork", _FIND_CLASS})
 _WRITES = os.O_WRONLY | os.O_TRUNC | os.O_EXCL
 
 
@@ -33,6 +33,7 @@ def is_written(path: str, flags: int | None) -> bool:
 _watches: list[Listener] = []
 _listeners: dict[str, Callable[..., None]] = {}
 _unpickled: list[dict[tuple[str, str], bool]] = []
+_children_started = 0
 
 
 @contextlib.contextmanager
@@ -61,6 +62,11 @@ def noting(listener: Listener) -> Iterator[None]:
         _watches.remove(listener)
 
 
+def children_started() -> int:
+    """Return a number that grows when this process forks, or `multiprocessing` starts a process."""
+    return _children_started
+
+
 def open_again(paths: Collection[str]) -> None:
     """Record `paths` as read by the current task, which uses a result computed from them."""
     for watch in _watches:
@@ -86,6 +92,7 @@ def listen(event: str, listener: Callable[..., None]) -> None:
 
 
 def _hear(event: str, arguments: tuple[Any, ...]) -> None:
+    global _children_started
     if event in _listeners:
         _listeners[event](sys._getframe().f_back, *arguments)
     if event not in _EVENTS:
@@ -94,6 +101,8 @@ def _hear(event: str, arguments: tuple[Any, ...]) -> None:
         for names in _unpickled:
             if arguments not in names:  # A shuffle may cause this event for each record.
                 names[arguments] = frames.is_for_user(sys._getframe(1))
+    elif event == "os.fork" or _is_spawning(event, arguments[0]):
+        _children_started += 1
     elif _watches:
         # Ignore an invalid path here, so that the audited call raises its own usual error.
         with contextlib.suppress(OSError, TypeError, ValueError):
@@ -101,6 +110,15 @@ def _hear(event: str, arguments: tuple[Any, ...]) -> None:
             if path := _users_path(event, arguments[0], frame):
                 for watch in _watches:
                     watch.hear(path, arguments[2] if event == "open" else None, frame)
+
+
+def _is_spawning(event: str, target: Any) -> bool:
+    """Return whether an event of `_hear` comes from the start method "spawn" or "forkserver".
+
+    These methods have no audit event of their own, but they open a pipe to the new process.
+    """
+    caller = sys._getframe(1).f_back if event == "open" and isinstance(target, int) else None
+    return caller is not None and "multiprocessing.popen_" in str(caller.f_globals.get("__name__"))
 
 
 def _users_path(event: str, target: Any, frame: FrameType) -> str:
