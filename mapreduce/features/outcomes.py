@@ -109,8 +109,8 @@ class CodePrint(msgspec.Struct, frozen=True, omit_defaults=True):
 
     Files that no task writes are later added to `ingredients`.
     """
-    mentions: dict[int, tuple[str, ...]] = {}
-    """The keys of `named` that each path-like string leads to, by the string's checksum."""
+    mentions: dict[str, tuple[str, ...]] = {}
+    """The keys of `named` that each path-like string leads to, by the string's digest."""
     may_read: tuple[str, ...] = ()
     """The keys of `Reads.context` that occur in the code."""
     definitions: tuple[str, ...] = ()

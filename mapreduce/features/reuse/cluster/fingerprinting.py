@@ -43,7 +43,7 @@ class Fingerprinter:
 
     def of(self, run: Run, gives_up: Callable[[], bool]) -> tuple[StepPrints, ...]:
         """Wait for the fingerprints of each step. Raises `JobError` if there are none."""
-        hidden = functools.partial(self._vault.hidden, owner=run.spec.owner)
+        hidden = functools.partial(self._hidden, owner=run.spec.owner)
         return tuple(
             replace(
                 step,
@@ -52,6 +52,12 @@ class Fingerprinter:
             )
             for step in self._result(run, gives_up).code_prints
         )
+
+    def _hidden(self, code: CodePrint, owner: str) -> CodePrint:
+        # A string that looks like a path may be a password.
+        tokens = self._vault.hidden(CodePrint(dict.fromkeys(code.mentions, "")), owner).ingredients
+        mentions = {tokens[string]: paths for string, paths in code.mentions.items()}
+        return replace(self._vault.hidden(code, owner), mentions=mentions)
 
     def look(self, run: Run, query: Query, began_ns: int, gives_up: Callable[[], bool]) -> Reads:
         """Return one worker's answer to `query`, for a run that began at `began_ns`."""

@@ -27,9 +27,9 @@ TIME_ZONE = "the time zone"
 LOCALE = "the locale"
 
 
-def checksum(name: str) -> int:
-    """Return the number that stands for the name of a variable, or for a path, in fingerprints."""
-    return zlib.crc32(os.fsencode(name))
+def checksum(variable: str) -> int:
+    """Return the number that stands for a variable's name in `StepPrints.variables`."""
+    return zlib.crc32(os.fsencode(variable))
 
 
 class Query(msgspec.Struct, frozen=True, kw_only=True):

@@ -46,7 +46,7 @@ from mapreduce.data.locations import cache_home
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.features.reuse.code import files
 from mapreduce.features.reuse.code.mentions import words_in
-from mapreduce.features.reuse.code.messages import VARIABLE, checksum
+from mapreduce.features.reuse.code.messages import VARIABLE
 
 MAX_FILES = 1000
 """A folder or glob pattern with more files than this is left out of the fingerprint."""
@@ -94,7 +94,7 @@ class Mentioned(NamedTuple):
     """The files that code mentions. The fields become `CodePrint.named` and `.mentions`."""
 
     versions: dict[str, str]
-    by_string: dict[int, tuple[str, ...]]
+    by_string: dict[str, tuple[str, ...]]
 
 
 class Files:
@@ -147,7 +147,7 @@ class Files:
             mentioned.versions.update(versions)
             may_match_later = is_file_name or _PATTERN.fullmatch(path) or os.path.isdir(path)  # noqa: PTH112
             if versions or may_match_later:
-                mentioned.by_string[checksum(path)] = tuple(versions)
+                mentioned.by_string[_digest(path)] = tuple(versions)
         return mentioned
 
     def _versions(self, path: str, code: Collection[str]) -> dict[str, str]:
