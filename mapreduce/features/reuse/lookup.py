@@ -78,15 +78,15 @@ class Record(msgspec.Struct, frozen=True):
     """What was read, besides the input, by this subjob and by the subjobs that it depends on."""
 
 
-def prepared(*, takes: bool) -> Steps["Lookup"]:
+def prepared(*, will_restore: bool) -> Steps["Lookup"]:
     """Fingerprint the job's code and input files, and return a `Lookup`.
 
-    `takes` is false for a run that only saves results, and so need not validate cached reads.
+    `will_restore` is false for a run that only saves results, and so need not check cached reads.
     """
     code = yield from FingerprintCode()
     lookup = yield from UseCache(lambda using: Lookup(using, code))
     query = lookup.checker.query(lookup.paths_read(), lookup.definitions_loaded())
-    if takes and query != Query():
+    if will_restore and query != Query():
         lookup.checker.learn((yield from Look(query)))
     return lookup
 
@@ -139,7 +139,9 @@ class Lookup:
         older = self.last_run.definitions if self._run.spec.reuse_despite_changes else ()
         return tuple(sorted(self.checker.definitions.union(older)))
 
-    def _holds(self, subjob: str, reads: Reads, *, ignores_code: bool = False) -> bool:
+    def _reads_are_unchanged(
+        self, subjob: str, reads: Reads, *, ignores_code: bool = False
+    ) -> bool:
         """Return whether `reads` are unchanged. If not, remember why for `why_it_runs`."""
         of_code = () if ignores_code else self.checker.code_changes(reads)
         refusals = dict.fromkeys([*self.checker.changes(reads), *of_code])
@@ -156,7 +158,9 @@ class Lookup:
         results = effects.restore(self._using, wanted)
         for index, (request, result) in enumerate(zip(wanted, results)):
             subjob = request.attempt.task.job
-            if result and not self._holds(subjob, result.reads, ignores_code=ignores_code):
+            if result and not self._reads_are_unchanged(
+                subjob, result.reads, ignores_code=ignores_code
+            ):
                 run_effects.delete(self._using.store, self._run, [(request.attempt, result)])
                 results[index] = None
         return results
@@ -188,7 +192,7 @@ class Lookup:
         using = self._using
         key = self.fingerprints[subjob]
         stored = effects.read_record(using, key, Record) if key else None
-        if stored is None or not self._holds(subjob.name, stored.reads):
+        if stored is None or not self._reads_are_unchanged(subjob.name, stored.reads):
             return None
         record = stored.results
         self.whole_reads[subjob] = stored.reads
@@ -281,7 +285,9 @@ class Lookup:
                 for task, key in left.items()
                 if key in cached
                 and task not in found.checked
-                and self._holds(task.job, cached[key].reads, ignores_code=ignores_code)
+                and self._reads_are_unchanged(
+                    task.job, cached[key].reads, ignores_code=ignores_code
+                )
             ]
             if prints is own and self._run.spec.reuse_check:
                 found.checked.update(_sample(hits, salt))

@@ -16,7 +16,7 @@ from mapreduce.features.reuse.requests import Resources, UseCache
 
 def preview(run: Run) -> Steps[list[str]]:
     """Return one line per step that says what a run would reuse."""
-    lookup = yield from prepared(takes=True)
+    lookup = yield from prepared(will_restore=True)
     return (yield from UseCache(lambda using: _lines(using, lookup)))
 
 

@@ -81,7 +81,7 @@ class Reuser(Hooks):
         """Take the fingerprints of the job's code and files."""
         self._is_busy = True
         try:
-            self._lookup = yield from prepared(takes=self._run.spec.reuses)
+            self._lookup = yield from prepared(will_restore=self._run.spec.reuses)
         except Exception as error:
             self._warn("nothing is reused or saved, as the job can't be checked for changes", error)
         self._is_busy = False

@@ -29,7 +29,7 @@ from mapreduce.features.reuse.code.messages import ANY, COPIED, CURRENT, MAX_FIL
 
 T = TypeVar("T")
 
-SHARED = 100
+MAX_FILES_CARRIED_OVER = 100
 """How many of the first files that tasks read are also attributed to the process's later tasks.
 
 A task may use content that an earlier task cached in memory. Files that are read while the job
@@ -107,7 +107,9 @@ class Recorder:
         self, subjob: SubjobSpec, opened: "_Opened", unpickled: Mapping[tuple[str, str], bool]
     ) -> None:
         for path, read in opened.existing().items():
-            is_wanted = self._files_of_tasks < SHARED or path in opened.in_per_process
+            is_wanted = (
+                self._files_of_tasks < MAX_FILES_CARRIED_OVER or path in opened.in_per_process
+            )
             if is_wanted and path not in self._files:
                 self._files_of_tasks += 1
                 self._files[path] = read
@@ -140,13 +142,13 @@ class Recorder:
         read = opened.existing() | self._files
         if len(opened.read) > MAX_FILES_READ or len(read) > MAX_FILES_READ:
             return Reads(never=TOO_MANY)
-        if unfit := [path for path in read if not self._can_tell(path)]:
-            name = masked_ours(ascii(unfit[0]), self._spec.env)
+        if unsendable := [path for path in read if not self._is_safe_to_send(path)]:
+            name = masked_ours(ascii(unsendable[0]), self._spec.env)
             return Reads(never=f"a change of {name} would not be noticed")
         written = (
             path
             for path in self._written | opened.written
-            if self._can_tell(path) and opened.stamp(path) != files.MISSING
+            if self._is_safe_to_send(path) and opened.stamp(path) != files.MISSING
         )
         libraries, replaced = self._libraries.versions()
         changed = [path for path in read if opened.has_changed(path, read[path])]
@@ -180,7 +182,8 @@ class Recorder:
             del noticed["task"]  # A reduce task's fingerprint always includes its number.
         return noticed
 
-    def _can_tell(self, path: str) -> bool:
+    def _is_safe_to_send(self, path: str) -> bool:
+        """Return whether a path is valid UTF-8 and contains no secret from `env`."""
         return files.is_printable(path) and masked_ours(path, self._spec.env) == path
 
     def _is_input(self, path: str) -> bool:
@@ -197,8 +200,8 @@ class Recorder:
     @functools.cached_property
     def _inputs(self) -> tuple[set[str], list[str]]:
         """The absolute paths of the job's inputs, and those of them that are glob patterns."""
-        given = (Path(i.folder, i.path.removeprefix("file://")) for i in self._spec.inputs)
-        paths = {files.absolute(str(path)) for path in given}
+        input_paths = (Path(i.folder, i.path.removeprefix("file://")) for i in self._spec.inputs)
+        paths = {files.absolute(str(path)) for path in input_paths}
         return paths, [path.replace("**/", "*") for path in paths if re.search(r"[*?[]", path)]
 
 
@@ -242,25 +245,25 @@ class _Opened:
             self.error = error.with_traceback(None)
 
     def _record(self, path: str, flags: int | None, frame: FrameType) -> None:
-        whole = files.absolute(path)
-        path = path if current_folder() == self.folder else whole
-        if path in self.written or path in self.in_per_process or whole in self._side_files:
+        absolute = files.absolute(path)
+        path = path if current_folder() == self.folder else absolute
+        if path in self.written or path in self.in_per_process or absolute in self._side_files:
             return
         # Tasks with other inputs share the result of a `per_process` function.
         is_shared = frames.is_in_per_process(frame)
         if self._is_loading and flags is None and not is_shared:
             return  # A job file may list its inputs, and the fingerprints cover its imports.
-        if any(files.is_within(whole, folder) for folder in self._scratch):
-            if flags is None and (sent := _SENT_MODULE.search(whole)):
+        if any(files.is_within(absolute, folder) for folder in self._scratch):
+            if flags is None and (sent := _SENT_MODULE.search(absolute)):
                 self.sent_modules.add(sent[1].replace("/", ".") + ":")
             return
-        if path not in self.read and (is_shared or not self._is_input(whole)):
-            self._add(path, whole, flags)
+        if path not in self.read and (is_shared or not self._is_input(absolute)):
+            self._add(path, absolute, flags)
         if is_shared and path in self.read:
             self.in_per_process.add(path)
 
-    def _add(self, path: str, whole: str, flags: int | None) -> None:
-        if not files.is_data(whole):
+    def _add(self, path: str, absolute: str, flags: int | None) -> None:
+        if not files.is_data(absolute):
             return
         if watching.is_written(path, flags):
             self.written[path] = None
@@ -278,8 +281,8 @@ class _Opened:
         if self.stamp(path) == read.stamp:
             return False
         # Temporary files change a folder's stamp without changing its listing.
-        whole = Path(self.folder, path)
-        return not (lookup.is_dir(whole) and files.version(str(whole)) == read.version)
+        absolute = Path(self.folder, path)
+        return not (lookup.is_dir(absolute) and files.version(str(absolute)) == read.version)
 
     def existing(self) -> dict[str, _Read]:
         """Return the files that were read, without temporary files that were deleted since."""

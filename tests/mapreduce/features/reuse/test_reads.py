@@ -69,11 +69,11 @@ def test_changing_a_file_that_the_reducer_reads_reruns_no_maps() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("shared", [0, recording.SHARED])
+@pytest.mark.parametrize("shared", [0, recording.MAX_FILES_CARRIED_OVER])
 def test_changed_file_reruns_all_tasks_that_share_a_per_process_result(
     monkeypatch: pytest.MonkeyPatch, shared: int
 ) -> None:
-    monkeypatch.setattr(recording, "SHARED", shared)
+    monkeypatch.setattr(recording, "MAX_FILES_CARRIED_OVER", shared)
     code = """
         @mapreduce.per_process
         def table(): return opened("a")
