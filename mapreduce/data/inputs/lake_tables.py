@@ -10,11 +10,12 @@ A table is recognized by its metadata (`table_search`).
 If deltalake is installed, the columns of a Delta table without rows are taken from its log.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from posixpath import basename
 from typing import TYPE_CHECKING, cast
 
 import mapreduce.data.inputs.uploads as uploads
-from mapreduce.data.inputs.naming import WILDCARDS
+from mapreduce.data.inputs.naming import matches, split_glob
 from mapreduce.data.inputs.sources import FolderSource, InputFile, InputSource
 from mapreduce.data.inputs.table_search import Search, Tables, search_around, without_partitions
 from mapreduce.data.locations import file_name, is_url, links
@@ -106,14 +107,23 @@ def _without_removed(
             current.append(file._replace(delta_columns=wanted[path]))
         elif not any(path.startswith(folders) for path in paths):
             current.append(file)
-    roots = tuple(search.roots())
-    is_glob = any(input_path.count(char) > roots[0].count(char) for char in WILDCARDS)
-    if not is_glob and (lost := [path for path in missing if path.startswith(roots)]):
+    if lost := _selected(search, input_path, missing):
         raise JobError(
             f"the current version of a Delta table has the file {min(lost)!r}, which is "
             "missing or hidden: restore it, or repair the table with FSCK REPAIR TABLE"
         )
     return current
+
+
+def _selected(search: Search, input_path: str, paths: Iterable[str]) -> list[str]:
+    """Return the `paths` that the input would select if they existed."""
+    roots = search.roots()
+    literal_names = roots[0].split("/")
+    _, pattern = split_glob(file_name(input_path), lambda path: basename(path) in literal_names)
+    if not pattern:
+        return [path for path in paths if path.startswith(tuple(roots))]
+    below = (path for path in paths if path.startswith(roots[0]))
+    return [path for path in below if matches(pattern, path.removeprefix(roots[0]))]
 
 
 def _other_format(search: Search, data: Sequence[InputFile]) -> str:

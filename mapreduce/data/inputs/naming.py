@@ -81,7 +81,7 @@ def select(
     names = sorted(names)
     parts = (pattern or "**").split("/")
     if pattern:
-        selected = [name for name in names if _matches(name.split("/"), parts, fits_unless_hidden)]
+        selected = [name for name in names if matches(pattern, name)]
         if not pattern.endswith(_MARKER):
             selected = [name for name in selected if not name.endswith(_MARKER)]
     else:
@@ -117,6 +117,11 @@ def fits_as_data(name: str, part: str) -> bool:
     """Match like `fits_unless_hidden`, but accept hidden names that look like data."""
     fits = fnmatchcase if hidden_files.looks_like_data(name) else fits_unless_hidden
     return fits(name, part)
+
+
+def matches(pattern: str, name: str) -> bool:
+    """Return whether a glob selects the file `name`."""
+    return _matches(name.split("/"), pattern.split("/"), fits_unless_hidden)
 
 
 def may_name(pattern: str, name: str) -> bool:

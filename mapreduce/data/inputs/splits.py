@@ -236,7 +236,7 @@ def _choose_files(
 
     Paths that a partition filter excludes are added to `left_out`, by input index.
     """
-    seen: set[tuple[str, Source, str, int]] = set()
+    seen: set[tuple[str, str, str, int]] = set()
     names: Counter[str] = Counter()
     for index, (spec, files) in enumerate(zip(inputs, listings)):
         source = source_for(kind, spec)
@@ -253,7 +253,8 @@ def _choose_files(
                 file = alias
             read_format = input_format.of_file(file.path)
             is_divided = read_format.divides(file.size_bytes)
-            identity = (file.real_path or file.path, source, spec.format, spec.mapper)
+            place = (file.real_path, "local") if file.real_path else (file.path, source)
+            identity = (*place, spec.format, spec.mapper)
             if identity in seen:
                 continue
             seen.add(identity)

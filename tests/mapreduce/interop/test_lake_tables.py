@@ -273,6 +273,14 @@ def test_missing_data_file_of_a_delta_table_is_an_error(table, with_or_without_d
         read(table)
 
 
+def test_glob_over_a_delta_table_fails_only_if_it_matches_a_missing_file(table):
+    next(table.glob("town=Rome/*")).unlink()
+    for pattern in "**/*.parquet", "town=R*/*":
+        with pytest.raises(JobError, match=r"town=Rome.* missing"):
+            read(f"{table}/{pattern}")
+    assert read(f"{table}/town=[!R]*/*") == [row for row in ROWS if row["town"] != "Rome"]
+
+
 def test_damaged_delta_log_is_an_error(table, with_or_without_deltalake):
     (table / f"_delta_log/{1:020}.json").write_text('{"add": {"pa')
     with pytest.raises(JobError, match="the log of the Delta table"):

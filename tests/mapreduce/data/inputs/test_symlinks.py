@@ -48,6 +48,10 @@ def test_a_linked_folder_that_is_also_an_input_is_read_once(logs, scheme):
     assert found(*both) == ["june/1.txt", "may/1.txt"]
 
 
+def test_a_folder_that_is_named_by_its_path_and_by_its_url_is_read_once(logs):
+    assert found(str(logs), f"file://{logs}") == ["june/1.txt", "may/1.txt"]
+
+
 @pytest.mark.parametrize("target", ["../unmounted", "july", ".."])
 def test_a_link_that_cannot_be_followed_is_refused_unless_it_is_hidden(logs, target):
     (logs / ".july").symlink_to(target)
