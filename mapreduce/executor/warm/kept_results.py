@@ -319,7 +319,8 @@ def _named(spec: JobSpec, reach: "Reach") -> dict[str, str]:
 
     code = [*reach.paths, *reach.code_files]
     try:
-        versions = Files(spec).versions([*reach.texts, *completions(reach.texts, code)], code)
+        texts = [*reach.texts, *completions(reach.texts, code)]
+        versions = Files(spec).mentioned(texts, code).versions
     except OSError as error:
         reach.never = str(error)
         return {}
