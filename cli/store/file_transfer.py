@@ -138,8 +138,8 @@ def _published_paths(store: Store, folder: str, appends: Appends) -> list[str]:
     )
     tables = marked(paths, SUCCESS, PUBLISHING).union(appends.tables)
     updates = {f"{table}/{UPDATE}" for table in tables}
-    kept = (f"{base}/{name}" if name else base for name in names if Path(name).name != PUBLISHING)
-    return [path for path in kept if path not in updates]
+    kept = {name for name in names if Path(name).name != PUBLISHING}
+    return [path for path in paths if path[len(base) + 1 :] in kept and path not in updates]
 
 
 def download(store: Store, downloads: Sequence[Download]) -> None:
