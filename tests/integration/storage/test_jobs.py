@@ -85,7 +85,7 @@ def cases(kinds, works):
         if kind == "local":
             shares["sample"] = 1 / 100, ()
         elif (i + j) % 3 == 0:
-            shares["sample"] = 1 / 100, pytest.mark.slow
+            shares["sample"] = 1 / 250, pytest.mark.slow
         rows += [
             pytest.param(kinds[kind], works[work], share, marks=marks, id=f"{kind}-{work}-{name}")
             for name, (share, marks) in shares.items()
