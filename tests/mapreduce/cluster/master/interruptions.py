@@ -58,8 +58,8 @@ class Moment(NamedTuple):
     """A point before or after a leader's call, counted from 0."""
 
     number: int
-    is_at_raft: bool = False
-    """True if only Raft calls are counted, whose numbers vary less between runs than all calls'."""
+    raft_point: str = ""
+    """If set, as to "after decide", only such points count. Other calls vary between runs."""
 
 
 class Tripwire:
@@ -72,6 +72,7 @@ class Tripwire:
         """A description of the interrupted call, or "" before the interruption."""
         self.death = threading.Event()
         """An event that marks the leader's death, after which none of its calls take effect."""
+        self.raft_calls_in_progress = 0
         self._counts = Counter()
         self._chosen = None
         self._interrupt = lambda: None
@@ -86,17 +87,25 @@ class Tripwire:
             self._interrupt = interrupt
 
     def call(self, function, *args):
-        is_raft = function.__name__ in RAFT_CALLS
-        self._pass(f"before {function.__name__}({args[0]})", is_raft)
-        result = function(*args)
-        if function.__name__ not in READS:
-            self._pass(f"after {function.__name__}({args[0]})", is_raft)
+        name = function.__name__
+        with self._lock:
+            self.raft_calls_in_progress += name in RAFT_CALLS
+        try:
+            self._pass("before", name, args[0])
+            result = function(*args)
+            if name not in READS:
+                self._pass("after", name, args[0])
+        finally:
+            with self._lock:
+                self.raft_calls_in_progress -= name in RAFT_CALLS
         return result
 
-    def _pass(self, description: str, is_raft: bool) -> None:
+    def _pass(self, side: str, name: str, argument: object) -> None:
+        description = f"{side} {name}({argument})"
+        points = ["", f"{side} {name}"] if name in RAFT_CALLS else [""]
         with self._lock:
-            now = [Moment(self._counts[kind], kind) for kind in {False, is_raft}]
-            self._counts.update({False, is_raft})
+            now = [Moment(self._counts[point], point) for point in points]
+            self._counts.update(points)
             self.moments += now
             is_chosen = self._chosen in now
         if is_chosen:

@@ -268,7 +268,9 @@ class Trial:
 
     def is_cleaned_up(self) -> bool:
         """Return whether all jobs have ended, and their cleanup is over."""
-        if self.awaits_dropped_decisions and self.masters.election.decided:
+        # The decisions vanish just before the moment after the call that drops them.
+        has_decisions = self.masters.election.decided or self.tripwire.raft_calls_in_progress
+        if self.awaits_dropped_decisions and has_decisions:
             return False
         lives = self.term.dispatcher.tracker._lives.values()
         return all(life.run.is_closed and life.is_idle for life in lives)
@@ -350,11 +352,11 @@ def outcome(record) -> tuple:
 
 
 def at_raft(moments: list[Moment]) -> list[Moment]:
-    return [moment for moment in moments if moment.is_at_raft]
+    return [moment for moment in moments if moment.raft_point]
 
 
 def at_any_call(moments: list[Moment]) -> list[Moment]:
-    return [moment for moment in moments if not moment.is_at_raft]
+    return [moment for moment in moments if not moment.raft_point]
 
 
 def sample(moments: list[Moment], seed: str) -> list[Moment]:
