@@ -9,7 +9,8 @@ from mapreduce.errors import JobError
 from tests.support.waiting import DEADLINE_S, wait_until
 
 
-def test_concurrent_readers_share_one_query() -> None:
+def test_concurrent_readers_share_one_query(monkeypatch) -> None:
+    monkeypatch.setattr(cached_queries, "FIRST_WAIT_S", DEADLINE_S)
     calls = []
     may_answer = threading.Event()
 
