@@ -20,7 +20,7 @@ from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, Unreachable
 from dynamo.store import Store
 from dynamo.system import shutdown
-from mapreduce.cluster.launch import worker_counts
+from mapreduce.cluster.launch import log_files, worker_counts
 
 if TYPE_CHECKING:
     from mapreduce.cluster.connection import Connection
@@ -72,6 +72,12 @@ def become_server(config: ClusterConfig) -> None:
     click.get_current_context().call_on_close(restore)
 
 
+def _limit_log_under_up(_ctx: click.Context, _option: object, ready_fd: int | None) -> int | None:
+    if ready_fd is not None:
+        log_files.rotate_in_background()
+    return ready_fd
+
+
 _config_option = partial(
     click.option,
     "--config",
@@ -91,8 +97,13 @@ config_file_option = _config_option(
 """--config for commands that require cluster.ini itself, such as those that run servers."""
 unread_config_option = _config_option()
 """--config, passed as a path. The command calls `load_config` if it needs the file."""
-ready_option = click.option("--ready-fd", type=int, default=None, hidden=True)
-"""The pipe on which a server reports to `mapreduce up` that it is ready."""
+ready_option = click.option(
+    "--ready-fd", type=int, default=None, hidden=True, callback=_limit_log_under_up
+)
+"""The pipe on which a server reports to `mapreduce up` that it is ready.
+
+A server that receives this option also limits the size of the log file that `up` has opened.
+"""
 ssh_option = click.option(
     "--ssh", "over_ssh", is_flag=True, help="Do this on all hosts of cluster.ini, over ssh."
 )

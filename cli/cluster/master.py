@@ -3,6 +3,7 @@
 import click
 
 from dynamo import addresses
+from dynamo.cli import log_times
 from dynamo.cli.options import become_server, config_file_option, ready_option, say_ready
 from dynamo.config import ClusterConfig
 
@@ -25,6 +26,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     from mapreduce.engine.scheduling.policy import Policy
     from mapreduce.features.reuse.cluster.entries import DAY_S, Limits
 
+    log_times.add_to_output()
     become_server(config)
     ready = say_ready(f"master {name} answers on {me.address}", ready_fd)
     nodes = config.node_addresses.values()

@@ -8,6 +8,7 @@ import click
 from click.core import ParameterSource
 
 from dynamo import addresses, keyfiles
+from dynamo.cli import log_times
 from dynamo.cli.options import (
     become_server,
     check_listening,
@@ -163,6 +164,7 @@ def _serve(
         silence_s=config.timeout_s,
         cluster=config.name,
     )
+    log_times.add_to_output()
     become_server(config)
     place = f" next to node {me.node}" if joined_from is None else ""
     ready = say_ready(f"worker {name}{place} is connected to the master", ready_fd)

@@ -1,7 +1,7 @@
 """Starts and stops the servers of cluster.ini on this machine, as background processes.
 
     <data>/run/KIND-NAME.json     a *record* of the pid, start time and host, for `down`
-    <data>/log/KIND-NAME.log      output of the process
+    <data>/log/KIND-NAME.log      output of the process; see `log_files` for its size
     <data>/run/lock               locked while a command starts or stops servers
 
 Nodes start first, then masters, workers, gateways and the dashboard. Each server reports on a pipe
@@ -23,7 +23,7 @@ from dynamo import addresses, foreign
 from dynamo.config import ClusterConfig
 from dynamo.errors import UNDECODABLE, DynamoError
 from dynamo.system import atomic, lookup, shutdown
-from mapreduce.cluster.launch import processes
+from mapreduce.cluster.launch import log_files, processes
 from mapreduce.cluster.launch.processes import Process
 from mapreduce.cluster.launch.start_deadline import StartDeadline
 
@@ -234,8 +234,8 @@ class ClusterProcesses:
                 if process := self.process(server):
                     say(f"{server} is already running (process {process.pid})")
                     continue
-                log = self.log(server)
-                log_starts[server] = log.stat().st_size if lookup.exists(log) else 0
+                log_files.rotate_if_full(self.log(server))
+                log_starts[server] = log_files.size_bytes(self.log(server))
                 started.append(server)
                 # Defer signals, because `down` could not find a process without a record file.
                 with shutdown.held_back():
@@ -374,5 +374,7 @@ def _readable(pipes: Sequence[int], wait_s: float) -> list[int]:
 
 def _log_tail(log: Path, start: int) -> str:
     """Return the last lines of a log after the offset `start`, indented for an error message."""
-    lines = log.read_bytes()[start:].decode(errors="replace").rstrip().splitlines()
+    data = log.read_bytes()
+    has_been_rotated = len(data) < start
+    lines = data[0 if has_been_rotated else start :].decode(errors="replace").rstrip().splitlines()
     return "\n".join(f"    {line}" for line in lines[-LOG_LINES:]) or "    (nothing)"

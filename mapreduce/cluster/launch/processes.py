@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from mapreduce.cluster.launch import log_files
 from mapreduce.engine.processes import killing
 
 POLL_S = 0.02
@@ -63,6 +64,7 @@ def start(command: list[str], log: Path, pass_fds: Iterable[int] = ()) -> Proces
     with log.open("ab") as output:
         child = subprocess.Popen(
             command,
+            env={**os.environ, log_files.ENVIRONMENT: str(log.absolute())},
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
