@@ -5,8 +5,11 @@ import csv
 import io
 import itertools
 import json
+import re
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
+
+import msgspec
 
 from dynamo.errors import DynamoError
 from mapreduce.data import formats
@@ -18,6 +21,8 @@ PARQUET_BYTES = 16 << 20
 """The size limit for previews of Parquet files, which are read in full."""
 ROWS = 50
 CELL_CHARACTERS = 300
+_JSON_SCALAR = re.compile(r""""(?:[^"\\]|\\.)*"|[^\s",:\[\]{}]+""")
+"""Matches a string, number or constant in valid JSON."""
 
 
 class Preview(NamedTuple):
@@ -67,10 +72,26 @@ def _decoded(content: bytes) -> str | None:
 
 
 def _indented(text: str) -> str:
+    """Indent JSON, or return `text` unchanged if it is not valid JSON.
+
+    Only the brackets and commas are reformatted, because decoding and encoding the values would
+    round long numbers and drop repeated keys.
+    """
     try:
-        return json.dumps(json.loads(text), indent=2, ensure_ascii=False)
+        json.loads(text, parse_int=str)
+        outline = msgspec.json.format(_JSON_SCALAR.sub('""', text), indent=2)
     except (ValueError, RecursionError):
         return text
+    scalars = map(_readable, _JSON_SCALAR.findall(text))
+    return re.sub('""', lambda _: next(scalars), outline)
+
+
+def _readable(scalar: str) -> str:
+    """Decode the escaped letters in a JSON string. Lone surrogates remain escaped."""
+    if not scalar.startswith('"'):
+        return scalar
+    unescaped = json.dumps(json.loads(scalar), ensure_ascii=False)
+    return unescaped.encode(errors="backslashreplace").decode()
 
 
 def _csv(text: str) -> Iterator[list[str]]:

@@ -1,6 +1,7 @@
 """Browsing keys, and previews of what users stored."""
 
 import io
+import json
 
 import pytest
 
@@ -71,6 +72,33 @@ def test_text_csv_and_json_files_are_previewed() -> None:
     assert shown("a", b"").note == "It is empty."
     assert shown("a", b"\x00\xff" * 99).text == ""
     assert shown("a", b"\xff" * 99).text == ""
+
+
+@pytest.mark.parametrize(
+    "scalar",
+    [
+        "0.12345678901234567890123",
+        "1.10",
+        "1e999",
+        "-0",
+        pytest.param("9" * 5000, id="long integer"),
+        "NaN",
+        r'"\ud83d"',
+        r'"a\udc80\\"',
+        r'"\"\", [1]: \\u00e9"',
+        '""',
+    ],
+)
+def test_json_preview_keeps_each_value_as_it_is_written(scalar) -> None:
+    content = f'{{"a":{scalar},"a":[{scalar}]}}'.encode()
+    expected = f'{{\n  "a": {scalar},\n  "a": [\n    {scalar}\n  ]\n}}'
+    assert shown("a.json", content).text == expected
+
+
+def test_json_preview_of_ordinary_values_is_indented_like_the_standard_library() -> None:
+    value = {"grüße 🙂": [1, 2.5, None, True, {}, [], {"": "a\nb"}]}
+    text = shown("a.json", json.dumps(value).encode()).text
+    assert text == json.dumps(value, indent=2, ensure_ascii=False)
 
 
 def test_parquet_file_is_previewed_as_a_table() -> None:
