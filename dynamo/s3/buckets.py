@@ -1,12 +1,12 @@
 """The S3 calls for buckets. A bucket is a top-level folder of the store."""
 
-import io
 import re
 from weakref import WeakKeyDictionary
 
 from dynamo import files
-from dynamo.files.catalog import calls, parts
-from dynamo.files.manifest import manifests_among
+from dynamo.files import targets
+from dynamo.files.catalog import calls, folders, parts
+from dynamo.files.manifest import manifests_among, of_small_file
 from dynamo.s3 import documents, keys, names
 from dynamo.s3.bodies import Steps
 from dynamo.s3.call import Call
@@ -51,8 +51,13 @@ def require(store: Store, bucket: str) -> None:
 
 
 def mark(store: Store, bucket: str) -> None:
-    """Write a bucket's marker file, so that the bucket exists even when it is empty."""
-    files.write(store, names.marker_of(bucket), io.BytesIO())
+    """Write a bucket's marker file, so that the bucket exists even when it is empty.
+
+    Unlike `files.write`, this works even if the bucket has reached its quota.
+    """
+    marker = names.marker_of(bucket)
+    folders.check(store, [marker], adding=False)
+    targets.publish_upload(store, marker, of_small_file(b"", store.person), checked=True)
     _known_files.get(store, {}).pop(bucket, None)
 
 
@@ -60,10 +65,10 @@ def list_all(call: Call) -> Reply:
     """Handle ListBuckets. The cluster's own folders, which begin with `_`, are omitted."""
     query = call.request.query
     limit = call.request.number("max-buckets", MAX_LISTED_BUCKETS)
-    folders = filter(files.is_folder, files.names_in(call.store, "/"))
+    top_folders = filter(files.is_folder, files.names_in(call.store, "/"))
     bucket_names = sorted(
         name
-        for name in (folder[1:-1] for folder in folders)
+        for name in (folder[1:-1] for folder in top_folders)
         if name.startswith(query.get("prefix", "")) and name > query.get("continuation-token", "")
         if names.marker_of(name) and not name.startswith("_") and call.may_use(name)
     )

@@ -20,6 +20,8 @@ from gevent.lock import BoundedSemaphore
 from dynamo.errors import DynamoError, NotPermitted, RequestError
 from dynamo.files.catalog import folders, keys
 from dynamo.files.catalog.folders import Folders
+from dynamo.files.manifest import manifests_among
+from dynamo.files.paths import MARKER
 from dynamo.net.transport.access import note_refusal
 from dynamo.protocol.messages import ErrorReason, ErrorReply, Item, Message, Put
 
@@ -101,7 +103,8 @@ def _objection(
     key = item.key
     is_delete = item.value is None
     if key.startswith("/"):
-        return known.not_permitted(user, key) or (None if is_delete else known.over_quota(key))
+        is_adding = not (is_delete or _is_bucket_marker(item))
+        return known.not_permitted(user, key) or (known.over_quota(key) if is_adding else None)
     if key.startswith(keys.DELETED):
         return known.not_permitted(user, keys.path_in(key))
     if marked is None:
@@ -113,6 +116,17 @@ def _objection(
             "or the marker that protects them; replace or delete the file by its path"
         )
     return None
+
+
+def _is_bucket_marker(item: Item) -> bool:
+    """Return whether `item` is the empty marker file of a top-level folder.
+
+    The quota does not apply to that file, because the S3 gateway must write it before it deletes
+    a bucket's last object.
+    """
+    if item.value is None or item.key != f"{folders.top_of(item.key)}/{MARKER}":
+        return False
+    return any(manifest.size_bytes == 0 for manifest in manifests_among([item.value]))
 
 
 def _reply(put: Put, objections: Iterable[RequestError | None]) -> ErrorReply | None:

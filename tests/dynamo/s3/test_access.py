@@ -91,6 +91,20 @@ def test_folder_rule_applies_to_every_s3_write_call(cluster, s3, store, bucket):
     s3.delete_object(**at)
 
 
+@pytest.mark.parametrize("in_batch", [False, True])
+def test_bucket_at_its_quota_outlives_its_last_object(s3, store, in_batch):
+    bucket = f"full-{in_batch}".lower()
+    files.write(store, f"/{bucket}/a", io.BytesIO(b"text"))  # such a bucket has no marker
+    folders.change(store, f"/{bucket}", lambda _: folders.Rule(quota_bytes=0))
+    wait_until(lambda: code_of(s3.put_object, Bucket=bucket, Key="a") == "QuotaExceeded", "quota")
+    if in_batch:
+        s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "a"}]})
+    else:
+        s3.delete_object(Bucket=bucket, Key="a")
+    assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
+    assert code_of(s3.put_object, Bucket=bucket, Key="folder/") == "QuotaExceeded"
+
+
 def test_presigned_url_allows_only_the_signed_request_until_it_expires(cluster, s3, bucket):
     def target(call, expires_s=600):
         url = s3.generate_presigned_url(call, {"Bucket": bucket, "Key": "a b+é"}, expires_s)
