@@ -4,6 +4,7 @@ Servers read it every few seconds (`dynamo.net.transport.access`). An entry stay
 revoked, so that merging concurrent changes never brings a revoked key back.
 """
 
+import os
 import time
 from collections.abc import Iterable
 
@@ -140,24 +141,40 @@ def everyone(store: Store) -> list[Person]:
     return sorted(decode(store.get(KEY).values).values(), key=lambda person: person.added_at)
 
 
+ACTING_FOR = "DYNAMO_ACTING_FOR"
+"""The environment variable that passes the user name of `act_for` on to child processes."""
 _acting_for = ""
+"""The user name of `act_for`. It remains valid if user code clears the environment."""
 
 
 def act_for(name: str) -> None:
-    """Make this process's clients that use the server key write files as the user `name`.
+    """Make clients that use the server key write files as the user `name`.
 
-    They then obey the folder rules for that user. Pass "" to stop. This only guards against
-    mistakes, because nodes still see the server key.
+    This applies to this process and to the programs that it starts. Their clients then obey the
+    folder rules for that user. This only guards against mistakes, because nodes still see the
+    server key.
+
+    An empty name changes nothing, so the tasks of a local job that runs inside a cluster's task
+    still act for the outer job's owner.
     """
     global _acting_for
-    _acting_for = name
+    if name:
+        _acting_for = name
+        os.environ[ACTING_FOR] = name
+
+
+def acting_for() -> str:
+    """Return the name that this process or an ancestor has passed to `act_for`, or ""."""
+    return _acting_for or os.environ.get(ACTING_FOR, "")
 
 
 def acting(key: KeyFile | None) -> str:
     """Return the user name under which a client with `key` writes files."""
     if key is None:
         return ""
-    return _acting_for if _acting_for and key.role is Role.SERVER else key.name
+    if key.role is Role.SERVER:
+        return acting_for() or key.name
+    return key.name
 
 
 def _valid(people: People, name: str) -> list[Person]:

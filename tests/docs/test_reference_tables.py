@@ -7,7 +7,12 @@ from mapreduce import Dataset
 from tests.support.manual import SOURCES, text_of
 from tests.support.paths import ROOT
 
-INTERNAL_VARIABLES = {"MAPREDUCE_SPARK_TASKS", "MAPREDUCE_TASK_PROCESS"}
+INTERNAL_VARIABLES = {
+    "DYNAMO_ACTING_FOR",
+    "DYNAMO_LOG_FILE",
+    "MAPREDUCE_SPARK_TASKS",
+    "MAPREDUCE_TASK_PROCESS",
+}
 """Environment variables that the package sets for its own processes, and doesn't document."""
 THIRD_PARTY_VARIABLES = re.compile(
     r"(JAVA|PIP|PYSPARK|SLURM|SPARK|UV|XDG_CONFIG)_\w+"

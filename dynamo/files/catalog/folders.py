@@ -23,6 +23,7 @@ from dynamo.errors import (
     NotPermitted,
     OverQuota,
     RequestError,
+    Unreachable,
 )
 from dynamo.files.catalog import contents, keys, sharing
 from dynamo.files.catalog.calls import Errors
@@ -235,6 +236,8 @@ class _Known(NamedTuple):
     folders: Folders
     admins: Collection[str]
     read_at: float
+    is_assumed: bool = False
+    """True if the rules could not be read, and `folders` is empty for that reason."""
 
     def refusals(self, person: str, paths: Iterable[str], adding: bool) -> Errors:
         errors: Errors = {}
@@ -265,9 +268,14 @@ def rules_left_behind(store: Store, moved: Mapping[str, str]) -> list[str]:
 def refusals(store: Store, paths: Iterable[str], *, adding: bool = True) -> Errors:
     """Return an error for each of `paths` that the store's user may not change.
 
-    Quotas are checked only if `adding` is true.
+    Quotas are checked only if `adding` is true. In a task, raises `DynamoError` if the rules
+    can't be read, because nodes don't enforce the rules on writes with the servers' key.
     """
-    return _cached_rules(store).refusals(store.person, paths, adding)
+    known = _cached_rules(store)
+    if known.is_assumed and users.acting_for():
+        known = _ask_for_task(store)
+        _known[store] = known
+    return known.refusals(store.person, paths, adding)
 
 
 def check(store: Store, paths: Iterable[str], *, adding: bool = True) -> None:
@@ -301,7 +309,7 @@ def protect(store: Store, manifests: Mapping[str, Manifest]) -> None:
 def _cached_rules(store: Store) -> _Known:
     """Return the folder rules, which are cached for `FRESH_S`.
 
-    If they can't be read, the client assumes that there are none. Nodes still enforce them.
+    If the rules can't be read within that time, the result is empty and `is_assumed`.
     """
     if not store.person:  # a cluster without credentials has no users, and so no rules
         return _Known(NO_RULES, (), 0.0)
@@ -310,9 +318,21 @@ def _cached_rules(store: Store) -> _Known:
         try:
             known = _ask(store, FRESH_S)
         except DynamoError:
-            known = _Known(NO_RULES, (), time.monotonic())
+            known = _Known(NO_RULES, (), time.monotonic(), is_assumed=True)
         _known[store] = known
     return known
+
+
+def _ask_for_task(store: Store) -> _Known:
+    """Read the rules with the client's full timeout, or raise an error that explains the read."""
+    try:
+        return _ask(store, None)
+    except CorruptData:
+        raise
+    except DynamoError as error:
+        raise Unreachable(
+            f"a task can't change files while the folder rules can't be read: {error}"
+        ) from error
 
 
 def _ask(store: Store, timeout_s: float | None) -> _Known:

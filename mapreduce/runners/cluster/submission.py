@@ -12,10 +12,13 @@ from pathlib import Path
 
 import msgspec
 
+from dynamo import users
 from dynamo.errors import DynamoError, RequestError, Unreachable
+from dynamo.files.catalog import folders
 from mapreduce.cluster import records
 from mapreduce.cluster.connection import Record, Unanswered
 from mapreduce.cluster.master.calls import replacement
+from mapreduce.data.locations import paths_in_store
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import modules, sidefiles
 from mapreduce.errors import JobError
@@ -135,6 +138,9 @@ class Submission:
 
         The side files are deleted only if it is certain that the job was not created.
         """
+        if users.acting_for():
+            # A task submits with the servers' key, so the master does not know whose rules apply.
+            folders.check(self._store, paths_in_store(self.spec.output))
         sent = msgspec.structs.replace(self._with_side_files(), submission=secrets.token_hex(16))
         self.sent = sent
         try:

@@ -4,6 +4,8 @@ import contextlib
 import io
 import json
 import os
+import subprocess
+import sys
 import time
 from collections.abc import Callable
 from itertools import count
@@ -14,18 +16,20 @@ import pytest
 import zerorpc
 from click.testing import CliRunner
 
-from dynamo import files, keyfiles
+from dynamo import files, keyfiles, users
 from dynamo.cli import dynamo as dynamo_cli
 from dynamo.cli import mapreduce as mapreduce_cli
 from dynamo.cli.views import node_view
-from dynamo.errors import BatchFailed, DynamoError, NotPermitted, OverQuota
+from dynamo.errors import BatchFailed, DynamoError, NotPermitted, OverQuota, Unreachable
 from dynamo.file_system.core import DynamoFileSystem
 from dynamo.files import smallfiles
 from dynamo.files.catalog import census, folders, keys, trash
 from dynamo.files.catalog.collector import Collector
+from dynamo.files.manifest import of_small_file
 from dynamo.keyfiles import Role
 from dynamo.net.transport.probe import on_connection
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.store import Store
 from mapreduce import Cluster, Job, Mapper
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.loopback import write_config
@@ -129,6 +133,18 @@ def test_a_quota_warns_then_refuses_writes_until_files_are_deleted(team):
     user.command("delete", "-r", "/small")
     census.take(admin.store, ["/small"])
     wait_until(lambda: not fails(lambda: user.put("/small/c", b""), OverQuota), "the new count")
+
+
+def test_nodes_exempt_only_the_empty_marker_of_a_bucket_from_its_quota(team):
+    store = team["other"].store
+    team["admin"].command("folder", "/full", "--quota", "0")
+    empty, filled = (msgspec.msgpack.encode(of_small_file(data)) for data in (b"", b"text"))
+    for path, value in [(".s3-folder", filled), (".s3-folder", b"text"), ("a/.s3-folder", empty)]:
+        with pytest.raises(OverQuota):
+            store.put(f"/full/{path}", value)
+    store.put("/full/.s3-folder", empty)
+    with pytest.raises(NotPermitted):
+        store.put("/lab/.s3-folder", empty)
 
 
 def fails(write, kind, words=""):
@@ -310,6 +326,50 @@ def test_task_that_writes_files_has_the_folder_permissions_of_the_job_owner(team
         team["other"].run_job("/shared/refused", Saving)
     team["writer"].run_job("/shared/permitted", Saving)
     assert files.stat(team["owner"].store, "/lab/from-a-task").writer == "writer"
+
+
+def test_program_that_a_task_starts_has_the_folder_permissions_of_the_job_owner(team):
+    class Starting(Mapper):
+        def map(self, key, value):
+            script = "import fsspec; fsspec.filesystem('dynamo').pipe('/lab/by-program', b'text')"
+            result = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+            assert result.returncode == 0, result.stderr
+            yield key, value
+
+    with pytest.raises(AssertionError, match="other may not write in /lab"):
+        team["other"].run_job("/shared/refused-program", Starting)
+    team["writer"].run_job("/shared/permitted-program", Starting)
+    assert files.stat(team["owner"].store, "/lab/by-program").writer == "writer"
+
+
+def test_task_submits_a_job_only_if_the_owner_may_write_its_output(team, monkeypatch):
+    monkeypatch.setenv(users.ACTING_FOR, "other")
+    with pytest.raises(NotPermitted, match="other may not write in /lab"):
+        team["server"].run_job("/lab/nested")
+    monkeypatch.setenv(users.ACTING_FOR, "writer")
+    team["server"].run_job("/lab/nested")
+
+
+@pytest.mark.parametrize("write", ["files.write", "files.remove", "write_many", "fs.mv"])
+def test_task_that_cannot_read_the_rules_changes_no_file(team, local, monkeypatch, write):
+    scene = new_scene(team, local)
+    before = state(team["owner"].store, scene)
+    get = Store.get
+
+    def get_without_rules(store, key, **options):
+        if key == folders.RULES:
+            raise Unreachable("no node answered")
+        return get(store, key, **options)
+
+    monkeypatch.setattr(Store, "get", get_without_rules)
+    monkeypatch.setenv(users.ACTING_FOR, "other")
+    folders._known.clear()
+    with pytest.raises(Unreachable, match="folder rules can't be read: no node answered"):
+        WRITES[write](team["server"], scene)
+    assert state(team["owner"].store, scene) == before
+    monkeypatch.setattr(Store, "get", get)
+    with pytest.raises((NotPermitted, BatchFailed), match="other may not write in /lab"):
+        WRITES[write](team["server"], scene)
 
 
 def test_user_who_lost_write_access_cannot_delete_job_output(team):
