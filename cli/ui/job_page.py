@@ -43,6 +43,7 @@ def describe(record: JobRecord) -> dict[str, Any]:
         "labels": job_view.labels(record),
         "created": show.minute(record.created_at),
         "output": record.output,
+        "call_site": record.call_site,
         "stages": stages(record),
         "notes": notes(record),
         "skipped": job_view.skipped(record),

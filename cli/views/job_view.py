@@ -41,13 +41,14 @@ CELLS: show.Cells = {
 
 
 def table(records: Sequence[JobRecord]) -> show.Table:
-    """Return the job list. The step, owner and labels columns are omitted when empty."""
+    """Return the job list. Columns that are not in `CELLS` are omitted when empty."""
 
     def used(optional: show.Cells) -> list[tuple[str, Any]]:
         return [(title, cell) for title, cell in optional.items() if any(map(cell, records))]
 
     job, state, *others = CELLS.items()
-    cells = [job, state, *used({"step": _step}), *others, *used({"owner": owner, "labels": labels})]
+    last = used({"owner": owner, "labels": labels, "from": lambda record: record.call_site})
+    cells = [job, state, *used({"step": _step}), *others, *last]
     return show.table(dict(cells), records)
 
 

@@ -46,6 +46,7 @@ Status = TypeVar("Status", JobStatus, StageStatus, AttemptStatus)
 
 REUSE_OPTIONS = ("reuse", "reuse_despite_changes", "reuse_check")
 LOAD_BATCH_KEYS = 1000
+_MAX_CALL_SITE_CHARACTERS = 300
 
 
 # Making records ----------------------------------------------------------------------------------
@@ -62,6 +63,7 @@ def new(spec: JobSpec, revision: str = "", login: str = "") -> JobRecord:
         owner=spec.owner,
         login=login,
         labels=spec.labels,
+        call_site=spec.call_site[:_MAX_CALL_SITE_CHARACTERS],
         revision=revision,
         replaces_output=spec.changes_output,
         updates_table=spec.updates_table,
@@ -84,6 +86,7 @@ def started(
         owner=record.owner,
         login=record.login,
         labels=record.labels,
+        call_site=record.call_site,
         revision=record.revision,
         replaces_output=record.replaces_output,
         updates_table=record.updates_table,

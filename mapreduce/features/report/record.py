@@ -127,6 +127,8 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     login: str = ""
     """The login name of the job's creator, as reported by the client (see `records.person`)."""
     labels: dict[str, str] = {}
+    call_site: str = ""
+    """The file name and line of the call that started the job from Python, as in "report.py:12"."""
     revision: str = ""
     """A tag in the store keys of the spec and code, set if this job replaced another.
 

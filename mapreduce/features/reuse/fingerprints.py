@@ -37,6 +37,7 @@ HARMLESS = {
     *("reuse", "reuse_despite_changes", "reuse_check", "output", "owner", "arguments"),
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
+    "call_site",
     "skip_bad_records",  # See `Reads.max_skipped`.
     *("max_rejects", "earlier_rejects"),  # See `Reads.has_rejects`.
 }

@@ -31,7 +31,7 @@ from mapreduce.errors import JobError
 from mapreduce.executor import launching
 from mapreduce.executor.thread_counts import thread_warnings
 from mapreduce.features.checks import check_spec
-from mapreduce.runners.cluster import attended, shared_paths
+from mapreduce.runners.cluster import attended, call_site, shared_paths
 from mapreduce.runners.cluster.client import Cluster
 from mapreduce.runners.cluster.submission import Submission
 from mapreduce.runners.result import Progress, RunResult
@@ -116,6 +116,7 @@ def _for_cluster(spec: JobSpec, caller: Caller) -> JobSpec:
         spec,
         name=unnamed.new_name(spec.name),
         series=spec.name,
+        call_site=call_site.find(),
         caller=caller,
         inputs=tuple(map(located, spec.inputs)),
         output=output if is_url(output) else _FILE + output,

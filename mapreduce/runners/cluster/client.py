@@ -22,7 +22,7 @@ from mapreduce.errors import JobError
 from mapreduce.features.checks import check_python
 from mapreduce.features.own_modules import edits
 from mapreduce.features.report.record import of_reply
-from mapreduce.runners.cluster import attended, connections, job_filter, notebook
+from mapreduce.runners.cluster import attended, call_site, connections, job_filter, notebook
 from mapreduce.runners.cluster.connections import Connections
 from mapreduce.runners.cluster.handle import JobHandle
 from mapreduce.runners.cluster.submission import Submission
@@ -161,7 +161,9 @@ class Cluster:
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
         spec = recursion.with_import_sites(spec)
         edits.warn(spec.code.compared.modules)
-        spec = msgspec.structs.replace(spec, name=name, series=series, is_attached=is_attached)
+        spec = msgspec.structs.replace(
+            spec, name=name, series=series, is_attached=is_attached, call_site=call_site.find()
+        )
         local = {source.path for source in spec.inputs if is_uploaded(source.path)}
         # Check the Python version before uploading; the master would only check it afterwards.
         if local or spec.files or spec.modules:

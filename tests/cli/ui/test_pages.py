@@ -186,6 +186,13 @@ def test_job_list_hides_succeeded_dataset_actions_behind_a_link(config: ClusterC
     assert name in shown(Cluster(config, record(JobState.FAILED, **action)), "/jobs").text
 
 
+def test_job_list_shows_the_output_and_the_call_site(config: ClusterConfig) -> None:
+    cluster = Cluster(config, record(call_site="<stdin>:12"))
+    assert ">output /out/wc<" in shown(cluster, "/jobs").text
+    for page in "/jobs", "/jobs/wc":
+        assert "from &lt;stdin&gt;:12" in shown(cluster, page).text
+
+
 def test_a_job_shows_its_skipped_records_and_its_labels(config: ClusterConfig) -> None:
     skipped = (SkippedRecord(2, "", "'be'", MARKUP),)
     job = record(JobState.SUCCEEDED, steps=2, skipped=skipped, labels={"team": "search"})

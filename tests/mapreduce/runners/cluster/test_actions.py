@@ -172,6 +172,42 @@ def test_only_an_action_without_an_output_is_attached_to_its_program(ini, cluste
     assert attached == {"collected": True, "written": False, "submitted": False}
 
 
+def run_as_file(file, source, **names):
+    """Run `source` as the contents of `file`, and return its variables."""
+    exec(compile(source, file, "exec"), names)
+    return names
+
+
+@pytest.mark.slow
+def test_job_list_shows_the_line_that_started_each_job(ini, cluster):
+    source = """
+words.count(cluster=ini, name="site-count")
+list(words.iter_batches(1, format="list", cluster=ini, name="site-batches"))
+cluster.submit(words.to_job("site-submit")).wait()
+"""
+    file = ini.parent / os.fsdecode(b"report\xff.py")
+    run_as_file(str(file), source, words=WORDS, ini=ini, cluster=cluster)
+    listed = CliRunner().invoke(main, ["jobs", "--name", "site-*"]).stdout.splitlines()
+    assert {line.split("-")[1]: line.split()[-1] for line in listed[1:]} == {
+        "count": r"report\udcff.py:2",
+        "batches": r"report\udcff.py:3",
+        "submit": r"report\udcff.py:4",
+    }
+
+
+@pytest.mark.slow
+def test_moving_an_action_to_another_line_changes_neither_reuse_nor_seeds(ini, cluster):
+    sample = Dataset.range(100).sample(0.5, seed=1)
+    source = "items = sample.collect(cluster=ini, name='moved', reuse=True)"
+    first = run_as_file("first.py", source, sample=sample, ini=ini)
+    second = run_as_file("second.py", "\n" + source, sample=sample, ini=ini)
+    assert first["items"] == second["items"]
+    records = {job.record()["call_site"]: job.record() for job in cluster.jobs("moved-*")}
+    assert records.keys() == {"first.py:1", "second.py:2"}
+    tasks = records["second.py:2"]["told"][0]["map"]
+    assert tasks["reused"] == tasks["tasks"] > 0
+
+
 def test_edited_cluster_ini_takes_effect_at_the_next_action(ini, cluster, tmp_path):
     assert WORDS.collect(runner="cluster") == ["word"]
     (tmp_path / "down").mkdir()
