@@ -1,8 +1,8 @@
 """Builds stores with millions of keys, which would take an hour to fill with puts.
 
-`fill` writes a database directly, in the state that a node leaves after a `multi_put` of all keys,
-a compaction and a clean stop. The database belongs to no node yet, so each of three nodes can start
-on a `copy` of it.
+`fill` writes a database directly, in the state that a node leaves after a `multi_put` of all keys
+and a compaction. The database belongs to no node yet, so each of three nodes can start on a `copy`
+of it.
 """
 
 import contextlib
@@ -21,11 +21,12 @@ from benchmarks.support.cluster import Running
 from dynamo.disk import record
 from dynamo.disk.contract import INDEXED, Disk, Write, copy_key, index_key
 from dynamo.disk.engines import default_engine, disk_class, engine_of
+from dynamo.disk.write_batch import WriteBatch
 from dynamo.net.client import Client
-from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.saved_trees import SavedTrees
 from dynamo.protocol.replica.trees import digest_of
 from dynamo.values import versions
-from dynamo.values.hashtree import HashTree, segment_of
+from dynamo.values.hashtree import HashTree, hash_of, segment_of
 from dynamo.values.ring import position
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
@@ -79,15 +80,18 @@ def write(
     _put(disk, [Write(INDEXED, str(now).encode())])
     for partition, numbers in enumerate(partitions):
         _put(disk, [Write(copy_key(partition, key_of(n)), record_of(value_of(n))) for n in numbers])
-    trees = {partition: HashTree() for partition in range(PARTITIONS)}
-    for partition, tree in trees.items():
+    staging = WriteBatch(disk)
+    saved = SavedTrees(staging)
+    for partition in range(PARTITIONS):
+        tree = HashTree()
         digests = {key_of(n): digest_for(value_of(n)) for n in partitions[partition]}
         placed = [(segment_of(key), key) for key in digests]
         placed.sort(key=itemgetter(0))
         _put(disk, [Write(index_key(partition, s, key), digests[key]) for s, key in placed])
         for segment, group in groupby(placed, key=itemgetter(0)):
-            tree.toggle(segment, [(key.encode(), digests[key]) for _, key in group])
-    disk.commit(saved_trees.writes(trees), sync=False)
+            tree.put(segment, hash_of((key.encode(), digests[key]) for _, key in group))
+        saved.save(partition, tree)
+        _put(disk, staging.take()[0])
 
 
 def _put(disk: Disk, writes: list[Write]) -> None:

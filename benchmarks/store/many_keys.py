@@ -11,7 +11,7 @@ run in this order:
     repair     the mean time until a node recovers 100 missing keys that no client reads
     merge      like `steady`, after all nodes have flushed their buffers, as they do every 16 MiB
     restart    like `repair`, timed from the node's start after a clean stop
-    crash      like `restart`, but after SIGKILL, so that the node must hash all its keys
+    crash      like `restart`, but after SIGKILL
 
 Finally, a fourth node joins a separate store, whose size is set by --join.
 """

@@ -2,11 +2,15 @@
 
 An engine drops replaced and deleted values only when new writes make it rewrite their files. So a
 node that is idle after many deletes would keep their space for ever.
+
+LevelDB's scans also pass over each deleted key until then, even beyond the end of their range. So a
+partition that has lost all its copies, as after a handoff, is compacted at once.
 """
 
 from collections.abc import Mapping
 
-from dynamo.disk.contract import copy_key
+from dynamo.disk.contract import copies_range, copy_key, index_range
+from dynamo.values.hashtree import SEGMENTS
 
 MIN_DEAD_BYTES = 2 << 20
 DEAD_SHARE = 1 / 4
@@ -18,6 +22,8 @@ A compaction in the middle of many deletes would soon have to be repeated.
 """
 SLICE_BYTES = 64 << 20
 """The approximate amount compacted in one call. A stopping node must wait for that call."""
+EMPTIED_BYTES = 1 << 20
+"""The size that a partition must have had for its emptying to cause a compaction."""
 END = b"\xff\xff"
 
 
@@ -34,11 +40,27 @@ class Compaction:
         self.dead_bytes = 0
         """The size of the obsolete data at the last check, which a running compaction frees."""
         self._bounds: list[bytes] = []
+        self._large: set[int] = set()
+        """The partitions that have had `EMPTIED_BYTES` since they were last empty."""
 
     @property
     def has_ended(self) -> bool:
         """Whether no key ranges are left for `next_slice` to return."""
         return len(self._bounds) < 2
+
+    def emptied_ranges(
+        self, dead_bytes: int, sizes: Mapping[int, int]
+    ) -> list[tuple[bytes, bytes]]:
+        """Return the key ranges of one partition that has become empty since an earlier call.
+
+        The result is empty if there is none, or if the partition's data was in value files.
+        """
+        self._large.update(p for p, size_bytes in sizes.items() if size_bytes >= EMPTIED_BYTES)
+        for partition in [p for p in self._large if not sizes.get(p)]:
+            self._large.remove(partition)
+            if dead_bytes >= EMPTIED_BYTES:
+                return [copies_range(partition, partition + 1), index_range(partition, 0, SEGMENTS)]
+        return []
 
     def next_slice(
         self, dead_bytes: int, database_bytes: int, sizes: Mapping[int, int]

@@ -119,8 +119,9 @@ class Faults:
 
     def _restart(self, random: Random) -> None:
         machine = self._any_machine(random)
-        machine.commit_last_writes()
         self._stop(machine, 0.5 * random.random())
+        if random.random() < 0.5:
+            machine.forget_saved_trees()
 
     def _outage(self, random: Random) -> None:
         self._stop(self._any_machine(random), random.uniform(1.0, 3.0))

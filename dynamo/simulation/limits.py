@@ -4,18 +4,22 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from dynamo.protocol.paxos import proposer
-from dynamo.protocol.repair import exchange, ownership_handoff, reaper, repairs, scrub
+from dynamo.protocol.repair import copier, exchange, ownership_handoff, reaper, repairs, scrub
 from dynamo.protocol.replica import acknowledgements, pages, replica, trees
+from dynamo.protocol.requests import quorum
 from dynamo.simulation.plan import Plan, stream
 
 TINY_LIMITS = (
     (acknowledgements, "REMEMBERED", 4),
     (acknowledgements, "REPLACED", 4),
+    (copier, "BATCH_BYTES", 100),
+    (copier, "BATCH_KEYS", 2),
     (exchange, "ENTRIES_LIMIT", 1),
     (ownership_handoff, "DROP_BATCH", 2),
     (pages, "STRIDES_IN_A_PAGE", 1),
     (pages, "TOMBSTONES_IN_A_STRIDE", 1),
     (proposer, "WAITING_LIMIT", 2),
+    (quorum, "MIN_HASHED_KEYS", 1),
     (reaper, "BATCH", 2),
     (repairs, "BATCH_KEYS", 2),
     (repairs, "WINDOW_BYTES", 100),

@@ -14,7 +14,7 @@ FAULTS = {
     "slow_links": "a machine reaches the others over a link with a low rate and a delay",
     "slow_clients": "a client's link has such a low rate that a reply takes a while to arrive",
     "crashes": "a machine crashes and restarts; half of the time it loses writes without fsync",
-    "restarts": "a machine stops in order, saves its hash trees, and starts again",
+    "restarts": "a machine restarts; half of the time it must hash its trees again",
     "outages": "a machine is down long enough for the others to notice",
     "blackouts": "all machines crash at the same time",
     "cuts": "a node is cut off from all others",
@@ -59,7 +59,7 @@ SLOW_DISKS_EVERY = 17
 APPLICATION_EVERY = 6
 """One seed in this many runs an application whose requests have priority over all others."""
 RESTARTS_EVERY = 3
-"""One seed in this many also restarts machines cleanly, unless it reaps tombstones."""
+"""One seed in this many also has `restarts`, unless it reaps tombstones."""
 ENDLESS_EVERY = 5
 """One seed in this many has disks that stay full or slow. So does every other seed that reaps."""
 TINY_LIMITS_EVERY = 4
@@ -179,7 +179,7 @@ class Plan:
     """The values of N that the operator may switch to. Each switch also changes node capacities."""
     outages: int = 0
     restarts: int = 0
-    """The number of clean restarts, in which a node saves its hash trees.
+    """The number of restarts in which a node may lose its saved hash trees, as in a downgrade.
 
     If there are any, nodes build their trees at startup, because most faults happen before
     anti-entropy would first build them.

@@ -1,8 +1,8 @@
 """Checks that each complete hash tree of a node equals a tree rebuilt from its index on disk.
 
-Trees are updated with each write, so an error would persist until the next scrub, but a crash
-would erase the evidence. Simulated machines therefore check during the run: the changed
-segments after each commit, and all trees when a node starts or stops.
+Trees are updated and saved with each write, so an error would persist until the next scrub, which
+erases the evidence. Simulated machines therefore check during the run: the changed segments after
+each commit, and all trees when a node starts or stops.
 """
 
 from collections.abc import Iterable, Iterator

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import cast
 
 from dynamo.disk import record
-from dynamo.disk.contract import MemoryDisk, copy_key
+from dynamo.disk.contract import TREES_MARKER, MemoryDisk, Write, copy_key
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.protocol.cluster.disk_watch import DiskWatch
 from dynamo.protocol.cluster.gossip import load
@@ -116,15 +116,11 @@ class Machine:
     def draw_incarnation(self) -> int:
         return self._random.getrandbits(38)
 
-    def commit_last_writes(self) -> None:
-        """Save the node's hash trees, as in a clean shutdown. Call `crash` next to stop the node.
-
-        A machine that is committing, paused or out of disk space saves nothing, as if it had
-        been killed first.
-        """
-        if self.node is not None and not (self._committing or self._paused or self._full):
-            self.disk.commit(self.node.last_writes(), sync=True)
-            self.note("saves its hash trees")
+    def forget_saved_trees(self) -> None:
+        """Invalidate a stopped node's saved hash trees, as running an earlier release does."""
+        if not self.disk.refuses:
+            self.disk.commit([Write(TREES_MARKER, None)], sync=True, use_reserve=True)
+            self.note("loses its saved hash trees")
 
     def check_trees(self) -> None:
         """Check the node's hash trees against its disk, unless a commit is still in progress."""

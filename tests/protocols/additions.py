@@ -4,6 +4,10 @@ _DROPS = (
     "tests/protocols/test_drops_beside_0_2.py"
     "::test_pieces_are_deleted_by_name_until_the_last_node_is_upgraded"
 )
+_COPYING = (
+    "tests/protocols/test_growth_beside_0_7.py"
+    "::test_rolling_upgrade_with_a_crash_and_a_join_in_the_middle"
+)
 
 PROVEN = {
     ("client", 14): {
@@ -15,6 +19,8 @@ PROVEN = {
         ),
     },
     ("node", 14): {
+        "message ReadCopies is new": _COPYING,
+        "message ReadCopiesReply is new": _COPYING,
         (
             "hash of a segment was `'8d4a36483fa4e72df0df78e2c8318950'`, "
             "and is now `'47ac5f09e64b5a6dbe92f0974697ff20'`"

@@ -13,7 +13,7 @@ from dynamo.cli.options import open_store
 from dynamo.config import load
 from dynamo.disk.engines import disk_class, engine_of
 from dynamo.disk.write_batch import WriteBatch
-from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.saved_trees import SavedTrees
 from dynamo.simulation.tree_checks import fresh_tree
 from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
@@ -51,7 +51,7 @@ def await_comparisons(store):
 def loaded_trees(node):
     """Count a stopped node's saved hash trees, and check that each tree matches its index."""
     with closing(disk_class(engine_of(node.data))(node.data)) as disk:
-        trees = saved_trees.take(WriteBatch(disk))
+        trees = SavedTrees(WriteBatch(disk)).load()
         assert all(tree.root == fresh_tree(disk, p).root for p, tree in trees.items())
     return len(trees)
 

@@ -75,6 +75,11 @@ STEP_BYTES = 8 << 20
 
 This bounds the size of the step's replies, and how long the step occupies the gevent hub.
 """
+STEP_S = 0.01
+"""How long a step keeps taking envelopes while an application is active.
+
+The application's replies wait for the whole step. Without an application, longer steps save fsyncs.
+"""
 MIN_DEDUCTED_WAIT_S = 0.05
 """The minimum wait in the inbox that is subtracted from a request's timeout."""
 ANSWERS_BYTES = 256 << 20
@@ -250,28 +255,16 @@ class NodeLoop:
         Raises `NodeFailed` if the disk is gone, or if the cluster is not the configured one.
         """
         tidying = gevent.spawn(self._tidy_disk)
-        is_ahead_of_disk = True
         try:
             while not self._stopping:
                 try:
                     self._step()
-                    is_ahead_of_disk = False
                 except Unreadable as error:
-                    is_ahead_of_disk = True  # a stop may come before the node is replaced
                     self._recover_from(error)
         finally:
             tidying.kill()
         if self._failure:
             raise self._failure
-        if not is_ahead_of_disk:
-            self._commit_last_writes()
-
-    def _commit_last_writes(self) -> None:
-        try:
-            if writes := self.node.last_writes():
-                _in_thread(lambda: self._disk.commit(writes, sync=True))
-        except (ReadOnly, Unreadable) as error:
-            log.warning("node %s will hash its keys again at its start: %s", self.node.name, error)
 
     def _step(self) -> None:
         self._inbox.wait(self._until_wake())
@@ -311,8 +304,12 @@ class NodeLoop:
     def _next_envelopes(self) -> Iterator[Envelope]:
         """Yield envelopes from the inbox, up to the limits of one step."""
         read_limit = self.node.read_bytes + STEP_BYTES
-        slices = self._inbox.slices(STEP_BYTES, lambda: self.node.read_bytes < read_limit)
-        for envelopes, waited_s in slices:
+        ends_at = time.monotonic() + STEP_S if self.node.admission.latency_s else math.inf
+
+        def may_continue() -> bool:
+            return self.node.read_bytes < read_limit and time.monotonic() < ends_at
+
+        for envelopes, waited_s in self._inbox.slices(STEP_BYTES, may_continue):
             self.handled.update(type(envelope.message).__name__ for envelope in envelopes)
             self.node.now = time.monotonic()
             yield from self._with_remaining_timeouts(envelopes, waited_s)

@@ -38,6 +38,8 @@ SWEEP_REST = 2
 Bulk requests pause less than background sweeps because the small window slows them too. Both
 keep about a quarter of their full rate.
 """
+SLICE_DIVISOR = 4
+"""The factor by which `Controller.slice_size` shrinks a slice."""
 MAX_HOLD_S = 1.0
 """The maximum length of a pause, and of a request's hold on its share of the window.
 
@@ -98,6 +100,13 @@ class Controller:
         rest_s = min(times * work_s, MAX_HOLD_S) if self.is_late else 0.0
         self.rested_s += rest_s
         return rest_s
+
+    def slice_size(self, usual: int) -> int:
+        """Return the size of a slice of bulk work: `usual`, or less while an application is active.
+
+        Slices shrink before the application is late, because even one long slice delays it.
+        """
+        return max(usual // SLICE_DIVISOR, 1) if self.latency_s else usual
 
     def pause_s(self, usual_s: float) -> float:
         """Return the interval between a sweep's slices: `usual_s`, or more if throttled."""

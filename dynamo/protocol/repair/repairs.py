@@ -23,6 +23,7 @@ from dynamo.protocol.messages import (
     StoreCopies,
     StoreCopiesReply,
 )
+from dynamo.protocol.repair.copier import Copier
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.replica import Replica
 from dynamo.protocol.replica.trees import Trees
@@ -46,6 +47,7 @@ class LocalSide(NamedTuple):
     replica: Replica
     trees: Trees
     bootstrap: Bootstrap
+    copier: Copier
     settings: Settings
     next_id: Callable[[], int]
     request_scrub: Callable[[int], None]

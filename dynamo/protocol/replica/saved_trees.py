@@ -1,60 +1,131 @@
-"""The hash trees that a node saves when it stops, so that its next start need not scan the index.
+"""Keeps the leaves of a node's hash trees on disk, so that no start needs to scan the index.
 
-    expiry_key(0.0, 0, "")            the list: msgpack array of the partitions that were saved
-    expiry_key(1.0, partition, "")    a tree: the hashes of its segments, concatenated
+A changed leaf is written in the same commit as the index entries that have changed it. So the
+saved leaves match the index after any crash. Each leaf has one disk key, and an empty leaf has
+none, so a partition never takes more than 21 KiB. `SAVED_TREES` lists the partitions whose leaves
+are up to date.
 
-Both have a checksum as in `dynamo.disk.record`, and are written in one commit.
+Releases up to 0.7.0 change the index without the leaves. So the list is valid only while the
+marker `TREES_MARKER` exists, which all those releases delete in their first commit.
 
-The first write after a start makes the saved trees stale, even if the node then runs an
-earlier release that doesn't know about them. So they are stored as long-overdue entries of the
-expiry index, which every release deletes. The list sorts first in that index, so the first
-commit deletes it, and without the list no tree is loaded.
+Releases 0.5.0 to 0.7.0 wrote their trees only at a clean stop, as *snapshots*. These look like
+long-overdue entries of the expiry index, so its sweep deletes them after they have been loaded.
+Both kinds of entry have a checksum as in `dynamo.disk.record`:
+
+    TREES_MARKER                      a msgpack array of the partitions that have a snapshot
+    expiry_key(1.0, partition, "")    a snapshot: the hashes of all leaves, concatenated
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 
 import msgspec
 
 from dynamo.disk import record
-from dynamo.disk.contract import Write, expiry_key
+from dynamo.disk.contract import (
+    LEAVES,
+    SAVED_TREES,
+    TREES_MARKER,
+    expiry_key,
+    leaf_key,
+    leaf_range,
+    partition_and_segment_of_leaf,
+)
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.errors import CorruptData
-from dynamo.values.hashtree import HashTree
+from dynamo.values.hashtree import NO_KEYS, SEGMENTS, HashTree
 
-LIST_KEY = expiry_key(0.0, 0, "")
-
-
-def tree_key(partition: int) -> bytes:
-    return expiry_key(1.0, partition, "")
+IN_USE = b"the leaves are saved"
+"""The value of `TREES_MARKER`. It has no valid checksum, so release 0.7.0 loads no snapshots."""
 
 
-def writes(trees: Mapping[int, HashTree]) -> list[Write]:
-    """Return the writes that save each partition's tree. The index must not change afterwards."""
-    bodies = {tree_key(partition): tree.to_bytes() for partition, tree in trees.items()}
-    bodies[LIST_KEY] = msgspec.msgpack.encode(list(trees))
-    return [Write(key, record.seal(body)) for key, body in bodies.items()]
+class SavedTrees:
+    """The hash trees on one node's disk. `partition in saved` says whether a tree is up to date."""
+
+    def __init__(self, staging: WriteBatch) -> None:
+        self._staging = staging
+        self._partitions: set[int] = set()
+
+    def __contains__(self, partition: int) -> bool:
+        return partition in self._partitions
+
+    def load(self) -> dict[int, HashTree]:
+        """Return the saved trees by partition, or an earlier release's snapshots.
+
+        The result is empty if any tree is corrupt or the disk has lost records. Call this once,
+        before the index is changed.
+        """
+        trees: dict[int, HashTree] = {}
+        try:
+            marker = self._staging.get(TREES_MARKER)
+            if marker is None:
+                return {}
+            if not self._staging.disk.needs_rebuild:
+                trees = self._read_leaves() if marker == IN_USE else self._read_snapshots(marker)
+        except CorruptData:
+            pass
+        if not self._partitions:
+            self._staging.delete(TREES_MARKER)
+        return trees
+
+    def save(self, partition: int, tree: HashTree) -> int:
+        """Stage a whole tree, which must match the index on disk. Return the number of writes.
+
+        Nothing is saved on a full disk, whose reserved space is for deletes, or if the old leaves
+        are in a corrupt block.
+        """
+        if self._staging.full:
+            return 0
+        try:
+            old_leaves = self._staging.disk.scan(*leaf_range(partition))
+            old = {partition_and_segment_of_leaf(key)[1]: leaf for key, leaf in old_leaves}
+        except CorruptData:
+            return 0
+        changed = [s for s in range(SEGMENTS) if tree.get(s) != old.get(s, NO_KEYS)]
+        self.save_leaves(partition, tree, changed)
+        self._partitions.add(partition)
+        self._write_list()
+        self._staging.put(TREES_MARKER, IN_USE, durable=False)
+        return len(changed)
+
+    def save_leaves(self, partition: int, tree: HashTree, segments: Iterable[int]) -> None:
+        """Stage the leaves that this step has changed in a saved tree."""
+        for segment in segments:
+            leaf = tree.get(segment)
+            if leaf == NO_KEYS:
+                self._staging.delete(leaf_key(partition, segment))
+            else:
+                self._staging.put(leaf_key(partition, segment), leaf, durable=False)
+
+    def discard(self, partition: int) -> None:
+        """Mark a partition's leaves as outdated until the next `save`."""
+        if partition in self._partitions:
+            self._partitions.remove(partition)
+            self._write_list()
+
+    def _write_list(self) -> None:
+        listed = record.seal(msgspec.msgpack.encode(sorted(self._partitions)))
+        self._staging.put(SAVED_TREES, listed, durable=False)
+
+    def _read_leaves(self) -> dict[int, HashTree]:
+        listed = _decode_list(self._staging.get(SAVED_TREES))
+        leaves = {partition: [NO_KEYS] * SEGMENTS for partition in listed}
+        for disk_key, leaf in self._staging.disk.scan(*LEAVES):
+            partition, segment = partition_and_segment_of_leaf(disk_key)
+            if partition in leaves:
+                leaves[partition][segment] = leaf
+        self._partitions.update(listed)
+        return {partition: HashTree.from_bytes(b"".join(leaves[partition])) for partition in listed}
+
+    def _read_snapshots(self, listed: bytes) -> dict[int, HashTree]:
+        snapshots = {p: self._staging.get(expiry_key(1.0, p, "")) for p in _decode_list(listed)}
+        return {p: HashTree.from_bytes(_unseal(sealed)) for p, sealed in snapshots.items()}
 
 
-def take(staging: WriteBatch) -> dict[int, HashTree]:
-    """Load the saved trees by partition, and invalidate them on disk.
-
-    The result is empty if any tree is corrupt or the disk has lost data. The list of trees is
-    deleted here because the expiry sweep, which would also delete it, depends on the wall clock.
-    """
-    try:
-        listed = staging.get(LIST_KEY)
-        if listed is None:
-            return {}
-        partitions = msgspec.msgpack.decode(record.unseal(listed), type=list[int])
-        trees = {partition: _read(staging, partition) for partition in partitions}
-    except CorruptData:
-        trees = {}
-    staging.delete(LIST_KEY)
-    return {} if staging.disk.needs_rebuild else trees
+def _decode_list(sealed: bytes | None) -> list[int]:
+    return msgspec.msgpack.decode(_unseal(sealed), type=list[int])
 
 
-def _read(staging: WriteBatch, partition: int) -> HashTree:
-    sealed = staging.get(tree_key(partition))
+def _unseal(sealed: bytes | None) -> bytes:
     if not sealed:
-        raise CorruptData(f"the saved hash tree of partition {partition} is missing")
-    return HashTree.from_bytes(bytes(record.unseal(sealed)))
+        raise CorruptData("a part of the saved hash trees is missing")
+    return bytes(record.unseal(sealed))

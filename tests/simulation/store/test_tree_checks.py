@@ -5,8 +5,7 @@ from dataclasses import replace
 import pytest
 
 from dynamo.disk.contract import index_key
-from dynamo.disk.write_batch import WriteBatch
-from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.saved_trees import SavedTrees
 from dynamo.protocol.replica.trees import Trees
 from dynamo.simulation.plan import Plan
 from dynamo.simulation.run import simulate
@@ -41,9 +40,6 @@ def test_hash_tree_that_keeps_dropped_copies_is_detected(monkeypatch):
     assert finds_wrong_tree()
 
 
-def test_saved_hash_tree_that_is_stale_after_a_write_is_detected(monkeypatch):
-    monkeypatch.setattr(saved_trees, "LIST_KEY", b"mtrees")
-    monkeypatch.setattr(saved_trees, "tree_key", b"mtree%d".__mod__)
-    take = saved_trees.take
-    monkeypatch.setattr(saved_trees, "take", lambda staging: take(WriteBatch(staging.disk)))
+def test_saved_hash_tree_that_misses_a_write_is_detected(monkeypatch):
+    monkeypatch.setattr(SavedTrees, "save_leaves", lambda saved, partition, tree, segments: None)
     assert finds_wrong_tree()

@@ -8,7 +8,6 @@ import gevent
 import pytest
 
 from dynamo.disk.contract import INDEXED, MemoryDisk, Write
-from dynamo.disk.unreadable import Unreadable
 from dynamo.errors import NodeFailed, Unreachable
 from dynamo.net import wire
 from dynamo.net.server import loop
@@ -32,7 +31,6 @@ from dynamo.protocol.messages import (
     StoreCopies,
 )
 from dynamo.protocol.node import Node, Step
-from dynamo.protocol.replica import saved_trees
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import initial_state
 from mapreduce.cluster.launch.ports import free_ports
@@ -106,6 +104,17 @@ def test_puts_that_arrive_together_share_one_commit(bench: Bench) -> None:
     assert [reply.id for reply in done] == list(range(1, 101))
     assert all(isinstance(reply, PutReply) for reply in done)
     assert bench.disk.commits == [(2 * 100, True)]  # Each put also writes an index entry.
+
+
+@pytest.mark.parametrize("has_application", [False, True])
+def test_a_step_is_limited_in_time_only_while_an_application_is_active(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, has_application: bool
+) -> None:
+    monkeypatch.setattr(loop, "STEP_S", 0.0)
+    monkeypatch.setattr(bench.loop.node.monitor, "latency_s", lambda now: 0.001 * has_application)
+    done = bench.exchange(*(put(id, value=bytes(10_000)) for id in range(1, 21)))
+    assert [type(reply) for reply in done] == [PutReply] * 20
+    assert (len(bench.disk.commits) > 1) == has_application
 
 
 def test_copies_are_sent_before_the_commit_and_the_reply_after(
@@ -383,18 +392,3 @@ def test_lost_request_marks_the_peer_as_down() -> None:
     at_work.stop()
     running.join(timeout=DEADLINE_S)
     at_work.close()
-
-
-@pytest.mark.parametrize("fault", ["", "full", "unreadable"])
-def test_shutdown_saves_merkle_trees_only_after_a_committed_step(bench: Bench, fault: str) -> None:
-    def fail_halfway() -> None:
-        raise Unreadable("too many open files")
-
-    if fault == "full":
-        bench.disk.full = "the disk is full"
-    elif fault == "unreadable":
-        bench.loop.node.trees.end_step = fail_halfway
-    yield_until(lambda: bench.loop.wait_until_settled(0), "the end of the first step")
-    bench.loop.stop()  # Stopping wakes the loop for a last step.
-    bench.running.get(timeout=DEADLINE_S)
-    assert (bench.disk.get(saved_trees.LIST_KEY) is None) == bool(fault)

@@ -41,7 +41,7 @@ def slow_cluster(monkeypatch):
     while (tree := trees.tree(0)) is None:
         benches.run(0.1)
     for segment in range(SEGMENTS):
-        tree.toggle(segment, [(b"another", b"hash")])
+        tree.replace(segment, b"another", None, b"hash")
     return benches
 
 

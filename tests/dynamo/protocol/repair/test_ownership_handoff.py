@@ -2,10 +2,13 @@
 
 from dataclasses import replace
 
-from dynamo.disk.contract import HINTS, MemoryDisk
+import pytest
+
+from dynamo.disk.contract import COPIES, HINTS, INDEX, LEAVES, MemoryDisk, index_key
 from dynamo.errors import CorruptData
 from dynamo.protocol.messages import FetchHints, FetchHintsReply, Rumour
 from dynamo.protocol.node import Node
+from dynamo.protocol.repair import ownership_handoff
 from dynamo.values.cluster import Delta, RingVersion
 from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of, key_owned_by, ring_of
 from tests.dynamo.protocol.benches import COMPARING, Benches, version
@@ -68,3 +71,50 @@ def test_fetch_hints_skips_a_hint_in_a_corrupt_block() -> None:
     disk.is_bad = True
     [shown] = [e.message for e in bench.hears(FetchHints(2, key)) if e.receiver == "client"]
     assert shown == FetchHintsReply(2, {})
+
+
+def moved_away(keys: int) -> tuple[Benches, list[str]]:
+    """Return four nodes and some keys, whose partition has just moved away from n1."""
+    benches = Benches(4)
+    ring = benches.ring
+    prefix = key_owned_by(ring, "n1", "n2", "n3")
+    moved = [f"{{{prefix}}} {number}" for number in range(keys)]
+    for key in moved:
+        benches.hold(key, COPY, "n1", "n2", "n3", "n4")
+    benches.run(30.0)
+    change_ring(benches, owners=(*ring.owners[1:], ring.owners[0]))
+    return benches, moved
+
+
+def test_old_owner_neither_hashes_nor_searches_a_dropped_partition_again(monkeypatch) -> None:
+    benches, moved = moved_away(keys=20)
+    index_prefix = index_key(benches.ring.partition_of(moved[0]), 0, "")[:3]
+    disk = benches["n1"].disk
+    scanned = []
+    scan = disk.scan
+    monkeypatch.setattr(disk, "scan", lambda *span: scanned.append(span[0][:3]) or scan(*span))
+    benches.run(5.0)
+    assert benches["n1"].node.ownership.dropped == 20 and index_prefix not in scanned
+    scanned.clear()
+    benches.run(60.0)
+    assert not any(start.startswith(COPIES[0]) for start in scanned)
+    assert not any(any(scan(*span)) for span in (COPIES, INDEX, LEAVES))
+
+
+@pytest.mark.parametrize("after_s", [0.0015, 0.0025, 0.0035, 0.0045, 0.025, 0.05, 20.0])
+def test_a_copy_that_is_merged_during_or_after_a_handoff_reaches_an_owner(after_s, monkeypatch):
+    monkeypatch.setattr(ownership_handoff, "DROP_BATCH", 2)
+    benches, moved = moved_away(keys=10)
+    benches.run(after_s)
+    benches.hold(moved[-1], version("late", "y"), "n1")
+    benches.run(30.0)
+    assert not benches.copies("n1")
+    assert set(benches["n2"].copy(moved[-1]).values) == {b"a", b"late"}
+
+
+def test_a_copy_that_is_staged_in_the_step_of_a_ring_change_is_handed_off() -> None:
+    benches, _ = moved_away(keys=0)
+    key = key_owned_by(benches.ring, "n1", "n2", "n3")
+    benches["n1"].node.replica.merge(key, COPY, durable=True)
+    benches.run(30.0)
+    assert not benches.copies("n1") and benches["n2"].copy(key) == COPY

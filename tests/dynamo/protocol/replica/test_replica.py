@@ -2,6 +2,7 @@
 
 import pytest
 
+from dynamo.disk import record
 from dynamo.disk.contract import MemoryDisk, Write, copy_key
 from dynamo.errors import CorruptData
 from dynamo.protocol.messages import (
@@ -33,7 +34,7 @@ def write(
     bench: Bench, key: str, value: bytes | None, context: Context | None, at: float
 ) -> Siblings:
     [written] = bench.node.replica.write(Put(1, (Item(key, value, context),), at))
-    return written.siblings
+    return record.decode(written.record).siblings
 
 
 def test_a_stored_copy_is_committed_and_acknowledged() -> None:

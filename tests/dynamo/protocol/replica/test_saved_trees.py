@@ -3,17 +3,30 @@
 import re
 import shutil
 from contextlib import closing
+from dataclasses import replace
 
+import msgspec
 import pytest
 
-from dynamo.disk.contract import EXPIRIES, Write, index_key
+from dynamo.disk import record
+from dynamo.disk.contract import (
+    EXPIRIES,
+    LEAVES,
+    SAVED_TREES,
+    TREES_MARKER,
+    Write,
+    expiry_key,
+    index_key,
+)
 from dynamo.disk.conversion import convert
 from dynamo.errors import CorruptData
+from dynamo.protocol.messages import Envelope, Item, Put
 from dynamo.protocol.node import Node
-from dynamo.protocol.replica import saved_trees
+from dynamo.protocol.replica.saved_trees import IN_USE
 from dynamo.protocol.replica.trees import digest_of
+from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.simulation.tree_checks import fresh_tree
-from dynamo.values.hashtree import segment_of
+from dynamo.values.hashtree import SEGMENTS, segment_of
 from tests.dynamo.disk.engines import ENGINES, SORTED, engine_named
 from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of, ring_of
 from tests.dynamo.protocol.benches import version
@@ -40,9 +53,10 @@ def hashed(bench):
     return bench
 
 
-def stop(bench):
-    bench.disk.commit(bench.node.last_writes(), sync=True)
-    bench.disk.close()
+def restarted(bench, read_only=""):
+    """Replace the node as after a crash, without running a step, and return `bench`."""
+    bench.node = Node("n1", cluster_of(bench.ring), SETTINGS, bench.disk, 2, read_only)
+    return bench
 
 
 def verified_tree_count(bench):
@@ -53,43 +67,60 @@ def verified_tree_count(bench):
     return len(trees.in_memory)
 
 
-def test_saved_trees_are_loaded_only_once_and_track_later_writes(engine, tmp_path):
-    stop(hashed(Bench(disk=engine(tmp_path))))
-    with closing(engine(tmp_path)) as disk:
-        bench = Bench(disk=disk)
-        assert verified_tree_count(bench) == 8
-        bench.node.replica.drop(KEYS[0])
-        write(bench, [*KEYS[100:], "new"], "w")
-        assert verified_tree_count(bench) == 8
-    with closing(engine(tmp_path)) as disk:  # the trees were not saved, as after a crash
-        assert verified_tree_count(Bench(disk=disk)) == 0
+def test_saved_trees_track_writes_and_drops_across_restarts(engine, tmp_path):
+    hashed(Bench(disk=engine(tmp_path))).disk.close()
+    for text in "w", "x":
+        with closing(engine(tmp_path)) as disk:
+            bench = Bench(disk=disk)
+            assert verified_tree_count(bench) == 8
+            bench.node.replica.drop(KEYS[0])
+            write(bench, [*KEYS[100:], f"new {text}"], text)
+
+
+def test_a_power_failure_undoes_unsynced_writes_in_the_trees_too():
+    bench = hashed(Bench())
+    write(bench, ["synced"])
+    bench.node.replica.merge("unsynced", version("v"), durable=False)
+    bench.node.replica.drop(KEYS[0])
+    bench.step()
+    bench.disk.crash()
+    assert bench.copy(KEYS[0]).values and not bench.copy("unsynced").values
+    assert verified_tree_count(restarted(bench)) == 8
+
+
+def test_saved_trees_take_one_entry_for_each_segment_that_has_keys():
+    bench = hashed(Bench())
+    for text in "wxyz":
+        write(bench, KEYS, text)
+    segments = {(bench.ring.partition_of(key), segment_of(key)) for key in KEYS}
+    assert len(list(bench.disk.scan(*LEAVES))) == len(segments)
+    for key in KEYS:
+        bench.node.replica.drop(key)
+    bench.step()
+    assert not list(bench.disk.scan(*LEAVES))
 
 
 def test_engine_conversion_keeps_the_saved_hash_trees(engine, tmp_path):
     [other] = [engine_named(name) for name in ENGINES if name != engine.engine]
-    stop(hashed(Bench(disk=engine(tmp_path))))
+    hashed(Bench(disk=engine(tmp_path))).disk.close()
     assert convert(tmp_path, other.engine, lambda size_bytes: None)
     with closing(other(tmp_path)) as disk:
         assert verified_tree_count(Bench(disk=disk)) == 8
 
 
-def test_copied_folder_has_saved_trees_only_if_the_node_was_stopped(engine, tmp_path):
-    stop(hashed(Bench(disk=engine(tmp_path / "n1"))))
-    shutil.copytree(tmp_path / "n1", tmp_path / "stopped")
-    bench = Bench(disk=engine(tmp_path / "n1"))
-    write(bench, KEYS, "w")
-    shutil.copytree(tmp_path / "n1", tmp_path / "running")
-    stop(bench)
-    for name, trees in ("stopped", 8), ("running", 0):
-        with closing(engine(tmp_path / name)) as disk:
-            assert verified_tree_count(Bench(disk=disk)) == trees
+def test_copy_of_a_running_nodes_folder_has_correct_trees(engine, tmp_path):
+    with closing(engine(tmp_path / "n1")) as disk:
+        write(hashed(Bench(disk=disk)), KEYS, "w")
+        shutil.copytree(tmp_path / "n1", tmp_path / "copy")
+    with closing(engine(tmp_path / "copy")) as disk:
+        assert verified_tree_count(Bench(disk=disk)) == 8
 
 
 @pytest.mark.slow
 def test_write_over_a_corrupt_index_entry_rebuilds_the_hash_tree(engine, tmp_path):
     bench = hashed(Bench(disk=engine(tmp_path)))
     write(bench, [f"further {number}" for number in range(3000)])
-    stop(bench)
+    bench.disk.close()
     engine(tmp_path).close()  # reopening flushes the log to a sorted file
     key = next(key for key in KEYS if bench.ring.partition_of(key) == 4)
     [path] = tmp_path.glob(SORTED)
@@ -102,7 +133,7 @@ def test_write_over_a_corrupt_index_entry_rebuilds_the_hash_tree(engine, tmp_pat
         with pytest.raises(CorruptData):
             disk.get(index_key(4, segment_of(key), key))
         write(bench, [key], "w")
-        assert saved_trees.tree_key(4) not in dict(bench.node.last_writes())
+        assert 4 not in restarted(Bench(disk=disk)).node.trees.in_memory
         sound = hashed(Bench())
         write(sound, [f"further {number}" for number in range(3000)])
         write(sound, [key], "w")
@@ -113,27 +144,47 @@ def test_write_over_a_corrupt_index_entry_rebuilds_the_hash_tree(engine, tmp_pat
             bench.restart(incarnation)
 
 
+def delete(key):
+    return lambda bench: bench.disk.commit([Write(key, None)], sync=True)
+
+
+def corrupt_leaves(bench):
+    bench.disk = BadBlocks(bench.disk)
+    bench.disk.corrupt([key for key, _ in bench.disk.scan(*LEAVES)][50:52])
+
+
 @pytest.mark.parametrize(
     "damage",
     [
-        pytest.param(lambda disk: disk.flip_bit(saved_trees.LIST_KEY, 40), id="list"),
-        pytest.param(lambda disk: disk.flip_bit(saved_trees.tree_key(3), 999), id="tree"),
-        pytest.param(
-            lambda disk: disk.commit([Write(saved_trees.tree_key(3), None)], sync=True), id="lost"
-        ),
-        pytest.param(lambda disk: setattr(disk, "needs_rebuild", True), id="log"),
+        pytest.param(lambda bench: bench.disk.flip_bit(TREES_MARKER, 40), id="corrupt marker"),
+        pytest.param(lambda bench: bench.disk.flip_bit(SAVED_TREES, 40), id="corrupt list"),
+        pytest.param(corrupt_leaves, id="corrupt leaves"),
+        pytest.param(delete(SAVED_TREES), id="lost list"),
+        pytest.param(delete(TREES_MARKER), id="earlier release"),
+        pytest.param(lambda bench: setattr(bench.disk, "needs_rebuild", True), id="lost log"),
     ],
 )
-def test_no_tree_is_loaded_from_a_damaged_disk(damage):
-    stop(bench := hashed(Bench()))
-    damage(bench.disk)
-    node = Node("n1", cluster_of(bench.ring), SETTINGS, bench.disk, 2)
-    assert not node.trees.in_memory
-    assert Write(saved_trees.LIST_KEY, None) in node.step([], 0.0, 0.0).writes
+def test_untrusted_trees_are_not_loaded_but_hashed_again(damage):
+    bench = hashed(Bench())
+    damage(bench)
+    assert not restarted(bench).node.trees.in_memory
+    write(bench, KEYS[:100], "w")
+    assert bench.disk.get(TREES_MARKER) is None
+    assert verified_tree_count(hashed(bench)) == 8
+
+
+def test_outdated_leaves_are_replaced_when_the_trees_are_saved_again():
+    bench = hashed(Bench())
+    delete(TREES_MARKER)(bench)
+    restarted(bench).node.replica.drop(KEYS[0])
+    write(bench, [*KEYS[100:], "new"], "w")
+    while None in [bench.node.trees.tree(partition) for partition in range(8)]:
+        bench.at(bench.now + 0.1)
+    assert verified_tree_count(restarted(bench)) == 8
 
 
 def test_the_scrub_corrects_a_tree_whose_index_has_changed_without_a_write():
-    stop(bench := hashed(Bench()))
+    bench = hashed(Bench())
     partition = bench.ring.partition_of(KEYS[0])
     bench.disk.flip_bit(index_key(partition, segment_of(KEYS[0]), KEYS[0]), 0)
     bench.restart(2)
@@ -141,23 +192,60 @@ def test_the_scrub_corrects_a_tree_whose_index_has_changed_without_a_write():
     for _ in range(3):
         bench.at(bench.now + 1.0)
     assert (bench.node.scrub.fixed_entries, verified_tree_count(bench)) == (1, 8)
+    assert verified_tree_count(restarted(bench)) == 8
+
+
+def test_a_tree_is_not_loaded_after_a_crash_between_fixing_its_index_and_hashing_it():
+    bench = hashed(Bench())
+    partition = bench.ring.partition_of(KEYS[0])
+    bench.disk.flip_bit(index_key(partition, segment_of(KEYS[0]), KEYS[0]), 0)
+    assert bench.node.trees.fix_entry(partition, KEYS[0], bench.copy(KEYS[0]))
+    bench.step()
+    assert verified_tree_count(restarted(bench)) == 7
 
 
 def test_a_read_only_node_uses_the_trees_and_leaves_them_saved():
-    stop(bench := hashed(Bench()))
-    bench.node = Node("n1", cluster_of(bench.ring), SETTINGS, bench.disk, 2, "the disk fails")
+    bench = restarted(hashed(Bench()), "the disk fails")
     write(bench, KEYS, "w")
-    assert (verified_tree_count(bench), bench.node.last_writes()) == (8, [])
-    bench.restart(3)
     assert verified_tree_count(bench) == 8
+    assert verified_tree_count(restarted(bench)) == 8
 
 
-@pytest.mark.slow
-def test_large_number_of_saved_trees_is_loaded_and_then_deleted_from_disk():
-    stop(bench := hashed(Bench(ring=ring_of(3, partitions=1024))))
-    assert next(bench.disk.scan(*EXPIRIES))[0] == saved_trees.LIST_KEY
-    bench.restart(2)
-    assert verified_tree_count(bench) == 1024
+@pytest.mark.parametrize("are_saved", [True, False])
+def test_a_full_disk_takes_deletes_and_spends_no_reserve_on_whole_trees(are_saved):
+    bench = hashed(Bench(ring=ring_of(1), settings=replace(SETTINGS, n=1, r=1, w=1)))
+    if not are_saved:
+        delete(TREES_MARKER)(bench)
+    bench.disk.full = "the disk is full"
+    node = Node("n1", cluster_of(bench.ring, 1), bench.settings, bench.disk, 2, bench.disk.full)
+    for partition in range(8):
+        node.trees.tree(partition)
+    deletion = Envelope("client", "n1", Put(1, (Item(KEYS[0], None),), 5.0))
+    writes = []
+    for now, envelopes in enumerate([[], [], [deletion], []]):
+        writes += (step := node.step(envelopes, now, now)).writes
+        bench.disk.commit(step.writes, sync=True, use_reserve=True)
+    assert bench.copy(KEYS[0]).values == ()
+    assert sum(write.key.startswith(LEAVES[0]) for write in writes) == are_saved
+    assert verified_tree_count(restarted(bench)) == (8 if are_saved else 0)
+
+
+def test_snapshots_of_an_earlier_release_are_loaded_and_replaced_by_leaves():
+    bench = Bench()
+    write(bench, KEYS)
+    bodies = {TREES_MARKER: msgspec.msgpack.encode(list(range(8)))}
+    for partition in range(8):
+        leaves = map(fresh_tree(bench.disk, partition).get, range(SEGMENTS))
+        bodies[expiry_key(1.0, partition, "")] = b"".join(leaves)
+    bench.disk.commit([Write(key, record.seal(body)) for key, body in bodies.items()], sync=True)
+    assert verified_tree_count(restarted(bench)) == 8
     for second in range(100, 110):
+        write(bench, [f"new {second}"])
         bench.at(second)
     assert not list(bench.disk.scan(*EXPIRIES))
+    assert verified_tree_count(restarted(bench)) == 8
+
+
+def test_release_0_7_takes_the_marker_for_a_corrupt_list_of_snapshots():
+    with pytest.raises(CorruptData):
+        record.unseal(IN_USE)
