@@ -1,4 +1,4 @@
-"""Tests `.ci/run`, using a fake `make` that prints its arguments and an empty install script."""
+"""Tests `.ci/run`, using a fake `make` and a fake install script that print their arguments."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from tests.support.paths import ROOT
 def run(tmp_path):
     (tmp_path / ".ci").mkdir()
     (tmp_path / ".ci/run").symlink_to(ROOT / ".ci/run")
-    (tmp_path / ".ci/install").touch()
+    (tmp_path / ".ci/install").write_text('echo install "$@"')
     (tmp_path / "make").write_text('#!/bin/sh\necho make "$@"\n[ "$1" != "$FAILING" ]')
     (tmp_path / "make").chmod(0o755)
 
@@ -33,6 +33,11 @@ def test_workflow_parts_cover_the_full_ci_run_and_the_long_tests(run):
     (matrix,) = re.findall(r" part: .*", (ROOT / ".github/workflows/ci.yml").read_text())
     of_parts = [one for part in re.findall(r'"(\w+)"', matrix) for one in make_calls(run(part))]
     assert of_parts == ["test-long", *make_calls(run())]
+
+
+def test_only_the_long_part_installs_the_programs_for_long_tests(run):
+    assert "install --for-long" in run("long").stdout
+    assert "--for-long" not in run().stdout
 
 
 def test_ci_run_over_its_time_budget_warns_but_passes(run):
