@@ -28,6 +28,7 @@ from mapreduce.api import (
     inputs_in,
     is_partition_reducer,
 )
+from mapreduce.api.option_values import as_flag, as_paths, as_str, as_strict_flag
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan import graph, options
@@ -71,6 +72,9 @@ class Job:
     For a job with one step, pass the arguments of `Step` to the job itself; None stands for the
     default of `Step`. For several steps, pass `steps`.
 
+    Numeric options accept floats such as `256e6`, and NumPy numbers. For a flag, strings such as
+    "1" and "yes" mean True, and "", "0" and "no" mean False.
+
     docs/guides/jobs.md is the tutorial. The detailed rules are in
     docs/reference/inputs-and-outputs.md, docs/guides/reuse.md and docs/reference/scheduling.md.
 
@@ -96,11 +100,10 @@ class Job:
         partition_by: Fields of the values by which rows are divided into folders such as
             `year=2024`.
         overwrite: True replaces an earlier output once the new output is complete. "partitions"
-            replaces only the partition folders that receive rows. Strings such as "1" and "yes"
-            mean True, and "", "0" and "no" mean False.
+            replaces only the partition folders that receive rows.
         append: Add the job's files to an earlier output.
-        files: Local files to send to the tasks, which find them with `Context.file`.
-        modules: Paths of Python modules to send to the tasks.
+        files: One or more local files to send to the tasks, which find them with `Context.file`.
+        modules: One or more paths of Python modules to send to the tasks.
         modules_by_value: Send your other modules in their current state, with any runner.
         env: Environment variables for tasks: a dict, or names of this program's variables.
         requirements: Libraries that workers install: a requirements file, or a list of its lines.
@@ -176,8 +179,8 @@ class Job:
         partition_by: str | Iterable[str] = _DEFAULT.partition_by,
         overwrite: bool | Literal["partitions"] = _DEFAULT.overwrite,
         append: bool = _DEFAULT.append,
-        files: Iterable[str | Path] = (),
-        modules: Iterable[str | Path] = (),
+        files: Iterable[str | Path] | str | Path = (),
+        modules: Iterable[str | Path] | str | Path = (),
         modules_by_value: bool = False,
         env: variables.Declared = (),
         requirements: requirements_file.Declared = (),
@@ -225,26 +228,26 @@ class Job:
             "max_splits": max_splits,
             "stable_splits": stable_splits,
         }
-        self.name = name
+        self.name = as_str(name)
         self.steps = _steps(steps, one_step)
-        self._has_reducers = isinstance(reducers, int)
+        self._has_reducers = reducers not in (None, "auto")
         self.inputs = inputs_in(inputs)
         _check_classes(self.steps, self.inputs, skip_bad_records)
-        self.input_format = input_format
-        self.output_format = output_format
+        self.input_format = as_str(input_format)
+        self.output_format = as_str(output_format)
         self.outputs = dict(outputs or {})
-        self.files = tuple(files)
-        self.modules = tuple(modules)
-        self.modules_by_value = modules_by_value
+        self.files = as_paths(files)
+        self.modules = as_paths(modules)
+        self.modules_by_value = as_flag(modules_by_value)
         self.env = variables.parsed(env)
         self.requirements = requirements
         self.params = {key: str(value) for key, value in (params or {}).items()}
         self.merged = merged
         self.overwrite_partitions = overwrite == "partitions"
-        self.overwrite = not self.overwrite_partitions and _parse_flag(
+        self.overwrite = not self.overwrite_partitions and as_strict_flag(
             overwrite, 'overwrite must be True, False or "partitions"'
         )
-        self.append = _parse_flag(append, "append must be True or False")
+        self.append = as_strict_flag(append, "append must be True or False")
         self.partition_by = (
             partition_by if isinstance(partition_by, str) else ",".join(partition_by)
         )
@@ -327,6 +330,8 @@ class Job:
         runner = runner or (None if cluster is None else "cluster")
         if runner and runner not in get_args(Runner):
             raise JobError(f"no runner {runner!r}; there are {', '.join(get_args(Runner))}")
+        if runner != "inline":
+            _check_param_names(self.params)
         lists = [source for source in inputs if isinstance(source, list)]
         inputs = inputs_in(inputs)
         if runner == "cluster":
@@ -478,7 +483,7 @@ class Job:
         """Build the `JobSpec` from the job's steps and options, without reading any side file."""
         streaming.check_output(self.steps[-1], output_format)
         files, results, steps = _compile_steps(self.steps, inputs, input_format)
-        values = {option: getattr(self, option) for option in options.names(JobOptions)}
+        values = options.converted(JobOptions, self)
         return JobSpec(
             name=self.name,
             inputs=files,
@@ -498,18 +503,13 @@ class Job:
         return msgspec.structs.replace(spec, reduce_hints=StageHints(is_chosen=self._has_reducers))
 
 
-def _parse_flag(value: object, rule: str) -> bool:
-    """Convert an option to a bool, accepting strings such as "yes" from environment variables.
+def _check_param_names(params: Iterable[object]) -> None:
+    """Raise `JobError` for a name that can't be sent to another process.
 
-    An unknown string raises `JobError`. If it were treated as True, a misspelled
-    `overwrite="partitions"` would delete the other partitions.
+    The names are not converted, because the tasks would then look for them in vain.
     """
-    if not isinstance(value, str):
-        return bool(value)
-    is_yes = value.lower() in ("1", "true", "yes", "y", "on")
-    if not is_yes and value.lower() not in ("", "0", "false", "no", "n", "off"):
-        raise JobError(f"{rule}, not {value!r}")
-    return is_yes
+    if names := [name for name in params if not isinstance(name, str)]:
+        raise JobError(f"the keys of `params` must be strings, not {names[0]!r}")
 
 
 def _dependencies(depends_on: object) -> tuple[Dependency, ...]:
@@ -544,7 +544,7 @@ def _compile_steps(
 
     for index, (step, step_edges) in enumerate(zip(steps, edges)):
         called = [edge.input.mapper or step.mapper for edge in step_edges]
-        concurrency = async_mappers.concurrency_of(called, step.concurrency)
+        concurrency = async_mappers.concurrency_of(called, specs[index].concurrency)
         specs[index] = msgspec.structs.replace(specs[index], concurrency=concurrency)
 
     def read(step: Step, edge: graph.Edge) -> Read:

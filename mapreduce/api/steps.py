@@ -3,11 +3,12 @@
 import contextlib
 import enum
 import inspect
+import math
 import operator
 import os
 import reprlib
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, Literal, Protocol, TypeAlias, runtime_checkable
 
@@ -15,6 +16,7 @@ import dynamo.sizes as sizes
 import mapreduce.values.aggregates as aggregates
 from mapreduce.api.classes import Count, Listed, Max, Mean, Min, PartitionReducer, Sum
 from mapreduce.api.items import Items
+from mapreduce.api.option_values import as_flag, as_int
 from mapreduce.errors import JobError, place_of
 
 _MIN_MEMORY_BYTES = 1 << 20
@@ -28,7 +30,7 @@ def memory_bytes(size: int | float | str) -> int:
         (2147483648, 4000000000)
     """
     with contextlib.suppress(ValueError):
-        size_bytes = sizes.parse(str(size))
+        size_bytes = sizes.parse(str(as_int("memory", size, math.floor)))
         # A tiny size is refused, because the user has probably forgotten the unit.
         if not 0 < size_bytes < _MIN_MEMORY_BYTES:
             return size_bytes
@@ -108,6 +110,10 @@ class Step:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "memory", memory_bytes(self.memory))
+        # Tasks read the flags from this object. The numbers are converted with the job's options.
+        for option in fields(self):
+            if option.default is False and not callable(value := getattr(self, option.name)):
+                object.__setattr__(self, option.name, as_flag(value))
         is_list = isinstance(self.broadcast, Sequence)
         if not (is_list and all(isinstance(step, Step) for step in self.broadcast)):
             raise JobError(

@@ -18,6 +18,7 @@ from collections.abc import (
 from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar, Unpack, get_args, overload
 
 from mapreduce.api import JOB_INPUTS, Items, Result
+from mapreduce.api.option_values import as_int
 from mapreduce.data import formats
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import check_pyarrow
@@ -1274,7 +1275,7 @@ class Dataset(Computable[T_co]):
         """Append an operation that calls a user's function, which may be async."""
         if not is_async(function):
             return self._apply(kind(function, *size, policy=policy), per_task=per_task, needs=needs)
-        concurrency = needs.setdefault("concurrency", CONCURRENCY)
+        concurrency = as_int("concurrency", needs.setdefault("concurrency", CONCURRENCY))
         check_count("concurrency", concurrency, 1)
         awaited = Awaited(kind.method, function, concurrency, *size, policy=policy)
         needs = checked_needs(needs, "concurrency")

@@ -13,7 +13,7 @@ from mapreduce.api import Given
 from mapreduce.features.environments import requirements, variables
 from mapreduce.runners.result import Progress
 
-Paths = Iterable[str | os.PathLike[str]]
+Paths = Iterable[str | os.PathLike[str]] | str | os.PathLike[str]
 
 
 class CommonOptions(TypedDict, total=False):

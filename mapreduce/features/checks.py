@@ -118,12 +118,7 @@ def _check_numbers(spec: JobSpec) -> None:
     options.check_range("the number of steps", len(spec.steps), 1, STEPS_LIMIT)
     for step in spec.steps:
         options.check(options.StepOptions, step)
-        for name in ("cpus", "gpus"):
-            if not isinstance(count := getattr(step, name), int):
-                raise JobError(f"{name} must be a whole number, not {count!r}")
     options.check(options.JobOptions, spec)
-    if not isinstance(spec.max_rejects, int | None) or isinstance(spec.max_rejects, bool):
-        raise JobError(f"max_rejects must be a number of items (an int), not {spec.max_rejects!r}")
     options.check(options.LineOptions, spec.code.lines)
     max_bytes = spec.split_bytes or MAX_SPLIT_BYTES
     options.check_range("least_split_bytes", spec.least_split_bytes, 0, max_bytes)

@@ -7,6 +7,7 @@ from numbers import Real
 from pathlib import PurePath
 from typing import Any
 
+from mapreduce.api.option_values import as_int
 from mapreduce.data.formats.by_ending import ENDINGS, format_of
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.formats.separators import delimiter_name
@@ -78,7 +79,7 @@ def _format_with(options: Mapping[str, str], path: str, input_format: str | None
 
 def check_reducers(reducers: Any) -> None:
     if reducers != "auto":
-        check_count('reducers, unless it is "auto",', reducers, 1)
+        check_count('reducers, unless it is "auto",', as_int("reducers", reducers), 1)
 
 
 def check_count(name: str, value: Any, minimum: int) -> None:

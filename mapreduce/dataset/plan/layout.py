@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from dynamo import sizes
+from mapreduce.api.option_values import as_int
 from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base.arguments import check_count
 from mapreduce.dataset.base.operations import (
@@ -72,8 +73,9 @@ def taken_from(options: dict[str, Any], output: str) -> Layout:
         raise JobError(f"{name} can't be combined with {other}: leave one of them out")
     if files is None:
         return Layout(file_bytes=_file_bytes(size))
-    check_count("files", files, 1)
-    return Layout(files=int(files))
+    count = as_int("files", files)
+    check_count("files", count, 1)
+    return Layout(files=count)
 
 
 def _file_bytes(size: object) -> int:

@@ -9,6 +9,7 @@ included in task fingerprints unless `mapreduce.features.reuse.fingerprints` lis
 """
 
 import functools
+import math
 import numbers
 import re
 import typing
@@ -17,6 +18,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
+from mapreduce.api.option_values import as_flag, as_int, as_str
 from mapreduce.errors import JobError
 
 MIB = 1 << 20
@@ -57,6 +59,8 @@ class Option(NamedTuple):
     """A word, such as "auto", that is accepted instead of a number."""
     check: Callable[[Any], object] = lambda value: None
     """Raises `JobError` for a value that is not valid."""
+    rounding: Callable[[Any], int] | None = None
+    """Rounds a fraction that is passed for an integer option. If None, fractions are refused."""
 
 
 def checked_labels(labels: object) -> dict[str, str]:
@@ -76,12 +80,17 @@ def checked_labels(labels: object) -> dict[str, str]:
                 f"the label {key} must be a string of at most {LABEL_CHARACTERS} printable "
                 f"characters, not {value!r:.120}"
             )
-    # Convert to plain str, because msgspec can't encode subclasses such as numpy's.
-    return {str.__str__(key): str.__str__(value) for key, value in labels.items()}
+    return {as_str(key): as_str(value) for key, value in labels.items()}
 
 
 def _is_short_line(text: object) -> bool:
     return isinstance(text, str) and text.isprintable() and len(text) <= LABEL_CHARACTERS
+
+
+def _refuse_bool(limit: object) -> None:
+    # Elsewhere False means 0 and therefore "no limit", but here 0 is the strictest limit.
+    if isinstance(limit, bool):
+        raise JobError(f"max_rejects must be a number of items, or None for no limit, not {limit}")
 
 
 def _code(topic: str, metavar: str, help: str, default_text: str = "") -> Option:
@@ -126,11 +135,11 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = False
 
     split_bytes: Annotated[int | None, Option(
-        TASKS, "Maximum input size of a map task.", (1, 1 << 40),
+        TASKS, "Maximum input size of a map task.", (1, 1 << 40), rounding=math.ceil,
         default_text="what suits the input; at most 16 MiB for up to 8 GiB",
     )] = None
     least_split_bytes: Annotated[int, Option(
-        TASKS, "Minimum input size of a map task.", (0, 1 << 40),
+        TASKS, "Minimum input size of a map task.", (0, 1 << 40), rounding=math.ceil,
     )] = 0
     task_per_file: Annotated[bool, Option(
         TASKS, "Run one map task per input file, whatever its size.",
@@ -140,10 +149,12 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = True
     memory_bytes: Annotated[int, Option(
         TASKS, "How much a task buffers before it spills to disk.", (MIB, 1 << 40),
+        rounding=math.ceil,
     )] = 256 * MIB
 
     max_attempts: Annotated[int, Option(
         FAILURES, "Fail the job when a task has failed this many times.", (1, 100),
+        rounding=math.ceil,
     )] = 4
     time_limit_s: Annotated[float, Option(
         FAILURES, "An attempt fails if it runs longer than this.", (0, 10**9),
@@ -151,15 +162,15 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = 0.0
     memory_limit_bytes: Annotated[int, Option(
         FAILURES, "An attempt fails if it uses more memory than this.", (0, 1 << 50),
-        flag="--memory-limit", default_text="0, no limit",
+        flag="--memory-limit", default_text="0, no limit", rounding=math.ceil,
     )] = 0
     skip_bad_records: Annotated[int, Option(
         FAILURES, "Records that each task may skip because the job's code fails on them.",
-        (0, 10**9),
+        (0, 10**9), rounding=math.floor,
     )] = 0
     max_rejects: Annotated[int | None, Option(
         FAILURES, "Fail the job if it rejects or skips more than this many items in total.",
-        (0, 10**18), default_text="no limit",
+        (0, 10**18), default_text="no limit", check=_refuse_bool,
     )] = None
 
     reuse: Annotated[bool, Option(
@@ -185,7 +196,7 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = 1.0
     max_running: Annotated[int, Option(
         SHARING, "Maximum number of tasks that run at the same time.", (0, 10**9),
-        default_text="0, no limit",
+        default_text="0, no limit", rounding=math.ceil,
     )] = 0
     slow_start: Annotated[float, Option(
         SHARING, "Reduce tasks may start when this fraction of the map tasks is done.", (0, 1),
@@ -217,7 +228,7 @@ class StepOptions(msgspec.Struct, frozen=True, kw_only=True):
     )] = None
     concurrency: Annotated[int, Option(
         CODE, "Maximum number of concurrent calls of an async mapper in each task.", (0, 10_000),
-        default_text=str(CONCURRENCY),
+        default_text=str(CONCURRENCY), rounding=math.ceil,
     )] = 0
 
     reducers: Annotated[int | Literal["auto"], Option(
@@ -317,6 +328,36 @@ def names(options: type[msgspec.Struct], *, is_code: bool | None = None) -> tupl
 
 def _kind(hint: Any) -> Any:
     return dict if typing.get_origin(hint) is dict else next(iter(typing.get_args(hint)), hint)
+
+
+def converted(options: type[msgspec.Struct], values: object) -> dict[str, Any]:
+    """Return the attributes of `values` that `options` declares, each with its declared type.
+
+    Code is returned unchanged. So is a value such as "3" for a number, which `check` refuses.
+
+    >>> converted(JobOptions, JobOptions(memory_bytes=256e6))["memory_bytes"]
+    256000000
+    """
+    return {
+        option.name: _converted(option, getattr(values, option.name))
+        for option in declared(options)
+    }
+
+
+def _converted(option: Declared, value: Any) -> Any:
+    option.about.check(value)
+    if option.about.is_code or (value is None and option.default is None):
+        return value
+    if option.kind is bool:
+        return as_flag(value)
+    if option.kind is dict:
+        return {as_str(key): as_str(entry) for key, entry in value.items()}
+    if not isinstance(value, numbers.Real) or option.about.range is None:
+        return as_str(value)
+    check_range(option.name, value, *option.about.range)  # rounding could hide a wrong value
+    if option.kind is float:
+        return float(value)
+    return as_int(option.name, value, option.about.rounding)
 
 
 def check(options: type[msgspec.Struct], values: object) -> None:

@@ -385,7 +385,7 @@ def _code_in(program: Program) -> list[Any]:
 
 def named(step: Step) -> StepSpec:
     """Return a step's specification, with names instead of code, and without its inputs."""
-    fields = {field: getattr(step, field) for field in options.names(options.StepOptions)}
+    fields = options.converted(options.StepOptions, step)
     names = {field: _name(fields[field]) for field in NAMED}
     return StepSpec(**{**fields, **names, "mapper": names["mapper"] or ""})
 
