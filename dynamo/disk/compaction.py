@@ -53,7 +53,8 @@ class Compaction:
     ) -> list[tuple[bytes, bytes]]:
         """Return the key ranges of one partition that has become empty since an earlier call.
 
-        The result is empty if there is none, or if the partition's data was in value files.
+        The result is empty if there is none, or if the whole database has little obsolete data, as
+        after deleting only value files.
         """
         self._large.update(p for p, size_bytes in sizes.items() if size_bytes >= EMPTIED_BYTES)
         for partition in [p for p in self._large if not sizes.get(p)]:

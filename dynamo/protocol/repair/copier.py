@@ -5,8 +5,8 @@ Here the sender scans its copies instead, and sends them as they are stored. The
 each record and merges it with its own copy, because it already takes writes and deletes.
 
 This is only a head start for the comparison that follows, which alone can end a bootstrap. So the
-copying may skip anything. It skips copies that are corrupt or ephemeral, and copies with large
-values, which the comparison fetches in smaller batches.
+copying may leave out anything. The receiver stores no copies that are corrupt or ephemeral. Nor are
+large values sent, because the comparison fetches those in smaller batches.
 
 Riak, Garage and Cassandra also move whole partitions without listing differences.
 """
@@ -15,11 +15,17 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 
 from dynamo.disk import record
-from dynamo.disk.contract import copy_range, key_of_copy
+from dynamo.disk.contract import copy_range, is_ephemeral_copy, key_of_copy
 from dynamo.disk.readable import readable
 from dynamo.errors import CorruptData
 from dynamo.protocol.component import NodeContext
-from dynamo.protocol.messages import Completeness, Envelope, ReadCopies, ReadCopiesReply
+from dynamo.protocol.messages import (
+    Completeness,
+    Envelope,
+    GetTreeRootsReply,
+    ReadCopies,
+    ReadCopiesReply,
+)
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.protocol.replica.replica import Replica
 from dynamo.values.versions import is_ephemeral
@@ -28,12 +34,15 @@ BATCH_KEYS = 512
 """The maximum number of copies in a batch. Storing that many takes about 15 ms."""
 BATCH_BYTES = 1 << 20
 """No more copies are added to a batch of this size."""
+CHECKED_BYTES = 1024
+"""The size from which the sender checks whether a record is ephemeral, and then leaves it out."""
 
 
 class Copier:
     """Both sides of the copying. An `Exchange` sends the requests, and passes on their replies."""
 
     def __init__(self, node: NodeContext, replica: Replica, bootstrap: Bootstrap) -> None:
+        self._view = node.view
         self._staging = node.staging
         self._admission = node.admission
         self._replica = replica
@@ -51,12 +60,25 @@ class Copier:
             self._finished.discard(partition)
 
     def needs(self, partition: int) -> bool:
-        """Return whether this node lacks a partition, and has yet to fetch it from any peer."""
+        """Return whether this node lacks a partition, can store it, and has yet to fetch it."""
         return (
             self._bootstrap.completeness(partition) is Completeness.LACKING
-            and not self._bootstrap.synced_with(partition)
-            and not self._staging.full
+            and not self._bootstrap.has_fetched(partition)
+            and not (self._staging.full or self._staging.read_only)
         )
+
+    def postpones(self, partition: int, peer: str, reply: GetTreeRootsReply) -> bool:
+        """Return whether to postpone a comparison, because it would duplicate a node's copying.
+
+        A comparison is never postponed if this node's bootstrap may depend on it.
+        """
+        ring = self._view.ring
+        if partition in self._bootstrap.pending and peer in ring.partition_owners(
+            partition, ring.n
+        ):
+            return False
+        both_lack = self.needs(partition) and reply.filling.get(partition) is Completeness.LACKING
+        return both_lack or partition in reply.fetching
 
     def worth_copying(self, peer_sizes: Mapping[int, int]) -> set[int]:
         """Return the partitions to copy from a peer whose partitions have these sizes."""
@@ -110,7 +132,8 @@ class Copier:
         copies = []
         size_bytes = 0
         for disk_key, outline in islice(readable(self._staging.disk.outlines, *span), limit):
-            copies.append((key_of_copy(disk_key), outline))
+            is_unwanted = len(outline) >= CHECKED_BYTES and is_ephemeral_copy(disk_key, outline)
+            copies.append((key_of_copy(disk_key), b"" if is_unwanted else outline))
             size_bytes += len(outline)
             if size_bytes >= BATCH_BYTES:
                 break

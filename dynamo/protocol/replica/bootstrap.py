@@ -146,6 +146,11 @@ class Bootstrap:
         """Return the peers with which a partition has fully synced since its bootstrap began."""
         return self._synced.get(partition, {}).keys()
 
+    def has_fetched(self, partition: int) -> bool:
+        """Return whether a pending partition has synced with a peer that does not lack it too."""
+        peers = self._synced.get(partition, {})
+        return any(completeness > Completeness.LACKING for completeness in peers.values())
+
     def synced(self, partition: int, peer: str, completeness: Completeness) -> None:
         """Record that this node now has all of `peer`'s copies in a partition."""
         for callback in self.on_synced:

@@ -14,10 +14,15 @@ from dynamo.protocol.messages import (
     Put,
     ReadCopies,
     ReadCopiesReply,
+    StoreCopies,
 )
-from dynamo.protocol.repair import copier
+from dynamo.protocol.node import Node
+from dynamo.protocol.repair import copier, exchange
+from dynamo.values.cluster import Phase
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, update
+from tests.dynamo.protocol.bench import cluster_of
 from tests.dynamo.protocol.benches import COMPARING, Benches, version
+from tests.dynamo.protocol.repair.test_ownership_handoff import change_ring
 
 KEYS = [f"{{one partition}} {number:03}" for number in range(100)]
 
@@ -201,3 +206,65 @@ def test_batches_are_limited_in_size_and_shrink_while_an_application_is_active(m
     assert batch_length() == 2
     monkeypatch.setattr(copier, "BATCH_BYTES", 1)
     assert batch_length() == 1
+
+
+def test_a_sync_with_another_empty_node_does_not_prevent_the_copying():
+    benches = Benches()
+    benches.run(0.1)
+    for key in KEYS:
+        benches.hold(key, blind(b"v"), "n3")
+    benches.down.add("n3")
+    for name in "n1", "n2":
+        benches[name].node.antientropy.start_bootstrap(range(8), is_lost=True)
+    benches.run(3.0)
+    assert "n2" in benches["n1"].node.bootstrap.synced_with(benches.ring.partition_of(KEYS[0]))
+    benches.down.clear()
+    benches.run(30.0)
+    assert {envelope.sender for envelope in requests(benches, ReadCopies)} == {"n1", "n2"}
+    assert benches.copies("n1") == benches.copies("n2") == benches.copies("n3")
+
+
+def test_nodes_that_join_together_copy_everything_in_key_order():
+    benches = Benches(4, replace(COMPARING, n=2, timeout_s=0.004))
+    benches.run(0.1)
+    partition = benches.ring.partition_of(KEYS[0])
+    owners = benches.ring.partition_owners(partition, 2)
+    joiners = sorted(benches.benches.keys() - set(owners))
+    for key in KEYS:
+        benches.hold(key, blind(b"v"), *owners)
+    shifted = (*benches.ring.owners[2:], *benches.ring.owners[:2])
+    change_ring(benches, phase=Phase.BOOTSTRAPPING, target=shifted)
+    benches.run(30.0)
+    assert all(len(benches.copies(name)) == len(KEYS) for name in joiners)
+    assert not {"FetchCopies", "StoreCopies"} & benches.carried.keys()
+
+
+def test_peers_fetch_from_a_bootstrapping_node_whose_disk_has_failed():
+    benches = Benches()
+    benches.run(0.1)
+    begin_bootstrap(benches)
+    benches.hold("colour", blind(b"green"), "n1")
+    n1 = benches["n1"]
+    n1.node = Node("n1", cluster_of(benches.ring), COMPARING, n1.disk, 2, "the disk has failed")
+    n1.settle()
+    benches.run(30.0)
+    assert benches["n2"].copy("colour").values == (b"green",)
+
+
+def test_the_values_of_ephemeral_copies_are_not_sent():
+    benches = filled()
+    piece = update(EMPTY, None, "x~", bytes(100_000), 1.0, 1000.0)
+    benches.hold("{one partition} piece", piece, "n2", "n3")
+    begin_bootstrap(benches)
+    benches.run(30.0)
+    sent = [stored for e in requests(benches, ReadCopiesReply) for _, stored in e.message.copies]
+    assert is_complete(benches) and 0 < sum(map(len, sent)) < 100_000
+
+
+def test_a_comparison_with_an_empty_peer_reads_few_entries_in_each_step(monkeypatch):
+    monkeypatch.setattr(exchange, "ENTRIES_LIMIT", 5)
+    benches = filled()
+    benches.drops = lambda e: e.sender == "n1" and isinstance(e.message, GetTreeRoots)
+    benches.run(30.0)
+    assert benches.copies("n1") == benches.copies("n2")
+    assert max(len(envelope.message.copies) for envelope in requests(benches, StoreCopies)) < 10
