@@ -194,7 +194,8 @@ def _waits(
     elif down_by and name in survey.cluster.ring_state.live:
         yield f"{', '.join(down_by)} to reach it"
     for peer, exchange in entropy.get("peers", {}).items():
-        if exchange.get("waits_for"):
+        # A removed node still shares partitions until the change ends, but nobody waits for it.
+        if exchange.get("waits_for") and peer in survey.cluster.ring_state.live:
             yield (
                 exchange["waits_for"]
                 if peer in exchange["waits_for"]

@@ -83,6 +83,14 @@ def test_bootstrapping_node_shows_its_remaining_partitions_and_what_it_waits_for
     assert row(transfers_view.with_rates(told, before, 2.0), "n4")[5] == "30"
 
 
+def test_no_node_is_said_to_wait_for_a_removed_node() -> None:
+    entropy = {"filling": {"1": []}, "peers": {"n3": {"waits_for": "n3 to answer"}}}
+    cluster = changing(ChangeKind.REMOVE, "n3")
+    told = described(cluster, n1=status(anti_entropy=entropy), n2=status(), n3="no answer")
+    assert row(told, "n3")[1] == "removed"
+    assert [node["waits_for"] for node in told["nodes"]] == [[], [], []]
+
+
 def test_transfers_names_a_blocking_member_and_suggests_starting_or_removing_it() -> None:
     told = described(changing(ChangeKind.LEAVE, "n2"), n1=status(), n2=status(), n3="no answer")
     assert told["summary"] == (
