@@ -173,6 +173,8 @@ class StateLog:
                 self._log(logging.INFO, f"{member} is back, after {down_s:.1f} s")
 
     def _silence(self, member: str, now: float) -> str:
+        if member in self._incompatible:
+            return self._incompatible[member]
         gone = member in self._gone
         if member in self._heard:
             reason = "connection closed" if gone else "no answer"

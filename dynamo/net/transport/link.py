@@ -34,7 +34,13 @@ from dynamo.errors import CorruptData, DynamoError, Overloaded, RequestError, Un
 from dynamo.net import wire
 from dynamo.net.identity import Incompatible, other_node, refused
 from dynamo.net.transport import tcp
-from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolved
+from dynamo.net.transport.connection import (
+    Connection,
+    ConnectionLost,
+    HandshakeFailed,
+    KeyRefused,
+    Unresolved,
+)
 from dynamo.net.transport.queue import EnvelopeQueue
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.net.transport.supervision import supervised
@@ -293,6 +299,10 @@ class Link:
         """
         try:
             return self._exchange(batch)
+        except KeyRefused as error:
+            self._fail(self._other_keys() if self._peer else Unreachable(str(error)))
+        except HandshakeFailed as error:  # a server listens, but the reason is not known yet
+            self._fail(Unreachable(str(error)))
         except ConnectionLost as error:
             self._fail(error if isinstance(error, Unresolved) else PeerStopped(str(error)))
         except (zerorpc.TimeoutExpired, zerorpc.LostRemote, zerorpc.RemoteError) as error:
@@ -302,6 +312,12 @@ class Link:
         except Unreachable as error:
             self._fail(error)
         return None
+
+    def _other_keys(self) -> Incompatible:
+        return Incompatible(
+            f"the node at {self.address} runs, but has another servers' key than this node; copy "
+            "the current server.key to the host that lacks it, and restart the servers there"
+        )
 
     def _silence(self, reason: str) -> Unreachable:
         return Unreachable(f"the node at {self.address} does not answer ({reason})")
