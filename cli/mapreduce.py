@@ -44,6 +44,7 @@ main.add_section(
     ("init", "cluster.init:init", "Write a cluster.ini for a new cluster."),
     ("up", "cluster.up_down:up", "Start the servers in cluster.ini."),
     ("down", "cluster.up_down:down", "Stop the servers that `up` started."),
+    ("health", "health.command:health", "List the cluster's problems, for cron and monitoring."),
     ("restart", "cluster.restart.command:restart", "Restart the servers host by host."),
     (
         "cluster",

@@ -8,13 +8,12 @@ import click
 from dynamo import keyfiles
 from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
+from dynamo.cli.health import diagnosis
+from dynamo.cli.health.observation import observe
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.views import node_view, show, tolerance_view
+from dynamo.cli.views import node_view, show
 from dynamo.cli.views.node_view import Statuses, milliseconds, rate
 from dynamo.config import ClusterConfig
-from dynamo.files.catalog import folders
-from dynamo.net.client import inspect
-from dynamo.protocol.messages import GetRingReply
 
 KINDS = ("put", "get", "delete", "list")
 REQUEST_COLUMNS = ("node", "kind", "/s 10 s", "/s 1 min", "p50 ms", "p95 ms", "p99 ms", "p99.9 ms")
@@ -37,7 +36,8 @@ NODE_CELLS: show.Cells = {
 def status(as_json: bool, config: ClusterConfig) -> None:
     """Show the state of each node, the failures that the cluster tolerates, and warnings.
 
-    The exit code is 1 if a node does not answer.
+    The warnings are the problems that `mapreduce health` lists, including those of masters and
+    workers. The exit code is 1 if a node does not answer.
 
     "share": the part of all partitions that the node owns. "p99 ms": 99th percentile of the latency
     of client requests in the last minute. "hints": writes that the node stores for others that are
@@ -50,42 +50,31 @@ def status(as_json: bool, config: ClusterConfig) -> None:
       dynamo status
       dynamo status --json
     """
-    with open_store(config, may_be_down=True) as store:
-        answers = node_view.statuses(store, config)
-        folder_warnings = folders.warnings(store) if node_view.answered(answers) else []
-    warnings = [*node_view.warnings(answers), *folder_warnings]
-    layout = _layout(node_view.answered(answers), config)
+    observation = observe(config)
+    answers = observation.nodes or {}
+    problems = diagnosis.problems(observation, config)
+    ring = observation.ring
     key = keyfiles.chosen() if node_view.answered(answers) else None
     connected_as = key and {"name": key.name, "role": key.role, "key_file": key.path}
     value = {
         "nodes": answers,
-        "tolerance": layout["tolerance"],
-        "warnings": [*warnings, *layout["warnings"]],
+        "tolerance": ring["tolerance"] if isinstance(ring, Mapping) else None,
+        "warnings": [str(problem) for problem in problems],
         "connected_as": connected_as,
     }
-    show.answer(as_json, value, _status_view(value, config))
+    show.answer(
+        as_json, value, _status_view(value, diagnosis.tolerance(observation, config), config)
+    )
     _fail_for_silent(answers)
 
 
-def _layout(statuses: node_view.Statuses, config: ClusterConfig) -> dict[str, Any]:
-    """Describe the cluster's fault tolerance, using the newest ring that a node reports."""
-    addresses = [config.node(name).address for name in statuses]
-    replies = inspect.rings(addresses, cluster=config.required_name).values() if addresses else ()
-    rings = [reply for reply in replies if isinstance(reply, GetRingReply)]
-    if not rings:
-        return {"tolerance": None, "warnings": []}
-    is_changing = any(status["ring"].get("change") for status in statuses.values())
-    return tolerance_view.describe(max(rings, key=lambda ring: ring.epoch), config, is_changing)
-
-
-def _status_view(value: Mapping[str, Any], config: ClusterConfig) -> Iterator[str | show.Table]:
+def _status_view(
+    value: Mapping[str, Any], tolerance: str, config: ClusterConfig
+) -> Iterator[str | show.Table]:
     yield node_view.table(value["nodes"], config)
     yield from node_view.detail_lines(node_view.answered(value["nodes"]))
-    if value["tolerance"]:
-        condition = "when all nodes are up, " if node_view.silent(value["nodes"]) else ""
-        if node_view.unknown_partitions(node_view.answered(value["nodes"])):
-            condition = "when no partition is unknown, "
-        yield condition + value["tolerance"]
+    if tolerance:
+        yield tolerance
     if key := value["connected_as"]:
         yield f"connected as {key['name']} ({key['role']}), with {key['key_file']}"
     yield from (f"warning: {line}" for line in value["warnings"])

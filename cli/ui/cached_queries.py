@@ -14,10 +14,11 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 import msgspec
 
+from dynamo.cli.health import observation
 from dynamo.cli.options import open_master
 from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.ui import browsing, cluster_page, timeline
-from dynamo.cli.views import node_view
+from dynamo.cli.views import gateway_view, node_view
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import folders
@@ -333,6 +334,20 @@ class Questions:
         if self._master is None:
             return Answer({})
         return self._answer("leaders", self._master.leader_infos, 2.0)
+
+    def workers(self) -> Answer[observation.Workers]:
+        if self._master is None:
+            return Answer(None)
+        ask = partial(observation.ask_workers, self._master, self.config)
+        return self._answer("workers", ask, 2.0)
+
+    def gateways(self) -> Answer[list[gateway_view.Row]]:
+        return self._answer("gateways", partial(gateway_view.rows, self.config), SELDOM_S)
+
+    def unlisted(self, ring: dict[str, Any]) -> Answer[dict[str, Any]]:
+        """Return the statuses of the members of `ring` that cluster.ini does not list."""
+        ask = partial(observation.ask_unlisted, ring, self.config)
+        return self._answer(("unlisted", ring["epoch"]), ask, self._nodes_every_s)
 
     def ring(self) -> Answer[dict[str, Any]]:
         """Return the ring and any membership change, as `dynamo ring --json` prints them."""

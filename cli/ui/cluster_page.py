@@ -4,7 +4,6 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from dynamo.cli.cluster import scoreboard
 from dynamo.cli.store import ring as ring_commands
 from dynamo.cli.views import node_view, ring_picture, servers_view, show
 from dynamo.cli.views.node_view import milliseconds, rate
@@ -158,28 +157,12 @@ def nodes(statuses: Mapping[str, Any], config: ClusterConfig) -> Table:
     return Table((*columns, "seen as down by"), rows)
 
 
-def masters(infos: Mapping[str, Mapping[str, Any]], config: ClusterConfig) -> Table:
-    rows = servers_view.master_rows(config, infos)
-    return Table(("master", "address", "state", "version", "details"), [row[1:] for row in rows])
-
-
-def warnings(statuses: Mapping[str, Any], report: Mapping[str, Any] | None) -> list[str]:
-    """Return the warnings of `dynamo status` and `mapreduce scoreboard`."""
-    return [*node_view.warnings(statuses), *(scoreboard.concerns(report) if report else ())]
-
-
-def is_available(ring: Mapping[str, Any], statuses: Mapping[str, Any]) -> bool:
-    """Return whether every partition has its data, and quorums of nodes that accept writes."""
-    answered = node_view.answered(statuses)
-    if node_view.unknown_partitions(answered):
-        return False
-    writable = {
-        name
-        for name, status in answered.items()
-        if not status.get("read_only") and status.get("disk", {}).get("space") != "full"
-    }
-    needed = max(ring["read_quorum"], ring["write_quorum"])
-    return all(len(writable.intersection(nodes)) >= needed for nodes in ring["preference_lists"])
+def masters(infos: Mapping[str, Mapping[str, Any]] | None, config: ClusterConfig) -> Table:
+    """Return the table of the masters. `infos` is None while they are first being asked."""
+    columns = ("master", "address", "state", "version", "details")
+    if infos is None:
+        return Table(columns, [(m.name, m.address, "asking", "", "") for m in config.masters])
+    return Table(columns, [row[1:] for row in servers_view.master_rows(config, infos)])
 
 
 def details(statuses: Mapping[str, Any], ring: Mapping[str, Any] | None) -> Iterable[str]:

@@ -19,6 +19,8 @@ from starlette.staticfiles import StaticFiles
 
 from dynamo import keyfiles
 from dynamo.cli.cluster import scoreboard
+from dynamo.cli.health import diagnosis
+from dynamo.cli.health.observation import Observation
 from dynamo.cli.ui import browsing, cluster_page, job_page, step_graph, timeline
 from dynamo.cli.ui.cached_queries import Answer, JobList, Questions, ask_in_parallel
 from dynamo.cli.views import explanation, job_view, node_view, show, usage_view
@@ -188,8 +190,18 @@ class Pages:
     def cluster(self, request: Request) -> Response:
         ask = self._ask
         config = self._ask.config
-        nodes, board, leaders, ring, load, quotas = ask_in_parallel(
-            ask.nodes, ask.scoreboard, ask.leaders, ask.ring, ask.load, ask.quota_warnings
+        nodes, board, leaders, workers, gateways, ring, load, quotas = ask_in_parallel(
+            *(ask.nodes, ask.scoreboard, ask.leaders, ask.workers, ask.gateways),
+            *(ask.ring, ask.load, ask.quota_warnings),
+        )
+        observation = Observation(
+            nodes=nodes.value,
+            ring=ring.error or ring.value,
+            unlisted=ask.unlisted(ring.value).value if ring.value else None,
+            quota_warnings=quotas.value or (),
+            masters=leaders.value,
+            workers=workers.error or workers.value,
+            gateways=gateways.value or (),
         )
         statuses = nodes.value or {}
         report = board.value
@@ -202,10 +214,10 @@ class Pages:
             scoreboard=board,
             ring=ring,
             summary=cluster_page.summary(statuses, report) if statuses else "",
-            warnings=[*cluster_page.warnings(statuses, report), *(quotas.value or ())],
+            problems=diagnosis.problems(observation, config),
+            tolerance=diagnosis.tolerance(observation, config),
             details=cluster_page.details(statuses, ring.value),
             silent=silent,
-            is_available=ring.value and cluster_page.is_available(ring.value, statuses),
             silent_states=cluster_page.SILENT_STATES,
             picture=cluster_page.draw_ring(ring.value, chosen) if ring.value else None,
             chosen=chosen,
@@ -213,7 +225,7 @@ class Pages:
             tables=[
                 *([cluster_page.nodes(statuses, config)] if statuses else ()),
                 *([scoreboard.workers(report, config)] if report else ()),
-                *([cluster_page.masters(leaders.value or {}, config)] if config.masters else ()),
+                *([cluster_page.masters(leaders.value, config)] if config.masters else ()),
             ],
         )
 

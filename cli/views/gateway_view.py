@@ -9,12 +9,20 @@ from dynamo.config import ClusterConfig, GatewayConfig
 
 TIMEOUT_S = 2.0
 
+Row = tuple[str, str, str, str, str, str]
+"""A gateway's kind, name, address, state, version and details."""
 
-def rows(config: ClusterConfig) -> list[tuple[str, str, str, str, str, str]]:
+
+def rows(config: ClusterConfig) -> list[Row]:
     """Probe each S3 gateway and return its row for `mapreduce status`."""
     with ThreadPoolExecutor() as threads:
         states = list(threads.map(_state, config.gateways))
     return [("s3", g.name, g.address, *state) for g, state in zip(config.gateways, states)]
+
+
+def unanswered(config: ClusterConfig, reason: str) -> list[Row]:
+    """Return the gateways' rows for the case that `rows` takes too long."""
+    return [("s3", g.name, g.address, "no answer", "", reason) for g in config.gateways]
 
 
 def _state(gateway: GatewayConfig) -> tuple[str, str, str]:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from dynamo.cli.views import reach_view, show
+from dynamo.cli.views import show
 from dynamo.config import ClusterConfig, NodeConfig
 from dynamo.store import Store
 from dynamo.values.histogram import Histogram
@@ -22,8 +22,6 @@ SKEW_S = 1.0
 """A node's clock that differs by more than this from this machine's gets a warning."""
 FEW_INODES = 10_000
 """A low-space warning also mentions inodes if fewer than this many are free."""
-UNCOMPARED_S = 3600.0
-"""Warn after this long without anti-entropy, like the `ReplicasNotCompared` Prometheus alert."""
 
 CELLS: show.Cells = {
     "state": lambda status: _state(status),
@@ -200,7 +198,7 @@ def _comparison_lines(name: str, compared: Mapping[str, Any]) -> Iterator[str]:
     for peer, exchange in compared["peers"].items():
         reason = exchange["waits_for"]
         age_s = exchange["age_s"]
-        # Peers that are simply down are skipped, because `warnings` already reports them.
+        # Peers that are simply down are skipped, because they are listed as problems.
         if reason and reason != f"{peer} to answer":
             if age_s is None:
                 yield f"{name} has never finished anti-entropy with {peer}; {reason}"
@@ -328,52 +326,7 @@ def _compared(statuses: Statuses) -> Iterator[str]:
         yield f"last full anti-entropy: {', '.join(views)}"
 
 
-# Warnings ----------------------------------------------------------------------------------------
-
-
-def warnings(answers: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the warnings of `dynamo status`, given each node's status or error string."""
-    statuses = answered(answers)
-    for name, status in answers.items():
-        if name not in statuses:
-            yield f"{name}: {status}"
-    for name, status in statuses.items():
-        yield from (f"{name}: {reason}" for reason in status.get("incompatible", {}).values())
-    for name, status in statuses.items():
-        yield from _space_lines(name, status)
-        if slow := slow_disk(status):
-            yield f"{name}: {slow}; clients use other nodes. Check the disk, or stop the node"
-    yield from filter(None, (status.get("starting") for status in statuses.values()))
-    if unknown := unknown_partitions(statuses):
-        yield (
-            f"{describe_unknown(unknown, statuses)}. Reads of them fail, and no space is freed. If "
-            "a disk is not mounted, stop its node, mount it and start the node. If the disks are "
-            "lost, see `dynamo give-up --partitions`"
-        )
-    yield from _down_lines(statuses)
-    for name, status in statuses.items():
-        yield from _uncompared_lines(name, status)
-    for change in sorted({status["ring"].get("change", "") for status in statuses.values()} - {""}):
-        yield f"membership change in progress ({change}); see `dynamo transfers`"
-    for status in statuses.values():
-        if wrong := status["ring"].get("misconfigured"):
-            yield wrong
-    for name, status in statuses.items():
-        if skew := clock_skew(status):
-            yield f"{name}: {skew}; values expire by the nodes' clocks, so synchronize them (NTP)"
-    yield from _differing("the nodes have different ring epochs", "ring", "epoch", statuses)
-    yield from _differing("the nodes run different versions", "process", "version", statuses)
-
-
-def _uncompared_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
-    for peer, exchange in status.get("anti_entropy", {}).get("peers", {}).items():
-        # Nodes of release 0.4.0 report only "age_s".
-        uncompared_s = exchange.get("uncompared_s", exchange["age_s"] or 0.0)
-        if uncompared_s > UNCOMPARED_S:
-            yield (
-                f"{name} has not compared its data with {peer} for {show.duration(uncompared_s)}, "
-                "so missed writes may stay missing; see docs/operating/sizing.md#many-keys"
-            )
+# Conditions that are problems --------------------------------------------------------------------
 
 
 def unknown_partitions(statuses: Statuses) -> dict[int, list[str]]:
@@ -400,24 +353,20 @@ def describe_unknown(unknown: Mapping[int, list[str]], statuses: Statuses) -> st
     )
 
 
-def _space_lines(name: str, status: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a warning if a node is read-only or short of disk space.
+def lack_of_space(status: Mapping[str, Any]) -> str:
+    """Return a warning if a node's disk is full or nearly full, or else "".
 
-    >>> print(*_space_lines("n1", {"disk": {"space": "low", "free_bytes": 3 << 30}}))
-    n1: its disk is nearly full, 3.0 GiB are free; delete files or keys, make room, or add a node
+    >>> print(lack_of_space({"disk": {"space": "low", "free_bytes": 3 << 30}}))
+    its disk is nearly full, 3.0 GiB are free
     """
     space = status["disk"].get("space", "ok")  # older nodes don't report it
-    if status.get("read_only"):
-        yield status["read_only"]
-    elif space != "ok":
-        state = "full" if space == "full" else "nearly full"
-        free = show.size(status["disk"]["free_bytes"])
-        if (inodes := status["disk"].get("free_inodes")) is not None and inodes < FEW_INODES:
-            free += f" and {show.number_of(inodes, 'inode')}"
-        yield (
-            f"{name}: its disk is {state}, {free} are free; "
-            "delete files or keys, make room, or add a node"
-        )
+    if space == "ok":
+        return ""
+    state = "full" if space == "full" else "nearly full"
+    free = show.size(status["disk"]["free_bytes"])
+    if (inodes := status["disk"].get("free_inodes")) is not None and inodes < FEW_INODES:
+        free += f" and {show.number_of(inodes, 'inode')}"
+    return f"its disk is {state}, {free} are free"
 
 
 def slow_disk(status: Mapping[str, Any]) -> str:
@@ -444,42 +393,3 @@ def clock_skew(status: Mapping[str, Any]) -> str:
     days = abs(skew_s) / 86400
     amount = f"{days:,.0f} days" if days >= 2 else show.duration(abs(skew_s))
     return f"its clock is {amount} {'ahead of' if skew_s > 0 else 'behind'} this machine's"
-
-
-def _down_lines(statuses: Statuses) -> Iterator[str]:
-    """Yield a warning for each member that other nodes see as down.
-
-    If the member answered this command, it is running, so the warning blames the network.
-    """
-    for member in sorted({member for status in statuses.values() for member in status["members"]}):
-        sees = seen_as_down_by(member, statuses)
-        others = [name for name in statuses if name not in (*sees, member)]
-        if not sees:
-            continue
-        longest_s = max(statuses[name]["down_s"].get(member, 0.0) for name in sees)
-        since = f" for {show.duration(longest_s)}" if longest_s else ""
-        if member in statuses:
-            place = f"{member} at {statuses[member]['address']}"
-            yield f"{listed(sees)} can't reach {place}{since}, though it runs; {reach_view.ADVICE}"
-        else:
-            text = f"{_list(sees, 'sees', 'see')} {member} as down{since}"
-            yield text + (f"; {_list(others, 'does', 'do')} not" if others else "")
-
-
-def _differing(what: str, section: str, field: str, statuses: Statuses) -> Iterator[str]:
-    """Yield a warning if the nodes disagree on `status[section][field]`."""
-    names: dict[object, list[str]] = {}
-    for name, status in statuses.items():
-        names.setdefault(status[section][field], []).append(name)
-    if len(names) > 1:
-        views = (f"{', '.join(group)} {field} {value}" for value, group in names.items())
-        yield f"{what}: {'; '.join(views)}"
-
-
-def _list(names: list[str], singular: str, plural: str) -> str:
-    """Join names and append the verb form that agrees with them.
-
-    >>> _list(["n1"], "sees", "see"), _list(["n1", "n3"], "sees", "see")
-    ('n1 sees', 'n1 and n3 see')
-    """
-    return f"{listed(names)} {singular if len(names) == 1 else plural}"

@@ -1,4 +1,4 @@
-"""Which servers can't reach each other, for `status` and the dashboard.
+"""Which servers can't reach or understand each other, for `status` and the dashboard.
 
 Only servers that answer the command are named. One that is down is out of everybody's reach, and
 its own row says so.
@@ -7,6 +7,7 @@ its own row says so.
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
+from dynamo import release
 from dynamo.values.wording import listed
 
 ADVICE = "check the network and the firewalls"
@@ -39,6 +40,26 @@ def master_problem(name: str, infos: Iterable[Mapping[str, Any]]) -> str:
     settled = {info["master"]: info for info in infos if info.get("unheard") is not None}
     missed = {other: info["election"] for other, info in settled.items() if name in info["unheard"]}
     return f"{_cannot_reach(missed)} for the election" if missed and name in settled else ""
+
+
+def other_release(address: str, infos: Mapping[str, Mapping[str, Any]]) -> str:
+    """Describe a protocol mismatch of a master with this client or its peers, or return ""."""
+    info = infos.get(address, {})
+    if not info:
+        return ""
+    theirs = {name: info.get("protocols", {}).get(name, 0) for name in release.CLIENT_TO_MASTER}
+    version = info.get("version", release.BEFORE_NUMBERS)
+    if reason := release.mismatch("the master", version, theirs, "this client"):
+        return reason
+    for name in release.SERVER_TO_MASTER:
+        for other in infos.values():
+            own, number = (master.get("protocols", {}).get(name) for master in (info, other))
+            if own != number:
+                return (
+                    f"ignores {other['master']}, whose {name} protocol is {number or 'older'}, "
+                    f"not {own}: install the same release on all masters"
+                )
+    return ""
 
 
 def worker_problem(masters: Collection[str], *, runs: bool) -> str:

@@ -1,6 +1,5 @@
 """The state of every server of cluster.ini: `mapreduce status` without a job."""
 
-import contextlib
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -9,33 +8,29 @@ import msgspec
 
 from dynamo import host_names, release
 from dynamo.cli.errors import CommandError
-from dynamo.cli.options import open_master, open_store
-from dynamo.cli.views import gateway_view, node_view, reach_view, show
+from dynamo.cli.health import diagnosis
+from dynamo.cli.health.observation import Infos, Observation, Workers, has_leader, observe
+from dynamo.cli.views import node_view, reach_view, show
 from dynamo.config import ClusterConfig, WorkerConfig
-from dynamo.errors import DynamoError
-from dynamo.files.catalog import folders
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.engine.scheduling.resources import Resources
 from mapreduce.terminal import safe_text
 
 Row = tuple[str, str, str, str, str, str]
 """A server's row, with a cell for each of `SERVER_COLUMNS` except "pid"."""
-Infos = Mapping[str, Mapping[str, Any]]
-"""The masters' answers to the call `leader`, by address."""
 SERVER_COLUMNS = ("kind", "name", "address", "pid", "state", "version", "details")
 DASHBOARD = "`mapreduce ui` prints a link"
 NO_LEADER = "not known while no master leads"
 
 
 def print_servers(config: ClusterConfig, as_json: bool) -> None:
-    """Print the state of all servers, then raise `CommandError` if any did not answer."""
-    rows = _with_pids(config, [*_rows(config), *gateway_view.rows(config)])
+    """Print all servers and problems, then raise `CommandError` if a server did not answer."""
+    observation = observe(config)
+    rows = _with_pids(config, [*_rows(config, observation), *observation.gateways])
     value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
     show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
-    if any(server["kind"] == "node" and server["state"] == "up" for server in value):
-        with open_store(config, may_be_down=True) as store:
-            for line in folders.warnings(store):
-                click.echo(f"warning: {safe_text(line)}", err=True)
+    for problem in diagnosis.problems(observation, config):
+        click.echo(f"warning: {safe_text(str(problem))}", err=True)
     if silent := [server for server in value if server["state"] != "up"]:
         names = ", ".join(f"{server['kind']} {server['name']}" for server in silent)
         may_run = all(server["pid"] or server["details"] == NO_LEADER for server in silent)
@@ -48,14 +43,14 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
 
 def silent(config: ClusterConfig) -> list[str]:
     """Return the nodes, masters and workers of cluster.ini that do not answer."""
-    return [f"{kind} {name}" for kind, name, _, state, *_ in _rows(config) if state != "up"]
+    rows = _rows(config, observe(config))
+    return [f"{kind} {name}" for kind, name, _, state, *_ in rows if state != "up"]
 
 
-def _rows(config: ClusterConfig) -> list[Row]:
-    with open_store(config, may_be_down=True) as store:
-        answers = node_view.statuses(store, config)
+def _rows(config: ClusterConfig, observation: Observation) -> list[Row]:
+    answers = observation.nodes or {}
     hosts_up = {config.node(name).host for name in node_view.answered(answers)}
-    return [*_node_rows(config, answers), *_master_and_worker_rows(config, hosts_up)]
+    return [*_node_rows(config, answers), *_master_and_worker_rows(config, observation, hosts_up)]
 
 
 def _with_pids(config: ClusterConfig, rows: list[Row]) -> list[tuple[str, ...]]:
@@ -88,6 +83,8 @@ def _node_details(name: str, statuses: node_view.Statuses) -> str:
     problems = (
         reach_view.node_problem(name, statuses),
         *status.get("incompatible", {}).values(),
+        "read-only" if status.get("read_only") else "",
+        node_view.lack_of_space(status),
         node_view.slow_disk(status),
         node_view.clock_skew(status),
         status.get("starting", ""),
@@ -96,17 +93,14 @@ def _node_details(name: str, statuses: node_view.Statuses) -> str:
     return "; ".join(filter(None, problems))
 
 
-def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) -> list[Row]:
-    if not config.masters:
-        return []
-    masters = open_master(config)
-    leader_infos = masters.leader_infos()
+def _master_and_worker_rows(
+    config: ClusterConfig, observation: Observation, hosts_up: Collection[str]
+) -> list[Row]:
+    leader_infos = observation.masters or {}
     rows = master_rows(config, leader_infos)
-    workers = {}
+    live = observation.workers.live if isinstance(observation.workers, Workers) else ()
+    workers = {worker["name"]: worker for worker in live}
     expected = [worker.name for worker in config.workers]
-    if _has_leader(leader_infos):
-        with contextlib.suppress(DynamoError):
-            workers = {worker["name"]: worker for worker in masters.workers(expected)}
     for worker in config.workers:
         alive = workers.get(worker.name)
         state, version = ("up", alive.get("version", "")) if alive else ("no answer", "")
@@ -121,12 +115,6 @@ def _master_and_worker_rows(config: ClusterConfig, hosts_up: Collection[str]) ->
     return rows
 
 
-def _has_leader(infos: Infos) -> bool:
-    """Return whether a master leads, even if only a standby that forwards to it answered."""
-    answered = {info["master"] for info in infos.values()}
-    return any(info["leads"] or info["leader"] not in ("", *answered) for info in infos.values())
-
-
 def _why_silent(
     config: ClusterConfig, worker: WorkerConfig, infos: Infos, hosts_up: Collection[str]
 ) -> str:
@@ -134,7 +122,7 @@ def _why_silent(
 
     Returns "" if all masters or the worker's host are down, because other rows show that.
     """
-    if not _has_leader(infos):
+    if not has_leader(infos):
         return NO_LEADER if infos else ""
     runs = any(s.label == f"worker-{worker.name}" for s in ClusterProcesses(config).running())
     if not runs and worker.host not in hosts_up:
@@ -142,11 +130,11 @@ def _why_silent(
     return reach_view.worker_problem(config.master_addresses.values(), runs=runs)
 
 
-def _place(worker: dict[str, Any]) -> str:
+def _place(worker: Mapping[str, Any]) -> str:
     return f"next to {worker['node']}" if worker["node"] else f"on {worker['host']}"
 
 
-def _worker_details(worker: dict[str, Any] | None) -> str:
+def _worker_details(worker: Mapping[str, Any] | None) -> str:
     if worker is None:
         return ""
     draining = ", draining" if worker["draining"] else ""
@@ -177,31 +165,11 @@ def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
     rows = []
     for master in config.masters:
         row = master_row(master.name, master.address, infos.get(master.address))
-        problem = _other_release(master.address, infos) or reach_view.master_problem(
+        problem = reach_view.other_release(master.address, infos) or reach_view.master_problem(
             master.name, infos.values()
         )
         rows.append((*row[:-1], f"{row[-1]}; {problem}") if problem else row)
     return rows
-
-
-def _other_release(address: str, infos: Infos) -> str:
-    """Describe a protocol mismatch of a master with this client or its peers, or return ""."""
-    info = infos.get(address, {})
-    if not info:
-        return ""
-    theirs = {name: info.get("protocols", {}).get(name, 0) for name in release.CLIENT_TO_MASTER}
-    version = info.get("version", release.BEFORE_NUMBERS)
-    if reason := release.mismatch("the master", version, theirs, "this client"):
-        return reason
-    for name in release.SERVER_TO_MASTER:
-        for other in infos.values():
-            own, number = (master.get("protocols", {}).get(name) for master in (info, other))
-            if own != number:
-                return (
-                    f"ignores {other['master']}, whose {name} protocol is {number or 'older'}, "
-                    f"not {own}: install the same release on all masters"
-                )
-    return ""
 
 
 def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:

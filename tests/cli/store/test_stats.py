@@ -8,10 +8,13 @@ import pytest
 from click.testing import CliRunner, Result
 
 from dynamo.cli.dynamo import main
+from dynamo.cli.health import node_problems
 from dynamo.cli.store.stats import tables, total_of
 from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig
+from dynamo.net.client import inspect
 from dynamo.net.server.metrics import REQUESTS, durations
+from dynamo.protocol.messages import GetRingReply
 from dynamo.values.histogram import Histogram
 from mapreduce.cluster.launch.loopback import write_config
 
@@ -73,8 +76,15 @@ class FakeStore:
 
 
 @pytest.fixture
-def config(tmp_path: Any) -> ClusterConfig:
-    return write_config(tmp_path, nodes=3, masters=0, workers=0)
+def config(tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> ClusterConfig:
+    config = write_config(tmp_path, nodes=3, masters=0, workers=0)
+    ring = GetRingReply(0, (*MEMBERS, "n1"), 1, config.node_addresses, 3, 2, 2, 1.0)
+    monkeypatch.setattr(inspect, "rings", lambda addresses, cluster: dict.fromkeys(addresses, ring))
+    return config
+
+
+def messages(answers: dict[str, Any]) -> list[str]:
+    return [problem.message for problem in node_problems.problems(answers)]
 
 
 def run(config: ClusterConfig, found: dict[str, Any], *arguments: str) -> Result:
@@ -91,12 +101,13 @@ def healthy_statuses() -> dict[str, Any]:
 # dynamo status -----------------------------------------------------------------------------------
 
 
-def test_status_of_a_healthy_cluster_shows_only_nodes_memory_and_versions(
+def test_status_of_a_healthy_cluster_shows_no_warning(
     config: ClusterConfig,
 ) -> None:
     result = run(config, healthy_statuses(), "status")
     assert result.exit_code == 0, result.output
-    head, *rows, memory, versions = result.stdout.splitlines()
+    head, *rows, memory, versions, tolerance = result.stdout.splitlines()
+    assert tolerance.startswith("any one node")
     assert head.split() == " ".join(node_view.COLUMNS).split()
     assert [row.split()[0] for row in rows] == list(MEMBERS)
     assert memory == "memory, without mapped files: n1 60.0 MiB, n2 60.0 MiB, n3 60.0 MiB"
@@ -111,7 +122,8 @@ def test_status_and_stats_tables_fit_in_100_columns(config: ClusterConfig) -> No
     for command in ("status", "stats"):
         result = run(config, found, command)
         tables_only = [line for line in result.stdout.splitlines() if " keeps " not in line]
-        widths = [len(line.rstrip()) for line in tables_only if not line.startswith("warning")]
+        sentences = ("warning", "when all nodes are up")
+        widths = [len(line.rstrip()) for line in tables_only if not line.startswith(sentences)]
         assert max(widths) <= 100, result.stdout
 
 
@@ -140,19 +152,16 @@ def test_status_warning_names_the_peers_that_see_a_node_as_down() -> None:
         "n1": status("n1", down=("n2",)),
         "n2": "no answer: nothing listens",
     }
-    assert list(node_view.warnings(found))[1:] == ["n1 sees n2 as down for 12.00 s; n3 does not"]
+    assert messages(found) == ["n2: no answer: nothing listens (n1 sees it as down for 12.00 s)"]
     found["n3"] = status("n3", down=("n2",))
-    assert list(node_view.warnings(found)) == [
-        "n2: no answer: nothing listens",
-        "n1 and n3 see n2 as down for 12.00 s",
+    assert messages(found) == [
+        "n2: no answer: nothing listens (n1 and n3 see it as down for 12.00 s)"
     ]
 
 
 def test_status_warns_if_nodes_have_different_ring_epochs() -> None:
     found = {**healthy_statuses(), "n3": status("n3", epoch=2)}
-    assert list(node_view.warnings(found)) == [
-        "the nodes have different ring epochs: n1, n2 epoch 1; n3 epoch 2"
-    ]
+    assert messages(found) == ["the nodes have different ring epochs (n1, n2 epoch 1; n3 epoch 2)"]
 
 
 def test_status_shows_the_age_of_hints_and_why_they_wait(config: ClusterConfig) -> None:
@@ -174,7 +183,7 @@ def test_status_shows_anti_entropy_bootstrap_and_handoff_progress(config: Cluste
         transfer={"stray_partitions": 2, "hints_without_owner": 0},
     )
     lines = run(config, {**healthy_statuses(), "n1": busy}, "status").stdout.splitlines()
-    assert lines[-4:] == [
+    assert lines[-5:-1] == [
         "last full anti-entropy: n1 never",
         "n1 is bootstrapping 1 partition and serves no reads of them yet",
         "n1 last finished anti-entropy with n2 1 min 15 s ago; n2 has not answered for 7.5 s",
@@ -188,7 +197,8 @@ def test_status_json_contains_the_complete_node_reports(config: ClusterConfig) -
     assert result.exit_code == 1
     told = json.loads(result.stdout)
     assert told["nodes"] == found
-    assert told["warnings"] == ["n2: no answer: nothing listens"]
+    [warning] = told["warnings"]
+    assert warning.startswith("n2: no answer: nothing listens; start it with `mapreduce up`")
 
 
 # dynamo stats ------------------------------------------------------------------------------------

@@ -94,7 +94,10 @@ class Cluster:
     def not_known(self) -> Answer[Any]:
         return Answer(None)
 
-    nodes = scoreboard = leaders = ring = load = quota_warnings = not_known
+    nodes = scoreboard = leaders = workers = gateways = ring = load = quota_warnings = not_known
+
+    def unlisted(self, ring: dict[str, Any]) -> Answer[Any]:
+        return Answer({})
 
 
 def shown(cluster: Cluster, path: str, **request: str) -> Reply:

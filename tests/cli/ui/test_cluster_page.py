@@ -1,4 +1,4 @@
-"""The dashboard's cluster page: load charts, ring picture, summary and availability."""
+"""The dashboard's cluster page: load charts, ring picture and summary."""
 
 import pytest
 
@@ -33,19 +33,3 @@ def test_picture_of_a_large_ring_shows_every_member(node_count: int) -> None:
 def test_summary_counts_all_slots_that_a_task_occupies() -> None:
     report = {"workers": [{"running": 1, "slots": 8, "claimed": {"slots": 4}}]}
     assert "4 of 8 slots in use" in cluster_page.summary({"n1": {}}, report)
-
-
-@pytest.mark.parametrize(
-    ("second_node", "expected"),
-    [
-        ({}, True),
-        ("no answer", False),
-        ({"disk": {"space": "full"}}, False),
-        ({"read_only": "n2 is read-only"}, False),
-        ({"anti_entropy": {"unknown": {"0": ["n2"]}}}, False),
-    ],
-)
-def test_availability_needs_a_quorum_of_usable_nodes(second_node, expected: bool) -> None:
-    report = {"preference_lists": [["n1", "n2", "n3"]], "read_quorum": 2, "write_quorum": 2}
-    statuses = {"n1": "no answer", "n2": second_node, "n3": {}}
-    assert cluster_page.is_available(report, statuses) is expected

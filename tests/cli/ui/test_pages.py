@@ -100,6 +100,16 @@ def test_the_cluster_is_shown_before_its_servers_answer(config: ClusterConfig) -
     reply = shown(Cluster(config, None), "/cluster")
     assert reply.status == 200
     assert "Asking the cluster" in reply.text
+    assert "no answer" not in reply.text and "not answer at" not in reply.text
+
+
+def test_cluster_page_lists_the_problems_of_the_masters(config: ClusterConfig) -> None:
+    cluster = Cluster(config, None)
+    cluster.leaders = lambda: Answer({})
+    cluster.workers = lambda: Answer(None, "no master answers")
+    text = shown(cluster, "/cluster").text
+    assert "serve some reads, writes or jobs" in text
+    assert "master m1 does not answer at" in text
 
 
 def test_cluster_page_shows_the_fault_tolerance(config: ClusterConfig) -> None:

@@ -119,7 +119,7 @@ def test_a_quota_warns_then_refuses_writes_until_files_are_deleted(team):
     user.put("/small/a", bytes(900))
     admin.command("folder", "/small", "--quota", "1000")
     warning = "/small has 900 B, 90% of its quota of 1000 B"
-    assert warning in user.json("status")["warnings"]
+    assert any(line.startswith(f"{warning}; ") for line in user.json("status")["warnings"])
     assert warning in user.command("status", main=mapreduce_cli.main)
     user.put("/small/b", bytes(100))
     wait_until(lambda: folders.refusals(user.store, ["/small/c"]), "the next count")

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from dynamo.cli.health import node_problems
 from dynamo.cli.views import node_view
 from dynamo.errors import BatchFailed, OutcomeUnknown, ReadOnly, Unreachable
 from dynamo.fencing import FencedStore
@@ -129,7 +130,8 @@ def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
     patient = SimpleNamespace(status=lambda: client.status(DEADLINE_S))
     with clock_ahead("dynamo.cli.views.node_view", days * 86400):
         found = node_view.statuses(patient, cluster)
-    warned = [line[:2] for line in node_view.warnings(found) if f"its clock is {text}" in line]
+    problems = node_problems.problems(found)
+    warned = [problem.server for problem in problems if f"its clock is {text}" in problem.message]
     assert warned == (["n1", "n2", "n3"] if days else [])
 
 

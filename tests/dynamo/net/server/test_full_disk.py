@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from dynamo.cli.health import node_problems
 from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import DynamoError, QuorumFailed, ReadOnly
@@ -190,14 +191,15 @@ def test_full_node_warns_and_accepts_writes_again_after_deletes(
             assert not can_put(client)
             found = node_view.statuses(client, config)
             assert node_view.table(found, config).rows[0][2] == "full"
-            [warning] = node_view.warnings(found)
-            assert "is full: " in warning and "delete files or keys" in warning
+            [problem] = node_problems.problems(found)
+            assert "is full: " in problem.message and "delete files or keys" in problem.remedy
 
             client.multi_delete(list(acknowledged)[:50])
             wait_until(lambda: can_put(client), "n2 to take writes again")
             wait_until(
                 lambda: (
-                    "nearly full" in "".join(node_view.warnings(node_view.statuses(client, config)))
+                    "disk_nearly_full"
+                    in [p.name for p in node_problems.problems(node_view.statuses(client, config))]
                 ),
                 "the warning that little is free",
             )

@@ -8,7 +8,7 @@ from dynamo.cli.cluster.restart import patience
 from dynamo.cli.cluster.restart.health import Health
 from dynamo.cli.cluster.restart.rolling import RollingRestart
 from dynamo.cli.errors import CommandError
-from dynamo.cli.views import node_view
+from dynamo.cli.health import node_problems
 from dynamo.net.server.node_metrics import METRICS
 from dynamo.protocol.messages import GetTreeRoots, ListSegments
 from dynamo.values.hashtree import SEGMENTS
@@ -119,7 +119,8 @@ def test_a_peer_that_was_never_compared_is_reported_after_an_hour():
 
     def reported():
         status = {**status_of(benches), "disk": {}, "process": {"version": ""}, "down_s": {}}
-        warnings = [line for line in node_view.warnings({"n1": status}) if "compared" in line]
+        problems = node_problems.problems({"n1": status, "n2": "no answer", "n3": "no answer"})
+        warnings = [p.message for p in problems if p.name == "replicas_not_compared"]
         alerts = [peer for peer, age_s in metric.read(status).items() if age_s > 3600]
         return alerts, [line.partition(" for ")[0] for line in warnings]
 

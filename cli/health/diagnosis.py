@@ -1,0 +1,88 @@
+"""Computes the list of a cluster's problems from the answers of its servers."""
+
+from collections.abc import Iterator, Mapping
+
+from dynamo.cli.health import availability, job_problems, node_problems
+from dynamo.cli.health.observation import Observation, member_addresses
+from dynamo.cli.health.problem import START, Problem
+from dynamo.cli.views import node_view
+from dynamo.config import ClusterConfig
+
+
+def problems(observation: Observation, config: ClusterConfig) -> list[Problem]:
+    """Return all problems of the cluster, the outages first."""
+    former_nodes = _former_nodes(observation)
+    unsorted = [
+        *_store_problems(observation, config, former_nodes),
+        *_layout_problems(observation),
+        *job_problems.of_masters(observation, config),
+        *job_problems.of_workers(observation, config, former_nodes),
+        *_gateway_problems(observation),
+    ]
+    for warning in observation.quota_warnings:
+        remedy = "delete files there, or raise the quota with `dynamo folder`"
+        unsorted.append(Problem("folder_quota", warning, remedy))
+    return sorted(unsorted, key=lambda problem: not problem.is_outage)
+
+
+def tolerance(observation: Observation, config: ClusterConfig) -> str:
+    """Say which failures the cluster survives, and under which condition. "" if not known."""
+    if not isinstance(observation.ring, Mapping):
+        return ""
+    sentence: str = observation.ring["tolerance"]
+    nodes = observation.nodes or {}
+    if node_view.unknown_partitions(node_view.answered(nodes)):
+        return f"when no partition is unknown, {sentence}"
+    absent = []
+    if set(node_view.silent(nodes)) - _former_nodes(observation):
+        absent.append("nodes")
+    if observation.masters is not None and len(observation.masters) < len(config.masters):
+        absent.append("masters")
+    return f"when all {' and '.join(absent)} are up, {sentence}" if absent else sentence
+
+
+def _former_nodes(observation: Observation) -> set[str]:
+    """Return the nodes of cluster.ini that are not members, usually because they were removed."""
+    if not isinstance(observation.ring, Mapping):
+        return set()
+    return set(observation.nodes or ()) - member_addresses(observation.ring).keys()
+
+
+def _store_problems(
+    observation: Observation, config: ClusterConfig, former_nodes: set[str]
+) -> Iterator[Problem]:
+    if observation.nodes is None:
+        return
+    answers = {
+        name: answer for name, answer in observation.nodes.items() if name not in former_nodes
+    }
+    ring = observation.ring
+    if isinstance(ring, str):
+        yield availability.without_ring(ring)
+    elif ring is not None:
+        members = member_addresses(ring)
+        unlisted = observation.unlisted or {}
+        answers |= {name: answer for name, answer in unlisted.items() if name in members}
+        # A member that cluster.ini lacks may have an address that only the other members reach,
+        # as behind a tunnel. If they see it as up, their word is taken.
+        statuses = node_view.answered(answers)
+        hidden = {
+            name
+            for name in members.keys() - observation.nodes.keys() - statuses.keys()
+            if statuses and not node_view.seen_as_down_by(name, statuses)
+        }
+        answers = {name: answer for name, answer in answers.items() if name not in hidden}
+        yield from availability.problems(ring, statuses, hidden, config.timeout_s)
+    yield from node_problems.problems(answers)
+
+
+def _layout_problems(observation: Observation) -> Iterator[Problem]:
+    for warning in observation.ring["warnings"] if isinstance(observation.ring, Mapping) else ():
+        yield Problem.from_error("replica_layout", warning, "see `dynamo plan`", server="")
+
+
+def _gateway_problems(observation: Observation) -> Iterator[Problem]:
+    for _, name, address, state, _, details in observation.gateways:
+        if state != "up":
+            message = f"the S3 gateway {name} does not answer at {address} ({details})"
+            yield Problem("gateway_down", message, START, name)

@@ -1,0 +1,45 @@
+"""One problem of a cluster, with its remedy."""
+
+from typing import Any, NamedTuple
+
+START = "start it with `mapreduce up` on its host, or read its log if it runs"
+"""The remedy for a server that does not answer."""
+
+
+class Problem(NamedTuple):
+    """Something that an operator should know about.
+
+    >>> print(Problem("master_down", "m2 does not answer", "start it", server="m2"))
+    m2 does not answer; start it
+    """
+
+    name: str
+    """The kind of problem. Scripts depend on these names, so a name never changes."""
+    message: str
+    remedy: str
+    server: str = ""
+    """The name of the server that has the problem, or "" if it is not a single server."""
+    is_outage: bool = False
+    """Whether some reads, writes or jobs can't be served."""
+
+    @classmethod
+    def from_error(cls, name: str, error: str, default_remedy: str, server: str) -> "Problem":
+        """Create a problem from a server's error message, which is "CAUSE" or "CAUSE; REMEDY"."""
+        cause, _, remedy = error.partition("; ")
+        return cls(name, cause, remedy or default_remedy, server)
+
+    def __str__(self) -> str:
+        return f"{self.message}; {self.remedy}"
+
+    @property
+    def severity(self) -> str:
+        return "outage" if self.is_outage else "attention"
+
+    def as_json(self) -> dict[str, Any]:
+        return {
+            "name": self.name,
+            "severity": self.severity,
+            "server": self.server or None,
+            "message": self.message,
+            "remedy": self.remedy,
+        }
