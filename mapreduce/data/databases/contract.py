@@ -49,8 +49,16 @@ class Database(ABC):
     def streaming_cursor(self) -> Any:
         """Return a new cursor that holds only the rows being fetched. Use it in a savepoint."""
 
+    def query_value(self, value: Any) -> Any:
+        """Convert a value for a query's placeholder, if the driver would misinterpret it."""
+        return value
+
     @abstractmethod
     def exists(self, table: Table) -> bool: ...
+
+    def obstacle(self, table: Table, *, overwrite: bool, append: bool) -> str:
+        """Return why the database would refuse to load an existing table, or "" if unknown."""
+        return ""
 
     @abstractmethod
     def lock(self, table: Table, *, is_shared: bool) -> None:
@@ -67,7 +75,20 @@ class Database(ABC):
     def insert(self, table: Table, columns: Sequence[str], rows: Iterable[Iterable[Any]]) -> None:
         """Insert rows, each with one value for each of `columns`."""
 
-    def column_types(self, table: Table) -> dict[str, Any]:
-        """Return the driver's type code for each column name."""
+    def columns(self, table: Table) -> list[str]:
         description = self.cursor.execute(f"select * from {table} limit 0").description
-        return {column[0]: column[1] for column in description}
+        return [column[0] for column in description]
+
+    def has_rows(self, table: Table) -> bool:
+        return bool(self.cursor.execute(f"select 1 from {table} limit 1").fetchall())
+
+    def delete_rows(self, table: Table) -> list[str]:
+        """Delete a table's rows, unless that cascades to other tables. Return those tables.
+
+        If there are any, the caller must roll back.
+        """
+        others = self.cascades(table) if self.has_rows(table) else []
+        if not others:
+            # Unlike DROP and TRUNCATE, DELETE lets others read the old rows until the commit.
+            self.cursor.execute(f"delete from {table}")
+        return others

@@ -4,6 +4,7 @@ import itertools
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from mapreduce.api.option_values import as_flag
 from mapreduce.data.databases.contract import Database, Table
 from mapreduce.data.formats.tabular import Row
 from mapreduce.errors import JobError
@@ -17,11 +18,12 @@ class Destination:
             raise JobError('`table` must be a name such as "scores" or "reports.scores"')
         if overwrite not in (True, False):
             raise JobError(f"`overwrite` must be True or False, not {overwrite!r}")
+        append = as_flag(append)
         if overwrite and append:
             raise JobError("pass either `overwrite=True` or `append=True`, not both")
         self._database = database
         self._table = Table(*parts) if len(parts) == 2 else Table("", name)
-        self._overwrite = overwrite
+        self._overwrite = bool(overwrite)
         self._append = append
 
     def check(self) -> None:
@@ -32,8 +34,12 @@ class Destination:
                     f"the table {self._table} does not exist: create it first, or check the "
                     "spelling and case of its name"
                 )
-            if not self._append:
-                self._check_old_rows()
+            mode = {"overwrite": self._overwrite, "append": self._append}
+            if reason := self._database.obstacle(self._table, **mode):
+                raise JobError(f"{self._table} can't be loaded: {reason}")
+            if self._overwrite and self._database.has_rows(self._table):
+                self._refuse_cascade(self._database.cascades(self._table))
+            self._check_empty()
 
     def load(self, rows: Iterator[Row]) -> None:
         """Write the rows, and commit."""
@@ -41,26 +47,24 @@ class Destination:
             # Lock before any read. Otherwise two simultaneous overwrites would both keep their
             # rows, and SQLite would fail instead of waiting for another writer.
             self._database.lock(self._table, is_shared=self._append)
-            if not self._append:
-                self._check_old_rows()
+            self._check_empty()
             if self._overwrite:
-                # Unlike DROP and TRUNCATE, DELETE lets others read the old rows until the commit.
-                self._database.cursor.execute(f"delete from {self._table}")
+                self._refuse_cascade(self._database.delete_rows(self._table))
             if (first := next(rows, None)) is not None:
                 fields = list(first)
                 self._check_fields(fields)
                 values = _values_of(itertools.chain([first], rows), fields)
                 self._database.insert(self._table, fields, values)
 
-    def _check_old_rows(self) -> None:
-        if not self._database.cursor.execute(f"select 1 from {self._table} limit 1").fetchall():
-            return
-        if not self._overwrite:
+    def _check_empty(self) -> None:
+        if not (self._append or self._overwrite) and self._database.has_rows(self._table):
             raise JobError(
                 f"the table {self._table} is not empty: pass `append=True` to add to its rows, "
                 "or `overwrite=True` to replace them"
             )
-        if others := self._database.cascades(self._table):
+
+    def _refuse_cascade(self, others: list[str]) -> None:
+        if others:
             raise JobError(
                 f"deleting the rows of {self._table} would cascade to {', '.join(sorted(others))}: "
                 "update the rows through a temporary table, as docs/guides/databases.md shows"
@@ -69,7 +73,7 @@ class Destination:
     def _check_fields(self, fields: list[str]) -> None:
         if not fields:
             raise JobError("the first row has no fields, so there is nothing to write")
-        columns = list(self._database.column_types(self._table))
+        columns = self._database.columns(self._table)
         if unknown := [field for field in fields if field not in columns]:
             raise JobError(
                 f"the rows have the fields {unknown}, but the columns of {self._table} are "

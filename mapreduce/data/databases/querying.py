@@ -1,6 +1,7 @@
 """Reads the result of a query as a stream of dicts."""
 
 import contextlib
+import copy
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -49,5 +50,17 @@ def result_of(database: Database, query: object, values: Parameters) -> Iterator
         if values is None:
             cursor.execute(query)
         else:
-            cursor.execute(query, values)
+            cursor.execute(query, _converted(database, values))
         yield QueryResult(cursor)
+
+
+def _converted(database: Database, values: Any) -> Any:
+    """Return a query's values as the driver needs them. The driver refuses other containers."""
+    if isinstance(values, dict):
+        converted = copy.copy(values)  # a `defaultdict` must keep its default
+        for name, value in values.items():
+            converted[name] = database.query_value(value)
+        return converted
+    if isinstance(values, list | tuple) or hasattr(values, "__array__"):
+        return [database.query_value(value) for value in values]
+    return values

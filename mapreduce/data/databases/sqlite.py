@@ -1,11 +1,13 @@
 """SQLite, through Python's sqlite3 module."""
 
 import contextlib
+import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from mapreduce.data.databases.contract import Database, Table, quoted
 from mapreduce.data.databases.values import built_in, json_of
+from mapreduce.data.formats import tabular
 
 _STORABLE = frozenset([type(None), bool, int, float, str, bytes])
 
@@ -46,6 +48,12 @@ class Sqlite(Database):
             self.cursor.execute("commit")  # in this mode of Python 3.12, `commit()` does nothing
         else:
             self.connection.commit()
+
+    def query_value(self, value: Any) -> Any:
+        # sqlite3 would bind a NumPy scalar as a blob, which is greater than every number.
+        is_scalar = tabular.is_array(value) and not value.shape
+        has_adapter = (type(value), sqlite3.PrepareProtocol) in sqlite3.adapters
+        return _storable(value) if is_scalar and not has_adapter else value
 
     def exists(self, table: Table) -> bool:
         return bool(self._schema_of(table))

@@ -4,6 +4,7 @@ import gc
 import sqlite3
 import tempfile
 
+import numpy
 import pytest
 
 from mapreduce import Dataset
@@ -131,3 +132,11 @@ def test_long_database_reads_and_writes_show_progress(
     dataset.write_database(db, "t", progress=progress, **INLINE)
     printed = capsys.readouterr().err
     assert ("rows read: 1" in printed) == ("rows loaded: 1 of 1" in printed) == is_shown
+
+
+@pytest.mark.parametrize("last", [numpy.int64(1), numpy.float32(1.5), numpy.True_, numpy.array(1)])
+def test_sqlite_compares_a_numpy_query_value_as_a_number(connect_sqlite, last):
+    query = f"select n from ({counting_to(2)}) where n > "
+    for placeholder, values in ("?", [last]), (":last", {"last": last}), ("?", numpy.array([last])):
+        newer = Dataset.from_database(connect_sqlite(), query + placeholder, values)
+        assert newer.collect(**INLINE) == [{"n": 2}]

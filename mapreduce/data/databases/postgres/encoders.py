@@ -1,0 +1,310 @@
+"""Prepares values for COPY, so that a column stores what INSERT would store.
+
+INSERT sends each value with a type, and PostgreSQL casts the value to the column's type. COPY
+sends only text, which the column's type must be able to parse. So each column has an `Encoder`
+that performs the cast. docs/guides/databases.md lists the intended differences from INSERT.
+"""
+
+import math
+import re
+import sys
+from datetime import date, datetime, time, timedelta
+from decimal import ROUND_HALF_UP, Context, Decimal
+from enum import Enum
+from typing import Any
+from uuid import UUID
+
+from psycopg.types.json import Json, Jsonb, JsonbDumper, JsonDumper
+
+from mapreduce.data.databases.postgres.catalog import ColumnType
+from mapreduce.data.databases.postgres.dumpers import Dumpers
+from mapreduce.data.databases.values import built_in, json_of
+from mapreduce.data.formats import tabular
+from mapreduce.errors import JobError
+
+_BUILT_IN = frozenset(
+    [type(None), bool, int, float, str, bytes, Decimal, UUID, date, datetime, time, timedelta]
+)
+"""The common types that psycopg accepts as they are."""
+
+_NUMBER_PARSERS = {700: float, 701: float, 1700: Decimal}
+"""The Python types of `real`, `double precision` and `numeric`, by their OIDs."""
+
+_OFFSET = re.compile(r"(?::\d\d|t\d{4,6})(?:\.\d*)?\s*(?:[ap]m|utc|gmt|\s)*[+-]([\d:]+)", re.I)
+_ENDS_IN_NANOSECONDS = re.compile(r":\d\d\.\d{9}\s*$")
+
+
+class Encoder:
+    """Converts the values of one column. The base class is for types that need no cast."""
+
+    cast_types: frozenset[type] = frozenset()
+    """The built-in types that `cast` may change or refuse."""
+
+    def __init__(self, column: str, column_type: ColumnType, dumpers: Dumpers) -> None:
+        self.column = column
+        self.type = column_type
+        self.dumpers = dumpers
+        default_types = {kind for kind in _BUILT_IN if not dumpers.registered(kind)}
+        self._types_to_cast = default_types & self.cast_types
+        self.unchanged_types = default_types - self.cast_types
+        """The types for which callers can skip `encode`, to save time."""
+
+    def encode(self, value: Any) -> Any:
+        """Return a value from which psycopg's default dumpers write the right text."""
+        if type(value) in self._types_to_cast:  # the most common case
+            return self.cast(value)
+        dumper = self._dumper_for(value)
+        if dumper is None and type(value) not in _BUILT_IN:
+            value = self.simplify(value)
+            dumper = self._dumper_for(value)
+        if dumper is None:
+            return None if value is None else self.cast(value)
+        text = self.dumpers.registered_text(value)
+        if text is not None and self.type.name in _INTEGERS and dumper.oid in _NUMBER_PARSERS:
+            return self.cast(_NUMBER_PARSERS[dumper.oid](text))
+        return text
+
+    def _dumper_for(self, value: Any) -> Any:
+        dumper = self.dumpers.registered(type(value))
+        return dumper if dumper and self.accepts(dumper) else None
+
+    def accepts(self, dumper: Any) -> bool:
+        """Return whether a dumper that the user has registered applies to this column."""
+        return True
+
+    def simplify(self, value: Any) -> Any:
+        """Convert a value of an uncommon type, such as one of NumPy's, to a built-in type."""
+        return built_in(value)
+
+    def cast(self, value: Any) -> Any:
+        """Convert a built-in value other than None to the column's type."""
+        return value
+
+
+def _is_nan(value: Any) -> bool:
+    """Return whether a value is NaN, by which pandas marks a missing value."""
+    if isinstance(value, float):
+        return math.isnan(value)
+    return isinstance(value, Decimal) and value.is_nan()
+
+
+class _Boolean(Encoder):
+    cast_types = frozenset([float, Decimal])
+
+    def cast(self, value: Any) -> Any:
+        return None if _is_nan(value) else value
+
+
+class _Integer(Encoder):
+    """Rounds like PostgreSQL: half of a float to even, and half of a decimal away from zero."""
+
+    cast_types = frozenset([float, Decimal])
+
+    def cast(self, value: Any) -> Any:
+        # A larger float may be an integer that has lost digits, so PostgreSQL is left to refuse it.
+        if isinstance(value, float) and abs(value) < 2**53:
+            return round(value)
+        if _is_nan(value):
+            return None
+        if isinstance(value, Decimal):
+            return f"{value.to_integral_value(ROUND_HALF_UP):f}"
+        return value
+
+
+class _Numeric(Encoder):
+    cast_types = frozenset([float])
+
+    def cast(self, value: Any) -> Any:
+        if not isinstance(value, float) or self.type.modifier < 0:
+            return value
+        # INSERT first rounds to 15 digits, so 1.2649999999999999 becomes 1.27 and not 1.26.
+        # That is skipped if it could change digits that the column is able to store.
+        scale = (self.type.modifier - 4) & 0x7FF
+        return f"{value:.15g}" if abs(value) < 10.0 ** (14 - scale) else value
+
+
+class _Text(Encoder):
+    cast_types = frozenset([bool, float, Decimal, UUID])
+
+    def cast(self, value: Any) -> Any:
+        if _is_nan(value):
+            return None
+        if isinstance(value, bool):
+            return "true" if value else "false"
+        if isinstance(value, float):
+            return _float_text(value)
+        if isinstance(value, Decimal):
+            return f"{value:f}"
+        return str(value) if isinstance(value, UUID) else value  # psycopg would omit the hyphens
+
+
+def _float_text(value: float) -> str:
+    """Spell a float as PostgreSQL does.
+
+    >>> [_float_text(value) for value in (12.0, 0.1, 1.5e15, -math.inf)]
+    ['12', '0.1', '1.5e+15', '-Infinity']
+    """
+    if math.isinf(value):
+        return str(Decimal(value))
+    if 1e15 <= abs(value) < 1e16:  # Python begins to use an exponent one digit later
+        return f"{Decimal(repr(value)).normalize(Context(prec=17)):e}"
+    return repr(value).removesuffix(".0")
+
+
+class _Time(Encoder):
+    """Refuses a time whose zone PostgreSQL would silently drop, or assume."""
+
+    cast_types = frozenset([str, datetime, time, timedelta])
+    _has_warned = False
+
+    def simplify(self, value: Any) -> Any:
+        value = built_in(value)
+        # INSERT drops the nanoseconds of a pandas timestamp, but COPY would round them.
+        is_pandas = isinstance(value, datetime) and hasattr(value, "nanosecond")
+        return value.to_pydatetime(warn=False) if is_pandas else value
+
+    def cast(self, value: Any) -> Any:
+        has_zone = self.type.name.endswith("tz")
+        if isinstance(value, datetime | time):
+            if (value.tzinfo is not None) != has_zone:
+                raise JobError(self._mismatch(value))
+        elif isinstance(value, str):
+            if has_zone:
+                self._warn_if_naive(value)
+            elif (offset := _OFFSET.search(value)) and offset[1].strip("0:"):
+                raise JobError(self._mismatch(value))
+        elif isinstance(value, timedelta) and self.type.name == "time":
+            return (datetime.min + timedelta(0, value.seconds, value.microseconds)).time()
+        return value
+
+    def _warn_if_naive(self, text: str) -> None:
+        # Readers return times with nanoseconds as strings. Other strings may rely on the session's
+        # time zone on purpose.
+        if not self._has_warned and _ENDS_IN_NANOSECONDS.search(text):
+            self._has_warned = True
+            print(
+                f"warning: the column {self.column!r} has a time zone, unlike the value {text}, so "
+                "PostgreSQL assumes the session's zone: add an offset to the values with `map`",
+                file=sys.stderr,
+            )
+
+    def _mismatch(self, value: object) -> str:
+        article = "a" if self.type.name.endswith("tz") else "no"
+        return (
+            f"the column {self.column!r} has {article} time zone, unlike the value {value}: "
+            "convert the values with `map`, or change the column's type"
+        )
+
+
+class _Interval(Encoder):
+    """Gives an interval's days and seconds the same sign, unlike those of a `timedelta`.
+
+    On a day on which the clocks change, "-1 day +23 hours" differs from "-1 hour".
+    """
+
+    cast_types = frozenset([timedelta])
+
+    def cast(self, value: Any) -> Any:
+        if not isinstance(value, timedelta):
+            return value
+        sign = "-" if value.days < 0 else "+"
+        length = abs(value)
+        return f"{sign}{length.days} days {sign}{length.seconds}.{length.microseconds:06} seconds"
+
+
+class _Enum(Encoder):
+    """Writes the value of a Python enum's member, or its name if only the name is a label."""
+
+    def simplify(self, value: Any) -> Any:
+        simple = built_in(value)
+        if isinstance(value, Enum) and str(simple) not in self.type.labels:
+            return value.name
+        return simple
+
+
+class _Composite(Encoder):
+    def simplify(self, value: Any) -> Any:
+        # `built_in` would convert a named tuple to a dict.
+        return built_in(tuple(value) if isinstance(value, tuple) else value)
+
+
+class _Vector(Encoder):
+    """Writes a list to one of the types of the extension pgvector."""
+
+    def cast(self, value: Any) -> Any:
+        if not isinstance(value, list | tuple):
+            return value
+        if self.type.name != "sparsevec":
+            return f"[{','.join(map(str, value))}]"
+        entries = (f"{index}:{number}" for index, number in enumerate(value, 1) if number != 0)
+        return f"{{{','.join(entries)}}}/{len(value)}"
+
+
+class _Json(Encoder):
+    cast_types = _BUILT_IN - {type(None)}
+
+    def accepts(self, dumper: Any) -> bool:
+        # A dumper for another type, such as hstore's for dicts, writes no JSON. psycopg's own JSON
+        # dumpers are often registered for dicts, but they fail on NaN, times and NumPy values.
+        is_for_json = dumper.oid in (0, JsonDumper.oid, JsonbDumper.oid)
+        return is_for_json and dumper not in (JsonDumper, JsonbDumper)
+
+    def cast(self, value: Any) -> Any:
+        if not isinstance(value, Json | Jsonb):
+            return json_of(value)
+        return self.dumpers.default_text(value) if value.dumps else json_of(value.obj) or "null"
+
+
+class _Array(Encoder):
+    cast_types = frozenset([float])
+
+    def __init__(self, column: str, column_type: ColumnType, dumpers: Dumpers) -> None:
+        super().__init__(column, column_type, dumpers)
+        assert column_type.element is not None
+        self._element = encoder_for(column, column_type.element, dumpers)
+        self._has_list_elements = isinstance(self._element, _Json | _Vector | _Array)
+
+    def accepts(self, dumper: Any) -> bool:
+        # For example, pgvector's dumper for NumPy arrays writes no array.
+        return dumper.oid in (0, self.type.oid) or self.dumpers.writes_array(dumper)
+
+    def simplify(self, value: Any) -> Any:
+        # The elements are left to their own encoder, because they may have registered dumpers.
+        return value if isinstance(value, list | tuple) else built_in(value)
+
+    def cast(self, value: Any) -> Any:
+        if not isinstance(value, list | tuple):
+            return None if _is_nan(value) else value
+        types = set(map(type, value))
+        if len(types) == 1 and types <= self._element.unchanged_types:
+            return list(value)
+        return list(map(self._entry, value))
+
+    def _entry(self, value: Any) -> Any:
+        """Return an inner dimension as a list, and an element as text, because types may differ."""
+        is_list = isinstance(value, list) or (tabular.is_array(value) and len(value.shape) > 0)
+        dumper = self.dumpers.registered(type(value))
+        is_element = self._has_list_elements or (dumper and dumper.oid == self._element.type.oid)
+        if is_list and not is_element:
+            return list(map(self._entry, self.simplify(value)))
+        return self.dumpers.default_text(self._element.encode(value))
+
+
+_INTEGERS = ("int2", "int4", "int8")
+_BY_CATEGORY = {"B": _Boolean, "C": _Composite, "E": _Enum, "S": _Text}
+_BY_NAME: dict[str, type[Encoder]] = {
+    **dict.fromkeys(_INTEGERS, _Integer),
+    **dict.fromkeys(["time", "timetz", "timestamp", "timestamptz"], _Time),
+    **dict.fromkeys(["json", "jsonb"], _Json),
+    **dict.fromkeys(["vector", "halfvec", "sparsevec"], _Vector),
+    "interval": _Interval,
+    "numeric": _Numeric,
+}
+
+
+def encoder_for(column: str, column_type: ColumnType, dumpers: Dumpers) -> Encoder:
+    """Return the encoder for a column's type."""
+    if column_type.element is not None:
+        return _Array(column, column_type, dumpers)
+    kind = _BY_CATEGORY.get(column_type.category) or _BY_NAME.get(column_type.name, Encoder)
+    return kind(column, column_type, dumpers)
