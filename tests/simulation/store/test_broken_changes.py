@@ -8,7 +8,7 @@ import pytest
 
 from dynamo.protocol.cluster.gossip import Gossiper
 from dynamo.protocol.cluster.view import View
-from dynamo.protocol.messages import GetReply, ListKeysReply, PutReply
+from dynamo.protocol.messages import Envelope, GetReply, ListKeysReply, PutReply
 from dynamo.protocol.node import Node, Step
 from dynamo.protocol.repair.ownership_handoff import OwnershipHandoff
 from dynamo.protocol.replica.bootstrap import Bootstrap
@@ -83,9 +83,9 @@ class IsNeverReady(Node):
 
 
 class LazyHandoff(OwnershipHandoff):
-    def _refresh(self, now: float) -> None:
-        super()._refresh(now)
+    def _work(self, now: float) -> list[Envelope]:
         self.unowned = {}
+        return []
 
 
 class KeepsUnownedCopies(Node):

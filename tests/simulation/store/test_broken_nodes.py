@@ -278,9 +278,9 @@ class NeverCompares(Node):
 class TrustingReplica(Replica):
     """Ignores checksums."""
 
-    def _load(self, key: str, blind_count: int = 0) -> Copy:
+    def _decoded(self, key: str, read: Callable[[bytes], bytes | None]) -> Copy:
         try:
-            return super()._load(key, blind_count)
+            return super()._decoded(key, read)
         except CorruptData:
             stored = self._staging.get(copy_key(self._view.partition_of(key), key)) or b""
             right = zlib.crc32(stored[4:]).to_bytes(4, "big")
@@ -316,11 +316,12 @@ class ReplacesCorruptCopies(BrokenReplicaNode):
 
 
 class StoresHintsAsCopies(BrokenReplicaNode):
-    """Stores hints for other nodes as if they were its own copies."""
+    """Stores hints for other nodes as if they were its own copies, and keeps them."""
 
     def __init__(self, *arguments: Any, **extra: Any) -> None:
         super().__init__(*arguments, **extra)
         self._handlers[StoreCopies] = lambda envelope, now: self.replica.on_store(envelope)
+        self.replica.on_staged = lambda partition, key: None
 
 
 BROKEN = [

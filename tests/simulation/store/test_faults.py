@@ -36,7 +36,7 @@ def notes(world: World) -> list[str]:
     ("kind", "begins", "ends"),
     [
         ("crashes", "crashes", "starts"),
-        ("restarts", "saves its hash trees", "starts"),
+        ("restarts", "loses its saved hash trees", "starts"),
         ("outages", "crashes", "starts"),
         ("blackouts", "crashes", "starts"),
         ("cuts", "is cut off", "no longer: is cut off"),
