@@ -88,6 +88,10 @@ class KeyFile(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """In the server key: whether servers listen without encryption. See `plain_until`."""
     plain_until: float = 0.0
     """The Unix time until which connections to servers that have no key yet are allowed."""
+    revision: int = 0
+    """In the server key: how often the file has changed. Each step of a rotation is counted."""
+    replaced: tuple[Z85Key, ...] = ()
+    """In the server key: the public keys that the servers used before their rotations."""
     addresses: Addresses | None = None
     """Where to find the cluster. None in the server key, and in files of earlier releases."""
     path: str = ""

@@ -31,6 +31,11 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     revoked_at: float = 0.0
     """When the key was revoked, or 0 while it is valid."""
     revoked_by: str = ""
+    outdated_at: float = 0.0
+    """When a sudden rotation left the user's key file without the servers' key, or 0.
+
+    This is only a note for administrators. Servers accept the key until it is revoked.
+    """
     access_key: str = ""
     """The S3 access key id, if this is a user's second key, with which gateways act for them.
 
@@ -129,6 +134,28 @@ def revoke_access_keys(store: Store, by: str = "") -> list[Person]:
     if revoked:
         update(store, KEY, lambda now: encode(decode(now.values) | _as_revoked(revoked, by)))
     return revoked
+
+
+def mark_outdated(store: Store, added_before: float) -> list[Person]:
+    """Mark the unrevoked key files that were issued before a time as outdated, and return them."""
+
+    def affected(people: Iterable[Person]) -> list[Person]:
+        return [
+            person
+            for person in people
+            if person.added_at < added_before and not (person.revoked_at or person.access_key)
+        ]
+
+    def change(reading: Reading) -> bytes:
+        people = decode(reading.values)
+        for person in affected(people.values()):
+            outdated_at = person.outdated_at or time.time()
+            people[person.public] = msgspec.structs.replace(person, outdated_at=outdated_at)
+        return encode(people)
+
+    if outdated := affected(everyone(store)):
+        update(store, KEY, change)
+    return outdated
 
 
 def _as_revoked(keys: Iterable[Person], by: str) -> People:

@@ -46,6 +46,7 @@ class Shell:
         self.folder = folder
         self._env = {name: v for name, v in os.environ.items() if not name.startswith("DYNAMO_")}
         self._env["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+        self._env["XDG_STATE_HOME"] = str(folder.absolute())  # leave nothing in the home folder
 
     def show(self, command: str, only: str = ".", limit: int | None = None) -> str:
         """Print and run a command, showing the first `limit` output lines that match `only`."""

@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 import sys
+import tempfile
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -84,8 +85,19 @@ def _reset_signals() -> None:
             signal.signal(number, lambda number, frame: None)
 
 
+def _keep_state_out_of_the_home_folder(config: pytest.Config) -> None:
+    """Give `mapreduce up` a temporary state folder.
+
+    A fixture would be too late, because some modules copy the environment when they are imported.
+    """
+    folder = tempfile.TemporaryDirectory(prefix="mapreduce-state-")
+    config.add_cleanup(folder.cleanup)
+    os.environ["XDG_STATE_HOME"] = folder.name
+
+
 def pytest_sessionstart(session: pytest.Session) -> None:
     _reset_signals()
+    _keep_state_out_of_the_home_folder(session.config)
     parents = session.config.stash[PARENTS] = forks.ForkServers()
     session.config.add_cleanup(parents.close)
     if sys.platform == "linux" and not session.config.getoption("spawn"):

@@ -40,6 +40,7 @@ CELLS: show.Cells = {
     "role": lambda person: person.role,
     "buckets": lambda person: ", ".join(person.buckets) or "(all)",
     "added": lambda person: show.minute(person.added_at),
+    "outdated": lambda person: show.minute(person.outdated_at),
     "revoked": lambda person: show.minute(person.revoked_at),
 }
 ACCEPTED_S = 10.0
@@ -211,6 +212,8 @@ def s3(
         show.answer(as_json, settings, [])
     else:
         click.echo("\n".join(f"export {var}={shlex.quote(text)}" for var, text in settings.items()))
+        # Clients would send a token that is left over from other credentials.
+        click.echo("unset AWS_SESSION_TOKEN\nunset AWS_SECURITY_TOKEN")
 
 
 @keys_group.command("list", short_help="List the users' keys.")
@@ -218,6 +221,9 @@ def s3(
 @config_option
 def list_keys(as_json: bool, config: ClusterConfig) -> None:
     """List the keys of users and tools, oldest first, including revoked keys.
+
+    A key is outdated if `mapreduce keys rotate --now` has changed the servers' key since. Its file
+    no longer works, unless it was in use during the rotation: revoke the key, and add a new one.
 
     \b
     Example:
@@ -230,6 +236,7 @@ def list_keys(as_json: bool, config: ClusterConfig) -> None:
         {
             **msgspec.structs.asdict(user),
             "revoked_at": user.revoked_at or None,
+            "outdated_at": user.outdated_at or None,
             "buckets": list(user.buckets) or None,
             "access_key": user.access_key.partition("/")[0],
         }
@@ -310,7 +317,7 @@ def rotate(now: bool, over_ssh: bool, config: ClusterConfig) -> None:
                 "Users who do not connect before then will need a new key file"
             )
             return
-    rotation.finish()
+    rotation.finish(is_sudden=now)
     click.echo("all servers use the new key, and refuse the old one")
 
 
@@ -380,8 +387,11 @@ class Rotation:
         keyfiles.write(self._next, new)
         self._let_accept(old, new)
 
-    def finish(self) -> None:
-        """Switch all servers to the new key, then make them refuse the old key."""
+    def finish(self, *, is_sudden: bool) -> None:
+        """Switch all servers to the new key, then make them refuse the old key.
+
+        `is_sudden` says that users had no time to learn the new key.
+        """
         old = keyfiles.read(self._file)
         new = keyfiles.read(self._next)
         if old.public != new.public:
@@ -390,7 +400,19 @@ class Rotation:
         self._wait(replace(new, servers=(new.public,)), "use the new key")
         self._store(new)
         self._revoke_access_keys()
+        if is_sudden:
+            self._mark_outdated_keys()
         self._next.unlink()
+
+    def _mark_outdated_keys(self) -> None:
+        """Mark the users' key files that were written before the new key was announced."""
+        with Client(self._config.node_addresses.values(), key=self._file) as store:
+            outdated = users.mark_outdated(store, added_before=self._next.stat().st_mtime)
+        if names := ", ".join(sorted(user.name for user in outdated)):
+            click.echo(
+                f"{names}: key files outdated; for each, run `mapreduce keys revoke NAME` and "
+                "`mapreduce keys add NAME`"
+            )
 
     def _revoke_access_keys(self) -> None:
         """Revoke all S3 credentials, since anyone with the old server key can derive them."""
@@ -426,7 +448,7 @@ class Rotation:
             )
 
     def _store(self, key: KeyFile) -> None:
-        keyfiles.replace(self._file, key)
+        keyfiles.replace(self._file, cluster_keys.next_revision(keyfiles.read(self._file), key))
         if self._over_ssh:
             remote_hosts.copy_key(self._config, click.echo)
 

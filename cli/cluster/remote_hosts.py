@@ -1,8 +1,9 @@
 """`mapreduce up --ssh` and `down --ssh`: start and stop the servers of all hosts from one.
 
-They check cluster.ini and run `mapreduce up --host NAME` on all hosts in parallel. If one host
-fails, the servers that were started on the others are stopped again. A host that loses its
-connection stops its new servers on its own.
+They prepare the hosts (`host_files`) and run `mapreduce up --host NAME` on all hosts in parallel.
+Hosts that ssh can't reach are skipped. If a host fails in another way, the servers that were
+started on the others are stopped again. A host that loses its connection stops its new servers on
+its own.
 """
 
 import re
@@ -10,124 +11,90 @@ import shlex
 import time
 from collections.abc import Callable, Collection, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
-from pathlib import Path
 
-from dynamo import release
-from dynamo.cli import version
 from dynamo.cli.cluster import ssh
-from dynamo.cli.cluster.ssh import CommandResult
+from dynamo.cli.cluster.host_files import HostFiles
+from dynamo.cli.cluster.ssh import CommandResult, HostUnreachable
 from dynamo.cli.errors import CommandError
 from dynamo.cli.views import servers_view
 from dynamo.config import ClusterConfig, HostConfig
-from dynamo.config.sections import read_sections
-from dynamo.keyfiles import SERVER_KEY
 from dynamo.system import shutdown
 from mapreduce.cluster.launch.cluster_processes import START_S, Say
 from mapreduce.cluster.launch.start_deadline import StartDeadline
 
-NOT_FOUND = (126, 127)
 STOP_TRIES = 5
 """How often to try `down` on a host, since a disconnected `up` takes a moment to exit."""
 
-# Shell fragments that prepare a host. Exit status 91 means that the folder is unusable.
-ENTER = "mkdir -p {folder} && cd {folder} || exit 91\n"
-PLACE = """
-cat > {file}.new.$$ || exit 91
-if [ ! -e {file} ]; then mv {file}.new.$$ {file} && echo copied
-elif cmp -s {file}.new.$$ {file}; then rm {file}.new.$$; echo same
-elif [ {copy} = yes ]; then mv {file}.new.$$ {file} && echo replaced
-else rm {file}.new.$$; echo differs
-fi
-"""
 
+def up(config: ClusterConfig, say: Say, *, copy: bool, replace_key: bool) -> None:
+    """Start the servers of all hosts that ssh can reach, then raise if any host was skipped.
 
-def up(config: ClusterConfig, copy: bool, say: Say) -> None:
-    """Start the servers of all hosts.
-
-    A host's cluster.ini or server key that differs from ours is replaced if `copy` is true,
-    and is an error otherwise.
+    See `HostFiles.prepare` for `copy` and `replace_key`.
     """
-    on_hosts(config.hosts, lambda host: prepare(config, host, copy, say))
+    skipped: dict[str, str] = {}
     started: dict[str, list[str]] = {host.name: [] for host in config.hosts}
+
+    def on_reachable_hosts(work: Callable[[HostConfig], None]) -> None:
+        def work_or_skip(host: HostConfig) -> None:
+            try:
+                if host.name not in skipped:
+                    work(host)
+            except HostUnreachable as error:
+                skipped[host.name] = error.message
+
+        on_hosts(config.hosts, work_or_skip)
+
     try:
-        on_hosts(config.hosts, lambda host: _start(config, host, started[host.name], say))
-    except BaseException:
+        on_reachable_hosts(
+            lambda host: HostFiles(config, host, say).prepare(copy=copy, replace_key=replace_key)
+        )
+        on_reachable_hosts(lambda host: _start(config, host, started[host.name], say))
+    except BaseException as error:
         with shutdown.held_back():
             _stop_again(config, started, say)
+        if isinstance(error, CommandError):
+            raise CommandError("\n".join([*sorted(skipped.values()), error.message])) from error
         raise
+    if skipped:
+        # Don't wait for answers, because the started servers may depend on the skipped ones.
+        raise CommandError(_skipped_message(config, skipped))
     _wait_for_all(config, say)
 
 
-def down(config: ClusterConfig, say: Say) -> None:
-    """Stop the servers on all reachable hosts, then raise if any host failed."""
-    on_hosts(
-        config.hosts, lambda host: _checked(host, "down", command(config, host, "down", say=say))
-    )
-
-
-def prepare(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
-    """Check that a host's release is compatible, and give it our cluster.ini and server key."""
-    enter = ENTER.format(folder=ssh.shell_path(host.folder))
-    script = f"{enter}{_mapreduce(host)} --version || exit $?{_place(config.path, copy)}"
-    ended = ssh.run(host, script, config.path.read_bytes())
-    if ended.status == 91:
-        raise _unusable(host, host.folder, ended)
-    if ended.status or len(ended.lines) < 2:
-        what = "not found" if ended.status in NOT_FOUND else f"exit status {ended.status}"
-        message = _last_error(ended)
-        raise CommandError(
-            f"host {host.name}: `{_mapreduce(host)} --version` there: {what}: {message}; install "
-            f"this package there; if ssh does not find its `mapreduce`, add python = PATH to "
-            f"[host {host.name}]"
+def _skipped_message(config: ClusterConfig, reasons: Mapping[str, str]) -> str:
+    names = [host.name for host in config.hosts if host.name in reasons]
+    lines = [reasons[name] for name in names]
+    if len(names) < len(config.hosts):
+        lines.append(
+            f"skipped {', '.join(names)}; the servers of the other hosts are running. Run this "
+            "command again when ssh reaches all hosts"
         )
-    there, numbers = version.parse(ended.lines)
-    if reason := release.mismatch(f"host {host.name}", there, numbers, "this host"):
-        raise CommandError(reason)
-    _report_placed(host, config.path, f"{host.folder}/{config.path.name}", ended.lines[-1], say)
-    if config.keys is not None:
-        _place_key(config, host, copy, say)
+    return "\n".join(lines)
+
+
+def down(config: ClusterConfig, say: Say, only: Mapping[str, list[str]] | None = None) -> set[str]:
+    """Stop the servers on all reachable hosts, then raise if any host failed.
+
+    `only` limits this to some hosts, and to the servers that it names for each host. Returns the
+    names and labels of the servers that were stopped.
+    """
+    stopped: set[str] = set()
+
+    def note(line: str) -> None:
+        if match := re.match(r"(\w+) (\S+) stopped", line):
+            stopped.update([match[2], f"{match[1]}-{match[2]}"])
+
+    def stop(host: HostConfig) -> None:
+        if only is None or only.get(host.name):
+            names = ["--", *only[host.name]] if only else []
+            _checked(host, "down", command(config, host, "down", *names, say=say, note=note))
+
+    on_hosts(config.hosts, stop)
+    return stopped
 
 
 def copy_key(config: ClusterConfig, say: Say) -> None:
-    on_hosts(config.hosts, lambda host: _place_key(config, host, True, say))
-
-
-def _place_key(config: ClusterConfig, host: HostConfig, copy: bool, say: Say) -> None:
-    assert config.keys is not None
-    enter = ENTER.format(folder=ssh.shell_path(host.folder))
-    path = config.keys / SERVER_KEY
-    folder = read_sections(config.path)["cluster"][0].get("keys")
-    script = f"{enter}umask 077\n{ENTER.format(folder=ssh.shell_path(folder))}{_place(path, copy)}"
-    ended = ssh.run(host, script, path.read_bytes())
-    if ended.status or not ended.lines:
-        raise _unusable(host, folder, ended)
-    _report_placed(host, path, f"{folder}/{path.name}", ended.lines[0], say)
-
-
-def _place(path: Path, copy: bool) -> str:
-    """Return a shell script that saves its stdin under the file name of `path`."""
-    return PLACE.format(file=shlex.quote(path.name), copy="yes" if copy else "no")
-
-
-def _unusable(host: HostConfig, folder: str, ended: CommandResult) -> CommandError:
-    return CommandError(
-        f"host {host.name}: the folder {folder} can't be used: {_last_error(ended)}"
-    )
-
-
-def _last_error(ended: CommandResult) -> str:
-    return " ".join(ended.errors[-1:]) or "no error message"
-
-
-def _report_placed(host: HostConfig, here: Path, there: str, result: str, say: Say) -> None:
-    """Report what `PLACE` printed; raise if the host has a different file."""
-    if result == "differs":
-        raise CommandError(
-            f"host {host.name}: {there} differs from {here} here; make them equal, or replace it "
-            "with `mapreduce up --ssh --copy`"
-        )
-    if result != "same":
-        say(f"{host.name}: {here.name} {result}")
+    on_hosts(config.hosts, lambda host: HostFiles(config, host, say).update_key())
 
 
 def _start(config: ClusterConfig, host: HostConfig, started: list[str], say: Say) -> None:
@@ -179,10 +146,11 @@ def command(
     note: Callable[[str], None] = lambda line: None,
 ) -> CommandResult:
     """Run `mapreduce VERB --host NAME` on a host, and print its output."""
-    words = [verb, "--host", host.name, *arguments, "--config", config.path.name]
+    words = [verb, "--host", host.name, "--config", config.path.name, *arguments]
     if verb == "up":
         words.append("--with-caller")
-    script = f"cd {ssh.shell_path(host.folder)} && exec {_mapreduce(host)} {shlex.join(words)}"
+    mapreduce = ssh.mapreduce_on(host)
+    script = f"cd {ssh.shell_path(host.folder)} && exec {mapreduce} {shlex.join(words)}"
 
     def echo(line: str) -> None:
         note(line)
@@ -197,10 +165,6 @@ def _checked(host: HostConfig, verb: str, ended: CommandResult) -> None:
         raise CommandError(
             f"host {host.name}: `mapreduce {verb}`, exit status {ended.status}: {message}"
         )
-
-
-def _mapreduce(host: HostConfig) -> str:
-    return f"{ssh.shell_path(host.python)} -P -m mapreduce" if host.python else "mapreduce"
 
 
 def on_hosts(hosts: Collection[HostConfig], work: Callable[[HostConfig], None]) -> None:

@@ -31,6 +31,10 @@ BEGINNING = "--- mapreduce begins here ---"
 OnLine = Callable[[str], None]
 
 
+class HostUnreachable(CommandError):
+    """ssh could not connect or log in, so nothing has run on the host."""
+
+
 class CommandResult(NamedTuple):
     """Exit status and output of a command that has ended."""
 
@@ -47,7 +51,8 @@ def run(
     If `stdin` is None, the script's input stays open until the script or ssh ends, so that
     the script can notice when its caller is gone.
 
-    `on_line` is called with each line of output. Raises `CommandError` if ssh can't connect.
+    `on_line` is called with each line of output. Raises `HostUnreachable` if ssh can't connect,
+    and `CommandError` if it loses the connection.
     """
     begin = f"for to in 1 2; do printf '\\n{BEGINNING}\\n' >&$to; done"
     command = ["ssh", *host.ssh_options, *OPTIONS, "--", host.ssh]
@@ -57,10 +62,19 @@ def run(
             ended = _communicate(process, stdin, on_line)
     except FileNotFoundError:
         raise CommandError("the command ssh was not found; install the OpenSSH client") from None
-    if ended.status == UNREACHABLE:
-        why = ended.errors[-1] if ended.errors else "no error message"
-        raise CommandError(f"host {host.name}: ssh can't connect to {host.ssh}: {why}")
-    return ended
+    if ended.status != UNREACHABLE:
+        return CommandResult(
+            ended.status, _script_output(ended.lines), _script_output(ended.errors)
+        )
+    why = " ".join(_script_output(ended.errors)[-1:]) or "no error message"
+    if BEGINNING in ended.lines:
+        raise CommandError(f"host {host.name}: ssh lost the connection to {host.ssh}: {why}")
+    raise HostUnreachable(f"host {host.name}: ssh can't connect to {host.ssh}: {why}")
+
+
+def mapreduce_on(host: HostConfig) -> str:
+    """Return the shell words that run `mapreduce` on a host."""
+    return f"{shell_path(host.python)} -P -m mapreduce" if host.python else "mapreduce"
 
 
 def for_any_shell(script: str) -> str:
@@ -121,7 +135,7 @@ def _communicate(
 
     _read(process.stdout, take)
     reading.join()
-    return CommandResult(process.wait(), _script_output(lines), _script_output(errors))
+    return CommandResult(process.wait(), lines, errors)
 
 
 def _script_output(lines: list[str]) -> list[str]:

@@ -5,14 +5,17 @@ import time
 from pathlib import Path
 
 import click
+import msgspec
 
 from dynamo import addresses, keyfiles
 from dynamo.cli.cluster import init as init_command
-from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.cluster import known_folders, remote_hosts, survey
 from dynamo.cli.options import config_file_option, open_master, ssh_option, use_key
 from dynamo.cli.ui import command as ui_command
+from dynamo.cli.ui import identity
 from dynamo.config import ENVIRONMENT, ClusterConfig, load
 from dynamo.errors import DynamoError, RequestError
+from dynamo.system import lookup
 from mapreduce.cluster.launch import cluster_keys, worker_counts
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
 
@@ -31,10 +34,16 @@ POLL_S = 0.2
 @click.option(
     "--copy",
     is_flag=True,
-    help="With --ssh: overwrite the hosts' cluster.ini and key if they differ from those here.",
+    help="With --ssh: overwrite a host's cluster.ini if it differs, and its key if it is older.",
+)
+@click.option(
+    "--replace-key",
+    is_flag=True,
+    help="With --ssh: also overwrite a host's key if the files don't show which key is newer.",
 )
 @click.option("--init", is_flag=True, help="Write a cluster.ini for this machine if there is none.")
 @click.option("--with-caller", is_flag=True, hidden=True, help="Stop when stdin ends.")
+@click.option("--survey", "surveyed", hidden=True, help="See `survey.survey_here`.")
 # This is like `config_option`, but the file may be missing.
 @click.option("--config", "path", type=click.Path(path_type=Path), metavar="FILE",
               default="cluster.ini", show_default=True, envvar=ENVIRONMENT, show_envvar=True,
@@ -44,8 +53,10 @@ def up(
     workers: int | None,
     over_ssh: bool,
     copy: bool,
+    replace_key: bool,
     init: bool,
     with_caller: bool,
+    surveyed: str | None,
     path: Path,
 ) -> None:
     """Start the store nodes, masters and workers of cluster.ini in the background.
@@ -61,7 +72,8 @@ def up(
 
     If cluster.ini has servers on several hosts, run --host NAME on each host, or --ssh once from
     any of them: it copies cluster.ini and the servers' key to hosts that have none, and runs
-    `mapreduce up --host NAME` on each. If one host fails, the servers started on the others are
+    `mapreduce up --host NAME` on each. Hosts that ssh can't reach are skipped, and the command then
+    fails with their names. If a host fails in another way, the servers started on the others are
     stopped again.
 
     \b
@@ -72,6 +84,11 @@ def up(
       mapreduce up --host 10.0.0.5
       mapreduce up --ssh
     """
+    if host and surveyed:
+        click.echo(msgspec.json.encode(survey.survey_here(load(path), host, surveyed)))
+        return
+    if replace_key and not over_ssh:
+        raise RequestError("--replace-key needs --ssh")
     if host is None and not over_ssh:
         init_command.write_if_missing(path, init)
     config = worker_counts.applied(load(path))
@@ -82,19 +99,41 @@ def up(
     if not with_caller:  # the calling `up --ssh` has already warned
         _warn_of_open_servers(config)
     if over_ssh:
-        _refuse_beside_ssh(host, workers, init or None)
-        remote_hosts.up(config, copy, click.echo)
+        if host is not None or workers is not None or init:
+            raise RequestError(
+                "--ssh starts the servers of all hosts; don't combine it with --host, --workers "
+                "or --init"
+            )
+        identity.warn_before_ssh(config, _warn)
+        remote_hosts.up(config, click.echo, copy=copy, replace_key=replace_key)
         return
     here = this_host(config, host, "up")
+    warn = click.echo if with_caller else _warn  # the calling `up --ssh` shows only stdout
+    with identity.watched(config, warn):
+        if workers is None:
+            ClusterProcesses(config, 0 if with_caller else None).up(click.echo, here)
+        else:
+            _up_with_workers(config, here, workers)
+    try:
+        known_folders.remember(config, here)
+    except OSError as error:
+        warn(
+            f"warning: this host can't remember the cluster's folder for `up --ssh`: {error}; "
+            "XDG_STATE_HOME can name another place"
+        )
     if workers is None:
-        ClusterProcesses(config, 0 if with_caller else None).up(click.echo, here)
-        if config.ui and (link := ui_command.running_link(config, config.ui)):
-            click.echo(f"the dashboard is at {link}")
-        return
-    with worker_counts.chosen(config, here, workers) as counted:
+        ui_command.announce(config, warn)
+
+
+def _up_with_workers(config: ClusterConfig, host: str, count: int) -> None:
+    with worker_counts.chosen(config, host, count) as counted:
         processes = ClusterProcesses(counted)
-        processes.up(click.echo, here)
-    processes.retire(click.echo, here, lambda names: _drain(config, names))
+        processes.up(click.echo, host)
+    processes.retire(click.echo, host, lambda names: _drain(config, names))
+
+
+def _warn(line: str) -> None:
+    click.echo(line, err=True)
 
 
 @click.command()
@@ -106,8 +145,8 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
     """Stop the servers that `mapreduce up` started on this machine, or only SERVER. Data is kept.
 
     SERVER is a name in cluster.ini, such as n1. If two servers have that name, add the kind:
-    node-n1, master-m1, worker-w1. An unknown name is only a warning. `mapreduce up` starts all
-    stopped servers again.
+    node-n1, master-m1, worker-w1. An unknown name is only a warning, and so is a server of another
+    host, which needs --ssh. `mapreduce up` starts all stopped servers again.
 
     \b
     Examples:
@@ -115,32 +154,84 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
       mapreduce down n2 worker-w2
       mapreduce down --host 10.0.0.5
       mapreduce down --ssh
+      mapreduce down --ssh n2
     """
     if over_ssh:
-        _refuse_beside_ssh(host, *labels)
-        remote_hosts.down(config, click.echo)
+        if host is not None:
+            raise RequestError("--ssh finds the servers' hosts; don't combine it with --host")
+        if labels:
+            _down_over_ssh(config, labels)
+        else:
+            remote_hosts.down(config, click.echo)
         return
     if host is not None:
         config.host(host)
     processes = ClusterProcesses(config)
     known = list(dict.fromkeys([*servers(config), *processes.running()]))
-    processes.down(click.echo, host, [_label(name, known) for name in labels])
+    only = []
+    for name in labels:
+        matches = _matching(name, known)
+        if len(matches) != 1:
+            _warn_of_ignored(name, known)
+        elif _runs_elsewhere(config, processes, matches[0], host):
+            _warn(
+                f"warning: {matches[0]} is not stopped, because it belongs to another host, "
+                f"{matches[0].host}; stop it there, or with `mapreduce down --ssh {name}`"
+            )
+        only.append(matches[0].label if len(matches) == 1 else name)
+    processes.down(click.echo, host, only)
     if not labels:
         worker_counts.forget(config, host)
 
 
-def _label(name: str, known: list[Server]) -> str:
-    """Resolve a name like "n1" to "node-n1". If that fails, warn and return it unchanged."""
-    labels = [server.label for server in known]
-    matches = [name] if name in labels else [s.label for s in known if s.name == name]
-    if len(matches) == 1:
-        return matches[0]
-    problem = "several servers are" if matches else "no server is"
-    choices = ", ".join(matches or [server.name for server in known])
-    click.echo(
-        f"warning: {problem} called {name!r}, so it is ignored; choose from {choices}", err=True
-    )
-    return name
+def _down_over_ssh(config: ClusterConfig, names: tuple[str, ...]) -> None:
+    """Stop the named servers, each on its own host."""
+    known = servers(config)
+    only: dict[str, list[str]] = {host.name: [] for host in config.hosts}
+    unknown = []
+    for name in names:
+        match _matching(name, known):
+            case [server]:
+                only[server.host].append(server.label)
+            case []:  # ask all hosts, because only a host knows its workers from `up --workers`
+                unknown.append(name)
+            case _:
+                _warn_of_ignored(name, known)
+    stopped = remote_hosts.down(config, click.echo, {h: [*only[h], *unknown] for h in only})
+    for name in unknown:
+        if name not in stopped:
+            _warn_of_ignored(name, known)
+
+
+def _matching(name: str, known: list[Server]) -> list[Server]:
+    """Return the server with a label like "node-n1", or else all servers with a name like "n1"."""
+    labelled = [server for server in known if server.label == name]
+    return labelled[:1] or [server for server in known if server.name == name]
+
+
+def _warn_of_ignored(name: str, known: list[Server]) -> None:
+    labels = [server.label for server in _matching(name, known)]
+    problem = "several servers are" if labels else "no server is"
+    choices = ", ".join(labels or [server.name for server in known])
+    _warn(f"warning: {problem} called {name!r}, so it is ignored; choose from {choices}")
+
+
+def _runs_elsewhere(
+    config: ClusterConfig, processes: ClusterProcesses, server: Server, host: str | None
+) -> bool:
+    """Return whether a server is out of reach of `down`, or of `down --host` with `host`."""
+    if host is not None:
+        return server.host not in (host, "")
+    if processes.process(server):
+        return False
+    try:
+        _check_is_here(config, server.host)
+    except RequestError:
+        return True
+    # The addresses prove nothing if the host has only workers, or listens on 0.0.0.0. A server
+    # that belongs here has usually left a log.
+    is_local = [entry.folder for entry in config.hosts] == [str(config.path.parent.resolve())]
+    return not is_local and not lookup.exists(processes.log(server))
 
 
 def _warn_of_open_servers(config: ClusterConfig) -> None:
@@ -151,13 +242,6 @@ def _warn_of_open_servers(config: ClusterConfig) -> None:
             "warning: everyone who reaches these servers can read and change all data, and run "
             "programs; `mapreduce keys init` protects them",
             err=True,
-        )
-
-
-def _refuse_beside_ssh(*others: object) -> None:
-    if any(other is not None for other in others):
-        raise RequestError(
-            "--ssh starts or stops all servers of all hosts; don't combine it with other options"
         )
 
 

@@ -310,6 +310,7 @@ CLUSTER_KEYS = (
         "yes: servers may listen on addresses that other machines reach, without keys",
     ),
     Key("ui", address, None, "host:port of the dashboard that `mapreduce up` starts"),
+    Key("ui_key", file, None, "the dashboard's key file, relative to this file"),
     Key("ui_url", public_url, None, "URL at which browsers reach the dashboard through a proxy"),
     Key("data", folder, "var", "folder for data, logs and process ids, relative to this file"),
 )

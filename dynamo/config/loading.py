@@ -100,7 +100,8 @@ def _cluster_values(section: Section, node_count: int) -> dict[str, Any]:
     values["data"] = _path(section.path, values["data"])
     values["given"] = frozenset(row.name for row in CLUSTER_KEYS if section.has(row.name))
     values["engine"] = values["engine"] or ""
-    values["keys"] = values["keys"] and _path(section.path, values["keys"])
+    for name in ("keys", "ui_key"):
+        values[name] = values[name] and _path(section.path, values[name])
     return values
 
 

@@ -187,6 +187,8 @@ class ClusterConfig:
     gateways: tuple[GatewayConfig, ...] = ()
     latency_target_ms: float = 100.0
     """The 99th percentile latency for applications that bulk work is throttled to keep; 0: off."""
+    ui_key: Path | None = None
+    """The dashboard's key file, or None for the key of the command that starts the dashboard."""
 
     def node(self, name: str) -> NodeConfig:
         """Return the store node `name`, or raise `ConfigError`."""

@@ -16,7 +16,8 @@ from click.testing import CliRunner
 import dynamo
 import mapreduce
 from dynamo import release
-from dynamo.cli.cluster import remote_hosts, ssh
+from dynamo.cli.cluster import ssh
+from dynamo.cli.cluster.host_files import HostFiles
 from dynamo.cli.errors import CommandError
 from dynamo.cli.mapreduce import main
 from dynamo.cli.views import servers_view
@@ -174,14 +175,14 @@ def test_up_over_ssh_compares_protocol_numbers_instead_of_versions(
     protocol, tmp_path, pose_as_newer_release, monkeypatch
 ):
     printed = CliRunner().invoke(main, ["--version"]).stdout.splitlines()
-    monkeypatch.setattr(ssh, "run", lambda *_: ssh.CommandResult(0, [*printed, "same"], []))
+    monkeypatch.setattr(ssh, "run", lambda *_: ssh.CommandResult(0, ["same", *printed], []))
     config = write_config(tmp_path, nodes=1, workers=0)
     pose_as_newer_release(*filter(None, [protocol]))
     if protocol:
         with pytest.raises(CommandError, match=f"the {protocol} protocol is {NUMBERS[protocol]} "):
-            remote_hosts.prepare(config, config.hosts[0], False, print)
+            HostFiles(config, config.hosts[0], print).prepare()
     else:
-        remote_hosts.prepare(config, config.hosts[0], False, print)
+        HostFiles(config, config.hosts[0], print).prepare()
 
 
 def test_package_version_is_defined_in_one_place():

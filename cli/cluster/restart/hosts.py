@@ -12,9 +12,11 @@ import msgspec
 
 from dynamo import release
 from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.cluster.host_files import HostFiles
 from dynamo.cli.cluster.restart import packages
 from dynamo.cli.cluster.ssh import CommandResult
 from dynamo.cli.errors import CommandError
+from dynamo.cli.ui import identity
 from dynamo.config import ClusterConfig
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, Server, servers
 
@@ -42,7 +44,9 @@ def inventory_here(config: ClusterConfig, host: str) -> Inventory:
 def restart_here(config: ClusterConfig, host: str, labels: Collection[str]) -> list[str]:
     """Stop and start the servers with these labels. Returns the lines to print."""
     lines: list[str] = []
-    ClusterProcesses(config).restart(lines.append, host, labels)
+    processes = ClusterProcesses(config, dashboard_key=identity.key_to_keep(config))
+    with identity.watched(config, lines.append):
+        processes.restart(lines.append, host, labels)
     return lines
 
 
@@ -62,7 +66,7 @@ class Host:
     def check_files(self) -> None:
         """Raise unless the host has the same cluster.ini and key as this machine."""
         if self._over_ssh:
-            remote_hosts.prepare(self._config, self._host, copy=False, say=lambda line: None)
+            HostFiles(self._config, self._host, say=lambda line: None).prepare()
 
     def restart(self, some: Collection[Server]) -> list[str]:
         return self._run(*(f"--only={server.label}" for server in some))

@@ -1,6 +1,7 @@
 """Creates a cluster's key folder with `server.key`, and the cluster.ini setting that names it.
 
 `server.key` grants full access, so only its owner may read it, and git is told to ignore it.
+The file counts its own changes, so that an outdated copy can be recognized.
 """
 
 import codecs
@@ -9,12 +10,14 @@ import shutil
 import time
 from pathlib import Path
 
+import msgspec
 from msgspec.structs import replace
 
 from dynamo import keyfiles
 from dynamo.config import ClusterConfig
 from dynamo.config.sections import read_sections
-from dynamo.errors import ConfigError
+from dynamo.errors import UNDECODABLE, ConfigError
+from dynamo.keyfiles import KeyFile
 from dynamo.system import atomic, lookup
 
 FOLDER = "keys"
@@ -56,6 +59,40 @@ def check(config: ClusterConfig) -> None:
             "a new one with `mapreduce keys init`"
         )
     keyfiles.read(path)
+
+
+def decode(data: bytes) -> KeyFile | None:
+    """Return the key in a file's contents, or None if the file is not a key file."""
+    try:
+        return msgspec.json.decode(data, type=KeyFile)
+    except UNDECODABLE:
+        return None
+
+
+def next_revision(current: KeyFile, new: KeyFile) -> KeyFile:
+    """Return `new` with the history that makes it the successor of the server key `current`.
+
+    If nothing changes, as when an interrupted step is repeated, no revision is counted.
+    """
+    new = replace(new, revision=current.revision, replaced=current.replaced, path=current.path)
+    if new == current:
+        return current
+    retired = () if new.public == current.public else (current.public,)
+    return replace(new, revision=current.revision + 1, replaced=(*current.replaced, *retired))
+
+
+def lineage(key: KeyFile) -> set[str]:
+    """Return all public keys that the servers of `key` accept, or have used before."""
+    return {*key.servers, *key.replaced}
+
+
+def is_newer(key: KeyFile, other: KeyFile) -> bool:
+    """Return whether the server key `key` is known to be a later revision of `other`.
+
+    A higher count is not enough, because `other` may belong to another cluster, or may have been
+    rotated by 0.7.0, which drops the count.
+    """
+    return key.revision > other.revision and lineage(key) >= lineage(other)
 
 
 def add_setting(path: Path) -> None:

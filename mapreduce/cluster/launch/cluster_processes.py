@@ -93,11 +93,15 @@ def _dashboard(config: ClusterConfig, address: str) -> Server:
 class ClusterProcesses:
     """Starts, finds and stops the server processes of one cluster.ini on this machine."""
 
-    def __init__(self, config: ClusterConfig, caller: int | None = None) -> None:
+    def __init__(
+        self, config: ClusterConfig, caller: int | None = None, dashboard_key: str = ""
+    ) -> None:
         """Manage the servers of `config`.
 
         `caller` is the descriptor of a pipe from the calling process. `up` aborts if it closes.
+        `dashboard_key` is a key file that a starting dashboard prefers to DYNAMO_KEY.
         """
+        self._dashboard_key = dashboard_key
         self._config = config
         self._caller = [] if caller is None else [caller]
         self._run = config.data / "run"
@@ -182,7 +186,10 @@ class ClusterProcesses:
         python = [sys.executable, "-P"]  # -P: import no modules from the current folder
         module = "dynamo" if server.kind in ("node", "s3") else "mapreduce"
         subcommand = "serve" if server.kind == "node" else server.kind
-        return [*python, "-m", f"dynamo.cli.{module}", subcommand, server.name, "--config", config]
+        arguments = [subcommand, server.name, "--config", config]
+        if server.kind == "ui" and self._dashboard_key:
+            arguments += ["--kept-key", self._dashboard_key]
+        return [*python, "-m", f"dynamo.cli.{module}", *arguments]
 
     def _record(self, server: Server) -> Path:
         return self._run / f"{server.label}.json"

@@ -28,6 +28,7 @@ StrictModes no
 UsePAM no
 PasswordAuthentication no
 PermitRootLogin prohibit-password
+SetEnv XDG_STATE_HOME={folder}/state
 Subsystem sftp internal-sftp
 """
 

@@ -168,12 +168,12 @@ def server(tmp_path: Path) -> Iterator[SshServer]:
 
 
 @pytest.mark.parametrize("arguments", [["up", "--host", A], ["up", "--workers", "2"],
-                                       ["down", "node-n1"]])  # fmt: skip
-def test_ssh_option_cannot_be_combined_with_host_workers_or_server_names(
+                                       ["down", "--host", A]])  # fmt: skip
+def test_ssh_option_cannot_be_combined_with_host_or_workers(
     tmp_path: Path, arguments: list[str]
 ) -> None:
     result = mapreduce(two_hosts(tmp_path), *arguments, "--ssh")
-    failed(result, 2, "--ssh starts or stops all servers of all hosts; don't combine it")
+    failed(result, 2, "; don't combine it with --host")
 
 
 @pytest.mark.long

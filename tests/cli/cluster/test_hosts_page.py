@@ -35,6 +35,7 @@ OVER_SSH = """
 $ ssh-keygen -q -t ed25519 -N '' -f host_key
 $ ssh-keygen -q -t ed25519 -N '' -f user_key
 $ /usr/sbin/sshd -f /dev/null -p 2222 -h $PWD/host_key -o ListenAddress=127.0.0.1 \
+-o SetEnv=XDG_STATE_HOME=$PWD/state \
 -o StrictModes=no -o AuthorizedKeysFile=$PWD/user_key.pub -o PidFile=$PWD/sshd.pid
 $ mapreduce up --ssh | sort
 127.0.0.2: cluster.ini copied

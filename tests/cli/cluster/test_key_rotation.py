@@ -1,5 +1,6 @@
 """A running cluster changes its key, or gets its first one, without a pause."""
 
+import json
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -82,6 +83,27 @@ def test_rotating_the_server_key_fails_no_client_write(tmp_path: Path) -> None:
         assert is_served(config, ann)
         done(mapreduce("status", *at))
         failed(mapreduce("keys", "rotate", *at, key=ann), 2, "needs the role server")
+
+
+@pytest.mark.long
+def test_keys_list_marks_the_key_files_that_a_sudden_rotation_has_outdated(tmp_path: Path) -> None:
+    config = write_config(tmp_path, nodes=1, masters=0, workers=0, settings=SETTING)
+    at = ("--config", str(config.path))
+
+    def outdated() -> dict[str, bool]:
+        listed = json.loads(done(mapreduce("keys", "list", "--json", *at)).stdout)
+        return {user["name"]: bool(user["outdated_at"]) for user in listed}
+
+    with running(config):
+        ann, bob = str(tmp_path / "ann.key"), str(tmp_path / "bob.key")
+        done(mapreduce("keys", "add", "ann", "-o", ann, *at))
+        done(mapreduce("keys", "rotate", *at))
+        done(mapreduce("keys", "add", "bob", "-o", bob, *at))
+        assert outdated() == {"ann": False, "bob": False}
+        assert "ann: key files outdated" in done(mapreduce("keys", "rotate", "--now", *at)).stdout
+        assert outdated() == {"ann": True, "bob": False}
+        assert (is_served(config, ann), is_served(config, bob)) == (False, True)
+        done(mapreduce("keys", "revoke", "ann", *at))
 
 
 @pytest.mark.long

@@ -49,6 +49,7 @@ def test_s3_credentials_are_stable_and_the_secret_is_not_stored(cluster, store):
     assert cluster.ann[1].encode() not in store.get(users.KEY).value
     assert "ann (S3)" in cluster.command("keys", "list")
     assert f"export AWS_ENDPOINT_URL={cluster.url()}\n" in cluster.command("keys", "s3", "ann")
+    assert "unset AWS_SESSION_TOKEN" in cluster.command("keys", "s3", "ann").splitlines()
 
 
 def test_reader_role_is_read_only_and_loses_access_when_revoked(cluster, s3, bucket):

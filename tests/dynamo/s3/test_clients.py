@@ -44,7 +44,8 @@ def run(cluster, gateway):
 def runner(cluster, gateway, *who):
     """Return a function that runs a program with the settings from docs/guides/s3.md."""
     lines = cluster.command("keys", "s3", *who).splitlines()
-    settings = dict(line.removeprefix("export ").split("=") for line in lines)
+    exports = [line.removeprefix("export ") for line in lines if line.startswith("export ")]
+    settings = dict(line.split("=") for line in exports)
     settings |= {
         "AWS_ENDPOINT_URL": cluster.url(gateway),
         "SSL_CERT_FILE": cluster.certificate,
