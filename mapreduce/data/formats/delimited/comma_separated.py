@@ -147,6 +147,8 @@ class ReadCsv(ReadRows):
                 del state.starts[: parsed.line_num]
 
     def _csv_reader(self, lines: Iterable[str], delimiter: str, *, strict: bool) -> Any:
+        if self.trim and self.quotes:
+            lines = Quoting(delimiter, escapes=self.escapes, trim=True).without_padding(lines)
         return csv.reader(
             _with_doubled_quotes(lines, delimiter, trim=self.trim) if self.escapes else lines,
             delimiter=delimiter,
@@ -168,13 +170,24 @@ class ReadCsv(ReadRows):
             return self, max(first, 1)
         if self.delimiter is not None or not self.header_line:
             return self, first
-        detected = [delimiter_name(char) for char in self._delimiters_in(part, lines[first:])]
+        return self._with_only(part, self._delimiters_in(part, lines[first:])), first
+
+    def with_late_delimiter(self, part: Slice, lines: list[str]) -> Self:
+        if self.delimiter is not None:
+            return self
+        # The comma wins a tie, because earlier releases read all such files with commas.
+        delimiters = self._delimiters_in(part, lines)
+        return self._with_only(part, [","] if "," in delimiters else delimiters)
+
+    def _with_only(self, part: Slice, delimiters: list[str]) -> Self:
+        """Return this format with the detected delimiter, if any. Raise if there are several."""
+        detected = list(map(delimiter_name, delimiters))
         if len(detected) > 1:
             raise BadRecord(
                 f"the header and the rows of {part.path!r} fit several delimiters: read it with "
                 + " or ".join(self.advice(part, delimiter=name) for name in detected)
             )
-        return dataclasses.replace(self, delimiter=detected[0]) if detected else self, first
+        return dataclasses.replace(self, delimiter=detected[0]) if detected else self
 
     def _delimiters_in(self, part: Slice, lines: list[str]) -> list[str]:
         text = "\n".join(lines)

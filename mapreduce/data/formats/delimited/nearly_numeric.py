@@ -1,5 +1,6 @@
 """Recognizes a CSV field whose values are all numbers, apart from a few such as `#N/A`."""
 
+import re
 from collections.abc import Iterable
 
 from mapreduce.data.formats.delimited.strict_types import FLOAT, INT
@@ -9,6 +10,16 @@ MAX_ODD_VALUES = 3
 VALUES_PER_ODD_VALUE = 10
 """A nearly numeric field has at least this many distinct values for each of those."""
 ENOUGH_VALUES = MAX_ODD_VALUES * VALUES_PER_ODD_VALUE
+
+_SPACE = "[ \N{NO-BREAK SPACE}\N{NARROW NO-BREAK SPACE}]"
+_NOTATIONS = (
+    r"[1-9]\d{0,2}(?:,\d{2,3})*,\d{3}(?:\.\d+)?",  # 1,234.5, and 1,23,456 as in India
+    r"[1-9]\d{0,2}(?:['\u2019]\d{3})+(?:\.\d+)?",  # 1'234.5
+    rf"[1-9]\d{{0,2}}(?:{_SPACE}\d{{3}})+[.,]\d+",  # 1 234,5
+    r"(?:\d+|[1-9]\d{0,2}(?:\.\d{3})+),\d+",  # 3,5 and 1.234,5
+)
+REGIONAL_NUMBER = re.compile(rf" *-?(?:{'|'.join(_NOTATIONS)}) *", re.ASCII)
+"""Matches a number with thousands separators or a decimal comma."""
 
 
 def odd_values(strings: Iterable[str]) -> set[str]:

@@ -18,7 +18,7 @@ exactly the rows of one pass through the file.
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -37,6 +37,10 @@ class Quoting:
         self._delimiter = delimiter
         self._opening = re.compile(f'(?:^|{re.escape(delimiter)}){" *" * trim}"')
         self._content = re.compile(r'(?:[^"\\]+|\\.?|"")*' if escapes else r'(?:[^"]+|"")*', re.S)
+        blanks = " \t".replace(delimiter, "") if trim else ""
+        self._padding = re.compile(f"[{blanks}]*" if blanks else "")
+        """Matches what is ignored after a closing quote."""
+        self._may_be_padded = re.compile(f'"[ \t]+(?:{re.escape(delimiter)}|\r|$)')
 
     def ends_in_quotes(self, line: str, in_quotes: bool) -> bool | None:
         """Return whether a quoted field is still open at the end of `line`.
@@ -56,6 +60,7 @@ class Quoting:
                 at = opening.end()
             if (at := self.closing_quote(line, at) + 1) > len(line):
                 return True
+            at = self._after_padding(line, at)
             if not line.startswith(self._delimiter, at) and line[at:].strip("\r"):
                 return None
             in_quotes = False
@@ -65,6 +70,53 @@ class Quoting:
         content = self._content.match(text, start)
         assert content is not None  # the pattern matches the empty string
         return content.end()
+
+    def without_padding(self, lines: Iterable[str]) -> Iterator[str]:
+        """Remove the spaces after closing quotes, which `csv.reader` refuses.
+
+        The first line must begin a row.
+
+        >>> quoting = Quoting(",", escapes=False, trim=True)
+        >>> list(quoting.without_padding(['"a" ,"b"" ,', 'c" ']))
+        ['"a","b"" ,', 'c"']
+        """
+        in_quotes = False
+        unscanned: list[str] = []  # most files have no padding, so lines are scanned on demand
+        for line in lines:
+            if '"' not in line:
+                yield line
+            elif not self._may_be_padded.search(line):
+                unscanned.append(line)
+                yield line
+            else:
+                for earlier in unscanned:
+                    _, in_quotes = self._unpadded(earlier, in_quotes)
+                unscanned.clear()
+                unpadded, in_quotes = self._unpadded(line, in_quotes)
+                yield unpadded
+
+    def _unpadded(self, line: str, in_quotes: bool) -> tuple[str, bool]:
+        """Return a line without padding, and whether a quoted field is open at its end."""
+        kept = ""
+        start = at = 0
+        while True:
+            if not in_quotes:
+                if not (opening := self._opening.search(line, at)):
+                    return kept + line[start:], False
+                at = opening.end()
+            if (at := self.closing_quote(line, at) + 1) > len(line):
+                return kept + line[start:], True
+            end = self._after_padding(line, at)
+            # Keep the spaces before another quote, or the two would become an escaped quote.
+            if not line.startswith('"', end):
+                kept += line[start:at]
+                start = at = end
+            in_quotes = False
+
+    def _after_padding(self, line: str, start: int) -> int:
+        padding = self._padding.match(line, start)
+        assert padding is not None  # the pattern matches the empty string
+        return padding.end()
 
 
 def cells(part: Slice) -> list[tuple[int, int]]:

@@ -13,7 +13,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 from mapreduce.api import Pair
 from mapreduce.data import columnar
@@ -29,7 +29,7 @@ from mapreduce.data.formats.contract import (
     fields_of_key,
     shown,
 )
-from mapreduce.data.formats.delimited.formulas import escape, escape_column
+from mapreduce.data.formats.delimited.formulas import PLAIN, FormulaPattern
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.separators import check_key_fields
 from mapreduce.data.formats.text.text_output import encoded
@@ -60,7 +60,7 @@ class _RowEncoder(BlockEncoder):
         Returns None or raises `NeedsRows` if the caller must add the rows as pairs instead.
         """
         if self._form.formulas == "escape":
-            columns = list(map(escape_column, columns))
+            columns = list(map(self._form.formula_pattern.escape_column, columns))
         return self.add_lines(self._form.write_columns(columns)) if columns else None
 
 
@@ -105,13 +105,15 @@ class WriteRows(BlockFormat, ABC):
     """Base of output formats that write rows."""
 
     header: str = ""
-    """The comma-separated column names. With dicts=yes, "no" omits the header row."""
+    """The comma-separated column names, or "no" for no header row."""
     dicts: bool = False
     """True if values are dicts. The first dict of each file then determines the header."""
     keys: bool = True
     key_fields: int = 1
     errors: Errors = "strict"
     formulas: Literal["keep", "escape"] = "keep"
+
+    formula_pattern: ClassVar[FormulaPattern] = PLAIN
 
     def __post_init__(self) -> None:
         check_key_fields(self.key_fields)
@@ -122,7 +124,7 @@ class WriteRows(BlockFormat, ABC):
 
     @property
     def has_header(self) -> bool:
-        return self.header != "no" if self.dicts else bool(self.header)
+        return self.header != "no" and (self.dicts or bool(self.header))
 
     @property
     def mergeable(self) -> bool:  # type: ignore[override]
@@ -189,7 +191,9 @@ class WriteRows(BlockFormat, ABC):
 
     def escaped(self, fields: Iterable[Any]) -> list[Any]:
         """Return the fields of a row or header, escaped if formulas=escape is set."""
-        return list(map(escape, fields) if self.formulas == "escape" else fields)
+        return list(
+            map(self.formula_pattern.escape, fields) if self.formulas == "escape" else fields
+        )
 
     def header_line(self, names: list[Any]) -> str:
         return self.lines([names])[0]
@@ -215,7 +219,7 @@ class WriteRows(BlockFormat, ABC):
     @property
     def _names(self) -> Row:
         """The column names listed in the option `header`."""
-        return self.header.split(",") if self.header and not self.dicts else []
+        return self.header.split(",") if self.has_header and not self.dicts else []
 
     def _rows(self, pairs: Iterable[Pair]) -> Iterator[list[Any]]:
         for pair in pairs:

@@ -40,7 +40,7 @@ from mapreduce.data.formats.contract import (
 from mapreduce.data.formats.delimited import item_tables, whole_rows
 from mapreduce.data.formats.delimited.headers import Header, Row, find_header
 from mapreduce.data.formats.delimited.plain_rows import PlainRows
-from mapreduce.data.formats.delimited.sampled_lines import sampled_lines
+from mapreduce.data.formats.delimited.sampled_lines import lines_from_header, sampled_lines
 from mapreduce.data.formats.options import Spelling, name_of
 from mapreduce.data.formats.ranges import Lookahead
 from mapreduce.data.formats.separators import NAMES, check_key_fields, delimiter_name
@@ -373,6 +373,10 @@ class ReadRows(LineFormat):
                 lines = sampled_lines(detected, part.path, head)
         texts = [text.removesuffix("\r") for text in lines.texts]
         detected, first = detected.with_delimiter(part, texts)
+        if self.header_line > len(texts) > 0:
+            content = ahead.from_beginning()
+            texts, first = lines_from_header(detected, part.path, content, self.header_line), 0
+            detected = detected.with_late_delimiter(part, texts)
         if self.header_line:
             first = detected._find_header(part, texts, first)
         if self.pad and not part.is_output:
@@ -389,6 +393,10 @@ class ReadRows(LineFormat):
         Returns the adjusted format, and the index of the first line that may be a row.
         """
         return self, max(0, self.header_line - 1)
+
+    def with_late_delimiter(self, part: Slice, lines: list[str]) -> Self:
+        """Detect the delimiter from `lines`, which begin with a header far down in the file."""
+        return self
 
     def header_in(self, rows: list[Row]) -> Header:
         """Locate the header in `rows`: by detection with header=yes, or else in row 0."""
@@ -449,6 +457,10 @@ class ReadRows(LineFormat):
                 )
 
     def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
+        """Return the blocks to parse. A subclass may check them."""
+        return self._blocks_from(part, reader, top)
+
+    def _blocks_from(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
         """Yield a slice's blocks, skipping lines before offset `top` or above the header."""
         above = max(0, self.header_line - 1)
         at_top = part.start == 0
@@ -475,7 +487,7 @@ class ReadRows(LineFormat):
     def _top_blocks(self, part: Slice, reader: Reader, position: int) -> Iterator[TextBlock]:
         """Return blocks that start at the file's header, which is at offset `position`."""
         top = msgspec.structs.replace(part, start=0, stop=position + 1, starts_record=True)
-        return self._content(top, reader, position)
+        return self._blocks_from(top, reader, position)
 
     def _names(
         self, part: Slice, batches: Iterator[Rows], head: Iterable[TextBlock]

@@ -3,6 +3,7 @@
 import dataclasses
 import itertools
 import re
+from collections.abc import Iterator
 from typing import NamedTuple
 
 from mapreduce.data.formats.ranges import HEAD_BYTES, BlocksReader, whole_file
@@ -10,6 +11,8 @@ from mapreduce.data.formats.text import binary_files
 from mapreduce.data.formats.text.textfile import LineFormat
 
 SAMPLE_LINES = 60
+MAX_PREAMBLE_BYTES = 64 << 20
+"""How far into a file a header is sampled. The lines above the header are held in memory."""
 _QUOTED = re.compile(r'"[^"]*(?:"|\Z)')
 
 
@@ -52,3 +55,20 @@ def sampled_lines(line_format: LineFormat, path: str, head: bytes) -> SampledLin
         if len(texts) >= SAMPLE_LINES:
             break
     return SampledLines(texts, positions)
+
+
+def lines_from_header(
+    line_format: LineFormat, path: str, content: Iterator[bytes], header_line: int
+) -> list[str]:
+    """Return a sample of a file's lines that begins with the line numbered `header_line`."""
+    lenient = dataclasses.replace(line_format, errors="replace")
+    blocks = lenient.blocks(whole_file(path), BlocksReader(content))
+    near_blocks = itertools.takewhile(lambda block: block.position < MAX_PREAMBLE_BYTES, blocks)
+    lines = (line for block in near_blocks for line in block.lines().texts)
+    sample = []
+    size = 0
+    for line in itertools.islice(lines, header_line - 1, header_line - 1 + SAMPLE_LINES):
+        sample.append(line.removesuffix("\r"))
+        if (size := size + len(line)) > HEAD_BYTES:
+            break
+    return sample

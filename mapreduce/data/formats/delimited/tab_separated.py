@@ -17,6 +17,7 @@ and in the output of a job.
 """
 
 import dataclasses
+import functools
 import itertools
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -25,11 +26,18 @@ from typing import Any, ClassVar, Self
 
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column
-from mapreduce.data.formats.contract import ReadFormat, shown
+from mapreduce.data.formats.contract import ReadFormat
+from mapreduce.data.formats.delimited.formulas import WITH_BARE_QUOTES, FormulaPattern
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.formats.delimited.rows import ReadRows, Rows
-from mapreduce.data.formats.delimited.tab_dialects import Signs
+from mapreduce.data.formats.delimited.tab_dialects import (
+    Backslashes,
+    OtherDialect,
+    Quotes,
+    TabFile,
+    checked,
+)
 from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -69,17 +77,16 @@ class ReadTsv(ReadRows):
             super().check_padding(part, rows)
 
     def _content(self, part: Slice, reader: Reader, top: int) -> Iterator[TextBlock]:
-        signs = Signs()
-        for block in super()._content(part, reader, top):
-            if not (self.escapes or part.is_output):
-                self._check_dialect(part, signs, block.utf8())
-            yield block
-
-    def _check_dialect(self, part: Slice, signs: Signs, data: bytes) -> None:
-        if field := signs.quoted_field(data):
-            raise self._other_dialect(part, f"the field {_shown(field)} is in quotes")
-        if self.escapes is None and (field := signs.false_escape(data)):
-            raise self._other_dialect(part, f"a backslash in {_shown(field)} may be literal")
+        blocks = super()._content(part, reader, top)
+        if not (self.escapes or part.is_output):
+            file = TabFile(part, reader, functools.partial(self._blocks_from, top=top))
+            blocks = checked(blocks, file, Quotes)
+            if self.escapes is None:
+                blocks = checked(blocks, file, Backslashes)
+        try:
+            yield from blocks
+        except OtherDialect as error:
+            raise self._other_dialect(part, str(error)) from None
 
     def _other_dialect(self, part: Slice, sign: str) -> BadRecord:
         quoted = self.advice(part, "csv", delimiter="tab")
@@ -129,6 +136,7 @@ class WriteTsv(WriteRows):
     """Writes rows as tab-separated fields with backslash escapes."""
 
     suffix: ClassVar[str] = ".tsv"
+    formula_pattern: ClassVar[FormulaPattern] = WITH_BARE_QUOTES
 
     def lines(self, rows: list[list[Any]]) -> list[str]:
         lines = ["\t".join([str(field) for field in row]) + "\n" for row in rows]
@@ -148,10 +156,6 @@ class WriteTsv(WriteRows):
             blank=not self.keys,
             errors=self.errors,
         )
-
-
-def _shown(field: bytes) -> str:
-    return shown(field.decode(errors="replace"))
 
 
 def _unescaped(field: str) -> str | None:

@@ -1,5 +1,6 @@
 """The option formulas=escape of CSV and TSV."""
 
+import csv
 import random
 from datetime import timedelta
 
@@ -7,7 +8,7 @@ import pyarrow
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.data.formats.delimited.formulas import escape, escape_column
+from mapreduce.data.formats.delimited.formulas import PLAIN, WITH_BARE_QUOTES
 
 INLINE = {"runner": "inline"}
 FORMULAS = ["=1+1", "+a", "-1+1", "@SUM(A1)", "\t=1", "\r=1", "-", '=",1"', "-1\n"]
@@ -36,8 +37,23 @@ def test_rewriting_parts_for_a_common_header_escapes_formulas_only_once(tmp_path
     assert texts == ["'=a,'@b\n'=1,\n", "'=a,'@b\n,'=2\n"]
 
 
-def test_escaping_a_column_equals_escaping_each_field():
+@pytest.mark.parametrize("pattern", [PLAIN, WITH_BARE_QUOTES])
+def test_escaping_a_column_equals_escaping_each_field(pattern):
     draw = random.Random(1)
-    signs = "=++--@\t\r\n 11.,e\N{ARABIC-INDIC DIGIT THREE}"
+    signs = '""=++--@\t\r\n 11.,e\N{ARABIC-INDIC DIGIT THREE}'
     texts = [None, *("".join(draw.choices(signs, k=draw.randrange(6))) for _ in range(5000))]
-    assert escape_column(pyarrow.array(["", *texts])[1:]).to_pylist() == list(map(escape, texts))
+    column = pyarrow.array(["", *texts])[1:]
+    assert pattern.escape_column(column).to_pylist() == list(map(pattern.escape, texts))
+
+
+def test_quotes_do_not_hide_a_formula_in_tsv(tmp_path):
+    rows = [
+        {'"=a"': text, "b": "x"} for text in ['"=1+1"', '""@a', '"-1', '"', '"-1.5"', '5" nail']
+    ]
+    tables = Dataset.from_arrow(pyarrow.Table.from_pylist(rows))
+    for name, source in {"tables": tables, "rows": tables.map(dict)}.items():
+        source.write(tmp_path / name, format="tsv:formulas=escape", **INLINE)
+        parts = [path.read_text().splitlines() for path in sorted(tmp_path.glob(f"{name}/*.tsv"))]
+        lines = parts[0][:1] + [line for part in parts for line in part[1:]]
+        cells = [row[0] for row in csv.reader(lines, dialect="excel-tab")]
+        assert cells == ['\'"=a"', '\'"=1+1"', '\'""@a', "'\"-1", "'\"", "-1.5", '5" nail']

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from mapreduce import Dataset
 from mapreduce.data import formats
+from mapreduce.data.formats.delimited import tab_dialects
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import BytesReader, encoded, read
@@ -112,3 +113,26 @@ def test_tsv_dialect_detection_combines_evidence_across_blocks():
     with pytest.raises(BadRecord, match=r"a backslash in 'old\\\\new'"):
         read("tsv", b"old\\new\nsome\\dir\n", block_sizes=[8])
     assert len(read("tsv", b'5" wide\n"a, b"\n', block_sizes=[8])) == 2
+
+
+@pytest.mark.parametrize(
+    ("sign", "refutation"), [('"a, b"', '5" nail'), ('"Emma"', "plain"), (r"C:\new", r"\N")]
+)
+@pytest.mark.parametrize("order", [1, -1])
+def test_one_distant_line_refutes_the_signs_of_quoted_tsv(sign, refutation, order):
+    lines = [sign, *["1"] * 20, refutation][::order]
+    content = "\n".join(lines).encode()
+    with pytest.raises(BadRecord, match="saved by pandas"):
+        read("tsv", content.replace(refutation.encode(), b"1"), cuts=[20], block_sizes=[8])
+    assert read("tsv", content, cuts=[20], block_sizes=[8]) == read("tsv:escapes=yes", content)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [b'"two\nlong\nlines"\nx\n', b"a\\dir\n1\n2\nold\\new\n", b"old\\new\n1\n2\na\\dir\n"],
+)
+def test_sign_that_spans_two_slices_is_found(content, monkeypatch):
+    monkeypatch.setattr(tab_dialects, "WINDOW_BYTES", 3)
+    for cut in range(len(content)):
+        with pytest.raises(BadRecord, match="saved by pandas"):
+            read("tsv", content, cuts=[cut])
