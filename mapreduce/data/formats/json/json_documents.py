@@ -7,11 +7,13 @@ An array is read element by element, so it need not fit in memory.
 
 Many programs name files of JSON lines ".json" too. With lines=yes these are read as "jsonlines",
 and may be split. They are recognized by having several lines, of which the first is a complete JSON
-value. The first slice of any other file reads all of it. So if a file's only line is an array, each
-element is a record, whereas "jsonlines" reads the whole array as one record.
+value, or else the second and third are. The first slice of any other file reads all of it. So if a
+file's only line is an array, each element is a record, whereas "jsonlines" reads the whole array as
+one record.
 """
 
 import dataclasses
+import itertools
 import json
 import re
 from collections.abc import Iterable, Iterator
@@ -70,17 +72,12 @@ class ReadJson(ReadJsonLines):
             for piece in lenient.text_of_file(part, ahead.from_beginning()):
                 yield piece.replace("\r", "\n") if self.ends_with_cr else piece
 
-        first = _first_line(text(), HEAD_BYTES)
-        # Read a long first line only in the first slice, or if a line begins in this slice.
+        has_lines = _are_json_lines(text(), HEAD_BYTES)
+        # Read long lines only in the first slice, or if a line begins in this slice.
         # Otherwise every slice of a one-line file would read the whole file.
-        if first is None and (part.start == 0 or next(self.blocks(part, ahead), None)):
-            first = _first_line(text(), self.max_line_bytes)
-        if first is None:
-            return False
-        pieces, is_only_line = first
-        if is_only_line:
-            return not pieces or not pieces[0].startswith("[")
-        return not pieces[0].startswith(("[", "{")) or _is_complete("".join(pieces))
+        if has_lines is None and (part.start == 0 or next(self.blocks(part, ahead), None)):
+            has_lines = _are_json_lines(text(), self.max_line_bytes)
+        return bool(has_lines)
 
     def _elements(self, part: Slice, reader: Reader) -> Iterator[Values]:
         text = self.text_of_file(part, bytes_from(part, reader, 0))
@@ -97,22 +94,54 @@ class ReadJson(ReadJsonLines):
             yield values, positions
 
 
-def _first_line(text: Iterator[str], limit: int) -> tuple[list[str], bool] | None:
-    """Return the first non-blank line, and whether it is the only such line.
-
-    The line is a list of fragments, without leading white space. Returns None if it is longer
-    than `limit` characters.
-    """
-    pieces: list[str] = []
-    for piece in text:
-        line, end, rest = (piece if pieces else piece.lstrip(_SPACE)).partition("\n")
-        if line:
-            pieces.append(line)
-        if (limit := limit - len(line)) < 0:
+def _are_json_lines(text: Iterator[str], max_bytes: int) -> bool | None:
+    """Return whether a text is JSON lines, or None if a deciding line exceeds `max_bytes`."""
+    lines = _FilledLines(text, max_bytes)
+    if (first := lines.take()) is None:
+        return None
+    if lines.is_at_end():
+        return not first.startswith("[")
+    if not first.startswith(("[", "{")) or _is_complete(first):
+        return True
+    if first.rstrip() == "[":
+        return False
+    # The first line may be damaged. No document has two values without a comma between them.
+    for _ in range(2):
+        if (line := lines.take()) is None:
             return None
-        if end:
-            return pieces, not (_NOT_SPACE.search(rest) or any(map(_NOT_SPACE.search, text)))
-    return pieces, True
+        if not _is_complete(line):
+            return False
+    return True
+
+
+class _FilledLines:
+    """Takes the non-blank lines of a text, without their leading white space."""
+
+    def __init__(self, text: Iterator[str], max_bytes: int) -> None:
+        self._text = text
+        self._max_bytes = max_bytes
+        self._rest = ""
+
+    def is_at_end(self) -> bool:
+        self._rest = self._rest.lstrip(_SPACE)
+        while not self._rest and (piece := next(self._text, None)) is not None:
+            self._rest = piece.lstrip(_SPACE)
+        return not self._rest
+
+    def take(self) -> str | None:
+        """Return the next line, "" at the end, or None if the line is too long."""
+        if self.is_at_end():
+            return ""
+        fragments = []
+        size_bytes = 0
+        for piece in itertools.chain([self._rest], self._text):
+            fragment, newline, self._rest = piece.partition("\n")
+            fragments.append(fragment)
+            if (size_bytes := size_bytes + _size_bytes(fragment)) > self._max_bytes:
+                return None
+            if newline:
+                break
+        return "".join(fragments)
 
 
 def _is_complete(line: str) -> bool:
@@ -216,15 +245,17 @@ class _Parser:
         """Read more text into the buffer. Return False at the end of the file.
 
         The unparsed text is doubled each time, so that a large value is reparsed only a few
-        times.
+        times. But reading stops as soon as the text passes the limit for a value.
         """
         pieces = [self._text[self._at :]]
-        missing = len(pieces[0])
-        if missing > self._max_bytes + _TOKEN_CHARACTERS:
+        size_bytes = _size_bytes(pieces[0])
+        limit_bytes = self._max_bytes + 4 * _TOKEN_CHARACTERS  # up to four bytes per character
+        if size_bytes > limit_bytes:
             raise self._too_long(self._position)
+        wanted_bytes = min(2 * size_bytes, limit_bytes)
         for piece in self._pieces:
             pieces.append(piece)
-            if (missing := missing - len(piece)) <= 0:
+            if (size_bytes := size_bytes + _size_bytes(piece)) > wanted_bytes:
                 break
         if len(pieces) == 1:
             return False
@@ -244,6 +275,10 @@ class _Parser:
             f"{place(self._part, position)}: the JSON value is longer than the limit of "
             f"{self._max_bytes >> 20} MiB for one record: raise the option max_line_mib"
         )
+
+
+def _size_bytes(text: str) -> int:
+    return len(text if text.isascii() else _encoded(text))
 
 
 def _encoded(text: str) -> bytes:

@@ -135,3 +135,37 @@ def test_datasets_read_plain_and_compressed_json_arrays_as_items_and_tables(tmp_
         rows, wanted = Dataset.read(folder, format=name), [row | added for row in ROWS] * 3
         assert rows.collect(runner="inline") == wanted
         assert rows.map_batches(lambda table: table).collect(runner="inline") == wanted
+
+
+def test_first_json_line_may_be_cut_off_anywhere():
+    first = json.dumps({"id": 9, "tags": ["a", {"b": 1}]})
+    rest = "".join(f"\n{json.dumps(row)}\n" for row in ROWS)
+    for end in range(1, len(first)):
+        records = items("auto:invalid=bytes", first[:end] + rest, cuts=[5, 40], block_sizes=[7])
+        assert records == [first[:end].encode(), *ROWS]
+
+
+@pytest.mark.parametrize("text", ['[\n{"a": 1}\n{"a": 2}\n]', '[{"a": 1},\n{"a": 2},\n{"a": 3}\n'])
+def test_damaged_document_is_not_read_as_json_lines(text):
+    with pytest.raises(BadRecord, match="not JSON"):
+        items("auto:invalid=bytes", text)
+
+
+@pytest.mark.parametrize("name", ["json", "json:lines=yes"])
+@pytest.mark.parametrize("letter", ["x", "€"])
+def test_oversized_document_is_refused_as_soon_as_it_passes_the_limit(name, letter):
+    block = letter.encode() * 30_000
+    sizes = []
+
+    def endless():
+        yield b'{\n"text": "'
+        while True:
+            sizes.append(len(block))
+            yield block
+
+    batches = formats.reading(f"{name}:max_line_mib=1").read(
+        whole_file("a"), BlocksReader(endless())
+    )
+    with pytest.raises(BadRecord, match="limit of 1 MiB"):
+        next(batches)
+    assert sum(sizes[:-1]) <= 1 << 20
