@@ -142,6 +142,18 @@ def test_crash_is_detected_although_a_grandchild_keeps_the_pipes_open(bench: Ben
     wait_until(lambda: not alive(pid), "the end of the child")
 
 
+@pytest.mark.slow
+def test_process_is_replaced_after_its_helper_process_was_killed() -> None:
+    def process_id(number):
+        if number == 1:
+            os.posix_spawnp("sleep", ["sleep", "600"], os.environ)
+        return os.getpid()
+
+    tasks = Dataset.from_items(range(3), per_task=1).map(process_id)
+    first, second, third = tasks.collect(processes=1)
+    assert first == second != third
+
+
 def test_task_output_is_captured_from_python_c_and_subprocesses(bench: Bench) -> None:
     outcome = bench.run(
         "print('from print')\n"
