@@ -300,7 +300,8 @@ class Link:
         try:
             return self._exchange(batch)
         except KeyRefused as error:
-            self._fail(self._other_keys() if self._peer else Unreachable(str(error)))
+            is_node = self._protocols == release.NODE_TO_NODE
+            self._fail(self._other_keys() if is_node else Unreachable(str(error)))
         except HandshakeFailed as error:  # a server listens, but the reason is not known yet
             self._fail(Unreachable(str(error)))
         except ConnectionLost as error:

@@ -9,14 +9,17 @@ from pathlib import Path
 
 import pytest
 import zerorpc
+from gevent.event import AsyncResult
 
 from dynamo import files, keyfiles, users
 from dynamo.errors import BatchFailed, DynamoError, NotPermitted, RequestError
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net import wire
-from dynamo.net.client import admin
+from dynamo.net.client import admin, inspect
 from dynamo.net.transport.connection import ConnectionLost, on_connection
+from dynamo.net.transport.link import Link
 from dynamo.net.transport.sockets import SocketContext, new_key
+from dynamo.protocol.messages import Envelope, Ping
 from dynamo.store import drop_ephemeral
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.launch import processes
@@ -188,6 +191,20 @@ def test_revoked_key_is_refused_on_existing_and_new_connections(cluster: KeyedCl
             after.get("eve")
         with pytest.raises(RequestError, match="eve has no valid key"):
             users.revoke(store, "eve")
+
+
+def test_link_of_a_client_blames_its_own_key_and_not_the_servers(cluster: KeyedCluster) -> None:
+    node = cluster.config.nodes[0]
+    key = new_key("a", Role.USER, cluster="x", servers=keyfiles.read(cluster.server_key).servers)
+
+    def reason(context: SocketContext) -> str:
+        lost = AsyncResult()
+        callbacks = lambda replies: None, lambda requests, error: lost.set(error)
+        with contextlib.closing(Link("a", node.address, *callbacks, context, peer=node.name)) as to:
+            to.send([Envelope("a", node.name, Ping(1))])
+            return str(lost.get(timeout=DEADLINE_S))
+
+    assert "does not accept the key of a" in inspect.in_hub(reason, key)
 
 
 @pytest.mark.parametrize("kind", ["none", "unknown", "of another cluster"])
