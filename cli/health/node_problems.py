@@ -35,6 +35,8 @@ def problems(answers: Mapping[str, Any]) -> Iterator[Problem]:
 
 def _down(name: str, reason: str, statuses: Statuses) -> Problem:
     message = f"{name}: {reason}"
+    if not statuses:  # the fault may be this client's, such as a revoked key
+        return Problem.from_error("node_down", message, START, name)
     if observers := node_view.seen_as_down_by(name, statuses):
         see = "sees" if len(observers) == 1 else "see"
         message += f" ({listed(observers)} {see} it as down{_since(name, observers, statuses)})"

@@ -5,10 +5,14 @@ import signal
 import subprocess
 import sys
 from contextlib import contextmanager
+from pathlib import Path
 
+import msgspec
 import pytest
 
+from dynamo import keyfiles
 from dynamo.cli.health import observation
+from dynamo.net.transport.sockets import new_key
 from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
@@ -92,6 +96,16 @@ def test_all_commands_name_a_dead_node_and_a_dead_master(config, users_key):
             assert ": master m1 does not answer at 127.0.0.1" in result.output
             assert ": n2: no answer: nothing listens" in result.output
         assert "when all nodes and masters are up, " in result.stdout
+
+
+def test_the_remedy_for_a_refused_key_is_not_to_start_the_nodes(config, users_key):
+    key = keyfiles.read(users_key)
+    unknown = new_key("unknown", key.role, cluster=key.cluster, servers=key.servers)
+    keyfiles.write(Path("unknown.key"), msgspec.structs.replace(unknown, addresses=key.addresses))
+    result = mapreduce("health", "--json", key="unknown.key")
+    assert result.exit_code == 1
+    remedies = {p["server"]: p["remedy"] for p in json.loads(result.stdout)["problems"]}
+    assert remedies["n1"] == "ask an administrator of the cluster for a key"
 
 
 @pytest.mark.long
