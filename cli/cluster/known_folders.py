@@ -1,4 +1,4 @@
-"""The folders from which `mapreduce up` has started this machine's nodes.
+"""The folders from which `mapreduce up` or `restart` has started this machine's nodes.
 
 `up --ssh` consults them, so that it does not start an empty twin of a cluster in another folder.
 Each node address has one file in the user's state folder. The file lists one folder per cluster,
@@ -17,6 +17,7 @@ from dynamo.errors import UNDECODABLE, ConfigError
 from dynamo.keyfiles import SERVER_KEY
 from dynamo.system import atomic, lookup
 from mapreduce.cluster.launch import cluster_keys
+from mapreduce.cluster.launch.cluster_processes import Say
 
 
 class KnownFolder(msgspec.Struct, frozen=True):
@@ -35,28 +36,38 @@ class KnownFolder(msgspec.Struct, frozen=True):
         return cluster_keys.lineage(key) if key else set()
 
 
-def remember(config: ClusterConfig, host: str) -> None:
+def remember(config: ClusterConfig, host: str, warn: Say) -> None:
     """Record the folder of the nodes on `host`, in place of the same cluster's earlier folder.
 
     A cluster without keys is not recorded, because nothing identifies it.
     """
     if config.keys is None:
         return
-    for node in _nodes_on(config, host):
-        current = KnownFolder(
-            folder=lookup.real_path(config.path.parent),
-            data=lookup.real_path(node.data),
-            key_file=lookup.real_path(config.keys / SERVER_KEY),
+    try:
+        for node in _nodes_on(config, host):
+            current = KnownFolder(
+                folder=lookup.real_path(config.path.parent),
+                data=lookup.real_path(node.data),
+                key_file=lookup.real_path(config.keys / SERVER_KEY),
+            )
+            _record(node, current)
+    except OSError as error:
+        warn(
+            f"warning: this host can't remember the cluster's folder for `up --ssh`: {error}; "
+            "XDG_STATE_HOME can name another place"
         )
-        try:
-            before = _read(node)
-        except ConfigError:  # a damaged file is replaced
-            before = []
-        our_keys = current.live_keys()
-        others = [old for old in before if (keys := old.live_keys()) and keys.isdisjoint(our_keys)]
-        if before != [*others, current]:
-            _file(node).parent.mkdir(parents=True, exist_ok=True)
-            atomic.write(_file(node), msgspec.json.encode([*others, current]))
+
+
+def _record(node: NodeConfig, current: KnownFolder) -> None:
+    try:
+        before = _read(node)
+    except ConfigError:  # a damaged file is replaced
+        before = []
+    our_keys = current.live_keys()
+    others = [old for old in before if (keys := old.live_keys()) and keys.isdisjoint(our_keys)]
+    if before != [*others, current]:
+        _file(node).parent.mkdir(parents=True, exist_ok=True)
+        atomic.write(_file(node), msgspec.json.encode([*others, current]))
 
 
 def elsewhere(config: ClusterConfig, host: str) -> Iterator[KnownFolder]:

@@ -114,13 +114,7 @@ def up(
             ClusterProcesses(config, 0 if with_caller else None).up(click.echo, here)
         else:
             _up_with_workers(config, here, workers)
-    try:
-        known_folders.remember(config, here)
-    except OSError as error:
-        warn(
-            f"warning: this host can't remember the cluster's folder for `up --ssh`: {error}; "
-            "XDG_STATE_HOME can name another place"
-        )
+    known_folders.remember(config, here, warn)
     if workers is None:
         ui_command.announce(config, warn)
 
@@ -175,7 +169,7 @@ def down(labels: tuple[str, ...], host: str | None, over_ssh: bool, config: Clus
             _warn_of_ignored(name, known)
         elif _runs_elsewhere(config, processes, matches[0], host):
             _warn(
-                f"warning: {matches[0]} is not stopped, because it belongs to another host, "
+                f"warning: {matches[0]} was not started here, and belongs to the host "
                 f"{matches[0].host}; stop it there, or with `mapreduce down --ssh {name}`"
             )
         only.append(matches[0].label if len(matches) == 1 else name)

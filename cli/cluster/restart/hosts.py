@@ -11,7 +11,7 @@ from collections.abc import Collection
 import msgspec
 
 from dynamo import release
-from dynamo.cli.cluster import remote_hosts
+from dynamo.cli.cluster import known_folders, remote_hosts
 from dynamo.cli.cluster.host_files import HostFiles
 from dynamo.cli.cluster.restart import packages
 from dynamo.cli.cluster.ssh import CommandResult
@@ -47,6 +47,8 @@ def restart_here(config: ClusterConfig, host: str, labels: Collection[str]) -> l
     processes = ClusterProcesses(config, dashboard_key=identity.key_to_keep(config))
     with identity.watched(config, lines.append):
         processes.restart(lines.append, host, labels)
+    # After a rolling upgrade, `up` may not run on this host until the next outage.
+    known_folders.remember(config, host, lines.append)
     return lines
 
 

@@ -92,7 +92,8 @@ def is_newer(key: KeyFile, other: KeyFile) -> bool:
     A higher count is not enough, because `other` may belong to another cluster, or may have been
     rotated by 0.7.0, which drops the count.
     """
-    return key.revision > other.revision and lineage(key) >= lineage(other)
+    has_used_other = other.public in (key.public, *key.replaced)
+    return key.revision > other.revision and has_used_other and lineage(key) >= lineage(other)
 
 
 def add_setting(path: Path) -> None:

@@ -171,7 +171,7 @@ def remember(folder):
     config = load(folder / "cluster.ini")
     config.nodes[0].data.mkdir(parents=True, exist_ok=True)
     (config.nodes[0].data / "data").touch()
-    known_folders.remember(config, A)
+    known_folders.remember(config, A, pytest.fail)
 
 
 def other_folders(folder):
@@ -240,6 +240,19 @@ def test_up_only_warns_if_the_host_cannot_remember(tmp_path, monkeypatch):
         mapreduce(folder, "down")
 
 
+@pytest.mark.long
+def test_restart_remembers_the_folder_too(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    folder = write_cluster(tmp_path / "here", [A])
+    try:
+        done(mapreduce(folder, "up"))
+        shutil.rmtree(tmp_path / "state")  # earlier releases recorded nothing
+        done(mapreduce(folder, "restart --allow-pause"))
+    finally:
+        mapreduce(folder, "down")
+    assert other_folders(copy_of(folder, "second")).keys() == {str(folder)}
+
+
 # Unreachable hosts, and single servers -----------------------------------------------------------
 
 
@@ -285,7 +298,7 @@ def test_down_says_that_a_named_server_belongs_to_another_host(tmp_path):
     for options in [], ["--host", A]:
         result = done(mapreduce(folder, "down", "n1", "n2", *options))
         assert result.stderr == (
-            f"warning: node n2 is not stopped, because it belongs to another host, {B}; stop it "
+            f"warning: node n2 was not started here, and belongs to the host {B}; stop it "
             "there, or with `mapreduce down --ssh n2`\n"
         )
     assert done(mapreduce(write_cluster(tmp_path / "single", [A]), "down", "n1")).output == ""
