@@ -16,6 +16,8 @@ class ColumnType(NamedTuple):
     """The encoded arguments of a type such as `numeric(9, 2)`, or -1."""
     labels: list[str]
     """The labels of an enum."""
+    delimiter: str
+    """The character that separates values of this type in an array."""
     element: "ColumnType | None"
     """The type of an array's elements."""
 
@@ -26,7 +28,7 @@ _COLUMNS = """
 """
 
 _TYPE = """
-    select typname::text, typcategory::text, typbasetype, typtypmod,
+    select typname::text, typcategory::text, typdelim::text, typbasetype, typtypmod,
         case when typinput = 'array_in'::regproc then typelem end,
         array(select enumlabel::text from pg_enum where enumtypid = pg_type.oid)
     from pg_type where oid = %s
@@ -42,11 +44,12 @@ def column_types(cursor: Any, table: Table) -> dict[str, ColumnType]:
 
 
 def _type_of(cursor: Any, oid: int, modifier: int) -> ColumnType:
-    name, category, base, base_modifier, element, labels = cursor.execute(_TYPE, [oid]).fetchone()
+    row = cursor.execute(_TYPE, [oid]).fetchone()
+    name, category, delimiter, base, base_modifier, element, labels = row
     if base:
         return _type_of(cursor, base, base_modifier)
     element_type = _type_of(cursor, element, modifier) if element else None
-    return ColumnType(oid, name, category, modifier, labels, element_type)
+    return ColumnType(oid, name, category, modifier, labels, delimiter, element_type)
 
 
 def kind_of(cursor: Any, table: Table) -> str:

@@ -30,7 +30,11 @@ _BUILT_IN = frozenset(
 _NUMBER_PARSERS = {700: float, 701: float, 1700: Decimal}
 """The Python types of `real`, `double precision` and `numeric`, by their OIDs."""
 
-_OFFSET = re.compile(r"(?::\d\d|t\d{4,6})(?:\.\d*)?\s*(?:[ap]m|utc|gmt|\s)*[+-]([\d:]+)", re.I)
+_OFFSET = re.compile(
+    r"(?::\d\d|t\d{4,6}|-\d\d-\d\d)(?:\.\d*)?(?:[ap]m|utc|gmt|\s)*[+-]([\d:]+)", re.IGNORECASE
+)
+"""Finds the offset that follows a time or a date."""
+
 _ENDS_IN_NANOSECONDS = re.compile(r":\d\d\.\d{9}\s*$")
 
 
@@ -231,6 +235,10 @@ class _Composite(Encoder):
 class _Vector(Encoder):
     """Writes a list to one of the types of the extension pgvector."""
 
+    def accepts(self, dumper: Any) -> bool:
+        # pgvector's dumper for NumPy arrays writes a dense vector, which `sparsevec` can't parse.
+        return self.type.name != "sparsevec" or dumper.oid in (0, self.type.oid)
+
     def cast(self, value: Any) -> Any:
         if not isinstance(value, list | tuple):
             return value
@@ -275,19 +283,29 @@ class _Array(Encoder):
     def cast(self, value: Any) -> Any:
         if not isinstance(value, list | tuple):
             return None if _is_nan(value) else value
-        types = set(map(type, value))
-        if len(types) == 1 and types <= self._element.unchanged_types:
-            return list(value)
-        return list(map(self._entry, value))
+        # psycopg's own list dumper needs elements of one type, and takes its delimiter from them.
+        return "{" + self._element.type.delimiter.join(map(self._entry, value)) + "}"
 
     def _entry(self, value: Any) -> Any:
-        """Return an inner dimension as a list, and an element as text, because types may differ."""
-        is_list = isinstance(value, list) or (tabular.is_array(value) and len(value.shape) > 0)
+        """Return the text of an element or of an inner dimension."""
+        if type(value) not in self._element.unchanged_types:
+            if self._is_dimension(value):
+                return self.cast(self.simplify(value))
+            value = self._element.encode(value)
+        if type(value) is float or type(value) is int:  # the most common case needs no quotes
+            return str(value)
+        text = self.dumpers.default_text(value)
+        if text is None:
+            return "NULL"
+        return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+    def _is_dimension(self, value: Any) -> bool:
+        if self._has_list_elements or type(value) in _BUILT_IN:
+            return False
         dumper = self.dumpers.registered(type(value))
-        is_element = self._has_list_elements or (dumper and dumper.oid == self._element.type.oid)
-        if is_list and not is_element:
-            return list(map(self._entry, self.simplify(value)))
-        return self.dumpers.default_text(self._element.encode(value))
+        if dumper and dumper.oid == self._element.type.oid:
+            return False
+        return isinstance(value, list) or (tabular.is_array(value) and len(value.shape) > 0)
 
 
 _INTEGERS = ("int2", "int4", "int8")

@@ -177,7 +177,10 @@ def test_json_column_stores_each_value_as_json(db, column):
 
 @pytest.mark.parametrize(
     "text",
-    [f"{NANOSECONDS}+02:00", "2026-03-01 12:00 -0030", "20260301T120000+01", "1:30 PM UTC+1"],
+    [
+        *(f"{NANOSECONDS}+02:00", "2026-03-01 12:00 -0030", "20260301T120000+01"),
+        *("1:30 PM UTC+1", "2026-03-01+02:00"),
+    ],
 )
 def test_string_with_an_offset_is_refused_by_a_column_without_a_zone(db, text):
     commit(db, "create table t (n timestamp)", "create table times (n time[])")
@@ -260,6 +263,33 @@ def test_registered_dumper_is_not_used_for_an_array_or_json_of_another_type(db):
     ]:
         commit(db, "drop table if exists t", f"create table t (n {column})")
         assert loaded(db, value) == stored
+
+
+def test_array_is_written_with_the_delimiter_of_its_type(db):
+    register(db, Money, lambda money: f"(1,{money.cents}),(0,0)", "box")
+    commit(db, "create table t (n box[])")
+    for box in Money(2), "(1,2),(0,0)":
+        assert loaded(db, [box, None, box]) == "{(1,2),(0,0);NULL;(1,2),(0,0)}"
+
+
+def test_strings_in_an_array_are_quoted(db):
+    commit(db, "create table t (n text[])")
+    strings = [["NULL", None, ' a"\\'], ["{b,c}", "", "\té\n"]]
+    assert loaded(db, strings) == inserted(db, strings) != REFUSED
+
+
+def test_sparse_vector_ignores_the_dumper_for_dense_vectors(db):
+    # This type stands in for the extension's, and accepts any text.
+    commit(
+        db,
+        "create type sparsevec",
+        "create function sparse_in(cstring) returns sparsevec language internal strict as 'textin'",
+        "create function sparse_out(sparsevec) returns cstring language internal as 'textout'",
+        "create type sparsevec (input = sparse_in, output = sparse_out)",
+        "create table t (n sparsevec)",
+    )
+    register(db, numpy.ndarray, lambda array: str(array.tolist()), "point")
+    assert loaded(db, numpy.array([0, 1.5, 0])) == "{2:1.5}/3"
 
 
 def test_lists_and_arrays_are_written_in_the_syntax_of_pgvector(db):
