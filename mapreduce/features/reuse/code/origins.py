@@ -2,6 +2,7 @@
 
 import functools
 import linecache
+import re
 import sys
 from collections.abc import Iterator
 from importlib.machinery import EXTENSION_SUFFIXES, all_suffixes
@@ -21,6 +22,8 @@ Namespace = dict[str, Any]
 
 _HEAP_TYPE = 1 << 9
 """The flag of classes that were created at run time."""
+_OF_IPYTHON = re.compile(r"exit|quit|get_ipython|In|Out|_[dio]h|_{1,3}|_i{1,3}|_i?\d+")
+"""Matches the globals in which IPython keeps its shell, and the history of cells and results."""
 
 
 class Module:
@@ -52,6 +55,9 @@ class Module:
         self.job_names = {name for name in self.names if file and _is_of_job(space.get(name))}
         """The globals that define the job. A stage fingerprints only its own part of them."""
         self.job_names.update([job] if job and self.name == MODULE else [])
+        is_notebook = not file and "get_ipython" in space
+        self.shell_names = set(filter(_OF_IPYTHON.fullmatch, self.names if is_notebook else ()))
+        """A notebook's globals that change with every cell. They count only if code names them."""
 
 
 class Modules:

@@ -296,7 +296,7 @@ class Reach:
 
     def _add_all_of(self, module: Module) -> None:
         for name in module.names:
-            if name not in module.job_names:
+            if name not in module.job_names and name not in module.shell_names:
                 self.add_name(module, name)
 
     def _class(self, kind: type) -> object:
