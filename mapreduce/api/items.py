@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from types import FunctionType
 from typing import Any, BinaryIO
 
+from mapreduce.api.option_values import as_count
 from mapreduce.errors import JobError
 
 TASKS = 32
@@ -41,8 +42,8 @@ class Items:
     def __init__(self, items: Iterable[Any], per_task: int | None = None) -> None:
         if isinstance(items, str | bytes) or not isinstance(items, Iterable):
             raise JobError(f"Items takes a list or another iterable, not {reprlib.repr(items)}")
-        if per_task is not None and not (isinstance(per_task, int) and per_task >= 1):
-            raise JobError(f"per_task must be a whole number from 1, not {per_task!r}")
+        if per_task is not None:
+            per_task = as_count("per_task", per_task, 1)
         listed = list(items)
         self.count = len(listed)
         """The number of items."""

@@ -53,6 +53,18 @@ def as_int(name: str, value: Any, rounding: Callable[[Any], int] | None = None) 
     return (rounding or math.floor)(value)
 
 
+def as_count(name: str, value: Any, minimum: int) -> int:
+    """Convert a whole number of any type to an int, and check that it is at least `minimum`.
+
+    >>> as_count("per_task", 1e3, 1)
+    1000
+    """
+    is_whole = isinstance(value, numbers.Real) and math.isfinite(value) and value % 1 == 0
+    if not (is_whole or hasattr(value, "__index__")) or value < minimum:
+        raise JobError(f"{name} must be a whole number of at least {minimum}, not {value!r}")
+    return int(value)
+
+
 def as_str(value: Any) -> Any:
     """Convert a subclass of str, such as NumPy's, to str. Return other values unchanged."""
     return str.__str__(value) if isinstance(value, str) else value

@@ -7,7 +7,7 @@ from numbers import Real
 from pathlib import PurePath
 from typing import Any
 
-from mapreduce.api.option_values import as_int
+from mapreduce.api.option_values import as_count
 from mapreduce.data.formats.by_ending import ENDINGS, format_of
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.formats.separators import delimiter_name
@@ -35,10 +35,7 @@ def checked_needs(needs: dict[str, Any], *also: str) -> dict[str, Any]:
 
 def checked_per_task(per_task: int | None) -> int:
     """Check the `per_task` argument, and return it, or 0 if it was not given."""
-    if per_task is None:
-        return 0
-    check_count("per_task", per_task, 1)
-    return int(per_task)
+    return 0 if per_task is None else as_count("per_task", per_task, 1)
 
 
 def check_read_options(
@@ -79,7 +76,7 @@ def _format_with(options: Mapping[str, str], path: str, input_format: str | None
 
 def check_reducers(reducers: Any) -> None:
     if reducers != "auto":
-        check_count('reducers, unless it is "auto",', as_int("reducers", reducers), 1)
+        as_count('reducers, unless it is "auto",', reducers, 1)
 
 
 def check_count(name: str, value: Any, minimum: int) -> None:

@@ -6,9 +6,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from dynamo import sizes
-from mapreduce.api.option_values import as_int
+from mapreduce.api.option_values import as_count, as_flag
 from mapreduce.data.locations import KEYS
-from mapreduce.dataset.base.arguments import check_count
 from mapreduce.dataset.base.operations import (
     Operation,
 )
@@ -65,7 +64,7 @@ def taken_from(options: dict[str, Any], output: str) -> Layout:
     name = "files" if size is None else "file_size"
     others = {
         "files": files is not None and size is not None,
-        "merged": options.get("merged"),
+        "merged": as_flag(options.get("merged")),
         "partition_by": size is not None and options.get("partition_by"),
         f"the output {output}": output.startswith(KEYS),
     }
@@ -73,9 +72,7 @@ def taken_from(options: dict[str, Any], output: str) -> Layout:
         raise JobError(f"{name} can't be combined with {other}: leave one of them out")
     if files is None:
         return Layout(file_bytes=_file_bytes(size))
-    count = as_int("files", files)
-    check_count("files", count, 1)
-    return Layout(files=count)
+    return Layout(files=as_count("files", files, 1))
 
 
 def _file_bytes(size: object) -> int:

@@ -4,11 +4,11 @@ import sys
 import traceback
 
 from mapreduce.api import exact_columns
+from mapreduce.api.option_values import as_count
 from mapreduce.data import databases
 from mapreduce.data.databases import querying
 from mapreduce.data.databases.loading import Destination
 from mapreduce.data.formats import tabular
-from mapreduce.dataset.base.arguments import check_count
 from mapreduce.dataset.base.remembered import Remember
 from mapreduce.dataset.plan.nodes import Node, Source
 from mapreduce.dataset.running import actions
@@ -30,7 +30,7 @@ def read(
     """Run a query, and return the source of its rows."""
     _refuse_in_job_file("from_database")
     if per_task is not None:
-        check_count("per_task", per_task, 1)
+        per_task = as_count("per_task", per_task, 1)
     with (
         databases.using(connection) as database,
         querying.result_of(database, query, values) as result,

@@ -7,9 +7,10 @@ A cgroup's `memory.high` (systemd's `MemoryHigh`) lowers this number too, but a 
 reserve more memory than that.
 """
 
-from numbers import Integral
+import contextlib
 
 from dynamo.sizes import in_mib
+from mapreduce.api.option_values import as_count
 from mapreduce.engine.plan.options import MIB
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
@@ -24,8 +25,8 @@ def requested(processes: object) -> int:
     """Validate the user's `processes`, and return it as a plain int, or 0 for the default."""
     if not processes:
         return 0
-    if isinstance(processes, Integral) and int(processes) > 0:
-        return int(processes)
+    with contextlib.suppress(JobError):
+        return as_count("processes", processes, 1)
     raise JobError(
         f"processes must be a positive integer, not {processes!r}; "
         "omit it to use one process for each CPU"

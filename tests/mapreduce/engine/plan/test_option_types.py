@@ -12,6 +12,7 @@ from mapreduce import Dataset, Items, Job, Step, context
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.specs import Code, JobSpec
 from mapreduce.errors import JobError
+from mapreduce.runners.local import process_count
 
 DECLARED = [*options.declared(options.JobOptions), *options.declared(options.StepOptions)]
 
@@ -93,7 +94,15 @@ def test_dataset_accepts_whole_floats(tmp_path):
     counts = Dataset.from_items(["b", "a", "b"]).flat_map(once, concurrency=2.0, cpus=1.0)
     counts = counts.count_by(reducers=2.0).sort(reducers=2.0)
     assert counts.collect(runner="inline") == [(("a", 1), 1), (("b", 1), 2)]
-    assert len(counts.write(tmp_path / "out", files=2.0, runner="inline").parts) == 2
+    assert len(counts.write(tmp_path / "out", files=2.0, merged="no", runner="inline").parts) == 2
+
+
+@pytest.mark.parametrize("two", [2.0, numpy.int64(2)])
+def test_counts_outside_the_specification_accept_whole_numbers_of_any_type(two):
+    assert repr(Items(["a", "b", "c"], per_task=two)) == "<Items: 3, 2 per task>"
+    assert repr(process_count.requested(two)) == "2"
+    numbers = Dataset.from_items([1, 2, 3], per_task=two).map(abs, per_task=two)
+    assert numbers.collect(runner="inline") == [1, 2, 3]
 
 
 def test_params_with_other_keys_than_strings_work_only_inline():
