@@ -380,11 +380,17 @@ class Computable(Generic[T_co]):
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         check_pyarrow("schema()")
-        schemas = self._then(batches.ToTables(*batches.limits(None)), batches.Schemas())
+        first_rows = self._then(batches.ToTables(*batches.limits(None)), batches.FirstRows())
         with pipes.sharing_copies():
-            first_schemas, result = taking.taken(schemas._node, 1, settings)
-            if first_schemas:
-                return first_schemas[0]
+            count = batches.DEFAULT_SIZE
+            while True:
+                items, result = taking.taken(first_rows._node, count, settings)
+                tables = [item for item in items if item is not None]
+                if len(items) < count or any(map(len, tables)):
+                    break
+                count *= taking.MORE  # that many tasks had no rows
+            if tables:
+                return frames.united(tables).schema
             # Empty files report their columns only when they are read as rows, so read them again.
             if isinstance(self._node, Source | Union):
                 _, result = taking.taken(self._node, 1, settings)
@@ -452,6 +458,7 @@ class Computable(Generic[T_co]):
 
         Args:
             columns: Column names for the fields of tuples, or the fields to select from dicts.
+                A string is a single name, unless the items have one field for each letter.
             **options: These, `runner`, `cluster`, `processes` and `reuse` are as for `collect`.
 
         Examples:

@@ -38,7 +38,16 @@ from mapreduce.dataset.base.retries import ErrorPolicy, OnError, error_policy
 from mapreduce.dataset.computable import Computable, On, T_co, merge_options
 from mapreduce.dataset.options import ActionOptions, AsyncNeeds, ResourceNeeds
 from mapreduce.dataset.plan import layout, row_joins, sources
-from mapreduce.dataset.plan.nodes import Apply, Join, Node, Placed, Shuffle, Source, Union
+from mapreduce.dataset.plan.nodes import (
+    Apply,
+    Join,
+    Node,
+    Placed,
+    Shuffle,
+    Source,
+    Union,
+    split_salts,
+)
 from mapreduce.dataset.running import actions, frames
 from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
 from mapreduce.dataset.shuffles.portions import GroupsAsItems
@@ -690,8 +699,9 @@ class Dataset(Computable[T_co]):
     def sample(self, fraction: float, *, seed: int = 0) -> Dataset[T_co]:
         """Keep a random sample of the items.
 
-        The choice depends on the item's value and the seed, so it is the same in every run. Only
-        the number of equal items that are chosen may vary with the input splits.
+        The choice depends on the item's value, the seed, the fraction and the number of earlier
+        operations, so it is the same in every run of one pipeline. Only the number of equal items
+        that are chosen may vary with the input splits.
 
         Args:
             fraction: The probability that an item is kept, from 0 to 1.
@@ -704,26 +714,44 @@ class Dataset(Computable[T_co]):
         check_range("fraction", fraction, 0, 1)
         return self._apply(chance.Sample(fraction, seed, self._node.depth))
 
-    def split(self, fractions: Sequence[float], *, seed: int = 0) -> list[Dataset[T_co]]:
+    def split(
+        self, fractions: Sequence[float], *, key: On[T_co] = None, seed: int = 0
+    ) -> list[Dataset[T_co]]:
         """Divide the items randomly among several datasets.
 
-        Each item is in exactly one part, even if separate jobs compute the parts. Equal items
-        are in the same part, unless they are stored differently, like the decimals 1.5 and 1.50,
-        or one instant in two time zones.
+        Each item is in exactly one part, even if separate jobs compute the parts. If an earlier
+        function draws random numbers, call `persist` first, so that all jobs see the same items.
+
+        With a `key`, an item's part depends only on its key, the seed and the fractions, in every
+        script and release. Keys that are equal in `group_by` are in the same part.
+
+        Without a `key`, the part depends on the whole item, the seed, the fractions and the number
+        of earlier operations. So one more `filter` gives a different split. Equal items are in the
+        same part, unless they are stored differently, like the decimals 1.5 and 1.50, or one
+        instant in two time zones.
 
         Args:
             fractions: The approximate share of each part. They must add up to 1.
+            key: A field name, a list of field names, or a function of the item.
             seed: The random seed. Use a new seed to split a part that you have written to files.
 
         Returns:
             One dataset for each fraction.
 
+        Raises:
+            JobError: This split and an earlier split of the pipeline both have a key, and have
+                the same seed and fractions.
+
         Examples:
-            >>> train, test = Dataset.range(10).split([0.8, 0.2])
-            >>> train.count() + test.count()
-            10
+            >>> visits = Dataset.from_items([{"user": n % 50, "page": n} for n in range(200)])
+            >>> train, validation, test = visits.split([0.8, 0.1, 0.1], key="user")
+            >>> train.join(test, on="user").count()
+            0
         """
         bounds = bounds_of(fractions)
+        if key is not None:
+            parts = chance.keyed_parts(bounds, seed, function_of(key), split_salts(self._node))
+            return [self._apply(part) for part in parts]
         depth = self._node.depth
         return [self._apply(chance.Part(bounds, i, seed, depth)) for i, _ in enumerate(fractions)]
 
@@ -1039,7 +1067,8 @@ class Dataset(Computable[T_co]):
         """Put the items in a random order.
 
         Args:
-            seed: Determines the order. Only the positions of equal items may vary with the splits.
+            seed: Determines the order, together with the number of earlier operations. Only the
+                positions of equal items may vary with the input splits.
             reducers: Number of reduce tasks; see `Dataset`.
 
         Examples:

@@ -104,7 +104,7 @@ def written(key: Any) -> bytes:
     """Serialize a key to its canonical form, for hashing.
 
     Equal keys have the same form, and different keys rarely do. Raises TypeError if the
-    object can't be a key.
+    object can't be a key. No release may change a key's form, because `Dataset.split` hashes it.
     """
     if isinstance(key, str):
         return key.encode("utf-8", "surrogatepass")

@@ -27,6 +27,13 @@ def row_tables() -> Any:
     return module
 
 
+def assumed_types() -> Any:
+    """Import and return `arrow.assumed_types` lazily, because pyarrow is optional."""
+    from mapreduce.data.formats.arrow import assumed_types as module
+
+    return module
+
+
 def empty_times() -> Any:
     """Import and return `arrow.empty_times` lazily, because pyarrow is optional."""
     from mapreduce.data.formats.arrow import empty_times as module
@@ -42,7 +49,7 @@ def group_frames() -> Any:
 
 
 CONVERSIONS: dict[str, Callable[..., Any]] = {
-    "arrow": lambda table, **_: table,
+    "arrow": lambda table, **_: assumed_types().unmarked(table),
     "numpy": lambda table, **options: row_tables().arrays_of(table, **options),
     "pandas": lambda table, **options: row_tables().frame_of(table, **options),
 }

@@ -10,6 +10,7 @@ import random
 from typing import Any
 
 from mapreduce.dataset.base.item_text import ItemText
+from mapreduce.values.portable_hash import written
 
 REMEMBERED = 1 << 17
 """How many item hashes a task remembers in order to recognise duplicates."""
@@ -31,6 +32,17 @@ class Draws:
     def of_value(self, item: Any) -> float:
         """Return a number that depends only on the item's value, even for duplicates."""
         return int.from_bytes(self._digest(item)) / (1 << 48)
+
+    def of_key(self, key: Any) -> float:
+        """Return a number that is the same for equal keys. Raises TypeError for an invalid key.
+
+        The number must not change between releases, because users rely on it to keep a test set.
+        """
+        if isinstance(key, tuple) and len(key) == 1:  # `key=["user"]` must agree with `key="user"`
+            [key] = key
+        hashed = self._seeded.copy()
+        hashed.update(written(key))
+        return int.from_bytes(hashed.digest()) / (1 << 48)
 
     def of(self, item: Any) -> float:
         digest = self._digest(item)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context, exact_columns
+from mapreduce.api.exact_columns import Columns
 from mapreduce.api.known_types import KnownTypes, hints_in
 from mapreduce.dataset.base.operations import (
     Items,
@@ -44,6 +45,11 @@ def only(types: KnownTypes, names: Collection[str]) -> KnownTypes:
 
 def without(types: KnownTypes, gone: Collection[str]) -> KnownTypes:
     return _change_hints(types, lambda text: _types().of_columns(text, lambda col: col not in gone))
+
+
+def assumed_after(text: str, change: Callable[[Columns], Columns]) -> str:
+    """Return hints for the columns that `change` derives from columns with assumed types."""
+    return _types().assumed_after(text, change) if hints_in(text) else ""
 
 
 def _change_hints(types: KnownTypes, change: Callable[[str], str]) -> KnownTypes:

@@ -29,7 +29,7 @@ from mapreduce.dataset.base.operations import Function, Items, Operation, fail, 
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
 from mapreduce.engine.plan.reject_limit import TooManyRejects
 from mapreduce.engine.usercode import awaiting, frames
-from mapreduce.engine.usercode.current import RETRIES_COUNTER
+from mapreduce.engine.usercode.current import RETRIES_COUNTER, RepeatableCall
 from mapreduce.values.snapshots import snapshot
 from mapreduce.values.spare_copies import spare_copy
 
@@ -122,7 +122,8 @@ class Retrier:
         for argument in arguments:
             spare, shares_stream = self._copy(argument)
             try:
-                result = call(argument)
+                with RepeatableCall():
+                    result = call(argument)
             except Exception as error:
                 first = _Try(spare, self.policy.retries, shares_stream=shares_stream)
                 steps = self._next_steps(first, error)
@@ -141,7 +142,8 @@ class Retrier:
                 time.sleep(_with_jitter(step.delay_s))
             argument = self._begin_repeat(step)
             try:
-                result = call(argument)
+                with RepeatableCall():
+                    result = call(argument)
             except Exception as error:
                 steps[:0] = self._next_steps(step, error)
             else:
@@ -172,7 +174,8 @@ class Retrier:
                 await awaiting.wait_to_retry(_with_jitter(step.delay_s))
             argument = original if step is first else self._begin_repeat(step)
             try:
-                result = await call(argument)
+                with RepeatableCall(is_async=True):
+                    result = await call(argument)
             except Exception as error:
                 # The task may have moved on to another input.
                 steps[:0] = replace(self, context=Context(input=path))._next_steps(step, error)

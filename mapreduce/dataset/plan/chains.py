@@ -17,10 +17,10 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
 )
 from mapreduce.dataset.base.records import Pairs, Values
-from mapreduce.dataset.plan import column_flow, gates, table_path
+from mapreduce.dataset.plan import column_flow, gates, random_before_split, table_path
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.aggregation import PartialRows
-from mapreduce.dataset.shuffles.joins import LookupJoin
+from mapreduce.dataset.shuffles.joins import LookupJoin, UsesSmallSide
 from mapreduce.dataset.shuffles.key_filters import ToBitmaps
 from mapreduce.dataset.shuffles.portions import ToPortions
 from mapreduce.dataset.verbs.batches import FromFile, ToRows, ToTables, limits
@@ -47,6 +47,9 @@ class Chain(OwnFactory):
     """The output fields that later tasks need; set by `pruning`."""
     key_fields: tuple[str, ...] = ()
     """For a reducer, the input columns by which the shuffle has sorted or grouped the rows."""
+    feeds_split = False
+    """True if a later task applies `split` to the results; set by `mark_chains_before_splits`."""
+    only_for_warnings = ("feeds_split",)
 
     def __init__(self, method: str, operations: Sequence[Operation], name: str = "") -> None:
         self.method = method
@@ -59,6 +62,7 @@ class Chain(OwnFactory):
         chain = Chain(self.method, (*before, *self.operations, *after), self.__name__)
         chain.wanted_after = self.wanted_after
         chain.key_fields = self.key_fields
+        chain.feeds_split = self.feeds_split
         return chain
 
     def for_pairs(self) -> "Chain":
@@ -66,6 +70,7 @@ class Chain(OwnFactory):
         first = [Pairs(), ToTables(*limits(None))] if isinstance(reader, FromFile) else [Pairs()]
         chain = Chain("map_all", (*first, *rest), self.__name__)
         chain.wanted_after = self.wanted_after
+        chain.feeds_split = self.feeds_split
         return chain
 
     def reads_less_for(self, wanted_after: Wanted) -> bool:
@@ -122,7 +127,14 @@ class _Method(OwnMethod):
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
+        split_at = 0
+        if self.__self__.feeds_split:
+            random_before_split.watch_task(operations, context)
+        else:
+            split_at = random_before_split.last_split_in(operations)
         for at, operation in enumerate(operations):
+            if split_at and at == split_at:
+                items = random_before_split.watch_split(operations, at, items, context)
             if context.gate_at:
                 items = gates.with_gate(operations, at, items, context.gate_at)
             if knows_input and _mixes_files(operation):
@@ -148,6 +160,30 @@ def chains_of(step: Step) -> tuple[list[Chain], Chain | None]:
     """Return the mapper of each input of a dataset's step, and the step's reducer."""
     mappers = [source.mapper or step.mapper for source in inputs_in(step.inputs)]
     return cast("list[Chain]", mappers), cast("Chain | None", step.reducer)
+
+
+def mark_chains_before_splits(steps: Sequence[Step]) -> None:
+    """Set `Chain.feeds_split` wherever a chain's results reach a `split` in a later task."""
+    feeding: set[int] = set()  # the ids of the steps whose output reaches a split
+
+    def mark(chain: Chain, step: Step, feeds_split: bool) -> bool:
+        """Mark a chain, and return whether its input reaches a split."""
+        if feeds_split:
+            chain.feeds_split = True
+        split_at = random_before_split.last_split_in(chain.operations)
+        for operation in chain.operations if feeds_split else chain.operations[:split_at]:
+            if isinstance(operation, UsesSmallSide):
+                feeding.add(id(step.broadcast[operation.index]))
+        return feeds_split or split_at > 0
+
+    for step in reversed(steps):
+        mappers, reducer = chains_of(step)
+        feeds_split = id(step) in feeding
+        if reducer is not None:
+            feeds_split = mark(reducer, step, feeds_split)
+        for source, mapper in zip(inputs_in(step.inputs), mappers, strict=True):
+            if mark(mapper, step, feeds_split):
+                feeding.add(id(source.path))
 
 
 def portion_records(step: Step) -> int:

@@ -4,6 +4,7 @@ from mapreduce.api import Context, exact_columns
 from mapreduce.api.exact_columns import LEFT, RIGHT
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
+from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.operations import (
     MakesKeys,
     Operation,
@@ -34,9 +35,12 @@ def types_around(
                 for name, warning in time_strings_in(text).items()
                 if operation.compares.includes(name) and warning not in context.warnings
             ]
+        if assumed := remembered.assumed_after(text, operation.columns_after):
+            after.add(assumed)  # not returned, because `types_after` drops hints of new columns
         return exact_columns.change_each(text, operation.columns_after)
 
-    return TypesAround(before, operation.types_after(KnownTypes(before, change=change), context))
+    after = operation.types_after(KnownTypes(before, change=change), context)
+    return TypesAround(before, after)
 
 
 def _has_keys_already(text: str) -> bool:

@@ -11,6 +11,7 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.shuffles.joins import How
 from mapreduce.dataset.shuffles.positions import Measure, Place
+from mapreduce.dataset.verbs.chance import KeyedPart
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -47,6 +48,8 @@ class Source(Node):
     """For a persisted dataset, the rejects by reason of each job that led to it and had any."""
     earlier_key_inputs: tuple[str, ...] = ()
     """For a persisted dataset, the `keys:` and `scan:` inputs of the jobs that led to it."""
+    earlier_split_salts: frozenset[str] = frozenset()
+    """For a persisted dataset, the `split_salts` of the node that was persisted."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "depth", self.earlier_depth)
@@ -106,3 +109,14 @@ def in_order(last: Node) -> list[Node]:
         else:
             path.append((parent, iter(parent.parents)))
     return list(ordered)
+
+
+def split_salts(last: Node) -> frozenset[str]:
+    """Return the `KeyedPart.salt` of each keyed split up to `last`, even before a `persist`."""
+    salts = set[str]()
+    for node in in_order(last):
+        if isinstance(node, Source):
+            salts |= node.earlier_split_salts
+        elif isinstance(node, Apply):
+            salts.update(op.salt for op in node.operations if isinstance(op, KeyedPart))
+    return frozenset(salts)

@@ -15,6 +15,7 @@ from mapreduce.dataset.base.operations import (
     Operation,
 )
 from mapreduce.dataset.plan import (
+    chains,
     compiler,
     explanation,
     filtered_joins,
@@ -25,7 +26,7 @@ from mapreduce.dataset.plan import (
     sources,
     time_forms,
 )
-from mapreduce.dataset.plan.nodes import Node, Source, in_order
+from mapreduce.dataset.plan.nodes import Node, Source, in_order, split_salts
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
 from mapreduce.engine.plan.options import suggestion
@@ -116,6 +117,7 @@ def job_of(
         if not any(map(options.get, _OF_REUSE)):
             pruning.prune(steps)
         pruning.blank_after_sql(steps)
+        chains.mark_chains_before_splits(steps)
         return rewrite(steps)
 
     def for_objects() -> list[Step]:
@@ -184,6 +186,7 @@ def persisted(last: Node, options: Options) -> Source:
         earlier_depth=last.depth,
         earlier_rejects=(*job.earlier_rejects, rejects) if rejects else job.earlier_rejects,
         earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
+        earlier_split_salts=split_salts(last),
     )
 
 

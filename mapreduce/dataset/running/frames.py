@@ -85,8 +85,14 @@ def frame_of(items: Sequence[Any], columns: Iterable[str] | None) -> Any:
 
 def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) -> Any:
     """Build a DataFrame from result batches, which may contain Arrow tables or rows."""
+    parts: list[Iterable[Pair]] = [batch.pairs for batch in batches if batch.size]
+    if isinstance(columns, str):
+        if parts and not isinstance(parts[0], ItemTable):
+            parts[0] = list(parts[0])  # because the pairs are read twice
+        if not (parts and _are_letters(columns, parts[0])):
+            columns = [columns]
     names = None if columns is None else list(columns)
-    if not (parts := [batch.pairs for batch in batches if batch.size]):
+    if not parts:
         return _empty_frame(_known_types(batches), names)
     tables = [Unpack().of_table(part) for part in parts if isinstance(part, ItemTable)]
     with contextlib.suppress(NeedsRows):
@@ -95,9 +101,18 @@ def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) ->
     return frame_of(list(unpacked(itertools.chain.from_iterable(parts))), names)
 
 
+def _are_letters(columns: str, pairs: Iterable[Pair]) -> bool:
+    """Return whether each letter names a field of the first item, as in `to_pandas("xy")`."""
+    item = next(unpacked(iter(pairs)))
+    row = tabular.fields_of(item)
+    if row is not None:
+        return columns not in row and row.keys() >= set(columns)
+    return isinstance(item, tuple | list) and len(columns) in (len(item), len(flat(item)))
+
+
 def table_of_batches(batches: Sequence[Batch]) -> Any:
     """Build a `pyarrow.Table` from result batches, which may contain Arrow tables or rows."""
-    from mapreduce.data.formats.arrow import column_casts, row_tables, windows  # they need pyarrow
+    from mapreduce.data.formats.arrow import row_tables  # it needs pyarrow
 
     known_types = _known_types(batches)
 
@@ -109,8 +124,15 @@ def table_of_batches(batches: Sequence[Batch]) -> Any:
         return row_tables.table_of(rows, known_types)
 
     tables = [table_of(batch.pairs) for batch in batches if batch.size]
+    return united(tables or [row_tables.empty_table(known_types)])
+
+
+def united(tables: list[Any]) -> Any:
+    """Concatenate the Arrow tables of a result, or raise `JobError` if their types conflict."""
+    from mapreduce.data.formats.arrow import column_casts, windows  # they need pyarrow
+
     try:
-        return windows.joined(tables) if tables else row_tables.empty_table(known_types)
+        return windows.united(tables)
     except column_casts.UNFIT as error:
         raise JobError(
             f"the rows don't fit into one table: {error}; give the values of each field one type"

@@ -11,7 +11,7 @@ from numbers import Integral
 from typing import Any
 
 from mapreduce.data.batching import Batcher
-from mapreduce.dataset.base.batch_formats import CONVERSIONS
+from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types
 from mapreduce.dataset.verbs.batches import lists
 
 SHUFFLED_ITEMS = 10_000
@@ -52,7 +52,8 @@ class Batching:
 
         order = self._new_order()
         convert = functools.partial(CONVERSIONS[batch_format], in_pandas=in_pandas)
-        for window in windows(tables, self._window, self._for_all, SHUFFLED_BYTES):
+        typed = assumed_types().resolved(tables)
+        for window in windows(typed, self._window, self._for_all, SHUFFLED_BYTES):
             if self.seed is not None or self.ranks > 1:
                 yield from map(convert, map(picker(window), self._places(len(window), order)))
             elif len(window) == self.size or not self.drop_last:

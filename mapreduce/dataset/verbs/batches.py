@@ -14,7 +14,7 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.batch_formats import CONVERSIONS, row_tables
+from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types, row_tables
 from mapreduce.dataset.base.operations import (
     MAX_HINTS,
     Aliasing,
@@ -81,11 +81,12 @@ class MakesTimes(Operation):
         text = str(line)
         types.add(text)
         times = dict.fromkeys(vague, exact_columns.ANY_DATETIME)
-        types.add(exact_columns.line_for({**line.exact(table.column_names), **times}))
+        types.add(exact_columns.line_for({**row_tables().exact_columns_of(table, line), **times}))
         context.returned_types.add(text)
 
     def _part_of(self, table: Any, context: Context) -> Part:
         """Wrap a non-empty Arrow table as an `ItemTable` if possible; else iterate its rows."""
+        table = assumed_types().untyped(table, for_sql=True)
         try:
             return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
         except NeedsRows as reason:
@@ -265,7 +266,27 @@ class ToRows(MakesTimes, KeepsRows):
         )
 
 
+class FirstRows(KeepsRows):
+    """Yields the first row of each table as a table, from which `schema` takes the types.
+
+    A None follows for each further row, so that `take` can count rows. A large row counts as
+    several, so that `DEFAULT_SIZE` items stand for at most one batch. Of the tables without rows,
+    only a task's first is yielded.
+    """
+
+    def apply(self, items: Items, context: Context) -> Items:
+        from mapreduce.data.formats.arrow.copies import copy_of  # it needs pyarrow
+
+        for number, table in enumerate(items):
+            if len(table) or number == 0:
+                yield copy_of(table.slice(0, 1))
+                by_size = DEFAULT_SIZE * batching.array_bytes(table) // batching.BATCH_BYTES
+                yield from itertools.repeat(None, max(len(table), by_size) - 1)
+
+
 class Schemas(KeepsRows):
+    """The predecessor of `FirstRows`, to which the jobs of earlier releases may refer."""
+
     def apply(self, items: Items, context: Context) -> Items:
         return (table.schema for table in items)
 

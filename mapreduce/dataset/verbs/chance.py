@@ -1,16 +1,26 @@
 """`sample`, `shuffle` and `split`: operations that draw a number for each item."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
+from numbers import Integral
 
 from mapreduce.api import Context, Pair
-from mapreduce.data.formats.wanted import ALL
+from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.draws import Draws
+from mapreduce.dataset.base.fields import Field, used_by
 from mapreduce.dataset.base.operations import (
+    Function,
     Items,
     KeepsRows,
+    MakesKeys,
+    check_function,
+    fail,
     label_of,
 )
+from mapreduce.errors import JobError
+
+BOUND_DIGITS = 9
+"""The decimal places of a keyed split's bounds, so that `1 - 0.7` gives the same split as 0.3."""
 
 
 @dataclass(frozen=True)
@@ -81,23 +91,80 @@ class SpreadKeys(KeepsRows):
 
 
 @dataclass(frozen=True)
-class Part(KeepsRows):
-    """One part of `Dataset.split`: the items whose hash lies between two adjacent `bounds`.
-
-    The hash depends only on an item's value, so parts are disjoint even across separate jobs.
-    """
+class SplitPart(KeepsRows):
+    """One part of `Dataset.split`: the items whose hash lies between two adjacent `bounds`."""
 
     bounds: tuple[float, ...]
     index: int
     seed: int
-    depth: int
-    looks_at = ALL
 
     @property
     def label(self) -> str:
         return f"split()[{self.index}]"
 
+
+@dataclass(frozen=True)
+class Part(SplitPart):
+    """A part of a split without a key, which hashes each item's whole value."""
+
+    depth: int
+    """The operation's depth in the pipeline, so that a split of a part draws other numbers."""
+    looks_at = ALL
+
     def apply(self, items: Items, context: Context) -> Items:
         draw = Draws(f"split {self.seed} {self.depth} {self.bounds}", "").of_value
         low, high = self.bounds[self.index : self.index + 2]
         return (item for item in items if low <= draw(item) < high)
+
+
+@dataclass(frozen=True)
+class KeyedPart(SplitPart, MakesKeys):
+    """A part of `split(key=...)`, which does not depend on the rest of the pipeline."""
+
+    key: Function
+
+    @property
+    def salt(self) -> str:
+        """The string that is hashed together with each key. It must never change."""
+        return f"split by key {self.seed} {self.bounds}"
+
+    @property
+    def may_change(self) -> bool:
+        return not isinstance(self.key, Field)
+
+    @property
+    def looks_at(self) -> Wanted:
+        return used_by(self.key)
+
+    @property
+    def compares(self) -> Wanted:
+        return self.looks_at
+
+    def apply(self, items: Items, context: Context) -> Items:
+        key_of = self.key
+        draw = Draws(self.salt, "").of_key
+        low, high = self.bounds[self.index : self.index + 2]
+        for item in items:
+            try:
+                number = draw(key_of(item))
+            except Exception as error:
+                fail(key_of, error, item, context)
+            if low <= number < high:
+                yield item
+
+
+def keyed_parts(
+    bounds: Sequence[float], seed: int, key: Function, earlier_salts: Collection[str]
+) -> list[KeyedPart]:
+    """Return the parts of a keyed split. `earlier_salts` are those of the splits before it."""
+    check_function("split", key)
+    if not isinstance(seed, Integral):
+        raise JobError(f"the seed of a split with a key must be an integer, not {seed!r}")
+    rounded = tuple(round(abs(bound), BOUND_DIGITS) for bound in bounds)
+    parts = [KeyedPart(rounded, index, int(seed), key) for index in range(len(bounds) - 1)]
+    if parts[0].salt in earlier_salts:
+        raise JobError(
+            "an earlier split of this pipeline has the same seed and fractions, so it has chosen "
+            f"the keys in the same way, and parts would be empty: pass another seed than {seed}"
+        )
+    return parts

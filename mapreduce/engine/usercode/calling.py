@@ -56,6 +56,9 @@ BATCHES_PER_CALL = 4
 class OwnFactory:
     """A factory for a built-in mapper that was compiled for a format before its input was known."""
 
+    only_for_warnings: tuple[str, ...] = ()
+    """The names of the attributes that can't affect a task's output."""
+
     def for_pairs(self) -> Callable[[], Any]:
         """Return a factory for input that consists of key-value pairs and has no file format."""
         raise NotImplementedError

@@ -1,9 +1,11 @@
 """`mapreduce.context()`: how a plain function reaches the task that calls it."""
 
 import contextlib
+import functools
 import os
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +33,8 @@ class FunctionContext:
         self._limit = limit
         self._reader: int | None = threading.get_ident()
         """The ID of the thread in which `input` is currently valid, or None."""
+        self._call: RepeatableCall | None = None
+        """The latest repeatable call in the task's own thread."""
 
     @property
     def params(self) -> Mapping[str, str]:
@@ -82,7 +86,8 @@ class FunctionContext:
         """Count a bad item under "rejected: REASON". Each reason is a counter, so use only a few.
 
         The function must still drop the item itself: in `filter` it can return this method's None,
-        and in `flat_map` it yields nothing.
+        and in `flat_map` it yields nothing. With `retries` or `on_error="reject"`, the rejects of a
+        call are discarded if that call raises an exception.
 
         With `Dataset.write(rejects=True)`, the reason and the item also go to the files
         `_rejected-*.jsonl` of the output, which readers of the folder skip. Paths become strings.
@@ -101,14 +106,51 @@ class FunctionContext:
         self._reject(item, reason)
 
     def _reject(self, item: Any, reason: str, **details: str) -> None:
+        record = None
+        if self._keeps_rejected:
+            record = {"reason": reason, **details, "item": _for_json(item)}
+        call = _repeatable_call.get(self._call)  # a thread that a function starts has no value
+        if call is not None and call.is_running:
+            call.rejects.append(functools.partial(self._record, reason, record))
+        else:
+            self._record(reason, record)
+
+    def _record(self, reason: str, record: dict[str, Any] | None) -> None:
         self._task.count(REJECTED_COUNTER + reason)
         if self._limit:
             self._limit.add(reason)
             if refusal := self._limit.refusal():
                 raise TooManyRejects(refusal, self._task.counters)
-        if self._keeps_rejected:
-            record = {"reason": reason, **details, "item": _for_json(item)}
+        if record is not None:
             self._task.emit(None, record, to=REJECTED)
+
+
+class RepeatableCall:
+    """A context manager for a call of a user's function that is repeated if it fails.
+
+    The call's rejects are recorded only when it succeeds, because a repetition would reject the
+    same items again.
+    """
+
+    def __init__(self, *, is_async: bool = False) -> None:
+        self.rejects: list[Callable[[], None]] = []
+        self.is_running = True
+        if not is_async:
+            _running[-1]._call = self
+
+    def __enter__(self) -> None:
+        self._token = _repeatable_call.set(self)
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self.is_running = False
+        _repeatable_call.reset(self._token)
+        if error is None:
+            for record in self.rejects:
+                record()
+
+
+_repeatable_call: ContextVar[RepeatableCall | None] = ContextVar("repeatable_call")
+"""The call that the current thread or asyncio task is executing."""
 
 
 def _for_json(item: Any) -> Any:
@@ -162,9 +204,11 @@ def context() -> FunctionContext:
 def running(task: Context, outputs: Mapping[str, str], limit: RejectLimit | None) -> Iterator[None]:
     """Make `context()` refer to `task` during the block. `outputs` are the job's named outputs."""
     _running.append(own := FunctionContext(task, keeps_rejected=REJECTED in outputs, limit=limit))
+    token = _repeatable_call.set(None)  # the task's async calls inherit this value
     try:
         yield
     finally:
+        _repeatable_call.reset(token)
         _running.remove(own)
 
 

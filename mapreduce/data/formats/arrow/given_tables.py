@@ -9,7 +9,13 @@ from pyarrow import types
 from mapreduce.api.items import TASKS
 from mapreduce.data import batching
 from mapreduce.data.formats import tabular
-from mapreduce.data.formats.arrow import column_casts, intervals, row_tables, table_frames
+from mapreduce.data.formats.arrow import (
+    assumed_types,
+    column_casts,
+    intervals,
+    row_tables,
+    table_frames,
+)
 from mapreduce.data.formats.arrow.column_types import canonical
 from mapreduce.errors import JobError
 
@@ -27,7 +33,12 @@ def blocks_of(data: Any, rows: int | None) -> list[bytes]:
     try:
         table = data if isinstance(data, pyarrow.Table) else _read(data)
         columns = [_for_slices(_with_durations(column)) for column in table.columns]
-        table = pyarrow.table(columns, table.column_names)
+        markers = {at: field.metadata for at, field in assumed_types.fields_in(table).items()}
+        fields = (
+            pyarrow.field(name, column.type, metadata=markers.get(at))
+            for at, (name, column) in enumerate(zip(table.column_names, columns))
+        )
+        table = pyarrow.table(columns, schema=pyarrow.schema(fields))
     except column_casts.UNFIT as error:
         raise JobError(
             "from_arrow needs a table with __arrow_c_stream__, as pyarrow, Polars and DuckDB have "

@@ -15,14 +15,17 @@ import pyarrow
 from pyarrow import types
 
 from mapreduce.api import exact_columns
+from mapreduce.api.exact_columns import NO_TYPE
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import (
+    assumed_types,
     categories,
     column_building,
     column_casts,
     columns,
     table_sizes,
 )
+from mapreduce.data.formats.arrow.assumed_types import TYPED_IN_SQL, UNTYPED_IN_SQL
 from mapreduce.data.formats.arrow.column_types import canonical, detected
 from mapreduce.data.formats.arrow.copies import copy_of
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
@@ -73,13 +76,21 @@ def _table(
 ) -> Any:
     known = merged(known_types)
     built = {}
+    markers = {}
     for name, values in fields:
         with _fitting(name):
             column = build(known, name, values)
         if types.is_null(column.type):
             column = pyarrow.nulls(len(values), without_values(known_types).get(name))
+            if name in known.assumed:
+                exact = exact_columns.columns_in(known_types).get(name, NO_TYPE)
+                markers[name] = UNTYPED_IN_SQL if exact == NO_TYPE else TYPED_IN_SQL
         built[name] = known.in_order(name, column)
-    return pyarrow.Table.from_arrays(list(built.values()), list(built))
+    table = pyarrow.Table.from_arrays(list(built.values()), list(built))
+    if not markers:
+        return table
+    marked = [field.with_metadata(markers.get(field.name, {})) for field in table.schema]
+    return pyarrow.Table.from_arrays(table.columns, schema=pyarrow.schema(marked))
 
 
 def rows_of(table: Any, *, in_pandas: bool = False) -> Iterator[tabular.Row]:
@@ -121,9 +132,19 @@ def _needs_texts(chunks: Iterable[Any], in_pandas: bool) -> bool:
 
 def line_of(table: Any, *, in_pandas: bool = False) -> Line:
     """Return the type hints that restore a table's column types after it has become rows."""
+    if assumed := assumed_types.fields_in(table):
+        line = line_of(assumed_types.untyped(table), in_pandas=in_pandas)
+        return line._replace(assumed=line_for(assumed.values()).schema)
     schema = table.schema.remove_metadata()  # pyarrow 17 can't hash that
     line = _line(schema, frozenset(_text_columns(table, in_pandas)))
     return line._replace(orders=categories.listings_in(table))
+
+
+def exact_columns_of(table: Any, line: Line) -> exact_columns.Columns:
+    """Return the names and types of a table's columns, given the table's `line_of`."""
+    if line.assumed:
+        line = line_of(assumed_types.unmarked(assumed_types.untyped(table, for_sql=True)))
+    return line.exact(table.column_names)
 
 
 def orders_of(table: Any) -> str:
@@ -234,12 +255,13 @@ def as_table(value: Any, like: Any = None) -> Any:
     """Copy a table, a data frame or a dict of columns into an Arrow table.
 
     A column of Python objects takes the type of the same column in the table `like`, if it fits.
+    Columns without values are marked as `assumed_types` describes.
     """
     is_frame = tabular.is_pandas(value)
     if is_frame:
         value = dict(tabular.flat_frame(value).items())
     elif tabular.is_table(value):
-        return copy_of(TablePairs(value).rows)
+        return assumed_types.marked(copy_of(TablePairs(value).rows), {}, like)
     elif not isinstance(value, Mapping):
         raise JobError(
             f"{shown(value)} is not a table: return a pyarrow.Table, a DataFrame or a dict of "
@@ -260,7 +282,8 @@ def as_table(value: Any, like: Any = None) -> Any:
     if len({len(column) for column in built.values()}) > 1:
         sizes = ", ".join(f"{name!r} has {len(column):,}" for name, column in built.items())
         raise JobError(f"the columns of a table need the same number of values, but {sizes}")
-    return copy_of(pyarrow.table(built))
+    sources = {str(name): values for name, values in value.items()}
+    return assumed_types.marked(copy_of(pyarrow.table(built)), sources, like)
 
 
 def _column(values: Any, of_objects: Callable[[list[Any]], Any]) -> Any:
@@ -302,6 +325,7 @@ def filter_rows(table: Any, keep: Callable[[Any], bool]) -> Any:
 
 def as_pairs(table: Any) -> TablePairs:
     """Convert a table to pairs whose keys are None and whose values are the rows."""
+    table = assumed_types.untyped(table)
     keys = pyarrow.nulls(len(table))
     stored = (
         pyarrow.table(

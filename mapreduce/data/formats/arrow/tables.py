@@ -8,7 +8,8 @@ import pyarrow
 import pyarrow.compute
 
 from mapreduce.api import Pair
-from mapreduce.data.formats.arrow import columns, strings
+from mapreduce.data.formats import tabular
+from mapreduce.data.formats.arrow import assumed_types, columns, strings
 from mapreduce.data.formats.contract import TableBatch
 from mapreduce.data.formats.text.encodings import UTF8
 from mapreduce.data.formats.text.textfile import TextBlock, place
@@ -134,12 +135,15 @@ class TablePairs(Iterable[Pair]):
 def _table_of_frame(frame: Any) -> Any:
     """Convert a record batch or data frame to an Arrow table, dropping any pandas index."""
     try:
-        return pyarrow.table(frame).select(range(len(frame.columns)))
+        table = pyarrow.table(frame).select(range(len(frame.columns)))
     except (pyarrow.ArrowException, TypeError, ValueError, OverflowError) as error:
         raise BadPair(
             f"the {type(frame).__name__} can't be converted to a pyarrow.Table: {error}; return "
             "pairs instead"
         ) from None
+    if not tabular.is_pandas(frame):
+        return table
+    return assumed_types.marked(table, {str(name): column for name, column in frame.items()})
 
 
 def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:

@@ -3,7 +3,7 @@
 The hints are lines in the text of `mapreduce.api.known_types`:
 
     text = line *(LF line)
-    line = fields TAB fields [TAB JSON [TAB fields]]        `fields` as in `column_types`
+    line = fields TAB fields [TAB JSON [TAB fields [TAB fields]]]     `fields` as in `column_types`
 
 A line describes a table whose rows became Python objects; its parts are those of `Line`.
 
@@ -59,16 +59,20 @@ class Line(NamedTuple):
     """Warnings about what can't be restored. Each is worded to follow the column's name."""
     in_utc: Schema = _NONE
     """The types of columns whose naive timestamps stand for UTC; see `naive_utc`."""
+    assumed: Schema = _NONE
+    """The types that pandas has assumed for columns without values; see `assumed_types`."""
 
     @classmethod
     def parsed(cls, line: str) -> "Line":
         schema, texts, *rest = line.split("\t")
         orders, losses = json.loads(rest[0]) if rest else ({}, {})
-        in_utc = parse_schema("".join(rest[1:]))
-        return cls(parse_schema(schema), parse_schema(texts), orders, losses, in_utc)
+        optional = map(parse_schema, rest[1:])
+        return cls(parse_schema(schema), parse_schema(texts), orders, losses, *optional)
 
     def __str__(self) -> str:
-        rest = [schema_text(self.in_utc)] if self.in_utc else []
+        rest = [schema_text(self.in_utc)] if self.in_utc or self.assumed else []
+        if self.assumed:
+            rest.append(schema_text(self.assumed))
         if rest or self.orders or self.losses:
             rest.insert(0, json.dumps([{**self.orders}, {**self.losses}]))
         line = "\t".join([schema_text(self.schema), schema_text(self.texts), *rest])
@@ -150,11 +154,13 @@ def merged(text: str) -> Line:
     texts: dict[str, Any] = {}
     losses: dict[str, str] = {}
     in_utc: dict[str, Any] = {}
+    assumed: dict[str, Any] = {}
     listings: dict[str, list[str]] = {}
     for line in _lines(text):
         texts |= line.texts
         losses |= line.losses
         in_utc |= line.in_utc
+        assumed |= line.assumed
         for name, listing in line.orders.items():
             listings.setdefault(name, []).append(listing)
         for name, kind in line.schema.items():
@@ -164,13 +170,15 @@ def merged(text: str) -> Line:
     for name, candidates in listings.items():
         if order := categories.common(candidates):
             orders[name] = order
-    return Line(schema, texts, orders, losses, in_utc)
+    certain = {name for name, kind in schema.items() if not pyarrow.types.is_null(kind)}
+    assumed = {name: kind for name, kind in assumed.items() if name not in certain}
+    return Line(schema, texts, orders, losses, in_utc, assumed)
 
 
 @functools.lru_cache(maxsize=16)
 def without_values(text: str) -> Schema:
     """Return the types for all-null columns: the types they would have if they had values."""
-    schema = dict(merged(text).schema)
+    schema = {**merged(text).schema, **merged(text).assumed}
     for name, exact in exact_columns.columns_in(text).items():
         if exact not in (NO_TYPE, UNREAD):
             [kind] = parse_types(exact)
@@ -183,15 +191,36 @@ def _are_of_one_class(left: Any, right: Any) -> bool:
     return bool(detected(left).id == detected(right).id)
 
 
+def assumed_after(text: str, change: Callable[[Columns], Columns]) -> str:
+    """Return the assumed types of the columns that an operation computes from assumed types.
+
+    `text` describes the operation's input, and `change` returns its output columns.
+    """
+    assumed = {name: type_name(kind) for name, kind in merged(text).assumed.items()}
+    derived = {}
+    for known in exact_columns.each_in(text) if assumed else ():
+        untyped = {name: assumed[name] for name in assumed if known.get(name) == NO_TYPE}
+        if not untyped:
+            continue
+        typed = exact_columns.columns_in(exact_columns.line_for(change({**known, **untyped})))
+        for name, kind in change(known).items():
+            if kind == NO_TYPE and typed.get(name, NO_TYPE) not in (NO_TYPE, UNREAD):
+                [derived[name]] = parse_types(typed[name])
+    return str(Line(assumed=derived))
+
+
 # Changes -----------------------------------------------------------------------------------------
 
 
 @functools.lru_cache(maxsize=16)
 def without_numbers(text: str, kept: tuple[str, ...]) -> str:
     """Remove the type hints of numeric columns, except those in `kept`."""
-    return "\n".join(
-        str(line._replace(schema=_not_numbers(line.schema, kept))) for line in _lines(text)
-    )
+
+    def changed(line: Line) -> Line:
+        schema = _not_numbers(line.schema, kept)
+        return line._replace(schema=schema, assumed=_not_numbers(line.assumed, kept))
+
+    return "\n".join(str(changed(line)) for line in _lines(text))
 
 
 def _not_numbers(schema: Schema, kept: Collection[str]) -> Schema:

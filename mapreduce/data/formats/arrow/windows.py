@@ -6,7 +6,7 @@ from typing import Any
 import pyarrow
 
 from mapreduce.data import batching
-from mapreduce.data.formats.arrow import categories
+from mapreduce.data.formats.arrow import assumed_types, categories
 
 LARGE_ROW_BYTES = 32 << 10
 """The average row size above which rows are picked by slicing instead of with `take`.
@@ -41,6 +41,11 @@ def windows(tables: Iterable[Any], rows: int, unit: int, budget_bytes: int) -> I
 
 def joined(tables: list[Any]) -> Any:
     return pyarrow.concat_tables(categories.alike(tables), promote_options="permissive")
+
+
+def united(tables: list[Any]) -> Any:
+    """Concatenate all tables of a result. Those without rows count only if no table has rows."""
+    return joined(list(assumed_types.resolved(tables)) or [assumed_types.unmarked(tables[0])])
 
 
 def picker(window: Any) -> Callable[[Sequence[int]], Any]:

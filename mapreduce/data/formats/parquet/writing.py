@@ -13,7 +13,7 @@ import pyarrow.parquet
 
 from mapreduce.api import Pair, exact_columns
 from mapreduce.api.known_types import KnownTypes
-from mapreduce.data.formats.arrow import categories, naive_utc
+from mapreduce.data.formats.arrow import assumed_types, categories, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array, field_names
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast, cast_fields
 from mapreduce.data.formats.arrow.column_types import (
@@ -59,6 +59,8 @@ class ParquetEncoder:
         self._declared = form.declared_schema()
         self._known = known
         self._preferred = Line()
+        self._assumed: dict[str, Any] = {}
+        """The types that pandas has assumed for the key or the value of a batch without values."""
         self._file = _File(form.compress, self._declared)
         self.next_pairs = BLOCK_PAIRS
 
@@ -101,9 +103,10 @@ class ParquetEncoder:
         Returns the output that is ready, or None if the caller must add the rows as pairs
         instead.
         """
-        self._prefer_known()
         try:
-            columns = self._columns_of(*(cast(col, canonical(col.type)) for col in batch.columns))
+            pair = [cast(column, canonical(column.type)) for column in batch.columns]
+            columns = self._without_assumed(pair, assumed_types.fields_in(batch))
+            self._prefer_known()
             if not columns:
                 return None
             marked = {name: self._marked(name, column) for name, column in columns.items()}
@@ -142,7 +145,7 @@ class ParquetEncoder:
         in_utc = known.schema.keys() & known.in_utc.keys()
         marked = {name: self._marked(name, pyarrow.nulls(0, known.schema[name])) for name in in_utc}
         in_zones = {name: column.type for name, column in marked.items()}
-        self._file.guesses = {**without_values(text), **in_zones}
+        self._file.guesses = {**self._assumed, **without_values(text), **in_zones}
         self._file.orders = known.orders
 
     def _fields(self, pairs: list[Pair]) -> Iterable[tuple[str, Sequence[Any]]]:
@@ -151,6 +154,15 @@ class ParquetEncoder:
             return zip(self._form.names, zip(*map(self._form.fields, pairs)))
         rows = [value if isinstance(value, dict) else {"value": value} for _, value in pairs]
         return _columns(rows).items()
+
+    def _without_assumed(self, pair: list[Any], assumed: Iterable[int]) -> Columns:
+        """Return `_columns_of` the keys and values, with the null type for the `assumed` ones."""
+        columns = dict(self._columns_of(*pair))
+        for name, column in columns.items():
+            if any(column is pair[at] for at in assumed):
+                self._assumed[name] = column.type
+                columns[name] = pyarrow.nulls(len(column))
+        return columns
 
     def _columns_of(self, keys: Any, values: Any) -> Columns:
         """Split Arrow keys and values into columns; return {} if that must be done by row."""

@@ -30,6 +30,9 @@ from mapreduce.engine.usercode.isolation.referents import levels_below
 
 _NUMPY = "numpy.random"
 
+_running: list[tuple["Randomness", list[Any]]] = []
+"""The stack of running tasks, each with the user's own generator objects."""
+
 
 class Randomness:
     """Seeds the global generators of this process, first for the job's code and then for each task.
@@ -76,9 +79,11 @@ class Randomness:
         seeds = [f"{self._job} {_peek(generator)} {self._task}" for generator, _ in saved]
         for (generator, _), seed in zip(saved, seeds, strict=True):
             _set_own_state(generator, _own_state(_seeded_like(generator, seed)))
+        _running.append(task := (self, [generator for generator, _ in saved]))
         try:
             yield
         finally:
+            _running.remove(task)
             for generator, state in saved:
                 _set_own_state(generator, state)
 
@@ -92,6 +97,13 @@ class Randomness:
                 if drawn != _draw(module):
                     used[module.__name__] = drawn
         return str(used)
+
+    def first_states(self) -> dict[str, bytes]:
+        """Return the `states` that the global generators have before the task draws a number."""
+        with kept():
+            for module in _imported():
+                self._seed_for_task(module)
+            return states()
 
     def _seed_for_task(self, module: ModuleType) -> None:
         name = module.__name__
@@ -175,6 +187,28 @@ def kept() -> Iterator[None]:
 def states() -> dict[str, bytes]:
     """Return the pickled states of the global generators, for comparison."""
     return {module.__name__: pickle.dumps(_state(module)) for module in _imported()}
+
+
+def watch() -> Callable[[], bool]:
+    """Return a function that tells whether the running task has drawn numbers since this call.
+
+    It covers the global generators, and the generator objects that are reseeded for each task.
+    """
+    seeds, generators = _running[-1]
+
+    def own_states() -> list[bytes]:
+        return [pickle.dumps(_own_state(generator)) for generator in generators]
+
+    global_before = states()
+    own_before = own_states()
+
+    def has_drawn() -> bool:
+        now = states()
+        is_numpy_new = now.keys() != global_before.keys()
+        expected = seeds.first_states() | global_before if is_numpy_new else global_before
+        return now != expected or own_states() != own_before
+
+    return has_drawn
 
 
 def is_generator(value: Any) -> bool:

@@ -21,6 +21,7 @@ from typing import Any
 
 import msgspec
 
+from mapreduce.engine.usercode.calling import OwnFactory
 from mapreduce.engine.usercode.shipping.ownership import is_own
 
 _CODE_PARTS = (
@@ -169,6 +170,9 @@ def object_parts(value: Any) -> object:
             return of_library(value)
     if isinstance(value, io.IOBase) and (value.closed or _is_log(value)):
         return None  # A top-level `with open(...) as file` leaves a closed file in a global.
+    if issubclass(kind, OwnFactory):
+        ignored = value.only_for_warnings
+        return {name: part for name, part in vars(value).items() if name not in ignored}
     if is_own(kind.__module__):
         # Also digest the raw attributes: the class's pickling methods may omit some, and tasks
         # may obtain the object without pickling.

@@ -6,13 +6,14 @@ import itertools
 import json
 import random
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from mapreduce import Dataset, per_process
+from mapreduce import Dataset, context, per_process
 from mapreduce.dataset.base import retries
 from mapreduce.engine.usercode import awaiting
 from mapreduce.engine.usercode.isolation.per_process import new_scope
@@ -308,3 +309,21 @@ def test_results_buffered_during_a_retry_are_limited_in_bytes():
     with new_scope(), contextlib.ExitStack() as ending:
         next(awaiting.mapped(ask, items, 2, ending))
     assert 50 < next(items) <= 51 + 2 * awaiting.AHEAD
+
+
+@pytest.mark.parametrize("way", ["sync", "async", "thread"])
+def test_rejects_of_a_failed_call_are_discarded(way, tmp_path):
+    def check(batch):
+        if 0 in batch:
+            context().reject(0, "zero")
+        return [1 / (number - 3) for number in batch if number]
+
+    def in_thread(batch):
+        with ThreadPoolExecutor(1) as pool:
+            return pool.submit(check, batch).result()
+
+    function = in_thread if way == "thread" else maybe_async(check, way == "async")
+    checked = numbers().map_batches(function, retries=2, on_error="reject")
+    result = checked.write(tmp_path / "out", rejects=True, max_rejects=2, runner="inline")
+    assert result.counters["rejected: zero"] == 1
+    assert sorted(row["item"] for row in lines_of(*tmp_path.glob("out/_rejected-*"))) == [0, 3]

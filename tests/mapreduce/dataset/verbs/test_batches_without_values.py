@@ -1,0 +1,138 @@
+"""A batch without values does not decide a column's type."""
+
+import numpy
+import pandas
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+
+from mapreduce import Dataset, Job, Mapper, Reducer
+from mapreduce.errors import JobError, JobFailed
+
+INLINE = {"runner": "inline"}
+NAMES = {2: "two"}
+
+
+def numbers(per_task=2):
+    return Dataset.from_items([{"n": n} for n in range(4)], per_task=per_task)
+
+
+def with_name(frame):
+    return frame.assign(name=[NAMES.get(n, numpy.nan) for n in frame.n])
+
+
+def with_no_ratio(frame):
+    return frame.assign(ratio=numpy.nan)
+
+
+def written(dataset, tmp_path):
+    result = dataset.write(tmp_path / "out.parquet", overwrite=True, **INLINE)
+    return pa.concat_tables(pq.read_table(tmp_path / "out.parquet" / name) for name in result.parts)
+
+
+def tables_of_each_action(dataset, tmp_path):
+    batches = dataset.iter_batches(1, format="arrow", **INLINE)
+    return [dataset.to_arrow(**INLINE), written(dataset, tmp_path), pa.concat_tables(batches)]
+
+
+WAYS = {
+    "pandas batches": lambda: numbers().map_batches(with_name, format="pandas"),
+    "list batches": lambda: numbers().map_batches(lambda rows: with_name(pandas.DataFrame(rows))),
+    "dict of Series": lambda: numbers().map_batches(
+        lambda frame: dict(with_name(frame).items()), format="pandas"
+    ),
+    "groups": lambda: numbers().map_groups(
+        lambda key, frame: with_name(frame), by="n", format="pandas", reducers=3
+    ),
+    "from_arrow": lambda: Dataset.from_arrow(with_name(pandas.DataFrame({"n": [0, 1]}))).union(
+        Dataset.from_arrow(with_name(pandas.DataFrame({"n": [2, 3]})))
+    ),
+    "replaced floats": lambda: (
+        numbers().map(lambda row: {**row, "name": 0.5}).map_batches(with_name, format="pandas")
+    ),
+}
+
+
+@pytest.mark.max_cases(quick=2)
+@pytest.mark.parametrize("way", WAYS)
+def test_batch_of_missing_values_takes_the_type_of_other_batches(way, tmp_path):
+    dataset = WAYS[way]()
+    for table in tables_of_each_action(dataset, tmp_path):
+        assert table.sort_by("n")["name"].to_pylist() == [None, None, "two", None]
+    assert dataset.schema(**INLINE).field("name").type in (pa.string(), pa.large_string())
+
+
+def test_sql_treats_an_assumed_type_as_unknown():
+    named = numbers().map_batches(with_name, format="pandas")
+    for dataset in named, named.persist(**INLINE):
+        assert dataset.filter("name like 't%'").collect(**INLINE) == [{"n": 2, "name": "two"}]
+
+
+def test_sql_keeps_the_types_of_timestamps_and_of_columns_that_are_passed_through():
+    table = pa.table({"price": pa.nulls(1, pa.float64()), "day": pa.nulls(1, pa.string())})
+    dataset = Dataset.from_arrow(table).map_batches(
+        lambda frame: frame.assign(day=pandas.to_datetime(frame.day)), format="pandas"
+    )
+    rows = dataset.with_columns({"price": "coalesce(price, 0)::text", "day": "year(day)"})
+    assert rows.collect(**INLINE) == [{"price": "0.0", "day": None}]
+
+
+def test_result_without_any_value_keeps_the_assumed_type(tmp_path):
+    dataset = numbers().map_batches(with_no_ratio, format="pandas")
+    derived = dataset.with_columns({"ratio": "ratio * 2"})
+    for result in dataset, derived, derived.aggregate("n", ratio=("ratio", "max")):
+        schemas = [table.schema for table in tables_of_each_action(result, tmp_path)]
+        for schema in (*schemas, result.schema(**INLINE)):
+            assert schema.field("ratio").type == pa.float64()
+            assert not schema.field("ratio").metadata
+
+
+@pytest.mark.parametrize("between", [lambda rows: rows, lambda rows: rows.map(dict)])
+def test_next_function_receives_the_assumed_type(between):
+    dataset = between(numbers().map_batches(with_no_ratio, format="pandas"))
+    logs = dataset.map_batches(lambda frame: numpy.log(frame[["ratio"]]), format="pandas")
+    assert logs.collect(**INLINE) == [{"ratio": None}] * 4
+
+
+@pytest.mark.parametrize("dtype", ["Float64", "float32"])
+def test_declared_type_of_a_batch_without_values_stays(dtype, tmp_path):
+    def declared(frame):
+        named = with_name(frame)
+        return named if named.name.count() else named.astype({"name": dtype})
+
+    with pytest.raises(JobFailed, match="no common type"):
+        written(numbers().map_batches(declared, format="pandas"), tmp_path)
+
+
+class Naming(Mapper):
+    def map_table(self, table):
+        return with_name(pandas.DataFrame({"n": list(map(int, table["line"].to_pylist()))}))
+
+
+@pytest.mark.parametrize("reducer", [None, Reducer])
+@pytest.mark.parametrize("number", [2, 3])
+def test_data_frames_of_a_job_follow_the_same_rule(number, reducer, tmp_path):
+    (tmp_path / "a.txt").write_text("1")
+    (tmp_path / "b.txt").write_text(str(number))
+    job = Job("naming", mapper=Naming, reducer=reducer, output_format="parquet", task_per_file=True)
+    job.run(tmp_path / "*.txt", output=tmp_path / "out", **INLINE)
+    values = pq.read_table(tmp_path / "out")["value"]
+    assert set(values.to_pylist()) == {None, NAMES.get(number)}
+    assert pa.types.is_floating(values.type) == (number not in NAMES)
+
+
+def test_schema_covers_the_first_rows_of_several_tasks():
+    rows = [{"town": None, "price": 8}, {"town": "Rome", "price": 2.5, "paid": True}]
+    assert Dataset.from_items(rows).schema(**INLINE) == pa.Table.from_pylist(rows[1:]).schema
+    late = Dataset.range(3000, per_task=512).map(lambda n: {"early" if n < 1024 else "late": n})
+    assert late.schema(**INLINE).names == ["early"]
+    with pytest.raises(JobError, match="give the values of each field one type"):
+        Dataset.from_items([1, "a"]).schema(**INLINE)
+
+
+def test_to_pandas_takes_a_string_as_one_column_name():
+    rows = Dataset.from_items([{"town": "Oslo", "price": 8}])
+    assert rows.to_pandas("price", **INLINE).to_dict("list") == {"price": [8]}
+    assert list(Dataset.range(1).to_pandas("price", **INLINE)) == ["price"]
+    points = Dataset.from_arrow(pa.table({"x": [1], "y": [2], "z": [3]}))
+    assert points.to_pandas("xy", **INLINE).to_dict("list") == {"x": [1], "y": [2]}
