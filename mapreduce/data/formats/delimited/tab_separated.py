@@ -31,13 +31,8 @@ from mapreduce.data.formats.delimited.formulas import WITH_BARE_QUOTES, FormulaP
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.formats.delimited.rows import ReadRows, Rows
-from mapreduce.data.formats.delimited.tab_dialects import (
-    Backslashes,
-    OtherDialect,
-    Quotes,
-    TabFile,
-    checked,
-)
+from mapreduce.data.formats.delimited.tab_checking import OtherDialect, TabFile
+from mapreduce.data.formats.delimited.tab_dialects import Backslashes, NeededQuotes, QuotedStrings
 from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -80,9 +75,10 @@ class ReadTsv(ReadRows):
         blocks = super()._content(part, reader, top)
         if not (self.escapes or part.is_output):
             file = TabFile(part, reader, functools.partial(self._blocks_from, top=top))
-            blocks = checked(blocks, file, Quotes)
+            blocks = file.checked(blocks, NeededQuotes)
+            blocks = file.checked(blocks, QuotedStrings)
             if self.escapes is None:
-                blocks = checked(blocks, file, Backslashes)
+                blocks = file.checked(blocks, Backslashes)
         try:
             yield from blocks
         except OtherDialect as error:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from mapreduce import Dataset
 from mapreduce.data import formats
-from mapreduce.data.formats.delimited import tab_dialects
+from mapreduce.data.formats.delimited import tab_checking
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord, JobError
 from tests.mapreduce.data.formats.reads import BytesReader, encoded, read
@@ -132,7 +132,33 @@ def test_one_distant_line_refutes_the_signs_of_quoted_tsv(sign, refutation, orde
     [b'"two\nlong\nlines"\nx\n', b"a\\dir\n1\n2\nold\\new\n", b"old\\new\n1\n2\na\\dir\n"],
 )
 def test_sign_that_spans_two_slices_is_found(content, monkeypatch):
-    monkeypatch.setattr(tab_dialects, "WINDOW_BYTES", 3)
+    monkeypatch.setattr(tab_checking, "FIRST_WINDOW_BYTES", 3)
     for cut in range(len(content)):
         with pytest.raises(BadRecord, match="saved by pandas"):
             read("tsv", content, cuts=[cut])
+
+
+class CountingReader(BytesReader):
+    read_bytes = 0
+
+    def read(self, part, start, stop):
+        for block in super().read(part, start, stop):
+            self.read_bytes += len(block)
+            yield block
+
+
+def test_search_for_a_refutation_is_limited(monkeypatch):
+    monkeypatch.setattr(tab_checking, "MAX_SEARCH_BYTES", 10_000)
+    content = b'"a, b"\n' * 200_000
+    for part in Slice("file", 700_000, 700_700), Slice("file", 0, len(content), splittable=False):
+        reader = CountingReader(content, [1000])
+        with pytest.raises(BadRecord, match="saved by pandas"):
+            list(formats.reading("tsv").read(part, reader))
+        assert reader.read_bytes < 200_000
+
+
+def test_search_ends_at_the_first_refutation():
+    reader = CountingReader(b"name\n" + b'"Emma"\n' * 200_000)
+    batches = formats.reading("tsv").read(Slice("file", 700_005, 700_705), reader)
+    assert sum(batch.size for batch in batches) == 100
+    assert reader.read_bytes < 200_000
