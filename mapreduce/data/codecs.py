@@ -61,7 +61,9 @@ _MAGIC = {
 PARQUET_MAGIC = b"PAR1\x15"
 """The start of a Parquet file: "PAR1" and a Thrift header byte that does not occur in text."""
 _USTAR = 257
-"""The offset of the magic bytes "ustar" in a tar archive."""
+"""The offset of the magic bytes in a tar archive."""
+_TAR_MAGIC = (b"ustar\0", b"ustar  \0")
+"""The magic bytes of POSIX and GNU. The zero byte tells them from a word such as "mustard"."""
 
 INPUT_BYTES = 1 << 10
 """The maximum input for one call of a decompressor.
@@ -109,7 +111,7 @@ def packed_as(beginning: bytes) -> str:
     >>> packed_as(b"PK\\x03\\x04..."), packed_as(b"to be")
     ('.zip', '')
     """
-    if beginning[_USTAR : _USTAR + 5] == b"ustar":
+    if beginning.startswith(_TAR_MAGIC, _USTAR):
         return ".tar"
     return next((end for magic, end in _MAGIC.items() if beginning.startswith(magic)), "")
 

@@ -1,6 +1,7 @@
 """Dispatch to the runners that treat plain paths as local files: all except "cluster"."""
 
 import contextlib
+import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
@@ -35,6 +36,12 @@ def run_with(
         warn_once(
             "an input is an empty path, so the job reads all files in the current folder, "
             f"{Path.cwd()}; if you mean that folder, write '.'"
+        )
+    if os.path.expanduser(spec.output) != spec.output:  # noqa: PTH111 - it never raises
+        warn_once(
+            f"the output {spec.output!r} is below the current folder, in a folder named "
+            f"{spec.output.partition('/')[0]!r}; if you mean a home folder, write its full path, "
+            "as os.path.expanduser returns it"
         )
     if runner != "inline":
         spec = recursion.with_import_sites(spec)

@@ -1,0 +1,40 @@
+"""Files and paths that are not what they seem to be."""
+
+import gzip
+import io
+import tarfile
+
+import pytest
+
+from mapreduce import Dataset, Job
+from mapreduce.data.codecs import packed_as
+
+
+@pytest.mark.parametrize("kind", [tarfile.USTAR_FORMAT, tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
+def test_tar_archive_is_recognized_by_its_whole_magic(kind):
+    content = io.BytesIO()
+    with tarfile.open(fileobj=content, mode="w", format=kind) as archive:
+        archive.addfile(tarfile.TarInfo("a"))
+    assert packed_as(content.getvalue()) == ".tar"
+    assert packed_as(b"." * 256 + b"mustard seeds") == packed_as(b"." * 257 + b"ustar  x") == ""
+
+
+def test_compressed_file_without_bytes_causes_a_warning(tmp_path):
+    (tmp_path / "empty.txt").touch()
+    (tmp_path / "empty.txt.gz").write_bytes(gzip.compress(b""))
+    assert not Job("copy").run(tmp_path, runner="inline").notes
+    (tmp_path / "failed.txt.gz").touch()
+    (tmp_path / "failed.txt.zst").touch()
+    result = Job("copy").run(tmp_path, runner="inline")
+    assert list(result) == []
+    assert "failed.txt.gz' has 0 bytes (2 compressed files" in str(*result.notes)
+
+
+def test_output_below_a_tilde_causes_a_warning(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    Dataset.range(2).write("./~/meant", runner="inline")
+    assert "warning" not in capsys.readouterr().err
+    Dataset.range(2).write("~/out", runner="inline")
+    assert "in a folder named '~'" in capsys.readouterr().err
+    assert (tmp_path / "~/out/_SUCCESS").exists()
