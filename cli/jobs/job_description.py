@@ -41,12 +41,14 @@ def describe(
     output: str,
     store: Store | None = None,
     local: Collection[str] = (),
+    folder: str = "",
     **options: Any,
 ) -> tuple[JobSpec, bytes]:
     """Return a job's specification and its source code, which is empty for external programs.
 
     `options` are those of a `JobCommand`; the paths of side files and modules are still local.
     `store` is that of the cluster, if the job is for one, and `local` are the inputs to upload.
+    `folder` is the current folder if the tasks share it; see `Code.folder`.
     """
     flags = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
@@ -56,6 +58,7 @@ def describe(
     if isinstance(source, StoredSource):
         return _stored_source_spec(name, source, inputs, output, flags), source.code
     code, defined = _read(source)
+    absolute_source = source.absolute()  # running the file may change the current folder
     if _is_complete(defined, flags):
         pipeline: dict[str, Any] = {plan_version.KEY: str(plan_version.LATEST)}
         code_spec = Code(
@@ -63,6 +66,7 @@ def describe(
             job=source_check.JOB,
             explicit_params=tuple(sorted(flags.get("params", ()))),
             pipeline=pipeline,
+            folder=folder,
         )
         env = variables.resolved(flags.get("env", ()))
         with variables.applied(env), masked_output(env):
@@ -81,10 +85,10 @@ def describe(
                 job = loading.compiled(job, code_spec)
             spec = job.spec(code_spec, inputs, output, flags.get("input_format"))
     else:
-        spec = _one_step(code, source, inputs, output, flags)
+        spec = _one_step(code, source, inputs, output, flags, folder)
     spec = _with_job_options(spec, name, flags)
     spec = msgspec.structs.replace(
-        spec, modules=modules.with_sibling_modules(spec.modules, code, source)
+        spec, modules=modules.with_sibling_modules(spec.modules, code, absolute_source)
     )
     source_check.check_classes(code, spec)
     return spec, code
@@ -187,7 +191,8 @@ def _for_pipeline(flags: dict[str, Any], output: str) -> dict[str, Any]:
 
 
 def _loaded_job(source: bytes, code: Code, params: Mapping[str, str]) -> Any:
-    return loading.job_in(loading.load_source(source, code.filename, loading.MODULE), code, params)
+    module = loading.load_source(source, code.filename, loading.MODULE, code.folder)
+    return loading.job_in(module, code, params)
 
 
 def _with_requirements(flags: Mapping[str, Any], load: Callable[[], Any]) -> Any:
@@ -208,12 +213,17 @@ def _with_requirements(flags: Mapping[str, Any], load: Callable[[], Any]) -> Any
 
 
 def _one_step(
-    source: bytes, path: Path, inputs: tuple[str, ...], output: str, flags: Mapping[str, Any]
+    source: bytes,
+    path: Path,
+    inputs: tuple[str, ...],
+    output: str,
+    flags: Mapping[str, Any],
+    folder: str = "",
 ) -> JobSpec:
     """Build a one-step job specification from the mapper and reducer classes in a file."""
     own_inputs = flags.get("own_inputs", ())
     mappers = tuple(dict.fromkeys(mapper for mapper, _ in own_inputs))
-    code = Code(filename=str(path), mappers=mappers)
+    code = Code(filename=str(path), mappers=mappers, folder=folder)
     input_format = flags.get("input_format", "text")
     read = [InputSpec(path, input_format) for path in inputs]
     read += [

@@ -86,6 +86,7 @@ def run(
     # These modules are imported only now, so that the template process starts meanwhile.
     from dynamo.cli.jobs import executable_description, job_description
     from dynamo.cli.views import job_view
+    from mapreduce.engine.usercode.isolation.working_folder import current_folder
     from mapreduce.features.report.record import of_summary
     from mapreduce.runners import dispatch
     from mapreduce.runners.local import pipes
@@ -94,8 +95,9 @@ def run(
     source = job_description.source_in(inputs, options)
     if source is not None:
         inputs = inputs[1:]
+    name = job_description.default_name(source, options)
     spec, code = job_description.describe(
-        job_description.default_name(source, options), source, inputs, output, **options
+        name, source, inputs, output, folder=current_folder(), **options
     )
     executable_description.check_here(spec)
     if dry_run:

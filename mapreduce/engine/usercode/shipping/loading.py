@@ -1,14 +1,17 @@
 """Loads the user's code where a job runs, from a source file or a pickle."""
 
+import contextlib
 import dataclasses
 import functools
 import importlib.util
 import inspect
 import io
 import linecache
+import os
 import pickle
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from types import CodeType, ModuleType
 from typing import Any, NamedTuple
 
@@ -56,12 +59,18 @@ def module_name(run: str) -> str:
     return f"{MODULE}_{run.replace('.', '_')}"
 
 
-def load_source(source: bytes, filename: str, name: str) -> ModuleType:
-    """Run a source file as the module `name`. Tracebacks show `filename` and the lines."""
+def load_source(source: bytes, filename: str, name: str, folder: str = "") -> ModuleType:
+    """Run a source file as the module `name`. Tracebacks show `filename` and the lines.
+
+    If `folder` is set, the file starts there, and its `__file__` is absolute like that of a script.
+    """
+    if folder:
+        with contextlib.suppress(OSError):  # a remote task may lack the folder
+            os.chdir(folder)
     spec = importlib.util.spec_from_loader(name, loader=None, origin=filename)
     assert spec is not None
     module = importlib.util.module_from_spec(spec)
-    module.__file__ = filename
+    module.__file__ = str(Path(folder, filename)) if folder else filename
     _show_lines(filename, importlib.util.decode_source(source))
     sys.modules[name] = module
     try:
@@ -110,7 +119,7 @@ def _loaded(spec: JobSpec, data: bytes, run: str) -> Program:
     if spec.code.kind == "executables":
         steps = tuple(streaming.step(spec.code.lines, step) for step in spec.steps)
         return Program((steps[0].mapper,), steps)
-    module = load_source(data, spec.code.filename, MODULE)
+    module = load_source(data, spec.code.filename, MODULE, spec.code.folder)
     sys.modules[module_name(run)] = module
     if spec.code.job is not None:
         defined = job_in(module, spec.code, _accepted_params(module, spec))
