@@ -9,9 +9,10 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Generic, Literal, NewType, TypeVar, Unpack
 
 from dynamo.store import Store
+from mapreduce.api.option_values import as_count
 from mapreduce.data.formats.contract import Batch, check_pyarrow
 from mapreduce.dataset.base import batch_formats, operations
-from mapreduce.dataset.base.arguments import check_count, check_shard
+from mapreduce.dataset.base.arguments import check_shard
 from mapreduce.dataset.base.fields import function_of
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
 from mapreduce.dataset.plan import explanation, filtered_joins, inference, sizes, sources
@@ -171,7 +172,7 @@ class Computable(Generic[T_co]):
             ['0', '1', '2']
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
-        check_count("count", count, 0)
+        count = as_count("count", count, 0)
         return taking.taken(self._node, count, settings)[0]
 
     def count(
@@ -432,7 +433,7 @@ class Computable(Generic[T_co]):
             [[0, 1], [2, 3], [4]]
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
-        check_count("size", size, 1)
+        size = as_count("size", size, 1)
         check_shard(shard)
         batch_formats.check("iter_batches", format)
         batching = iteration.Batching(size, shuffle_seed, *shard, drop_last)

@@ -18,7 +18,7 @@ from collections.abc import (
 from typing import TYPE_CHECKING, Any, Literal, Never, TypeVar, Unpack, get_args, overload
 
 from mapreduce.api import JOB_INPUTS, Items, Result
-from mapreduce.api.option_values import as_int
+from mapreduce.api.option_values import as_count
 from mapreduce.data import formats
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import check_pyarrow
@@ -26,7 +26,6 @@ from mapreduce.dataset.base import batch_formats
 from mapreduce.dataset.base.arguments import (
     bounds_of,
     check_choice,
-    check_count,
     check_read_options,
     check_reducers,
     checked_needs,
@@ -273,7 +272,7 @@ class Dataset(Computable[T_co]):
         from mapreduce.data.formats.arrow.given_tables import blocks_of
 
         if per_task is not None:
-            check_count("per_task", per_task, 1)
+            per_task = as_count("per_task", per_task, 1)
         blocks = sources.EncodedTables(blocks_of(table, per_task), per_task=1)
         blocks.has_chosen_tasks = per_task is not None
         return Dataset(Source((), (blocks,), conversions=(batches.FromArrow(), batches.ToRows())))
@@ -328,9 +327,9 @@ class Dataset(Computable[T_co]):
             >>> Dataset.range(3).collect()
             [0, 1, 2]
         """
-        check_count("count", count, 0)
+        count = as_count("count", count, 0)
         if per_task is not None:
-            check_count("per_task", per_task, 1)
+            per_task = as_count("per_task", per_task, 1)
         return Dataset(Source((), (sources.range_input(count, per_task),)))
 
     # Item by item --------------------------------------------------------------------------------
@@ -618,7 +617,7 @@ class Dataset(Computable[T_co]):
         resources = {"cpus": cpus, "memory": memory, "gpus": gpus, **needs}
         policy = error_policy(retries, on_error)
         if size is not None:
-            check_count("size", size, 1)
+            size = as_count("size", size, 1)
             if 0 < checked_per_task(per_task) < size:
                 raise JobError(
                     f"per_task={per_task} is less than size={size}, but a batch has the items of "
@@ -1091,8 +1090,8 @@ class Dataset(Computable[T_co]):
             >>> Dataset.range(4).repartition(2).map_batches(lambda batch: [batch]).collect()
             [[0, 1], [2, 3]]
         """
-        check_count("count", count, 1)
-        return Dataset(layout.repartitioned(self._node, int(count)))
+        count = as_count("count", count, 1)
+        return Dataset(layout.repartitioned(self._node, count))
 
     def zip_with_index(self) -> Dataset[tuple[T_co, int]]:
         """Pair each item with its position from 0, giving pairs (item, index).
@@ -1116,7 +1115,7 @@ class Dataset(Computable[T_co]):
             >>> Dataset.from_items(["to", "sleep", "perchance"]).top(2, key=len).collect()
             ['perchance', 'sleep']
         """
-        check_count("count", count, 0)
+        count = as_count("count", count, 0)
         return self._choose_globally(summaries.Top(count, function_of(key)))
 
     def limit(self, count: int) -> Dataset[T_co]:
@@ -1132,7 +1131,7 @@ class Dataset(Computable[T_co]):
             >>> Dataset.range(5).limit(2).collect()
             [0, 1]
         """
-        check_count("count", count, 0)
+        count = as_count("count", count, 0)
         return self._choose_globally(summaries.First(count))
 
     def _choose_globally(self, choose: Operation) -> Dataset[T_co]:
@@ -1304,8 +1303,7 @@ class Dataset(Computable[T_co]):
         """Append an operation that calls a user's function, which may be async."""
         if not is_async(function):
             return self._apply(kind(function, *size, policy=policy), per_task=per_task, needs=needs)
-        concurrency = as_int("concurrency", needs.setdefault("concurrency", CONCURRENCY))
-        check_count("concurrency", concurrency, 1)
+        concurrency = as_count("concurrency", needs.setdefault("concurrency", CONCURRENCY), 1)
         awaited = Awaited(kind.method, function, concurrency, *size, policy=policy)
         needs = checked_needs(needs, "concurrency")
         return Dataset(Apply((self._node,), (awaited,), needs, checked_per_task(per_task)))

@@ -79,11 +79,6 @@ def check_reducers(reducers: Any) -> None:
         as_count('reducers, unless it is "auto",', reducers, 1)
 
 
-def check_count(name: str, value: Any, minimum: int) -> None:
-    if not hasattr(value, "__index__") or value < minimum:
-        raise JobError(f"{name} must be a whole number of at least {minimum}, not {value!r}")
-
-
 def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
     if value not in choices:
         raise JobError(f"{name} must be one of {', '.join(choices)}, not {value!r}")

@@ -22,8 +22,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Literal, NamedTuple, NoReturn, get_args
 
 from mapreduce.api import Context
+from mapreduce.api.option_values import as_count
 from mapreduce.data.formats import tabular
-from mapreduce.dataset.base.arguments import check_choice, check_count
+from mapreduce.dataset.base.arguments import check_choice
 from mapreduce.dataset.base.batch_formats import row_tables
 from mapreduce.dataset.base.operations import Function, Items, Operation, fail, items_in
 from mapreduce.dataset.base.rejects import Outcome, Rejection, without_rejections
@@ -57,10 +58,10 @@ class ErrorPolicy:
 
 def error_policy(retries: int, on_error: OnError) -> ErrorPolicy | None:
     """Check the user's arguments, and return their policy, or None for the defaults."""
-    check_count("retries", retries, 0)
+    retries = as_count("retries", retries, 0)
     check_choice("on_error", on_error, get_args(OnError))
     rejects = on_error == "reject"
-    return ErrorPolicy(int(retries), rejects) if retries or rejects else None
+    return ErrorPolicy(retries, rejects) if retries or rejects else None
 
 
 @dataclass(frozen=True)

@@ -103,6 +103,11 @@ def test_counts_outside_the_specification_accept_whole_numbers_of_any_type(two):
     assert repr(process_count.requested(two)) == "2"
     numbers = Dataset.from_items([1, 2, 3], per_task=two).map(abs, per_task=two)
     assert numbers.collect(runner="inline") == [1, 2, 3]
+    sums = Dataset.range(two * 4, per_task=two * 2).map_batches(
+        lambda batch: [sum(batch)], size=two, retries=two
+    )
+    assert sums.limit(two).take(two, runner="inline") == [1, 5]
+    assert list(sums.top(two).iter_batches(size=two, runner="inline")) == [[13, 9]]
 
 
 def test_params_with_other_keys_than_strings_work_only_inline():
