@@ -12,6 +12,7 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.data.locations import ITEMS, RANGE
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER, RejectLimit, TooManyRejects
+from mapreduce.engine.usercode.turns import current_turn
 from mapreduce.errors import JobError
 
 REJECTED = "_rejected"
@@ -31,6 +32,7 @@ class FunctionContext:
         self._task = task
         self._keeps_rejected = keeps_rejected
         self._limit = limit
+        self._turn = current_turn()
         self._reader: int | None = threading.get_ident()
         """The ID of the thread in which `input` is currently valid, or None."""
         self._call: RepeatableCall | None = None
@@ -136,7 +138,7 @@ class RepeatableCall:
         self.rejects: list[Callable[[], None]] = []
         self.is_running = True
         if not is_async:
-            _running[-1]._call = self
+            _own_context()._call = self
 
     def __enter__(self) -> None:
         self._token = _repeatable_call.set(self)
@@ -197,7 +199,17 @@ def context() -> FunctionContext:
             "mapreduce.context() works only inside a function that a task calls; to try the "
             'function, run Dataset.from_items([...]) through it with runner="inline"'
         )
-    return _running[-1]
+    return _own_context()
+
+
+def _own_context() -> FunctionContext:
+    """Return the context of the innermost task for which this thread works."""
+    if len(_running) == 1:
+        return _running[0]
+    # Another thread of the task may be in an inline run, whose task is then on top of the stack.
+    turn = current_turn()
+    contexts = _running[::-1]
+    return next((context for context in contexts if context._turn is turn), contexts[0])
 
 
 @contextlib.contextmanager

@@ -16,6 +16,7 @@ from mapreduce.engine.plan.reject_limit import TooManyRejects
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.resources import Capacity
+from mapreduce.engine.usercode import turns
 from mapreduce.engine.usercode.isolation import pools, randomness
 from mapreduce.engine.usercode.isolation.taskcode import TaskCode
 from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
@@ -51,16 +52,20 @@ def run(
     """Run a job over local files in this process.
 
     Errors of user code are raised unchanged, except that `JobFailed` replaces an error that
-    would reveal the value of one of the job's environment variables.
+    would reveal the value of one of the job's environment variables. Runs in several threads
+    take turns.
 
     `limit` is the maximum number of input records to map. `program` is the loaded form of
     `code`, if the caller has it. Tasks run `program` directly, unless it uses modules that are
     sent as files and contain no mocks: those are imported anew, as with the local runner.
     """
-    used = spec.code.compared
-    imports_anew = program is not None and bool(used.locations) and not has_mock(used)
-    program = None if imports_anew else program
-    with tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder:
+    with (
+        turns.own_turn(),
+        tempfile.TemporaryDirectory(prefix="mapreduce-", ignore_cleanup_errors=True) as folder,
+    ):
+        used = spec.code.compared
+        imports_anew = program is not None and bool(used.locations) and not has_mock(used)
+        program = None if imports_anew else program
         work = Path(folder)
         store = MemoryStore()
         driver = Driver(spec, code, store, work, scheduler(), limit=limit, progress=progress)
