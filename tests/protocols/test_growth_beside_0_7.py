@@ -17,7 +17,7 @@ from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.disk.engines import ENGINES, engine_named
 from tests.integration import releases
-from tests.protocols.test_trees_beside_0_4 import (
+from tests.protocols.mixed_nodes import (
     PARTITIONS,
     await_comparisons,
     configure,

@@ -3,57 +3,28 @@
 This shows that the `node` protocol needs no new number.
 """
 
-from contextlib import closing
-
 import pytest
 
 from benchmarks.store import many_keys
 from dynamo import __version__
 from dynamo.cli.options import open_store
 from dynamo.config import load
-from dynamo.disk.engines import disk_class, engine_of
-from dynamo.disk.write_batch import WriteBatch
-from dynamo.protocol.replica.saved_trees import SavedTrees
-from dynamo.simulation.tree_checks import fresh_tree
-from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.cluster.launch.ports import free_ports
 from tests.dynamo.disk.engines import ENGINES, engine_named
 from tests.integration import releases
+from tests.protocols.mixed_nodes import PARTITIONS, await_comparisons, configure, loaded_trees, run
 from tests.support.lengths import first
 from tests.support.running import running
 from tests.support.waiting import DEADLINE_S, wait_until
 
 pytestmark = pytest.mark.slow
 
-PARTITIONS = 8
 ITEMS = {f"key {number}": b"v" for number in range(300)}
 
 
 @pytest.fixture
 def old(tmp_path_factory):
     return releases.earlier(releases.V0_4, tmp_path_factory)
-
-
-def configure(folder, nodes=3, settings=""):
-    settings += f"\npartitions = {PARTITIONS}"
-    return write_config(folder, nodes=nodes, masters=0, workers=0, settings=settings)
-
-
-def run(release, folder, line):
-    ended = release.run(folder, *line.split())
-    assert not ended.returncode, ended.stderr
-
-
-def await_comparisons(store):
-    wait_until(lambda: many_keys.have_compared(store), "the comparison of all pairs")
-
-
-def loaded_trees(node):
-    """Count a stopped node's saved hash trees, and check that each tree matches its index."""
-    with closing(disk_class(engine_of(node.data))(node.data)) as disk:
-        trees = SavedTrees(WriteBatch(disk)).load()
-        assert all(tree.root == fresh_tree(disk, p).root for p, tree in trees.items())
-    return len(trees)
 
 
 @pytest.mark.parametrize("joins", first(["0.4.0", __version__], in_ci=1))

@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from dynamo.disk.contract import COPIES, MemoryDisk
-from dynamo.protocol.messages import Envelope, Message, Request, RequestLost
+from dynamo.protocol.messages import Envelope, Message, Request, RequestLost, Rumour
 from dynamo.protocol.settings import Settings
+from dynamo.values.cluster import Delta, RingVersion
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, Siblings, update
 from tests.dynamo.protocol.bench import SETTINGS, Bench, ring_of
 
@@ -92,3 +93,12 @@ class Benches:
         self.seen += envelopes
         sent = bench.step(*envelopes).envelopes
         self._under_way += [e for e in sent if e.receiver in self.benches]
+
+
+def change_ring(benches: Benches, **changes: object) -> None:
+    """Send a newer ring state with `changes` to all nodes that are up."""
+    known = benches["n1"].node.view.table
+    later = RingVersion(known.ring_version.epoch + 1)
+    ring_state = known._replace(ring_version=later, **changes)  # type: ignore[arg-type]
+    for name in benches.benches.keys() - benches.down:
+        benches.send(name, Rumour(0, Delta(ring_state, {}, {})), sender=name)

@@ -21,8 +21,7 @@ from dynamo.protocol.repair import copier, exchange
 from dynamo.values.cluster import Phase
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, update
 from tests.dynamo.protocol.bench import cluster_of
-from tests.dynamo.protocol.benches import COMPARING, Benches, version
-from tests.dynamo.protocol.repair.test_ownership_handoff import change_ring
+from tests.dynamo.protocol.benches import COMPARING, Benches, change_ring, version
 
 KEYS = [f"{{one partition}} {number:03}" for number in range(100)]
 

@@ -6,24 +6,14 @@ import pytest
 
 from dynamo.disk.contract import COPIES, HINTS, INDEX, LEAVES, MemoryDisk, index_key
 from dynamo.errors import CorruptData
-from dynamo.protocol.messages import FetchHints, FetchHintsReply, Rumour
+from dynamo.protocol.messages import FetchHints, FetchHintsReply
 from dynamo.protocol.node import Node
 from dynamo.protocol.repair import ownership_handoff
-from dynamo.values.cluster import Delta, RingVersion
 from tests.dynamo.protocol.bench import SETTINGS, Bench, cluster_of, key_owned_by, ring_of
-from tests.dynamo.protocol.benches import COMPARING, Benches, version
+from tests.dynamo.protocol.benches import COMPARING, Benches, change_ring, version
 from tests.dynamo.protocol.records import store_copies
 
 COPY = version("a")
-
-
-def change_ring(benches: Benches, **changes: object) -> None:
-    """Send a newer ring state with `changes` to all nodes that are up."""
-    known = benches["n1"].node.view.table
-    later = RingVersion(known.ring_version.epoch + 1)
-    ring_state = known._replace(ring_version=later, **changes)  # type: ignore[arg-type]
-    for name in benches.benches.keys() - benches.down:
-        benches.send(name, Rumour(0, Delta(ring_state, {}, {})), sender=name)
 
 
 def test_handoff_uses_another_owner_if_the_first_has_a_full_disk() -> None:
