@@ -28,6 +28,7 @@ ELECTION_S = 4.0
 POLL_S = 0.2
 
 Result = TypeVar("Result")
+Fallback = TypeVar("Fallback")
 Infos = Mapping[str, Mapping[str, Any]]
 """The masters' answers to the call `leader`, by address."""
 
@@ -65,7 +66,7 @@ def observe(config: ClusterConfig) -> Observation:
     """Ask all servers for their state. A server that takes longer than `LIMIT_S` has no answer."""
     deadline = time.monotonic() + LIMIT_S
 
-    def result(future: Future[Result], if_late: Result) -> Result:
+    def result(future: Future[Result], if_late: Fallback) -> Result | Fallback:
         done, _ = wait([future], max(0.0, deadline - time.monotonic()))
         return future.result() if done else if_late
 
@@ -75,6 +76,7 @@ def observe(config: ClusterConfig) -> Observation:
         ring = _in_background(lambda: _ask_ring(nodes.result(), config))
         unlisted = _in_background(lambda: ask_unlisted(ring.result(), config))
         quotas = _in_background(lambda: _ask_quotas(nodes.result(), store))
+        gateways: Future[Sequence[gateway_view.Row]]
         gateways = _in_background(lambda: gateway_view.rows(config))
         infos: Infos | None = None
         workers: Workers | str | None = None
@@ -146,7 +148,7 @@ def member_addresses(ring: Mapping[str, Any]) -> dict[str, str]:
     return {member["name"]: member["address"] for member in ring["members"] if member["address"]}
 
 
-def _ask_quotas(answers: Mapping[str, Any], store: Store) -> list[str]:
+def _ask_quotas(answers: Mapping[str, Any], store: Store) -> Sequence[str]:
     return folders.warnings(store) if node_view.answered(answers) else []
 
 
