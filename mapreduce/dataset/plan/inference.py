@@ -105,11 +105,26 @@ def _infer_source(
     fields = {name: samples[name].without(nulls) for name in sorted(names, key=str)}
     types = {name: values.infer() for name, values in fields.items()}
     strings = {name: fields[name] for name, kind in types.items() if kind is None}
-    _warn_of_odd_values(strings, nulls)
+    regional = {name: text for name, f in strings.items() if (text := f.regional_number())}
+    _warn_of_regional_numbers(strings, regional)
+    _warn_of_odd_values({name: strings[name] for name in strings if name not in regional}, nulls)
     if is_partial:
         _warn_of_empty_fields(strings)
     declared = [(name, DECLARED) for name in sources.declared_fields(source) if name in samples]
     return [(name, kind.name) for name, kind in types.items() if kind is not None] + declared
+
+
+def _warn_of_regional_numbers(
+    fields: Mapping[FieldName, "_FieldValues"], examples: Mapping[FieldName, str]
+) -> None:
+    """Warn about the string fields that contain numbers such as 1,005.00 or 3,5."""
+    if names := list(examples)[:SHOWN_FIELDS]:
+        listed = ", ".join(f"{name!r} contains {shown(examples[name])}" for name in names)
+        warn_once(
+            f"numbers in {fields[names[0]].path!r} stay strings, so '9' is above '10', because "
+            f"{listed}{_others(examples)}: convert them in `with_columns`, or declare str in "
+            "types=; see docs/reference/dataset-methods.md#spreadsheet-exports"
+        )
 
 
 def _warn_of_odd_values(fields: Mapping[FieldName, "_FieldValues"], nulls: Sequence[str]) -> None:
@@ -189,16 +204,36 @@ class _FieldValues(NamedTuple):
 
     def odd_values(self) -> list[str]:
         """Return the values that are not numbers if the field is nearly numeric, otherwise []."""
-        enough = nearly_numeric.ENOUGH_VALUES
+        odd = nearly_numeric.odd_values(self._candidates())
+        return sorted(odd) if self._tolerates(odd) else []
+
+    def regional_number(self) -> str:
+        """Return a value such as 1,005.00 if the field is nearly numeric with such values."""
+        regional = []
+
+        def others() -> Iterator[str]:
+            for text in self._candidates():
+                if nearly_numeric.REGIONAL_NUMBER.fullmatch(text):
+                    regional.append(text)
+                else:
+                    yield text
+
+        odd = nearly_numeric.odd_values(others())
+        return min(regional) if regional and self._tolerates(odd) else ""
+
+    def _candidates(self) -> Iterator[str]:
+        """Yield at least the values that are not numbers."""
+        yield from self.strings
         # The first values rule out most string fields, which saves a pass over the whole array.
-        strings = self.strings.union(map(str, self.array[:enough]))
-        odd = nearly_numeric.odd_values(strings)
-        if self.array and len(odd) <= nearly_numeric.MAX_ODD_VALUES:
-            distinct = self.array.unique()
-            strings.update(map(str, distinct[:enough]))
-            unchecked = columnar.parsing.to_check(distinct, FLOAT.parse, FLOAT.grammar)
-            odd |= nearly_numeric.odd_values(unchecked)
-        return sorted(odd) if nearly_numeric.is_tolerated(len(odd), len(strings)) else []
+        yield from map(str, self.array[: nearly_numeric.ENOUGH_VALUES])
+        if self.array:
+            yield from columnar.parsing.to_check(self.array.unique(), FLOAT.parse, FLOAT.grammar)
+
+    def _tolerates(self, odd: Sized) -> bool:
+        if len(odd) > nearly_numeric.MAX_ODD_VALUES:
+            return False
+        distinct = self.array.unique()[: nearly_numeric.ENOUGH_VALUES] if self.array else ()
+        return nearly_numeric.is_tolerated(len(odd), len(self.strings.union(map(str, distinct))))
 
 
 def _sample_fields(

@@ -280,6 +280,16 @@ def test_field_with_many_non_numeric_values_does_not_warn(both_paths, capsys, nu
     assert not capsys.readouterr().err
 
 
+@pytest.mark.parametrize("notation", ["{},005.50", "{},5", "{}.005,50", "{}'005", "{} 005,5"])
+def test_regional_numbers_cause_a_warning(both_paths, capsys, notation):
+    prices = ["7", "#N/A", *(f'"{notation.format(number)}"' for number in range(1, 50))]
+    write("in.csv", "id,price,sizes\n" + "".join(f'1,{price},"1,2,3"\n' for price in prices))
+    assert columns(read("in.csv"))["price"][0] == "7"
+    [warning] = capsys.readouterr().err.splitlines()
+    assert f"because 'price' contains {notation.format(1)!r}:" in warning
+    assert "spreadsheet-exports" in warning
+
+
 def test_empty_field_warns_only_if_the_sample_is_partial(both_paths, monkeypatch, capsys):
     write("in.csv", "id,fee\n" + "1,\n" * 100)
     columns(read("in.csv"))
