@@ -172,9 +172,10 @@ IN_NO_PROTOCOL = {
         mapreduce.engine.usercode.executables.fields mapreduce.data.outputs.keys_commit._Frame""",
     "they travel between the processes of one installation": """
         mapreduce.executor.messages mapreduce.executor.templates.messages
-        mapreduce.engine.processes.worker_limits""",
+        mapreduce.engine.processes.worker_limits dynamo.cli.cluster.survey""",
     "they are in local files, which every later release must be able to read": """
         dynamo.backup.format dynamo.backup.lock dynamo.disk.ledger dynamo.keyfiles
+        dynamo.cli.cluster.known_folders dynamo.cli.ui.identity
         dynamo.protocol.replica.tombstones mapreduce.cluster.consensus.raftfile
         mapreduce.cluster.launch.cluster_processes mapreduce.cluster.launch.processes""",
     "they belong to the separate cluster that speaks JSON": "mapreduce.runners.jsonwire.messages",
