@@ -37,6 +37,9 @@ _OFFSET = re.compile(
 
 _ENDS_IN_NANOSECONDS = re.compile(r":\d\d\.\d{9}\s*$")
 
+_NEGATIVE_DURATION = re.compile(r"^-PT([\d.]+)S$")
+"""Matches how readers spell a negative duration with nanoseconds, which PostgreSQL can't parse."""
+
 
 class Encoder:
     """Converts the values of one column. The base class is for types that need no cast."""
@@ -206,9 +209,11 @@ class _Interval(Encoder):
     On a day on which the clocks change, "-1 day +23 hours" differs from "-1 hour".
     """
 
-    cast_types = frozenset([timedelta])
+    cast_types = frozenset([str, timedelta])
 
     def cast(self, value: Any) -> Any:
+        if isinstance(value, str):
+            return _NEGATIVE_DURATION.sub(r"PT-\1S", value)
         if not isinstance(value, timedelta):
             return value
         sign = "-" if value.days < 0 else "+"

@@ -203,6 +203,11 @@ def test_nanoseconds_without_an_offset_cause_one_warning_in_a_zoned_column(db, c
     assert capsys.readouterr().err.count("warning: the column 'n' has a time zone") == 1
 
 
+def test_negative_duration_with_nanoseconds_is_loaded(db):
+    commit(db, "create table t (n interval)")
+    assert loaded(db, "-PT1.500000001S") == "-00:00:01.5"
+
+
 def test_nan_in_place_of_a_list_is_null(db):
     commit(db, "create table t (n text[])")
     assert loaded(db, math.nan) is loaded(db, numpy.float32("nan")) is None
