@@ -12,7 +12,7 @@ from dynamo.store import Store
 from mapreduce.api.option_values import as_count
 from mapreduce.data.formats.contract import Batch, check_pyarrow
 from mapreduce.dataset.base import batch_formats, operations
-from mapreduce.dataset.base.arguments import check_shard
+from mapreduce.dataset.base.arguments import checked_shard
 from mapreduce.dataset.base.fields import function_of
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
 from mapreduce.dataset.plan import explanation, filtered_joins, inference, sizes, sources
@@ -434,7 +434,7 @@ class Computable(Generic[T_co]):
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
         size = as_count("size", size, 1)
-        check_shard(shard)
+        shard = checked_shard(shard)
         batch_formats.check("iter_batches", format)
         batching = iteration.Batching(size, shuffle_seed, *shard, drop_last)
         if format == "list":

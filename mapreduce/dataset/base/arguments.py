@@ -84,10 +84,10 @@ def check_choice(name: str, value: str, choices: tuple[str, ...]) -> None:
         raise JobError(f"{name} must be one of {', '.join(choices)}, not {value!r}")
 
 
-def check_shard(shard: Any) -> None:
+def checked_shard(shard: Any) -> tuple[int, int]:
     match shard:
-        case (int(rank), int(count)) if 0 <= rank < count:
-            return
+        case (Real() as rank, Real() as count) if 0 <= float(rank) < float(count):
+            return as_count("a shard's rank", rank, 0), as_count("the count of shards", count, 1)
     raise JobError(f"shard must be (rank, count), with a rank from 0 to count - 1, not {shard!r}")
 
 
@@ -97,6 +97,8 @@ def bounds_of(fractions: Sequence[float]) -> tuple[float, ...]:
     >>> bounds_of([0.75, 0.25])
     (0.0, 0.75, 1.0)
     """
+    if hasattr(fractions, "tolist"):  # a NumPy array or a pandas Series
+        fractions = fractions.tolist()
     are_shares = isinstance(fractions, Sequence) and all(
         isinstance(fraction, Real) and fraction >= 0 for fraction in fractions
     )

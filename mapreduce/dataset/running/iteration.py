@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from numbers import Integral
 from typing import Any
 
 from mapreduce.data.batching import Batcher
@@ -61,8 +60,8 @@ class Batching:
             del window  # free the memory before reading the next window
 
     def _new_order(self) -> random.Random:
-        seed: Any = self.seed  # `Random` refuses NumPy's integers
-        return random.Random(int(seed) if isinstance(seed, Integral) else seed)
+        seed: Any = self.seed  # `Random` refuses NumPy's numbers
+        return random.Random(seed.item() if hasattr(seed, "item") else seed)
 
     @property
     def _for_all(self) -> int:

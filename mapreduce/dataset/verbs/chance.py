@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from numbers import Integral
+from numbers import Real
 
 from mapreduce.api import Context, Pair
 from mapreduce.data.formats.wanted import ALL, Wanted
@@ -158,7 +158,7 @@ def keyed_parts(
 ) -> list[KeyedPart]:
     """Return the parts of a keyed split. `earlier_salts` are those of the splits before it."""
     check_function("split", key)
-    if not isinstance(seed, Integral):
+    if not isinstance(seed, Real) or seed % 1:
         raise JobError(f"the seed of a split with a key must be an integer, not {seed!r}")
     rounded = tuple(round(abs(bound), BOUND_DIGITS) for bound in bounds)
     parts = [KeyedPart(rounded, index, int(seed), key) for index in range(len(bounds) - 1)]

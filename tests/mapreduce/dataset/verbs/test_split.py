@@ -51,6 +51,17 @@ def test_part_depends_only_on_key_seed_and_fractions(key):
     assert users_in(parts) == expected_users(7)
 
 
+def test_numbers_of_other_types_give_the_same_parts_and_shards():
+    parts = visits().split(numpy.array(FRACTIONS), key="user", seed=7.0)
+    assert users_in(parts) == expected_users(7)
+
+    def batches(rank, count, seed):
+        options = {"shard": (rank, count), "shuffle_seed": seed, "runner": "inline"}
+        return list(Dataset.range(20).iter_batches(4, **options))
+
+    assert batches(numpy.int64(1), 2.0, numpy.float32(4)) == batches(1, 2, 4)
+
+
 def test_numbers_of_keys_never_change():
     keys = [7, -2.5, None, b"a", ("a", 1), datetime.date(2024, 5, 6), datetime.datetime(2024, 5, 6)]
     drawn = [round(Draws("salt", "").of_key(key), 6) for key in keys]
