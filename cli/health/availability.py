@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from dynamo.cli.health.problem import Problem
+from dynamo.cli.health.problem import CHECK_KEY, Problem
 from dynamo.cli.views.node_view import Statuses
 
 REMEDY = "fix the problems of the nodes, which `dynamo status` lists"
@@ -13,6 +13,13 @@ def without_ring(reason: str) -> Problem:
     """Return the problem that no node returns the ring, without which no client can work."""
     message = f"the store serves no reads or writes ({reason})"
     return Problem("store_unavailable", message, REMEDY, is_outage=True)
+
+
+def refused(reason: str) -> Problem:
+    """Return the problem that all running nodes refuse this client."""
+    message = f"no node accepts this client: {reason}"
+    problem = Problem.from_error("store_unavailable", message, CHECK_KEY, server="")
+    return problem._replace(is_outage=True)
 
 
 def problems(

@@ -1,21 +1,22 @@
 """Computes the list of a cluster's problems from the answers of its servers."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from dynamo.cli.health import availability, job_problems, node_problems
 from dynamo.cli.health.observation import Observation, member_addresses
-from dynamo.cli.health.problem import START, Problem
+from dynamo.cli.health.problem import Problem, start
 from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig
 
 
 def problems(observation: Observation, config: ClusterConfig) -> list[Problem]:
     """Return all problems of the cluster, the outages first."""
-    former_nodes = _former_nodes(observation)
+    former_nodes = non_members(observation)
+    store_refuses = bool(_store_refusal(observation, config))
     unsorted = [
         *_store_problems(observation, config, former_nodes),
         *_layout_problems(observation),
-        *job_problems.of_masters(observation, config),
+        *job_problems.of_masters(observation, config, store_refuses),
         *job_problems.of_workers(observation, config, former_nodes),
         *_gateway_problems(observation),
     ]
@@ -34,18 +35,38 @@ def tolerance(observation: Observation, config: ClusterConfig) -> str:
     if node_view.unknown_partitions(node_view.answered(nodes)):
         return f"when no partition is unknown, {sentence}"
     absent = []
-    if set(node_view.silent(nodes)) - _former_nodes(observation):
+    if set(node_view.silent(nodes)) - non_members(observation):
         absent.append("nodes")
     if observation.masters is not None and len(observation.masters) < len(config.masters):
         absent.append("masters")
     return f"when all {' and '.join(absent)} are up, {sentence}" if absent else sentence
 
 
-def _former_nodes(observation: Observation) -> set[str]:
+def non_members(observation: Observation) -> set[str]:
     """Return the nodes of cluster.ini that are not members, usually because they were removed."""
     if not isinstance(observation.ring, Mapping):
         return set()
     return set(observation.nodes or ()) - member_addresses(observation.ring).keys()
+
+
+def removal_advice(config: ClusterConfig, nodes: Collection[str]) -> str:
+    """Say what to do about silent nodes that are not members. They may be removed or new."""
+    entry = (
+        "its address from the key file"
+        if config.is_from_key
+        else "its section and those of its workers from cluster.ini"
+    )
+    return (
+        f"the ring does not contain {', '.join(nodes)}: for a removed node, delete {entry}; "
+        "start a new node with `mapreduce up`"
+    )
+
+
+def _store_refusal(observation: Observation, config: ClusterConfig) -> str:
+    """Return a node's reason for refusing this client, or "" if any node has answered."""
+    if observation.nodes is None or node_view.answered(observation.nodes):
+        return ""
+    return min(observation.refusals_of(config.node_addresses).values(), default="")
 
 
 def _store_problems(
@@ -57,7 +78,9 @@ def _store_problems(
         name: answer for name, answer in observation.nodes.items() if name not in former_nodes
     }
     ring = observation.ring
-    if isinstance(ring, str):
+    if refusal := _store_refusal(observation, config):
+        yield availability.refused(refusal)
+    elif isinstance(ring, str):
         yield availability.without_ring(ring)
     elif ring is not None:
         members = member_addresses(ring)
@@ -73,7 +96,7 @@ def _store_problems(
         }
         answers = {name: answer for name, answer in answers.items() if name not in hidden}
         yield from availability.problems(ring, statuses, hidden, config.timeout_s)
-    yield from node_problems.problems(answers)
+    yield from node_problems.problems(answers, observation.refusals_of(config.node_addresses))
 
 
 def _layout_problems(observation: Observation) -> Iterator[Problem]:
@@ -85,4 +108,4 @@ def _gateway_problems(observation: Observation) -> Iterator[Problem]:
     for _, name, address, state, _, details in observation.gateways:
         if state != "up":
             message = f"the S3 gateway {name} does not answer at {address} ({details})"
-            yield Problem("gateway_down", message, START, name)
+            yield Problem("gateway_down", message, start("s3", name), name)

@@ -3,26 +3,41 @@
 from collections.abc import Collection, Iterator, Mapping
 
 from dynamo.cli.health.observation import Observation, Workers, member_addresses
-from dynamo.cli.health.problem import START, Problem
+from dynamo.cli.health.problem import CHECK_KEY, Problem, start
 from dynamo.cli.views import reach_view
 from dynamo.config import ClusterConfig
 
 
-def of_masters(observation: Observation, config: ClusterConfig) -> Iterator[Problem]:
-    """Yield the problems of the masters in cluster.ini, and an outage if none of them leads."""
-    if isinstance(observation.workers, str):  # only a leader answers the call for the workers
+def of_masters(
+    observation: Observation, config: ClusterConfig, store_refuses: bool
+) -> Iterator[Problem]:
+    """Yield the problems of the masters in cluster.ini, and an outage if none of them leads.
+
+    If the store refuses this client too, that is reported already, and is not repeated.
+    """
+    infos = observation.masters
+    refusals = observation.refusals_of(config.master_addresses)
+    if refusals and infos == {}:
+        if not store_refuses:
+            message = f"no master accepts this client: {min(refusals.values())}"
+            problem = Problem.from_error("no_leader", message, CHECK_KEY, server="")
+            yield problem._replace(is_outage=True)
+    elif isinstance(observation.workers, str):  # only a leader answers the call for the workers
         message = f"no master serves as leader, so no job runs ({observation.workers})"
         remedy = "a majority of the masters must run, reach each other and reach the store"
         yield Problem("no_leader", message, remedy, is_outage=True)
-    infos = observation.masters
     if infos is None:
         return
     for master in config.masters:
         name = master.name
         info = infos.get(master.address)
         if info is None:
-            message = f"master {name} does not answer at {master.address}"
-            yield Problem("master_down", message, START, name)
+            if name not in refusals:
+                message = f"master {name} does not answer at {master.address}"
+                yield Problem("master_down", message, start("master", name), name)
+            elif infos:
+                message = f"master {name}: {refusals[name]}"
+                yield Problem.from_error("master_incompatible", message, CHECK_KEY, name)
             continue
         if trouble := info.get("trouble"):
             yield Problem.from_error(
@@ -70,7 +85,7 @@ def of_workers(
     for name in expected:
         if name not in live:
             message = f"worker {name} does not report to the leading master"
-            yield Problem("worker_down", message, START, name)
+            yield Problem("worker_down", message, start("worker", name), name)
     for name, worker in live.items():
         if trouble := worker.get("trouble"):
             message = f"worker {name} takes no tasks: {trouble}"

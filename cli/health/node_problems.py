@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from dynamo.cli.health.problem import START, Problem
+from dynamo.cli.health.problem import CHECK_KEY, Problem, start
 from dynamo.cli.views import node_view, reach_view, show
 from dynamo.cli.views.node_view import Statuses
 from dynamo.values.wording import listed
@@ -19,11 +19,18 @@ UNCOMPARED_S = 3600.0
 FREE_SPACE = "delete files or keys, free other space on that disk, or add a node"
 
 
-def problems(answers: Mapping[str, Any]) -> Iterator[Problem]:
-    """Yield the problems of the members, given each member's status or error message."""
+def problems(answers: Mapping[str, Any], refusals: Mapping[str, str]) -> Iterator[Problem]:
+    """Yield the problems of the members, given each member's status or error message.
+
+    `refusals` contains the reason of each node that refuses this client, by name.
+    """
     statuses = node_view.answered(answers)
     for name in node_view.silent(answers):
-        yield _down(name, answers[name], statuses)
+        if name not in refusals:
+            yield _down(name, answers[name], statuses)
+        elif statuses:  # otherwise `store_unavailable` gives the reason
+            message = f"{name}: {refusals[name]}"
+            yield Problem.from_error("node_incompatible", message, CHECK_KEY, name)
     for name, status in statuses.items():
         yield from _of_process(name, status)
         yield from _of_disk(name, status)
@@ -35,13 +42,12 @@ def problems(answers: Mapping[str, Any]) -> Iterator[Problem]:
 
 def _down(name: str, reason: str, statuses: Statuses) -> Problem:
     message = f"{name}: {reason}"
-    if not statuses:  # the fault may be this client's, such as a revoked key
-        return Problem.from_error("node_down", message, START, name)
+    remedy = start("node", name)
+    if not statuses:  # the fault may be this client's, such as a failed lookup of a host name
+        return Problem.from_error("node_down", message, remedy, name)
     if observers := node_view.seen_as_down_by(name, statuses):
         see = "sees" if len(observers) == 1 else "see"
         message += f" ({listed(observers)} {see} it as down{_since(name, observers, statuses)})"
-    remedy = START
-    if observers:
         remedy += f"; if its machine is lost, `dynamo remove {name}`"
     return Problem("node_down", message, remedy, name)
 

@@ -60,6 +60,12 @@ class Observation(NamedTuple):
     masters: Infos | None = None
     workers: Workers | str | None = None
     gateways: Sequence[gateway_view.Row] = ()
+    refusals: Mapping[str, str] = {}
+    """The reason of each node or master that runs but refuses this client, by address."""
+
+    def refusals_of(self, addresses: Mapping[str, str]) -> dict[str, str]:
+        """Return the refusals of some servers by name, given their addresses by name."""
+        return {name: self.refusals[at] for name, at in addresses.items() if at in self.refusals}
 
 
 def observe(config: ClusterConfig) -> Observation:
@@ -73,6 +79,7 @@ def observe(config: ClusterConfig) -> Observation:
     with contextlib.ExitStack() as stack:
         store = stack.enter_context(open_store(config, may_be_down=True))
         nodes = _in_background(lambda: node_view.statuses(store, config))
+        refusals = _in_background(lambda: ask_refusals(config))
         ring = _in_background(lambda: _ask_ring(nodes.result(), config))
         unlisted = _in_background(lambda: ask_unlisted(ring.result(), config))
         quotas = _in_background(lambda: _ask_quotas(nodes.result(), store))
@@ -98,7 +105,14 @@ def observe(config: ClusterConfig) -> Observation:
             masters=infos,
             workers=workers,
             gateways=result(gateways, gateway_view.unanswered(config, LATE)),
+            refusals=result(refusals, {}),
         )
+
+
+def ask_refusals(config: ClusterConfig) -> Mapping[str, str]:
+    """Return the reason of each node or master that refuses this client, by address."""
+    addresses = [*config.node_addresses.values(), *config.master_addresses.values()]
+    return inspect.refusals(addresses, config.required_name)
 
 
 def _in_background(work: Callable[[], Result]) -> Future[Result]:

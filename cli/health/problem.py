@@ -2,8 +2,16 @@
 
 from typing import Any, NamedTuple
 
-START = "start it with `mapreduce up` on its host, or read its log if it runs"
-"""The remedy for a server that does not answer."""
+CHECK_KEY = "check DYNAMO_KEY, and `keys` in cluster.ini"
+"""The remedy for a refusal of this client, if the refusal names no remedy."""
+
+
+def start(kind: str, name: str) -> str:
+    """Return the remedy for a server that does not answer, because it has ended or hangs."""
+    return (
+        "start it with `mapreduce up` on its host; if it runs already, read its log, or stop it "
+        f"first with `mapreduce down {kind}-{name}`"
+    )
 
 
 class Problem(NamedTuple):

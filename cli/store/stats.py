@@ -29,6 +29,8 @@ NODE_CELLS: show.Cells = {
     "writes each": lambda status: _pair(rate, status["commits"]["writes"], "p50", "p99"),
 }
 
+START_NODES = "start nodes with `mapreduce up`"
+
 
 @click.command()
 @json_option
@@ -65,7 +67,13 @@ def status(as_json: bool, config: ClusterConfig) -> None:
     show.answer(
         as_json, value, _status_view(value, diagnosis.tolerance(observation, config), config)
     )
-    _fail_for_silent(answers)
+    silent = node_view.silent(answers)
+    advice = START_NODES
+    if diagnosis.non_members(observation).issuperset(silent):
+        advice = diagnosis.removal_advice(config, silent)
+    elif observation.refusals_of(config.node_addresses).keys() >= set(silent):
+        advice = "they run, but refuse this client"
+    _fail_for_silent(answers, advice)
 
 
 def _status_view(
@@ -178,6 +186,6 @@ def _pair(text: Callable[[float], str], section: Mapping[str, Any], *keys: str) 
     return " / ".join(text(section[key]) for key in keys)
 
 
-def _fail_for_silent(answers: Mapping[str, Any]) -> None:
+def _fail_for_silent(answers: Mapping[str, Any], advice: str = START_NODES) -> None:
     if silent := node_view.silent(answers):
-        raise CommandError(f"no answer from {', '.join(silent)}; start nodes with `mapreduce up`")
+        raise CommandError(f"no answer from {', '.join(silent)}; {advice}")

@@ -21,6 +21,9 @@ Row = tuple[str, str, str, str, str, str]
 SERVER_COLUMNS = ("kind", "name", "address", "pid", "state", "version", "details")
 DASHBOARD = "`mapreduce ui` prints a link"
 NO_LEADER = "not known while no master leads"
+REFUSED = "not known while the masters refuse this client"
+UNKNOWN = (NO_LEADER, REFUSED)
+"""The details of a worker that may be running."""
 
 
 def print_servers(config: ClusterConfig, as_json: bool) -> None:
@@ -32,13 +35,39 @@ def print_servers(config: ClusterConfig, as_json: bool) -> None:
     for problem in diagnosis.problems(observation, config):
         click.echo(f"warning: {safe_text(str(problem))}", err=True)
     if silent := [server for server in value if server["state"] != "up"]:
+        # Only a leader knows about the workers, so they are not to blame if none is known.
+        silent = [server for server in silent if server["details"] not in UNKNOWN] or silent
         names = ", ".join(f"{server['kind']} {server['name']}" for server in silent)
-        may_run = all(server["pid"] or server["details"] == NO_LEADER for server in silent)
-        advice = "see the details above" if may_run else "start them with `mapreduce up`"
-        if not may_run and len(config.hosts) > 1:
-            advice = f"if no firewall hides them from this machine, {advice}"
-        asked = *config.node_addresses.values(), *config.master_addresses.values()
-        raise CommandError(f"no answer from {names}; {host_names.problems(asked) or advice}")
+        raise CommandError(f"no answer from {names}; {_advice(config, observation, silent)}")
+
+
+def _advice(config: ClusterConfig, observation: Observation, silent: list[dict[str, str]]) -> str:
+    """Say what to do about the servers that did not answer."""
+    former = diagnosis.non_members(observation)
+    removed = {("node", name) for name in former}
+    removed |= {("worker", worker.name) for worker in config.workers if worker.node in former}
+    others = [server for server in silent if (server["kind"], server["name"]) not in removed]
+    advice = []
+    if others:
+        advice.append(_advice_for_members(config, observation, others))
+    if nodes := [s["name"] for s in silent if s["kind"] == "node" and s["name"] in former]:
+        advice.append(diagnosis.removal_advice(config, nodes))
+    return "; ".join(advice) or "see the details above"
+
+
+def _advice_for_members(
+    config: ClusterConfig, observation: Observation, silent: list[dict[str, str]]
+) -> str:
+    asked = *config.node_addresses.values(), *config.master_addresses.values()
+    if lookup_problems := host_names.problems(asked):
+        return lookup_problems
+    if all(
+        server["pid"] or server["details"] in UNKNOWN or server["address"] in observation.refusals
+        for server in silent
+    ):
+        return "see the details above"
+    condition = "if no firewall hides them from this machine, " if len(config.hosts) > 1 else ""
+    return f"{condition}start them with `mapreduce up`"
 
 
 def silent(config: ClusterConfig) -> list[str]:
@@ -97,14 +126,21 @@ def _master_and_worker_rows(
     config: ClusterConfig, observation: Observation, hosts_up: Collection[str]
 ) -> list[Row]:
     leader_infos = observation.masters or {}
-    rows = master_rows(config, leader_infos)
+    refusals = observation.refusals_of(config.master_addresses)
+    rows = [
+        (*row[:-1], row[-1] or refusals.get(row[1], ""))
+        for row in master_rows(config, leader_infos)
+    ]
     live = observation.workers.live if isinstance(observation.workers, Workers) else ()
     workers = {worker["name"]: worker for worker in live}
     expected = [worker.name for worker in config.workers]
     for worker in config.workers:
         alive = workers.get(worker.name)
         state, version = ("up", alive.get("version", "")) if alive else ("no answer", "")
-        details = _worker_details(alive) or _why_silent(config, worker, leader_infos, hosts_up)
+        if refusals and not leader_infos:
+            details = REFUSED
+        else:
+            details = _worker_details(alive) or _why_silent(config, worker, leader_infos, hosts_up)
         rows.append(("worker", worker.name, f"next to {worker.node}", state, version, details))
     # Other hosts may run more workers than cluster.ini names, and others may have joined.
     others = [alive for name, alive in workers.items() if name not in expected]
@@ -120,12 +156,13 @@ def _why_silent(
 ) -> str:
     """Explain why a worker is not registered.
 
-    Returns "" if all masters or the worker's host are down, because other rows show that.
+    Returns "" if the worker's host is down, because other rows show that.
     """
-    if not has_leader(infos):
-        return NO_LEADER if infos else ""
     runs = any(s.label == f"worker-{worker.name}" for s in ClusterProcesses(config).running())
-    if not runs and worker.host not in hosts_up:
+    may_run = runs or worker.host in hosts_up
+    if not has_leader(infos):
+        return NO_LEADER if infos or may_run else ""
+    if not may_run:
         return ""
     return reach_view.worker_problem(config.master_addresses.values(), runs=runs)
 

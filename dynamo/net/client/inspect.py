@@ -106,6 +106,19 @@ def answering(addresses: Collection[str], key: KeyFile | None) -> set[str]:
     return {address for address, answer in answers.items() if not isinstance(answer, str)}
 
 
+def refusals(addresses: Sequence[str], cluster: str = "") -> dict[str, str]:
+    """Return the reason of each node or master that refuses this client, by address.
+
+    With `cluster`, servers of a cluster with another name refuse the client too.
+    """
+
+    def ask_all(context: SocketContext) -> list[str]:
+        context.cluster = Identity(cluster)
+        return probe.in_parallel(lambda at: probe.refusal_of(at, TIMEOUT_S, context), addresses)
+
+    return {address: reason for address, reason in zip(addresses, in_hub(ask_all)) if reason}
+
+
 def in_hub(work: Callable[[SocketContext], Result], key: KeyFile | None = None) -> Result:
     """Run `work` in a temporary socket thread, and return its result.
 

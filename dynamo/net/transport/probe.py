@@ -13,7 +13,13 @@ import dynamo.release as release
 from dynamo.errors import CorruptData, DynamoError, Unreachable
 from dynamo.net import wire
 from dynamo.net.identity import Incompatible
-from dynamo.net.transport.connection import Connection, ConnectionLost, Unresolved, on_connection
+from dynamo.net.transport.connection import (
+    Connection,
+    ConnectionLost,
+    KeyRefused,
+    Unresolved,
+    on_connection,
+)
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Message, Progress, Request
 
@@ -115,6 +121,17 @@ def statuses_of(
     return dict(zip(addresses, answers))
 
 
+def refusal_of(address: str, timeout_s: float, context: SocketContext) -> str:
+    """Return why the node or master at `address` refuses this client, or "" if it does not."""
+    try:
+        _call(address, timeout_s, context, "_zerorpc_ping")
+    except (Incompatible, KeyRefused) as error:
+        return str(error)
+    except (Unreachable, zerorpc.TimeoutExpired, zerorpc.RemoteError):
+        pass
+    return ""
+
+
 def note_other_versions(statuses: StatusByAddress) -> None:
     """Add an "incompatible" entry to the status of each node whose client protocol differs.
 
@@ -129,15 +146,19 @@ def note_other_versions(statuses: StatusByAddress) -> None:
 
 
 def _answer_of(address: str, timeout_s: float, context: SocketContext, call: str) -> Any:
-    asked = partial(on_connection, address, timeout_s, context, lambda connection: connection(call))
     try:
-        try:
-            return asked()
-        except Unresolved:
-            raise
-        except ConnectionLost:  # retry once: a server closes connections when it changes its key
-            return asked()
+        return _call(address, timeout_s, context, call)
     except Incompatible as error:
         return str(error)
     except (Unreachable, zerorpc.TimeoutExpired, zerorpc.RemoteError) as error:
         return f"no answer: {error}"
+
+
+def _call(address: str, timeout_s: float, context: SocketContext, call: str) -> Any:
+    asked = partial(on_connection, address, timeout_s, context, lambda connection: connection(call))
+    try:
+        return asked()
+    except Unresolved:
+        raise
+    except ConnectionLost:  # retry once: a server closes connections when it changes its key
+        return asked()

@@ -1,6 +1,7 @@
 """`mapreduce health` on real servers that are stopped, killed, paused or full."""
 
 import json
+import re
 import signal
 import subprocess
 import sys
@@ -17,7 +18,7 @@ from mapreduce.cluster.launch.cluster_keys import SETTING
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.cluster.keyed_commands import add, dynamo, mapreduce
-from tests.cli.conftest import done
+from tests.cli.conftest import done, failed
 from tests.cli.store.growing import Growing
 from tests.support.running import running
 from tests.support.volumes import Volume, mounted
@@ -98,14 +99,48 @@ def test_all_commands_name_a_dead_node_and_a_dead_master(config, users_key):
         assert "when all nodes and masters are up, " in result.stdout
 
 
-def test_the_remedy_for_a_refused_key_is_not_to_start_the_nodes(config, users_key):
+def test_a_refused_key_is_reported_once_and_no_server_counts_as_down(config, users_key):
     key = keyfiles.read(users_key)
     unknown = new_key("unknown", key.role, cluster=key.cluster, servers=key.servers)
     keyfiles.write(Path("unknown.key"), msgspec.structs.replace(unknown, addresses=key.addresses))
-    result = mapreduce("health", "--json", key="unknown.key")
-    assert result.exit_code == 1
-    remedies = {p["server"]: p["remedy"] for p in json.loads(result.stdout)["problems"]}
-    assert remedies["n1"] == "ask an administrator of the cluster for a key"
+    assert health(config, "unknown.key") == (1, {"store_unavailable"})
+    for command, arguments in (mapreduce, "health"), (mapreduce, "status"), (dynamo, "status"):
+        result = command(arguments, key="unknown.key")
+        assert result.exit_code == 1
+        assert "; ask an administrator of the cluster for a key" in result.output
+        assert "`mapreduce up`" not in result.output
+
+
+@pytest.mark.parametrize(
+    ("setting", "remedy"), [(f"{SETTING}\nname = other", "the `name`"), ("", "`keys`")]
+)
+def test_a_wrong_setting_is_reported_once(config, setting, remedy):
+    wrong = config.path.with_name("wrong.ini")
+    wrong.write_text(config.path.read_text().replace(SETTING, setting))
+    result = mapreduce("health", "--config", str(wrong))
+    [line] = result.stdout.splitlines()
+    assert line.startswith("outage: store_unavailable: no node accepts this client: ")
+    assert line.endswith(f"{remedy} in cluster.ini")
+
+
+@pytest.mark.long
+def test_status_blames_no_running_worker_for_the_loss_of_all_masters(config):
+    with signalled(config, signal.SIGKILL, "m1", "m2", "m3"):
+        error = "no answer from master m1, master m2, master m3; start them"
+        failed(mapreduce("status", "--config", str(config.path)), 1, error)
+
+
+@pytest.mark.long
+def test_the_remedy_for_a_paused_server_works(tmp_path):
+    config = write_config(tmp_path, masters=0, workers=0)
+    at = ("--config", str(config.path))
+    with running(config, patient=False) as processes:
+        [node] = (process for server, process in processes.running().items() if server.name == "n3")
+        node.signal(signal.SIGSTOP)
+        [command] = re.findall(r"`mapreduce (down \S+)`", mapreduce("health", *at).stdout)
+        done(mapreduce(*command.split(), *at))
+        done(mapreduce("up", *at))
+        await_health(config, 0)
 
 
 @pytest.mark.long
@@ -175,6 +210,9 @@ def test_a_removed_node_is_no_problem_although_cluster_ini_lists_it(tmp_path):
         cluster.run("commit")
         cluster.settle()
         await_health(cluster.config, 0)
+        for command in mapreduce, dynamo:
+            result = command("status", "--config", str(cluster.config.path))
+            failed(result, 1, "n4; the ring does not contain n4: for a removed node, delete its")
         # A member that cluster.ini lacks is checked too.
         processes = cluster.processes.running()
         cluster.take_out("n3")
@@ -201,7 +239,7 @@ def test_a_node_with_another_key_logs_that_as_the_reason(tmp_path):
         try:
             wait_until(lambda: "considers n1 down" in log.read_text(), "n1 to be given up")
             wait_until(lambda: "has another servers' key" in log.read_text(), "the reason")
-            await_health(config, 3, "node_down n3", "node_incompatible n1", "node_incompatible n2")
+            await_health(config, 3, *(f"node_incompatible n{number}" for number in (1, 2, 3)))
         finally:
             node.terminate()
             node.wait()

@@ -107,6 +107,15 @@ def test_a_cluster_without_workers_has_an_outage_only_while_jobs_run(config):
     assert names(Observation(workers=Workers([], has_running_jobs=True)), config) == "NO_WORKER"
 
 
+def test_a_refusal_hides_only_the_problems_of_the_refusing_servers(config):
+    n1, m1 = config.node("n1").address, config.masters[0].address
+    no_leader = {"masters": {}, "workers": "none leads"}
+    assert names(store(n1="x")._replace(refusals={n1: "no"}), config) == "node_incompatible"
+    assert names(store()._replace(refusals={m1: "no"}, **no_leader), config) == "NO_LEADER"
+    nothing = Observation(dict.fromkeys(NODES, "x"), "x", refusals={n1: "no"}, **no_leader)
+    assert names(nothing, config) == "STORE_UNAVAILABLE NO_LEADER node_down node_down master_down"
+
+
 def test_servers_that_are_still_being_asked_are_no_problem(config):
     assert names(Observation(), config) == ""
 

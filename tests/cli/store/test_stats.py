@@ -84,7 +84,7 @@ def config(tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> ClusterConfig:
 
 
 def messages(answers: dict[str, Any]) -> list[str]:
-    return [problem.message for problem in node_problems.problems(answers)]
+    return [problem.message for problem in node_problems.problems(answers, {})]
 
 
 def run(config: ClusterConfig, found: dict[str, Any], *arguments: str) -> Result:
