@@ -7,7 +7,7 @@ import math
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -45,6 +45,8 @@ FIRST_WAIT_S = 0.1
 NEXT_WAIT_S = 0.01
 """How long a page waits for a refresh when a recent answer is already cached."""
 OLD_S = 60.0
+OVERDUE_S = 5.0
+"""A page says that its data are old if their refresh has been due for longer than this."""
 
 MAX_CACHED = 200
 """How many queries are cached. The least recently used is evicted first."""
@@ -77,6 +79,8 @@ class Answer(NamedTuple, Generic[Value]):
     age_s: float = 0.0
     is_missing: bool = False
     """True if the master knows no such job."""
+    is_overdue: bool = False
+    """True if the value should have been refreshed long ago, and the refresh has not ended yet."""
 
 
 class JobList(NamedTuple):
@@ -121,9 +125,16 @@ class Question(Generic[Value]):
             if not self._asking and time.monotonic() >= self._next_at:
                 self._asking = True
                 threading.Thread(target=self._answer, daemon=True).start()
-            wait_s = NEXT_WAIT_S if self._has_recent or self._latest.error else FIRST_WAIT_S
+            is_recent = self._has_recent and not self._is_overdue
+            wait_s = NEXT_WAIT_S if is_recent or self._latest.error else FIRST_WAIT_S
             self._changed.wait_for(lambda: not self._asking, wait_s)
-            return self._latest._replace(age_s=time.monotonic() - self._value_at)
+            age_s = time.monotonic() - self._value_at
+            return self._latest._replace(age_s=age_s, is_overdue=self._is_overdue)
+
+    @property
+    def _is_overdue(self) -> bool:
+        due_at = max(self._next_at, self._outdated_at)
+        return self._asking and time.monotonic() > due_at + OVERDUE_S
 
     @property
     def _has_recent(self) -> bool:
@@ -340,6 +351,10 @@ class Questions:
             return Answer(None)
         ask = partial(observation.ask_workers, self._master, self.config)
         return self._answer("workers", ask, 2.0)
+
+    def refusals(self) -> Answer[Mapping[str, str]]:
+        ask = partial(observation.ask_refusals, self.config)
+        return self._answer("refusals", ask, self._nodes_every_s)
 
     def gateways(self) -> Answer[list[gateway_view.Row]]:
         return self._answer("gateways", partial(gateway_view.rows, self.config), SELDOM_S)

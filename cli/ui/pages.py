@@ -194,6 +194,9 @@ class Pages:
             *(ask.nodes, ask.scoreboard, ask.leaders, ask.workers, ask.gateways),
             *(ask.ring, ask.load, ask.quota_warnings),
         )
+        statuses = nodes.value or {}
+        silent = node_view.silent(statuses)
+        has_silent_servers = bool(silent) or len(leaders.value or ()) < len(config.masters)
         observation = Observation(
             nodes=nodes.value,
             ring=ring.error or ring.value,
@@ -202,10 +205,9 @@ class Pages:
             masters=leaders.value,
             workers=workers.error or workers.value,
             gateways=gateways.value or (),
+            refusals=(ask.refusals().value or {}) if has_silent_servers else {},
         )
-        statuses = nodes.value or {}
         report = board.value
-        silent = node_view.silent(statuses)
         chosen = request.query_params.get("node", "")
         return self._page(
             request,

@@ -95,6 +95,7 @@ class Cluster:
         return Answer(None)
 
     nodes = scoreboard = leaders = workers = gateways = ring = load = quota_warnings = not_known
+    refusals = not_known
 
     def unlisted(self, ring: dict[str, Any]) -> Answer[Any]:
         return Answer({})

@@ -1,6 +1,7 @@
 """The dashboard shares each query among all browsers, and repeats slow queries less often."""
 
 import threading
+from types import SimpleNamespace
 
 from dynamo.cli.ui import cached_queries
 from dynamo.cli.ui.cached_queries import Answer, Question
@@ -52,6 +53,21 @@ def test_failed_query_returns_the_previous_answer_with_the_error() -> None:
     asked.ask_again()
     wait_until(lambda: asked.answer().error, "the second answer")
     assert asked.answer()[:2] == (7, "no master answers")
+
+
+def test_answer_is_overdue_after_a_pause_until_its_refresh_ends(monkeypatch) -> None:
+    may_answer = threading.Event()
+    may_answer.set()
+    asked = Question(lambda: may_answer.wait(DEADLINE_S))
+    wait_until(lambda: asked.answer().value, "the first answer")
+    assert not asked.answer().is_overdue
+    may_answer.clear()
+    monotonic = cached_queries.time.monotonic
+    monkeypatch.setattr(cached_queries, "time", SimpleNamespace(monotonic=lambda: monotonic() + 15))
+    answer = asked.answer()
+    assert answer.value and answer.is_overdue
+    may_answer.set()
+    wait_until(lambda: not asked.answer().is_overdue, "the refresh")
 
 
 def test_query_that_is_invalidated_while_running_is_repeated() -> None:

@@ -161,6 +161,12 @@ def test_page_of_a_missing_job_says_that_the_job_does_not_exist_yet(config: Clus
     assert "There is no job wc yet." in reply.text
 
 
+def test_job_list_shows_its_age_while_an_overdue_refresh_runs(config: ClusterConfig) -> None:
+    cluster = Cluster(config, record())
+    cluster.found = Answer(record(), age_s=75.0, is_overdue=True)
+    assert "This is the state of 1 min 15 s ago." in shown(cluster, "/jobs").text
+
+
 def test_job_page_shows_the_age_of_its_data_if_no_master_answers(config: ClusterConfig) -> None:
     cluster = Cluster(config, record())
     cluster.found = Answer(record(), "no master answers", 75.0)
