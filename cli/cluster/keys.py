@@ -1,5 +1,6 @@
 """The `mapreduce keys` commands, which create, rotate and revoke credentials."""
 
+import contextlib
 import shlex
 import time
 from pathlib import Path
@@ -20,12 +21,13 @@ from dynamo.cli.options import (
     unread_config_option,
 )
 from dynamo.cli.store.s3 import first_gateway
+from dynamo.cli.ui import identity
 from dynamo.cli.views import gateway_view, servers_view, show
 from dynamo.config import ClusterConfig
 from dynamo.config.from_key import addresses_of
 from dynamo.config.keys import name_of
 from dynamo.config.loading import load_before_keys
-from dynamo.errors import RequestError, Unreachable
+from dynamo.errors import DynamoError, RequestError, Unreachable
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.client import Client, inspect
 from dynamo.net.transport.sockets import new_key
@@ -331,6 +333,22 @@ def _wait_until_accepted(config: ClusterConfig, path: Path) -> None:
     wait_for(lambda: unreachable.issuperset(servers_view.silent(config)), ACCEPTED_S, POLL_S)
 
 
+def _renewal_commands(config: ClusterConfig, user: users.Person) -> list[str]:
+    """Return the subcommands that replace a user's key, and restart a dashboard that uses it."""
+    revoke = f"keys revoke {user.name}"
+    add = f"keys add {user.name} --role {user.role}"
+    dashboard_key = None
+    with contextlib.suppress(DynamoError):  # the file may be on the dashboard's host only
+        dashboard_key = identity.configured_key(config)
+    if dashboard_key is None or dashboard_key.public != user.public:
+        return [revoke, add]
+    commands = [revoke, f"{add} -o {shlex.quote(str(config.ui_key))}"]
+    if config.ui:
+        ssh, copy = (" --ssh", " --copy") if len(config.hosts) > 1 else ("", "")
+        commands += [f"down{ssh} {shlex.quote(f'ui-{config.ui}')}", f"up{ssh}{copy}"]
+    return commands
+
+
 def _own_key(config: ClusterConfig, role: Role) -> KeyFile:
     """Return the key that this command uses.
 
@@ -408,11 +426,14 @@ class Rotation:
         """Mark the users' key files that were written before the new key was announced."""
         with Client(self._config.node_addresses.values(), key=self._file) as store:
             outdated = users.mark_outdated(store, added_before=self._next.stat().st_mtime)
-        if names := ", ".join(sorted(user.name for user in outdated)):
-            click.echo(
-                f"{names}: key files outdated; for each, run `mapreduce keys revoke NAME` and "
-                "`mapreduce keys add NAME`"
-            )
+        if not outdated:
+            return
+        outdated.sort(key=lambda user: user.name)
+        names = ", ".join(user.name for user in outdated)
+        click.echo(f"{names}: key files outdated; delete the old files, then run")
+        for user in outdated:
+            for command in _renewal_commands(self._config, user):
+                click.echo(f"  mapreduce {command}")
 
     def _revoke_access_keys(self) -> None:
         """Revoke all S3 credentials, since anyone with the old server key can derive them."""

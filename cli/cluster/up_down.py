@@ -206,7 +206,9 @@ def _matching(name: str, known: list[Server]) -> list[Server]:
 def _warn_of_ignored(name: str, known: list[Server]) -> None:
     labels = [server.label for server in _matching(name, known)]
     problem = "several servers are" if labels else "no server is"
-    choices = ", ".join(labels or [server.name for server in known])
+    # A dashboard's name is only an address, so show its label.
+    names = [server.label if server.kind == "ui" else server.name for server in known]
+    choices = ", ".join(labels or names)
     _warn(f"warning: {problem} called {name!r}, so it is ignored; choose from {choices}")
 
 

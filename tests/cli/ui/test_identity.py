@@ -1,6 +1,7 @@
 """A dashboard keeps a narrow key, and its links give no more rights than DYNAMO_KEY."""
 
 import re
+import shlex
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 import pytest
@@ -14,7 +15,7 @@ from mapreduce.cluster.launch.ports import free_ports
 from tests.cli.cluster.keyed_commands import add, mapreduce
 from tests.cli.conftest import done, failed
 from tests.support.running import running
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S, wait_until
 
 RESTART = "restart", "--only"
 
@@ -51,6 +52,7 @@ def test_a_restart_keeps_the_key_and_a_wider_start_warns(address, tmp_path):
     assert "warning" not in done(mapreduce(*RESTART, f"ui-{address}")).output
     assert is_guest(mapreduce("ui", key="guest.key"))
 
+    assert f"choose from n1, ui-{address}" in done(mapreduce("down", "ui")).stderr
     done(mapreduce("down", address))
     started = mapreduce("up")
     assert not is_guest(started)
@@ -72,6 +74,29 @@ def test_the_dashboard_starts_with_ui_key_or_not_at_all(address, tmp_path):
     output = done(mapreduce(*RESTART, f"ui-{address}")).output
     assert "the cluster runs without its dashboard" in output
     failed(mapreduce("ui"), 2, f"can't read the key file {tmp_path}/guest.key")
+
+
+@pytest.mark.long
+def test_the_advice_of_a_sudden_rotation_renews_the_dashboards_key(address, tmp_path):
+    (tmp_path / "guest.key").rename("ui.key")
+    set_in_cluster_ini(tmp_path, "ui_key = ui.key")
+    done(mapreduce("up"))
+    advice = done(mapreduce("keys", "rotate", "--now")).stdout
+    assert "guest: key files outdated; delete the old files" in advice
+    (tmp_path / "ui.key").unlink()
+    for command in re.findall(r"^  mapreduce (.*)", advice, re.MULTILINE):
+        result = done(mapreduce(*shlex.split(command)))
+    assert "the dashboard is at" in result.stdout
+    assert keyfiles.read("ui.key").role is Role.READER
+    link = re.search(r"http://\S+", result.stdout)[0]
+    browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
+    browser.open(link, timeout=DEADLINE_S).close()
+
+    def lists_files():
+        with browser.open(f"http://{address}/data", timeout=DEADLINE_S) as page:
+            return "There are no files yet" in page.read().decode()
+
+    wait_until(lists_files, "an answer from the store")
 
 
 @pytest.mark.long
