@@ -332,6 +332,8 @@ class TaskServer:
             if reply.term < self._term:
                 self._not_accepted(report, address, f"the master at {address} no longer leads")
             else:
+                if self._failed_calls:
+                    self._log_once(f"the master at {address} accepts reports now")
                 self._last_problem = ""
                 self._failed_calls = 0
                 self._is_relayed = relayed

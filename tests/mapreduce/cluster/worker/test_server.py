@@ -251,6 +251,7 @@ def test_worker_keeps_retrying_until_a_master_starts(tmp_path, capfd):
         late = ScriptedMaster(ReportReply(term=1))
         with served(late, addresses[1]):
             yield_until(lambda: len(late.heard) > 2, "reports to the master that started late")
+    assert capfd.readouterr().err.count(f"the master at {addresses[1]} accepts reports now") == 1
 
 
 @pytest.fixture(autouse=True)
