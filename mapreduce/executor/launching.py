@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from importlib.machinery import PathFinder
 from pathlib import Path
 
 from mapreduce.engine.processes import inheritance, killing, sandbox, syscalls
@@ -121,19 +122,23 @@ def template(fd: int, mark: str, origin: Origin) -> "subprocess.Popen[bytes]":
 
 
 def _command(program: str, parent: Inheritance, *arguments: int | str) -> list[str]:
-    argument = json.dumps([_without_current_folder(parent), parent.module_path, arguments])
+    argument = json.dumps([_boot_path(parent), parent.module_path, arguments])
     return [parent.python, "-P", "-c", _BOOT + program, argument]
 
 
-def _without_current_folder(parent: Inheritance) -> list[str]:
-    """Return the parent's module path without the current folder.
+def _boot_path(parent: Inheritance) -> list[str]:
+    """Return the module path with which a new process imports this copy of the package.
 
-    A file there, such as `queue.py`, could shadow a module of the standard library.
+    The current folder is left out, because a file such as `queue.py` could shadow a module of the
+    standard library. If the package is in that folder, it goes just before any installed copy.
     """
     current = {""}
     with contextlib.suppress(FileNotFoundError):  # the current folder has been deleted
         current.add(parent.folder or str(Path.cwd()))
-    return [*(folder for folder in parent.module_path if folder not in current), str(_ROOT)]
+    path = [folder for folder in parent.module_path if folder not in current]
+    copies = (at for at, folder in enumerate(path) if PathFinder.find_spec("mapreduce", [folder]))
+    path.insert(next(copies, len(path)), str(_ROOT))
+    return path
 
 
 def _popen(

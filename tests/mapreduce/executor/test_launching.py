@@ -1,0 +1,26 @@
+"""Task processes run the same copy of the package as the process that starts them."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.paths import ROOT
+
+PROGRAM = """
+import mapreduce
+
+def location(number):
+    return mapreduce.__file__
+
+assert mapreduce.Dataset.range(1).map(location).collect(runner="local") == [mapreduce.__file__]
+"""
+
+
+@pytest.mark.slow
+def test_checkout_in_the_current_folder_goes_before_an_installed_copy(tmp_path):
+    (tmp_path / "mapreduce").mkdir()
+    (tmp_path / "mapreduce/__init__.py").write_text("raise SystemExit('another release')")
+    environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
+    subprocess.run([sys.executable, "-c", PROGRAM], cwd=ROOT, env=environment, check=True)
