@@ -30,6 +30,8 @@ from tests.support import forks, running
 from tests.support.waiting import DEADLINE_S, wait_until
 
 _PRODUCT_PACKAGES = ("dynamo", "mapreduce")
+_THREAD_WRAPPERS = "mapreduce.engine.usercode.turns"
+"""The module that is on the stack whenever any code starts a thread during an inline run."""
 _LIBRARY_FOLDERS = (sysconfig.get_path("stdlib"), sysconfig.get_path("purelib"), "<frozen")
 _HELPER_COMMANDS = re.compile(rf"resource_tracker|{re.escape(forks.__file__)}")
 """Matches helpers that live as long as pytest: multiprocessing's tracker and the fork servers."""
@@ -91,8 +93,9 @@ def pytest_configure() -> None:
 def _calling_package() -> str | None:
     """Return the innermost package on the stack that is not part of the standard library."""
     for frame, _ in traceback.walk_stack(sys._getframe(2)):
-        package = frame.f_globals.get("__name__", "").partition(".")[0]
-        if package not in sys.stdlib_module_names:
+        module = frame.f_globals.get("__name__", "")
+        package = module.partition(".")[0]
+        if package not in sys.stdlib_module_names and module != _THREAD_WRAPPERS:
             return package
     return None
 

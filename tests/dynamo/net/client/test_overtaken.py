@@ -130,7 +130,7 @@ def test_status_warns_of_clocks_that_differ(cluster, client, days, text):
     patient = SimpleNamespace(status=lambda: client.status(DEADLINE_S))
     with clock_ahead("dynamo.cli.views.node_view", days * 86400):
         found = node_view.statuses(patient, cluster)
-    problems = node_problems.problems(found)
+    problems = node_problems.problems(found, {})
     warned = [problem.server for problem in problems if f"its clock is {text}" in problem.message]
     assert warned == (["n1", "n2", "n3"] if days else [])
 

@@ -191,7 +191,7 @@ def test_full_node_warns_and_accepts_writes_again_after_deletes(
             assert not can_put(client)
             found = node_view.statuses(client, config)
             assert node_view.table(found, config).rows[0][2] == "full"
-            [problem] = node_problems.problems(found)
+            [problem] = node_problems.problems(found, {})
             assert "is full: " in problem.message and "delete files or keys" in problem.remedy
 
             client.multi_delete(list(acknowledged)[:50])
@@ -199,7 +199,10 @@ def test_full_node_warns_and_accepts_writes_again_after_deletes(
             wait_until(
                 lambda: (
                     "disk_nearly_full"
-                    in [p.name for p in node_problems.problems(node_view.statuses(client, config))]
+                    in [
+                        p.name
+                        for p in node_problems.problems(node_view.statuses(client, config), {})
+                    ]
                 ),
                 "the warning that little is free",
             )
