@@ -251,7 +251,8 @@ def test_sandboxed_worker_refuses_to_start_without_bubblewrap(
     monkeypatch.setenv("PATH", str(tmp_path))
     result = CliRunner().invoke(mapreduce, ["worker", "w1", "--config", str(config.path)])
     assert result.exit_code == 1
-    assert result.output == (
+    _date, _time, message = result.output.split(" ", 2)
+    assert message == (
         "Error: worker w1 does not start: it has sandbox = bwrap in cluster.ini, but "
         "bubblewrap is not installed: apt install bubblewrap; or set sandbox = none if you "
         "trust everyone who submits jobs\n"
