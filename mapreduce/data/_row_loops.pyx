@@ -1,12 +1,17 @@
 # cython: language_level=3, infer_types=True, boundscheck=False, wraparound=False
-"""Compiled loops over rows. `mapreduce.data.row_loops` documents their Python equivalents."""
+"""The compiled versions of the functions that `mapreduce.data.row_loops` documents."""
 
+from cpython.object cimport PyTypeObject
+from cpython.ref cimport Py_DECREF, Py_INCREF
 from libc.stdint cimport uint8_t
 
-from mapreduce.values.snapshots import IMMUTABLE
+from itertools import islice
+
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it
+    void Py_SET_TYPE(object instance, PyTypeObject* new)
 
 source_checksum = SOURCE_CHECKSUM
 
@@ -23,11 +28,15 @@ def classes_of(values):
 
 def has_plain_values(dict row not None):
     for value in row.values():
-        if type(value) is str or type(value) is int or type(value) is float:
-            continue
-        if type(value) not in IMMUTABLE:
+        if not is_plain(value):
             return False
     return True
+
+
+cdef inline bint is_plain(value) except -1:
+    if type(value) is str or type(value) is int or type(value) is float:
+        return True
+    return type(value) in IMMUTABLE
 
 
 def alike_columns(list rows not None, list names not None):
@@ -54,3 +63,43 @@ def opening_brackets(bytes text not None):
             count += (data[at] == c"[") + (data[at] == c"{")
         total += count
     return total
+
+
+def taken(pairs, count):
+    cdef list batch = []
+    for pair in islice(pairs, count):
+        try:
+            key, value = pair
+        except (TypeError, ValueError):
+            batch.append(pair)
+            continue
+        if type(pair) is tuple and is_plain(key) and is_plain_or_flat_tuple(value):
+            batch.append(pair)
+        else:
+            batch.append(snapshot(pair))
+    return batch
+
+
+cdef inline bint is_plain_or_flat_tuple(value) except -1:
+    if type(value) is not tuple:
+        return is_plain(value)
+    for part in <tuple>value:
+        if not is_plain(part):
+            return False
+    return True
+
+
+def class_changer(type old not None, type new not None):
+    old().__class__ = new  # raises TypeError unless the layouts match, which C would not check
+
+    def change_class(self):
+        if type(self) is old:
+            # Unlike an assignment to `__class__`, this does not call the audit hooks.
+            Py_INCREF(new)
+            Py_SET_TYPE(self, <PyTypeObject*>new)
+            Py_DECREF(old)
+        else:
+            self.__class__ = new
+        return self
+
+    return change_class

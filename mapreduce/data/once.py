@@ -18,6 +18,8 @@ from contextvars import ContextVar
 from types import CodeType, FrameType
 from typing import Any, Self
 
+from mapreduce.data.row_loops import class_changer
+
 _STOPS_EARLY = frozenset(["islice", "takewhile", "zip", "iter"])
 """Functions that may stop before the end of their argument."""
 _NO_FALL_THROUGH = ("JUMP_BACKWARD", "RETURN", "RAISE", "RERAISE")
@@ -43,7 +45,7 @@ def counting_second_passes(counters: Counter[str]) -> Iterator[None]:
 class Once(itertools.chain[Any]):
     """A chain of iterators that detects a second pass after it is exhausted.
 
-    Python code runs only at the start of a pass, not for each item.
+    The check runs only at the start of a later pass, not for the first pass or for each item.
 
     >>> values = Once([2, 6])
     >>> sum(1 for _ in values)
@@ -56,11 +58,6 @@ list first, as in values = list(values)
     """
 
     __slots__ = ("_resumed_at",)
-
-    def __iter__(self) -> Self:
-        # Changing the class is the cheapest way to record that a pass has started.
-        self.__class__ = _Started  # type: ignore[assignment]
-        return self
 
 
 class _Started(itertools.chain[Any]):
@@ -93,6 +90,9 @@ class _Started(itertools.chain[Any]):
         """Return whether the chain is exhausted, in which case it has dropped its iterators."""
         return not any(isinstance(item, Iterator) for item in gc.get_referents(self))
 
+
+# Changing the class is the cheapest way to record that the first pass has started.
+Once.__iter__ = class_changer(Once, _Started)  # type: ignore[method-assign, assignment]
 
 # This name appears in Python's own errors, as for `len(values)`. Defining a `__len__` that
 # raises a better error would slow down every `list(values)`.

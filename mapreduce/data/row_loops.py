@@ -1,11 +1,12 @@
-"""Loops that look at every value of every row. _row_loops.pyx replaces them, if it is compiled."""
+"""Code that runs for every row, value or key. _row_loops.pyx replaces it, if it is compiled."""
 
-from collections.abc import Iterable
+import itertools
+from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
 from typing import Any
 
 from mapreduce.data import extensions
-from mapreduce.values.snapshots import are_plain
+from mapreduce.values.snapshots import IMMUTABLE, are_plain, snapshot
 
 
 def classes_of(values: Iterable[Any]) -> set[type]:
@@ -33,6 +34,44 @@ def opening_brackets(text: bytes) -> int:
     return text.count(b"[") + text.count(b"{")
 
 
+def taken(pairs: Iterator[Any], count: int) -> list[Any]:
+    """Return snapshots of the next `count` pairs. Items that are not pairs pass unchanged."""
+    batch: list[Any] = []
+    add = batch.append
+    immutable = IMMUTABLE
+    for pair in itertools.islice(pairs, count):
+        try:
+            key, value = pair
+        except (TypeError, ValueError):
+            add(pair)
+            continue
+        kind = type(value)
+        if kind is tuple:  # an inline loop, because `are_plain` takes twice as long
+            for part in value:
+                if type(part) not in immutable:
+                    break
+            else:
+                kind = str  # treat the tuple like any immutable type
+        if kind in immutable and type(key) in immutable and type(pair) is tuple:
+            add(pair)
+        else:
+            add(snapshot(pair))
+    return batch
+
+
+def class_changer(old: type, new: type) -> Callable[[Any], Any]:
+    """Return a method for the class `old` that changes `self` to the class `new`, and returns it.
+
+    Both classes must have the same base and the same `__slots__`, without a `__dict__`.
+    """
+
+    def change_class(self: Any) -> Any:
+        self.__class__ = new
+        return self
+
+    return change_class
+
+
 if not extensions.why_missing("mapreduce.data._row_loops"):
     from mapreduce.data import _row_loops
 
@@ -40,3 +79,5 @@ if not extensions.why_missing("mapreduce.data._row_loops"):
     has_plain_values = _row_loops.has_plain_values
     alike_columns = _row_loops.alike_columns
     opening_brackets = _row_loops.opening_brackets
+    taken = _row_loops.taken
+    class_changer = _row_loops.class_changer

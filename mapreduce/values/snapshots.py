@@ -5,12 +5,11 @@ User code may mutate an object after yielding it, for example by reusing one lis
 
 import copy
 import dataclasses
-import itertools
 import operator
 import pickle
 import sys
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -51,31 +50,6 @@ def snapshot(value: Any) -> Any:
     if kind is dict and are_plain(map(type, [*value, *value.values()])):
         return value.copy()
     return value if _is_immutable(value) else copied(value, _pickled, copy.deepcopy)
-
-
-def taken(pairs: Iterator[Any], count: int) -> list[Any]:
-    """Return snapshots of the next `count` pairs. Items that are not pairs pass unchanged."""
-    batch: list[Any] = []
-    add = batch.append
-    immutable = IMMUTABLE
-    for pair in itertools.islice(pairs, count):
-        try:
-            key, value = pair
-        except (TypeError, ValueError):
-            add(pair)
-            continue
-        kind = type(value)
-        if kind is tuple:  # an inline loop, because `are_plain` takes twice as long
-            for part in value:
-                if type(part) not in immutable:
-                    break
-            else:
-                kind = str  # treat the tuple like any immutable type
-        if kind in immutable and type(key) in immutable and type(pair) is tuple:
-            add(pair)
-        else:
-            add(snapshot(pair))
-    return batch
 
 
 def _of_tuple(value: tuple[Any, ...]) -> tuple[Any, ...]:

@@ -80,12 +80,15 @@ def fold_failed(
 
 
 def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:
-    """Combine the values of a key. The combiner must not change the key."""
+    """Combine the values of a key. The combiner must not change the key.
+
+    pairs/core/combining.pxi contains the compiled equivalent.
+    """
     kept = []
     try:
         for pair in combine(key, Once(values)) or ():
             is_plain = type(pair) is tuple and len(pair) == 2 and pair[0] is key
-            value = pair[1] if is_plain else _value_of(pair, key, combine)
+            value = pair[1] if is_plain else value_of(pair, key, combine)
             kept.append(value if type(value) in IMMUTABLE else snapshot(value))
         return kept
     except BadPair:
@@ -95,7 +98,7 @@ def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:
         raise error
 
 
-def _value_of(pair: Any, key: Any, combine: Combine) -> Any:
+def value_of(pair: Any, key: Any, combine: Combine) -> Any:
     """Check that a combiner returned a pair with the key `key`, and return the value."""
     try:
         new_key, value = pair

@@ -21,13 +21,14 @@ from mapreduce.data.inputs.sources import SPLITS_LIMIT
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Output, Part, PartWriter, file_list, partitions
 from mapreduce.data.outputs.parts import USER_NAMED, portion_name
+from mapreduce.data.row_loops import taken
 from mapreduce.engine.plan.specs import SubjobSpec
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.shuffle.columns import Copies, Files, Results, TextLines
 from mapreduce.engine.shuffle.lines.text import LinePairs, Lines
 from mapreduce.engine.usercode import calling, returned_files
 from mapreduce.errors import BadPair, BadRecord, JobError
-from mapreduce.values.snapshots import snapshot, taken
+from mapreduce.values.snapshots import snapshot
 
 TABLE_SHARE = 64
 """Small tables are concatenated up to 1/64 of the task's memory before they are encoded."""

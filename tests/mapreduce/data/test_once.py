@@ -8,9 +8,15 @@ from typing import Any
 
 import pytest
 
-from mapreduce.data.once import Once
+from mapreduce.data.once import Once, _Started
+from tests.mapreduce.engine.shuffle.paths import row_loops_in
 
 VALUES = [2, 6, 4]
+
+
+@pytest.fixture(params=["compiled", "python"], autouse=True)
+def first_pass(request, monkeypatch):
+    monkeypatch.setattr(Once, "__iter__", row_loops_in(request.param).class_changer(Once, _Started))
 
 
 def mean(values: Iterator[int]) -> Any:
@@ -138,3 +144,9 @@ def test_tolerated_pass_over_exhausted_values_prints_a_warning(twice, capsys):
 def test_single_pass_over_values_prints_no_warning(once, capsys):
     once(Once(VALUES))
     assert capsys.readouterr().err == ""
+
+
+def test_warning_names_the_line_of_the_second_pass(capsys):
+    mentions_iter(Once(VALUES))
+    line = mentions_iter.__code__.co_firstlineno + 1
+    assert f"mentions_iter ({__file__}, line {line})" in capsys.readouterr().err

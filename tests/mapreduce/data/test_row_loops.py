@@ -1,15 +1,15 @@
 """The row loops give the same results with and without the compiled core."""
 
+import itertools
 import random
-import runpy
-from collections import defaultdict
+import sys
+from collections import defaultdict, namedtuple
 from datetime import date
-from types import FunctionType, NoneType, SimpleNamespace
+from types import NoneType
 
 import pytest
 
-from mapreduce.data import row_loops
-from tests.mapreduce.engine.shuffle.paths import compiled
+from tests.mapreduce.engine.shuffle.paths import row_loops_in
 
 
 class Text(str):
@@ -17,13 +17,8 @@ class Text(str):
 
 
 @pytest.fixture(params=["compiled", "python"])
-def loops(request, monkeypatch):
-    if request.param == "compiled":
-        compiled("mapreduce.data._row_loops")
-    monkeypatch.setenv("MAPREDUCE_CORE", request.param)
-    loops = SimpleNamespace(**runpy.run_path(row_loops.__file__))
-    assert isinstance(loops.classes_of, FunctionType) == (request.param == "python")
-    return loops
+def loops(request):
+    return row_loops_in(request.param)
 
 
 @pytest.mark.parametrize("container", [list, tuple, iter])
@@ -60,3 +55,55 @@ def test_opening_brackets_are_counted_in_texts_of_any_length(loops, alphabet):
     for size in [*range(300), 70_000]:
         text = bytes(random.Random(size).choices(alphabet, k=size))
         assert loops.opening_brackets(text) == sum(byte in b"[{" for byte in text)
+
+
+def test_taken_copies_mutable_keys_and_values_before_they_change(loops):
+    def pairs():
+        reused = [1]
+        for pair in [("a", reused), ("a", (1, reused)), ("a", ((reused,),)), (reused, 1), reused]:
+            yield pair
+            reused[0] += 1
+        pair = ["a", 1]
+        yield pair
+        pair[1] = 2
+
+    expected = [("a", [1]), ("a", (1, [2])), ("a", (([3],),)), ([4], 1), [6], ["a", 1]]
+    assert loops.taken(pairs(), 9) == expected  # the fifth item is no pair, so it is not copied
+
+
+def test_taken_passes_immutable_pairs_and_other_items_unchanged(loops):
+    named = namedtuple("Named", "key value")("a", 1)
+    items = [("a", 1), (None, ("b", 2.0)), (date(2000, 1, 2), ()), named, None, (1, 2, 3), "abc"]
+    assert list(map(id, loops.taken(iter(items), 9))) == list(map(id, items))
+
+
+def test_taken_reads_only_the_requested_pairs(loops):
+    pairs = enumerate("abc")
+    assert loops.taken(pairs, 2) == [(0, "a"), (1, "b")]
+    assert list(pairs) == [(2, "c")]
+
+
+def test_taken_does_not_catch_errors_of_the_iterator(loops):
+    with pytest.raises(ValueError, match="invalid literal"):
+        loops.taken(((text, int(text)) for text in "1x"), 9)
+
+
+def test_class_changer_changes_the_class_and_leaks_no_reference(loops):
+    old, new = (type(name, (itertools.chain,), {"__slots__": ()}) for name in ("Old", "New"))
+    old.change = loops.class_changer(old, new)
+    before = sys.getrefcount(old), sys.getrefcount(new)
+    instance = old([1, 2])
+    assert instance.change() is instance
+    assert type(instance) is new
+    assert list(instance) == [1, 2]
+    del instance
+    assert (sys.getrefcount(old), sys.getrefcount(new)) == before
+
+
+def test_class_changer_refuses_a_class_with_another_layout(loops):
+    old = type("Old", (), {"__slots__": ()})
+    larger = type("Larger", (), {"__slots__": ("more",)})
+    with pytest.raises(TypeError, match="layout differs"):
+        loops.class_changer(old, larger)(old())
+    with pytest.raises(TypeError, match="layout differs"):
+        loops.class_changer(old, old)(larger())

@@ -10,14 +10,14 @@ trips, which are batched anyway.
 import functools
 import itertools
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
 import mapreduce.engine.shuffle.pairs.core as core
 from mapreduce.api import Pair
 from mapreduce.engine.shuffle.columns import Repeated
-from mapreduce.engine.shuffle.combining import CombineAll, Combiner, Fold, combined
+from mapreduce.engine.shuffle.combining import Combine, CombineAll, Combiner, Fold, combined
 from mapreduce.engine.shuffle.lines.text import LinePairs
 from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
 from mapreduce.engine.shuffle.pairs.buffer import PairBuffer, Rest
@@ -134,7 +134,7 @@ class Collector:
                 held.combine(lambda _, values: combine.folded(values), MIN_VALUES)
         elif callable(combine):
             min_values = 1 if held.is_uniform else 2
-            before, after = held.combine(functools.partial(combined, combine), min_values)
+            before, after = held.combine(_for_each_key(combine), min_values)
             self.counters.update(combine_input_records=before, combine_output_records=after)
 
     def _write_run(self) -> None:
@@ -166,6 +166,15 @@ class Collector:
         self._continues_run = False
         for partition, blocks in self._held.pieces():
             self.writer.write(partition, blocks)
+
+
+def _for_each_key(combine: Combine) -> Callable[[Any, Iterable[Any]], list[Any]]:
+    """Return a function that combines a key's values, using the compiled core if possible."""
+    if not core.IS_COMPILED:
+        return functools.partial(combined, combine)
+    from mapreduce.engine.shuffle.pairs.core import _core
+
+    return functools.partial(_core.combined, combine)
 
 
 def _parse_lines(pairs: LinePairs) -> Iterator[Pair]:

@@ -2,10 +2,12 @@
 
 import contextlib
 import importlib
+import runpy
+from types import FunctionType, SimpleNamespace
 
 import pytest
 
-from mapreduce.data import extensions
+from mapreduce.data import extensions, row_loops
 from mapreduce.engine.shuffle.pairs import core
 
 
@@ -20,6 +22,17 @@ def compiled(name):
 
 def compiled_core():
     return compiled(f"{core.__name__}._core")
+
+
+def row_loops_in(language):
+    """Return the functions of `row_loops` in their "compiled" or their "python" version."""
+    if language == "compiled":
+        compiled("mapreduce.data._row_loops")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("MAPREDUCE_CORE", language)
+        loops = SimpleNamespace(**runpy.run_path(row_loops.__file__))
+    assert isinstance(loops.classes_of, FunctionType) == (language == "python")
+    return loops
 
 
 @contextlib.contextmanager

@@ -5,7 +5,7 @@ from typing import Any
 
 from mapreduce.api import Pair
 from mapreduce.engine.shuffle.blocks import PackedColumns
-from mapreduce.engine.shuffle.combining import KeyValues
+from mapreduce.engine.shuffle.combining import Combine, KeyValues
 from mapreduce.engine.shuffle.ordering import Ordering
 
 source_checksum: int
@@ -127,6 +127,9 @@ class Merge:
 
     def blocks(self, block_bytes: int) -> Iterator[tuple[PackedColumns, int]]:
         """Yield all merged entries as blocks, each with its number of values."""
+
+def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:
+    """Do the same as `mapreduce.engine.shuffle.combining.combined`."""
 
 def decoded(data: bytes, count: int) -> list[Any]: ...
 def rank_of(key: Any) -> bytes | None: ...

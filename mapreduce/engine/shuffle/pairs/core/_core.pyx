@@ -20,14 +20,15 @@ from functools import partial
 from itertools import chain, repeat, starmap
 from pickle import dumps, loads
 
+from mapreduce.data.once import Once
 from mapreduce.engine.shuffle.ordering import PLAIN as PLAIN_ORDER
 from mapreduce.engine.shuffle.ordering import call_for
 from mapreduce.values.portable_hash import written
 from mapreduce.engine.shuffle.blocks import CorruptBlock, unpicklable
 from mapreduce.engine.shuffle.codes import copies, singleton_of
-from mapreduce.engine.shuffle.combining import fold_failed
-from mapreduce.errors import is_pair
-from mapreduce.values.snapshots import snapshot
+from mapreduce.engine.shuffle.combining import failed, fold_failed, value_of
+from mapreduce.errors import BadPair, is_pair
+from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
 cdef extern from *:
     const unsigned long SOURCE_CHECKSUM  # setup.py defines it
@@ -43,5 +44,6 @@ include "blocks.pxi"
 include "table.pxi"
 include "chunks.pxi"
 include "queue.pxi"
+include "combining.pxi"
 include "buffer.pxi"
 include "merge.pxi"
