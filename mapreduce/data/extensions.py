@@ -6,6 +6,7 @@ file on its own, so it must not import other modules of the project.
 
 import importlib
 import os
+import sys
 import zlib
 from pathlib import Path
 
@@ -29,3 +30,12 @@ def why_missing(name: str) -> str:
     if module.source_checksum != source_checksum(Path(str(module.__file__)).parent):
         return "the compiled core was built from other sources: run `make core`"
     return ""
+
+
+def is_profiled() -> bool:
+    """Return whether a profiler observes this thread.
+
+    A profiler sees only Python frames, and charges the time of compiled code to the next Python
+    line that runs. A compiled loop around user code would therefore make that code look slow.
+    """
+    return sys.getprofile() is not None

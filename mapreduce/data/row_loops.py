@@ -8,6 +8,8 @@ from typing import Any
 from mapreduce.data import extensions
 from mapreduce.values.snapshots import IMMUTABLE, are_plain, snapshot
 
+_IS_COMPILED = not extensions.why_missing("mapreduce.data._row_loops")
+
 
 def classes_of(values: Iterable[Any]) -> set[type]:
     """Return the set of the values' types."""
@@ -36,6 +38,8 @@ def opening_brackets(text: bytes) -> int:
 
 def taken(pairs: Iterator[Any], count: int) -> list[Any]:
     """Return snapshots of the next `count` pairs. Items that are not pairs pass unchanged."""
+    if _IS_COMPILED and not extensions.is_profiled():
+        return _row_loops.taken(pairs, count)
     batch: list[Any] = []
     add = batch.append
     immutable = IMMUTABLE
@@ -72,12 +76,11 @@ def class_changer(old: type, new: type) -> Callable[[Any], Any]:
     return change_class
 
 
-if not extensions.why_missing("mapreduce.data._row_loops"):
+if _IS_COMPILED:
     from mapreduce.data import _row_loops
 
     classes_of = _row_loops.classes_of
     has_plain_values = _row_loops.has_plain_values
     alike_columns = _row_loops.alike_columns
     opening_brackets = _row_loops.opening_brackets
-    taken = _row_loops.taken
     class_changer = _row_loops.class_changer

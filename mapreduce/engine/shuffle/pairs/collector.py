@@ -16,6 +16,7 @@ from typing import Any
 
 import mapreduce.engine.shuffle.pairs.core as core
 from mapreduce.api import Pair
+from mapreduce.data import extensions
 from mapreduce.engine.shuffle.columns import Repeated
 from mapreduce.engine.shuffle.combining import Combine, CombineAll, Combiner, Fold, combined
 from mapreduce.engine.shuffle.lines.text import LinePairs
@@ -170,7 +171,7 @@ class Collector:
 
 def _for_each_key(combine: Combine) -> Callable[[Any, Iterable[Any]], list[Any]]:
     """Return a function that combines a key's values, using the compiled core if possible."""
-    if not core.IS_COMPILED:
+    if not core.IS_COMPILED or extensions.is_profiled():
         return functools.partial(combined, combine)
     from mapreduce.engine.shuffle.pairs.core import _core
 
