@@ -92,7 +92,7 @@ class _Started(itertools.chain[Any]):
 
 
 # Changing the class is the cheapest way to record that the first pass has started.
-Once.__iter__ = class_changer(Once, _Started)  # type: ignore[method-assign, assignment]
+Once.__iter__ = class_changer(Once, _Started)  # type: ignore[method-assign]
 
 # This name appears in Python's own errors, as for `len(values)`. Defining a `__len__` that
 # raises a better error would slow down every `list(values)`.
