@@ -38,6 +38,8 @@ def opening_brackets(text: bytes) -> int:
 
 def taken(pairs: Iterator[Any], count: int) -> list[Any]:
     """Return snapshots of the next `count` pairs. Items that are not pairs pass unchanged."""
+    # The compiled loop needs this frame too: `Once` tolerates a resumed pass over exhausted
+    # values only if the nearest Python function uses `islice` or the like.
     if _IS_COMPILED and not extensions.is_profiled():
         return _row_loops.taken(pairs, count)
     batch: list[Any] = []

@@ -9,6 +9,7 @@ from types import NoneType
 
 import pytest
 
+from mapreduce.data.once import Once
 from tests.mapreduce.engine.shuffle.paths import row_loops_in
 
 
@@ -81,6 +82,12 @@ def test_taken_reads_only_the_requested_pairs(loops):
     pairs = enumerate("abc")
     assert loops.taken(pairs, 2) == [(0, "a"), (1, "b")]
     assert list(pairs) == [(2, "c")]
+
+
+def test_taken_lets_a_returned_iterator_resume_exhausted_values(loops):
+    values = Once([("a", 1)])
+    head = list(itertools.islice(values, 3))
+    assert loops.taken(itertools.chain(head, values), 9) == [("a", 1)]
 
 
 def test_taken_does_not_catch_errors_of_the_iterator(loops):

@@ -135,8 +135,18 @@ class Collector:
                 held.combine(lambda _, values: combine.folded(values), MIN_VALUES)
         elif callable(combine):
             min_values = 1 if held.is_uniform else 2
-            before, after = held.combine(_for_each_key(combine), min_values)
+            before, after = held.combine(self._for_each_key(combine), min_values)
             self.counters.update(combine_input_records=before, combine_output_records=after)
+
+    def _for_each_key(self, combine: Combine) -> Callable[[Any, Iterable[Any]], list[Any]]:
+        """Return a function that combines a key's values, compiled if the buffer is too."""
+        # `Once` judges a second pass by the nearest Python frame. Without the frame of `combined`,
+        # that would be a Python buffer's loop, whose `zip` turns the error into a warning.
+        if not self._on_bytes or extensions.is_profiled():
+            return functools.partial(combined, combine)
+        from mapreduce.engine.shuffle.pairs.core import _core
+
+        return functools.partial(_core.combined, combine)
 
     def _write_run(self) -> None:
         held = self._held
@@ -167,15 +177,6 @@ class Collector:
         self._continues_run = False
         for partition, blocks in self._held.pieces():
             self.writer.write(partition, blocks)
-
-
-def _for_each_key(combine: Combine) -> Callable[[Any, Iterable[Any]], list[Any]]:
-    """Return a function that combines a key's values, using the compiled core if possible."""
-    if not core.IS_COMPILED or extensions.is_profiled():
-        return functools.partial(combined, combine)
-    from mapreduce.engine.shuffle.pairs.core import _core
-
-    return functools.partial(_core.combined, combine)
 
 
 def _parse_lines(pairs: LinePairs) -> Iterator[Pair]:

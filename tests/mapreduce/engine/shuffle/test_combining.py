@@ -1,12 +1,14 @@
 """A combiner's results and errors are the same with and without the compiled core."""
 
+import itertools
 import traceback
 
 import pytest
 
 from mapreduce.engine.shuffle import combining
 from mapreduce.errors import BadPair
-from tests.mapreduce.engine.shuffle.paths import compiled_core
+from tests.mapreduce.engine.shuffle.pair_shuffle import Blocks
+from tests.mapreduce.engine.shuffle.paths import compiled_core, using_shuffle
 
 
 @pytest.fixture(params=["compiled", "python"])
@@ -76,6 +78,17 @@ def test_stop_iteration_in_a_combiner_is_an_error(combined):
 def test_second_pass_in_a_combiner_is_refused(combined):
     with pytest.raises(RuntimeError, match="values can be read once"):
         combined(lambda key, values: [(key, (min(values), sum(values)))], "a", [2, 6])
+
+
+@pytest.mark.parametrize("path", ["bytes", "objects"])
+@pytest.mark.parametrize("key", ["a", frozenset("a")], ids=["plain key", "key refused by the core"])
+def test_second_pass_in_a_returned_iterator_is_refused(path, key):
+    def combine(key, values):
+        count = sum(1 for _ in values)
+        return zip(itertools.repeat(key), itertools.chain([count], values))
+
+    with using_shuffle(path), pytest.raises(RuntimeError, match="values can be read once"):
+        Blocks().collect(0, 1, [(key, 2), (key, 6)], combine=combine)
 
 
 def test_values_are_named_in_pythons_own_errors(combined):
