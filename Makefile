@@ -35,7 +35,7 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
 	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
 
-.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-storage-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems bench picture clean
+.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-storage-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems counts bench picture clean
 
 help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
@@ -131,7 +131,7 @@ test-more: $(LARGE)  ## Run the tests marked long, and all property tests with m
 # The simulation starts at seed 51, because the tests already cover the first 50 seeds.
 test-long: $(LARGE)  ## Run all tests that CI skips, and continue after failures
 	$(MAKE) --no-print-directory --keep-going test-more test-spawn test-python test-lowest test-storage-newest \
-		fuzz-core simulate EXAMPLES=300 SEED=51 SEEDS=500
+		fuzz-core simulate counts EXAMPLES=300 SEED=51 SEEDS=500
 
 # Tracing can disturb tests of memory and signals, so the report follows even if a test fails.
 MARKS := $(QUICK)
@@ -185,6 +185,9 @@ soak: $(CORE)  ## Check that a cluster's memory, files and logs stay bounded und
 
 systems: $(DEVELOPERS)  ## Run the full scenarios of the systems that this project is modelled on, with ssh and sandboxes (a few minutes)
 	$(PYTEST) -m systems
+
+counts: $(DEVELOPERS)  ## Compare bytecodes, store calls and other counts with the last release, in about 3 minutes
+	$(BIN)/python -m benchmarks.counts.compare
 
 bench: $(DEVELOPERS)  ## Run all benchmarks (takes hours; `python -m benchmarks NAME` runs a single benchmark)
 	$(BIN)/python -m benchmarks

@@ -33,6 +33,7 @@ VERSIONS = {
     V0_7: "0.7.0",
 }
 """The releases that tests run, by commit. All of them have backups and datasets."""
+LATEST = list(VERSIONS)[-1]
 
 
 class Release:
@@ -61,16 +62,23 @@ class Release:
 THIS = Release(ROOT, __version__)
 
 
+def extract(commit: str, sources: Path) -> None:
+    """Copy the release at `commit` from the git history into the new folder `sources`."""
+    version = VERSIONS[commit]
+    paths = ["cli", "dynamo", "mapreduce", "examples", "setup.py"]
+    command = ["git", "-C", ROOT, "archive", commit, *paths]
+    archive = subprocess.run(command, capture_output=True, check=True)
+    (metadata := sources / f"dynamo_mapreduce-{version}.dist-info").mkdir(parents=True)
+    (metadata / "METADATA").write_text(f"Name: dynamo-mapreduce\nVersion: {version}\n")
+    subprocess.run(["tar", "-x", "-C", sources], input=archive.stdout, check=True)
+
+
 def earlier(commit: str, folders: pytest.TempPathFactory) -> Release:
     """Extract the release at `commit`, or skip the test if the git history lacks that commit."""
-    sources, version = folders.getbasetemp() / f"release-{commit}", VERSIONS[commit]
+    sources = folders.getbasetemp() / f"release-{commit}"
     if not sources.exists():
-        command = ["git", "-C", ROOT, "archive", commit, "cli", "dynamo", "mapreduce", "examples"]
         try:
-            archive = subprocess.run(command, capture_output=True, check=True)
+            extract(commit, sources)
         except (subprocess.CalledProcessError, FileNotFoundError) as error:
             pytest.skip(f"the repository's history lacks {commit}: {error}")
-        (metadata := sources / f"dynamo_mapreduce-{version}.dist-info").mkdir(parents=True)
-        (metadata / "METADATA").write_text(f"Name: dynamo-mapreduce\nVersion: {version}\n")
-        subprocess.run(["tar", "-x", "-C", sources], input=archive.stdout, check=True)
-    return Release(sources, version)
+    return Release(sources, VERSIONS[commit])
