@@ -296,13 +296,17 @@ class Output(ABC):
 
         The summary is empty if another program wrote `_SUCCESS` in its own format.
         """
-        if not self.exists(SUCCESS):
+        if (content := self._read_success()) is None:
             return None
         try:
-            summary = json.loads(b"".join(self.read(SUCCESS)))
+            summary = json.loads(content)
         except ValueError:
             return {}
         return summary if isinstance(summary, dict) else {}
+
+    def _read_success(self) -> bytes | None:
+        """Return the content of `_SUCCESS`, or None if there is no such file."""
+        return b"".join(self.read(SUCCESS)) if self.exists(SUCCESS) else None
 
 
 def as_json(summary: Mapping[str, Any]) -> bytes:

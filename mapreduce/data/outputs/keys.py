@@ -76,6 +76,9 @@ class KeysOutput(StoreOutput):
     def exists(self, name: str) -> bool:
         return False
 
+    def _read_success(self) -> None:
+        return None
+
     def names(self) -> list[str]:
         return []
 

@@ -171,6 +171,14 @@ class StoreOutput(Output):
     def read(self, name: str) -> Iterator[bytes]:
         return files.read(self._store, self._path(name))
 
+    def _read_success(self) -> bytes | None:
+        path = self._path(SUCCESS)
+        reading = self._store.get(path)
+        if not reading.values:
+            return None
+        manifest = files.newest(path, reading)
+        return b"".join(files.read_range(self._store, manifest, 0, manifest.size_bytes))
+
     def exists(self, name: str) -> bool:
         return bool(self._store.get(self._path(name)).values)
 
