@@ -292,6 +292,7 @@ class RunDriver:
                     leader.cache_keeper.evict_soon()
             case requests.SaveEnd():
                 leader.save_end(self._record, self._write_end)
+                leader.journal.discard(self._run.subjobs)  # `Forget` would only delete them
                 if self._has_cached:  # eviction keeps the run's key until the record is stored
                     leader.cache_keeper.evict_soon()
             case requests.Forget():

@@ -19,7 +19,7 @@ never take are dropped, and their subjob fails.
 import logging
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 
 import gevent
 import msgspec
@@ -148,7 +148,7 @@ class Journal:
         self.noted = 0
         """How many entries were appended."""
         self.kept = 0
-        """How many appended entries have been stored, or dropped because they can't be."""
+        """How many appended entries have been stored, discarded, or refused by the store."""
         self._writer = gevent.spawn(self._write)
 
     def stop(self) -> None:
@@ -161,6 +161,13 @@ class Journal:
         self._waiting.append((task.job, msgspec.msgpack.encode(entry)))
         self.noted += 1
         self._added.set()
+
+    def discard(self, subjobs: Container[str]) -> None:
+        """Drop the waiting entries of `subjobs`, whose run no later leader will continue.
+
+        A put in progress is not cancelled, so call `flush` before deleting the journal's keys.
+        """
+        self._waiting = deque(entry for entry in self._waiting if entry[0] not in subjobs)
 
     def flush(self, gives_up: Callable[[], object] = lambda: False) -> bool:
         """Wait until all entries appended before this call are stored or dropped.
@@ -200,13 +207,14 @@ class Journal:
             self._flushing.wait(LINGER_S)
             self._flushing.clear()
             self._added.clear()
+            noted = self.noted  # this includes the discarded entries
             self._writing = list(self._waiting)
             self._waiting.clear()
             for subjob, reason in self._put(self._keys(self._writing)).items():
                 log.warning("can't write the journal of %s: %s", subjob, reason)
                 self._failed[subjob] = reason
                 self._on_failure(JournalFailed(subjob, reason))
-            self.kept += len(self._writing)
+            self.kept = noted
             self._writing = []
             self._note_put(None)
 
@@ -228,6 +236,8 @@ class Journal:
         return items
 
     def _put(self, items: dict[str, dict[str, bytes]]) -> dict[str, str]:
+        if not items:
+            return {}
         began_at = time.monotonic()
 
         def should_retry(error: DynamoError) -> bool:
