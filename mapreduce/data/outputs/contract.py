@@ -181,6 +181,14 @@ class Output(ABC):
         again automatically.
         """
 
+    def commit_intermediate(self, parts: Sequence[Part], summary: Mapping[str, Any]) -> None:
+        """Commit a step's output to a folder of the run, which only the run's later steps read.
+
+        Those steps begin after this call has returned, so it may skip the requests that protect
+        readers and other jobs. After a failure, repeat the call or call `retract`.
+        """
+        self.commit(parts, summary)
+
     def replace(
         self,
         run: str,

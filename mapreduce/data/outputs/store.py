@@ -82,12 +82,7 @@ class StoreOutput(Output):
                 manifests[merged] = stack.enter_context(files.concatenated(self._store, main))
             # The folder has no older output by now. If another master has begun this commit, all
             # files are put again, so that its puts lose if they arrive later.
-            visible = {
-                self._path(name): msgspec.structs.replace(
-                    manifest, modified_at=success.modified_at, writer=self._owner
-                )
-                for name, manifest in manifests.items()
-            }
+            visible = self._as_published(manifests, success)
             self.mark(PUBLISHING, appends.marker(summary))
             if self.file_list:
                 listing = files.of_small_file(self.file_list, self._owner)
@@ -96,6 +91,28 @@ class StoreOutput(Output):
             files.publish_new(self._store, visible)
         files.publish_new(self._store, {self._path(SUCCESS): success})
         self.unmark()
+
+    def commit_intermediate(self, parts: Sequence[Part], summary: Mapping[str, Any]) -> None:
+        """Publish the parts and `_SUCCESS` in one batch, without a marker.
+
+        The batch is not atomic, so here `_SUCCESS` does not prove that the parts are complete. The
+        run goes by the step's stored result instead. A leader that finds no result puts every file
+        again, so that a former leader's puts lose if they arrive later.
+        """
+        success = files.of_small_file(as_json(summary), self._owner)
+        visible = self._as_published({part.name: manifest_of(part) for part in parts}, success)
+        files.publish_new(self._store, visible | {self._path(SUCCESS): success})
+
+    def _as_published(
+        self, manifests: Mapping[str, Manifest], success: Manifest
+    ) -> dict[str, Manifest]:
+        """Return the manifests by path, with the job's owner and the timestamp of `success`."""
+        return {
+            self._path(name): msgspec.structs.replace(
+                manifest, modified_at=success.modified_at, writer=self._owner
+            )
+            for name, manifest in manifests.items()
+        }
 
     def mark(self, name: str = PUBLISHING, content: bytes = b"") -> None:
         files.publish_new(self._store, {self._path(name): files.of_small_file(content)})
