@@ -101,7 +101,7 @@ def texts_in(store, answer):
     return [b"".join(folder.read_part(part)) for part in inline_output.read(store, answer)]
 
 
-def test_inline_output_takes_two_durable_writes_before_the_reply_and_four_after(masters, store):
+def test_inline_output_takes_two_durable_writes_before_the_reply_and_three_after(masters, store):
     action = Action(masters)
     store.closed_for = store_keys.past_run("wc")
     assert texts_in(store, action.finish()) == SMALL
@@ -110,8 +110,8 @@ def test_inline_output_takes_two_durable_writes_before_the_reply_and_four_after(
     store.open()
     await_cleanup(action.term)
     journal = action.term.dispatcher.journal
-    yield_until(lambda: journal.kept == journal.noted, "the journal, which is written last")
-    assert len(store.writes) == 6
+    yield_until(lambda: journal.kept == journal.noted, "the discarding of the journal")
+    assert len(store.writes) == 5
     assert all(key.startswith(store_keys.JOBS) for keys in store.writes for key in keys)
 
 
