@@ -1,4 +1,4 @@
-"""Times small jobs on other frameworks, excluding their startup.
+"""Times jobs on other frameworks, excluding their startup.
 
 Each framework runs in a separate program, which warms up and then prints each job's duration.
 
@@ -7,11 +7,13 @@ Each framework runs in a separate program, which warms up and then prints each j
 """
 
 import json
+import os
+import tempfile
 import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from benchmarks.support.contest import Contestant, on_ray, python
+from benchmarks.support.contest import SINCE_READY, Contestant, on_ray, python
 from benchmarks.support.measured import measure
 
 PROCESSES = 2
@@ -50,6 +52,22 @@ def report_seconds(
         tasks(100)
         seconds = timed(lambda: tasks(int(number)), 2)
     print(json.dumps(seconds), flush=True)
+
+
+def report_after_warm_up(
+    job: Callable[[str, str], object], output: str, source: str, warm_up_source: str
+) -> None:
+    """Run `job(output, source)` on a warm-up input, and then time it on the real input."""
+    with tempfile.TemporaryDirectory(prefix="benchmark-") as folder:
+        job(f"{folder}/output", warm_up_source)
+    report_run(lambda: job(output, source))
+
+
+def report_run(job: Callable[[], object]) -> None:
+    """Time one run of a job, and print the duration for `contest.seconds_since_ready` to read."""
+    os.sync()  # Otherwise the job would share the disk with the writes of earlier programs.
+    [seconds] = timed(job, 1)
+    print(f"{SINCE_READY} {seconds:.3f}", flush=True)
 
 
 def timed(job: Callable[[], object], number: int) -> list[float]:

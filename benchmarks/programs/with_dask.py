@@ -30,6 +30,12 @@ def join(customers: str, orders: str) -> bag.Bag:
     return joined.map(lambda rows: (*rows[0], rows[1][1]))
 
 
+def save(rows: bag.Bag, output: str) -> None:
+    """Compute the rows, and write them to part files as tab-separated lines."""
+    lines = rows.map(lambda row: "\t".join(map(str, row)))
+    lines.to_textfiles(f"{output}/part-*", last_endline=True)
+
+
 def _table(path: str, block: str | None = BLOCK) -> bag.Bag:
     """Read a file as (key, rest) pairs, splitting each line at its first tab."""
     return bag.read_text(path, blocksize=block).map(_fields)
@@ -60,9 +66,7 @@ WORKLOADS = {"words": words, "index": index, "join": join}
 
 def run(name: str, output: str, *inputs: str) -> None:
     with dask.config.set(scheduler="processes", num_workers=PROCESSES):
-        rows = WORKLOADS[name](*inputs)
-        lines = rows.map(lambda row: "\t".join(map(str, row)))
-        lines.to_textfiles(f"{output}/part-*", last_endline=True)
+        save(WORKLOADS[name](*inputs), output)
 
 
 if __name__ == "__main__":

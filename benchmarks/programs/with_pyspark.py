@@ -19,17 +19,22 @@ PARTITIONS = 4
 MEMORY = "4g"
 
 
-def session() -> SparkSession:
-    """Return a Spark session whose JVM and Python processes have already started."""
+def session(partitions: int | None = PARTITIONS) -> SparkSession:
+    """Return a Spark session whose JVM and Python processes have already started.
+
+    If `partitions` is None, Spark chooses the number of partitions for each shuffle.
+    """
     os.environ.setdefault("PYSPARK_PYTHON", sys.executable)
-    spark = (
+    os.environ["SPARK_LOCAL_IP"] = "127.0.0.1"
+    builder = (
         SparkSession.builder.master(MASTER)
         .config("spark.driver.memory", MEMORY)
         .config("spark.ui.enabled", "false")
-        .config("spark.sql.shuffle.partitions", PARTITIONS)
-        .config("spark.default.parallelism", PARTITIONS)
-        .getOrCreate()
     )
+    if partitions:
+        builder = builder.config("spark.sql.shuffle.partitions", partitions)
+        builder = builder.config("spark.default.parallelism", partitions)
+    spark = builder.getOrCreate()
     warm_up(spark.sparkContext)
     return spark
 
