@@ -12,10 +12,15 @@ from benchmarks.baselines.warm import PROCESSES, report_after_warm_up
 from benchmarks.programs import with_dask
 
 LOOPBACK = "127.0.0.1"
+BLOCK = "64MB"
+"""The size of a bag's partitions, which is also the default for a DataFrame.
+
+Smaller partitions would handicap Dask, because it is slow to send their counts between workers.
+"""
 
 
 def words(output: str, text: str) -> None:
-    with_dask.save(with_dask.words(text), output)
+    with_dask.save(with_dask.words(text, BLOCK), output)
 
 
 def sort(output: str, records: str) -> None:

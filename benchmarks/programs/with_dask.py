@@ -13,8 +13,8 @@ BLOCK = "16MiB"
 Fields = tuple[str, ...]
 
 
-def words(text: str) -> bag.Bag:
-    return bag.read_text(text, blocksize=BLOCK).str.split().flatten().frequencies()
+def words(text: str, block: str = BLOCK) -> bag.Bag:
+    return bag.read_text(text, blocksize=block).str.split().flatten().frequencies()
 
 
 def index(documents: str) -> bag.Bag:
