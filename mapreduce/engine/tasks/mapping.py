@@ -144,7 +144,7 @@ def _choose_format(task: AttemptContext, part: Slice, name: str) -> ReadFormat:
     if part.source == "range" and part.path.startswith(ITEMS):
         from mapreduce.engine.usercode.shipping.items import ReadItems
 
-        return ReadItems(task.environment.side_files.find)
+        return ReadItems(task.environment.side_files)
     if part.source == "scan":
         from mapreduce.data.inputs.scan import ReadScan
 

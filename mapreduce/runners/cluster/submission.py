@@ -20,7 +20,7 @@ from mapreduce.cluster.connection import Record, Unanswered
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.data.locations import paths_in_store
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.engine.usercode.shipping import modules, sidefiles
+from mapreduce.engine.usercode.shipping import item_index, modules, sidefiles
 from mapreduce.errors import JobError
 from mapreduce.features.report.record import JobRecord, of_reply
 from mapreduce.runners.cluster import input_copies, outages, polling
@@ -159,7 +159,8 @@ class Submission:
             return self.spec
         sidefiles.check_files(self.spec)
         with tempfile.TemporaryDirectory() as folder:
-            return sidefiles.uploaded(modules.zipped(self.spec, Path(folder)), self._store)
+            spec = item_index.with_indexes(modules.zipped(self.spec, Path(folder)), Path(folder))
+            return sidefiles.uploaded(spec, self._store)
 
 
 @contextlib.contextmanager

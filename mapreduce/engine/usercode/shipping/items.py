@@ -7,8 +7,8 @@ So they are uploaded, verified and deleted like other side files. Their paths ar
 import functools
 import pickle
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from pathlib import Path
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any
 
 from mapreduce.api import Input, Items, Step, inputs_in
 from mapreduce.api.items import seek_block
@@ -16,6 +16,8 @@ from mapreduce.data.formats import Batch, ReadFormat, TableBatch
 from mapreduce.data.inputs import numbers
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.engine.plan.specs import ITEMS_FILE, SideFile
+from mapreduce.engine.usercode.shipping import item_index
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 
 
@@ -43,16 +45,28 @@ def side_files(all_items: Iterable[Items]) -> Iterator[SideFile]:
 
 
 class ReadItems(ReadFormat):
-    """Returns the items of a slice as records. `find_file` finds side files by name."""
+    """Returns the items of a slice as records."""
 
-    def __init__(self, find_file: Callable[[str], Path]) -> None:
-        self._find_file = find_file
+    def __init__(self, side_files: SideFiles) -> None:
+        self._side_files = side_files
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        with self._find_file(ITEMS_FILE + part.version).open("rb") as file:
-            seek_block(file, part.start // numbers.parsed(part.path).each)
-            items = pickle.load(file)
+        items = self._load(ITEMS_FILE + part.version, part.start // numbers.parsed(part.path).each)
         yield Batch(items, functools.partial(range, part.start, part.stop))
+
+    def _load(self, name: str, number: int) -> Any:
+        """Unpickle a block. If the side file has an index, only this block is fetched."""
+        sent = self._side_files
+        if name + item_index.SUFFIX not in sent:
+            with sent.find(name).open("rb") as file:
+                seek_block(file, number)
+                return pickle.load(file)
+        start, stop, digest = item_index.find_block(sent.find(name + item_index.SUFFIX), number)
+        with sent.find_range(name, start, stop).open("rb") as file:
+            if item_index.range_digest(file, start, stop) != digest:
+                raise sent.replaced_error(name)
+            file.seek(start)
+            return pickle.load(file)
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """Yield the slice's records as tables with the columns `key` and `value`."""

@@ -27,6 +27,7 @@ from mapreduce.data.inputs import Files
 from mapreduce.data.locations import JOBS
 from mapreduce.engine.plan.specs import JobSpec, SideFile
 from mapreduce.engine.usercode.shipping.ownership import location_of
+from mapreduce.engine.usercode.shipping.partial_copies import PartialCopy
 from mapreduce.engine.usercode.shipping.shadowing import shadowed_by
 from mapreduce.errors import InputMissing, JobError
 
@@ -123,14 +124,39 @@ class SideFiles:
         self._kind = kind
         self._store = store
         self._folder = scratch / f"files-{run}"
+        self._copies: dict[str, PartialCopy] = {}
         self.tables: dict[int, Any] = {}
         """The broadcast outputs that `mapreduce.engine.tasks.broadcast` has loaded, by step."""
 
     def find(self, name: str) -> Path:
         """Return a side file's local path. Raise `JobError` if the job has no such file."""
+        return self._fetched(self._named(name))
+
+    def __contains__(self, name: str) -> bool:
+        return any(side.name == name for side in self._spec.files)
+
+    def find_range(self, name: str, start: int, stop: int) -> Path:
+        """Return the path of a local file that contains at least this range of a side file.
+
+        The caller must verify the range, because the spec has only the whole file's digest.
+        """
+        side = self._named(name)
+        if self._kind == "local" or lookup.exists(self._folder / name):
+            return self._fetched(side)
+        if name not in self._copies:
+            self._folder.mkdir(parents=True, exist_ok=True)
+            self._copies[name] = PartialCopy(self._store, side.path, self._folder)
+        self._copies[name].fetch(start, stop)
+        return self._copies[name].path
+
+    def replaced_error(self, name: str) -> JobError:
+        """Return the error for a side file whose content does not match its digest."""
+        return _replaced(self._named(name))
+
+    def _named(self, name: str) -> SideFile:
         for side in self._spec.files:
             if side.name == name:
-                return self._fetched(side)
+                return side
         names = ", ".join(side.name for side in self._spec.files) or "none"
         raise JobError(f"the job has no side file {name!r}; its side files: {names}")
 
@@ -141,6 +167,7 @@ class SideFiles:
 
     def forget(self) -> None:
         """Delete the fetched files."""
+        self._copies.clear()
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def _fetched(self, side: SideFile) -> Path:
@@ -150,16 +177,32 @@ class SideFiles:
         if not lookup.exists(path):
             self._folder.mkdir(parents=True, exist_ok=True)
             with atomic.replacing(path) as partial, partial.open("w+b") as file:
-                file.writelines(files.read(self._store, side.path))
+                file.writelines(self._content(side))
                 file.seek(0)
                 if side.digest not in ("", hashlib.file_digest(file, "sha256").hexdigest()):
-                    raise JobError(
-                        f"the file {side.path!r} in the store is not the one that was sent with "
-                        "the job: create the job again"
-                    )
+                    raise _replaced(side)
                 if side.executable:
                     partial.chmod(0o755)
         return path
+
+    def _content(self, side: SideFile) -> Iterator[bytes]:
+        """Yield a side file's content, without fetching the ranges again that were read before."""
+        copy = self._copies.pop(side.name, None)
+        if copy is None:
+            yield from files.read(self._store, side.path)
+            return
+        copy.fetch(0, copy.size_bytes)
+        with copy.path.open("rb") as file:
+            copy.path.unlink()
+            while block := file.read(files.CHUNK_BYTES):
+                yield block
+
+
+def _replaced(side: SideFile) -> JobError:
+    return JobError(
+        f"the file {side.path!r} in the store is not the one that was sent with the job: create "
+        "the job again"
+    )
 
 
 def unpacked(archive: Path, folder: Path) -> str:
