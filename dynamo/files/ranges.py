@@ -31,12 +31,19 @@ Window = list[tuple[int, Expected]]
 
 def read_range(store: Store, manifest: Manifest, start: int, stop: int) -> Iterator[bytes]:
     """Yield a file's bytes from `start` up to `stop`, in blocks of at most one chunk."""
+    for offset, data in whole_chunks(store, manifest, start, stop):
+        yield data[max(start - offset, 0) : stop - offset]
+
+
+def whole_chunks(
+    store: Store, manifest: Manifest, start: int, stop: int
+) -> Iterator[tuple[int, bytes]]:
+    """Yield the offset and the verified content of each chunk that overlaps the byte range."""
     wanted = chunks_between(store, manifest, start, stop)
     windows = iter(lambda: list(itertools.islice(wanted, WINDOW_CHUNKS)), [])
     for window, readings in _prefetched(partial(_read_window, store, window) for window in windows):
         for offset, (key, chunk, digest) in window:
-            data = checked(key, chunk, readings[key], digest)
-            yield data[max(start - offset, 0) : stop - offset]
+            yield offset, checked(key, chunk, readings[key], digest)
 
 
 def chunks_between(

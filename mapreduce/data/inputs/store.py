@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 import mapreduce.data.inputs.publishing as publishing
+import mapreduce.data.inputs.recent_chunks as recent_chunks
 import mapreduce.data.inputs.replaced_files as replaced_files
 import mapreduce.data.inputs.uploads as uploads
 from dynamo import files
@@ -11,7 +12,6 @@ from dynamo.files.catalog import calls
 from dynamo.files.paths import parents
 from dynamo.files.publishing import Markers, marked, outputs_of
 from dynamo.store import Reading, Store
-from mapreduce.data.formats.ranges import READ_ON_BYTES
 from mapreduce.data.inputs.delta_log import tables_among
 from mapreduce.data.inputs.naming import select, split_glob
 from mapreduce.data.inputs.sources import Extent, InputFile
@@ -29,8 +29,9 @@ class StoreSource:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._manifests: dict[str, files.Manifest] = {}
-        self._ahead: tuple[str, int, bytes] = "", 0, b""
-        """The path, offset and content of the bytes prefetched after the last slice read."""
+        self._first_starts: dict[str, int] = {}
+        """The start of each file's first slice. Only a header is read from before it."""
+        self._recent = recent_chunks.RecentChunks(store)
 
     def find(self, path: str, split_bytes: int) -> Iterable[InputFile]:
         if is_open_file(path):
@@ -86,6 +87,7 @@ class StoreSource:
     def prepare(self, slices: Sequence[Slice]) -> None:
         slices = [part for part in slices if uploads.is_stored(part.missing)]
         self._manifests |= replaced_files.planned(self._store, slices)
+        self._first_starts |= {part.path: part.start for part in reversed(slices)}
 
     def read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         read = self._read if part.missing == COMPLETE else self._read_excerpt
@@ -96,28 +98,10 @@ class StoreSource:
             raise
 
     def _read(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
-        """Yield a byte range, prefetching a little more at the end of a slice.
-
-        Formats read past a slice to finish its last record. Those bytes are usually in the
-        chunk that was just fetched, so keeping them saves a request.
-        """
-        path, position, ahead = self._ahead
-        if (path, position) == (part.path, start) and stop <= start + READ_ON_BYTES:
-            yield ahead[: stop - start]
-            return
         manifest = self._manifests[part.path]
-        reads_on = part.splittable and start < stop == part.stop
-        left = stop - start
-        ahead = b""
-        for block in files.read_range(
-            self._store, manifest, start, stop + reads_on * READ_ON_BYTES
-        ):
-            wanted = block[:left]
-            ahead = ahead + block[left:]
-            left -= len(wanted)
-            yield wanted
-        if reads_on:
-            self._ahead = part.path, stop, ahead
+        if stop <= min(self._first_starts[part.path], recent_chunks.HEAD_BYTES):
+            return recent_chunks.read_head(self._store, manifest, start, stop)
+        return self._recent.read(manifest, start, stop)
 
     def _read_excerpt(self, part: Slice, start: int, stop: int) -> Iterator[bytes]:
         """Read from a partly uploaded file, raising `NotUploaded` at the first missing byte."""

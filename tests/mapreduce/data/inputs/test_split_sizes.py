@@ -11,6 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dynamo import files
+from dynamo.files import ranges
 from dynamo.store import MemoryStore
 from mapreduce.data import formats, inputs
 from mapreduce.data.inputs import InputSpec
@@ -237,7 +238,9 @@ def test_reading_the_last_line_of_a_split_needs_no_second_fetch(monkeypatch):
     store, fetched = MemoryStore(), []
     files.write(store, "/in/a", io.BytesIO((b"x" * 999 + b"\n") * 900))
     splits = inputs.plan("store", [InputSpec("/in")], store, split_bytes=None)
-    read_range = files.read_range
-    monkeypatch.setattr(files, "read_range", lambda *args: fetched.append(1) or read_range(*args))
+    read_chunks = ranges.read_chunks
+    monkeypatch.setattr(
+        ranges, "read_chunks", lambda *args: fetched.append(1) or read_chunks(*args)
+    )
     batches(splits, store)
-    assert len(fetched) == len(splits) > 4
+    assert 0 < len(fetched) <= len(splits) and len(splits) > 4
