@@ -31,7 +31,7 @@ from mapreduce.api import (
 from mapreduce.api.option_values import as_flag, as_paths, as_str, as_strict_flag
 from mapreduce.data import formats
 from mapreduce.data.inputs import InputSpec
-from mapreduce.engine.plan import graph, options
+from mapreduce.engine.plan import graph, options, plan_version
 from mapreduce.engine.plan.options import JobOptions
 from mapreduce.engine.plan.result_parts import ResultParts
 from mapreduce.engine.plan.specs import (
@@ -399,7 +399,9 @@ class Job:
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
         code, data = self._pickle(sources, env, imports_all=imports_all)
-        code = msgspec.structs.replace(code, libraries=preloading.of_program())
+        code = msgspec.structs.replace(
+            code, libraries=preloading.of_program(), pipeline=plan_version.record()
+        )
         names = self.input_format, "pickle" if as_objects else self.output_format
         spec = self._with_files(self._build_spec(code, sources, output, *names), sources)
         if env:

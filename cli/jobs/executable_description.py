@@ -11,6 +11,7 @@ from typing import Any
 from dynamo.cli.jobs.job_options import flag_of
 from dynamo.errors import RequestError
 from mapreduce.data.inputs import InputSpec
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.options import LineOptions, StepOptions, names
 from mapreduce.engine.plan.specs import Code, JobSpec, StageHints, StepSpec
 from mapreduce.engine.usercode.executables import streaming
@@ -88,7 +89,7 @@ def executables(inputs: Sequence[str], output: str, options: Mapping[str, Any]) 
         name="job",
         inputs=tuple(InputSpec(path, read) for path in inputs),
         output=output,
-        code=Code(kind="executables", lines=lines),
+        code=Code(kind="executables", lines=lines, pipeline=plan_version.record()),
         steps=(step,),
         files=sidefiles.from_paths(streaming.files_of([programs])),
     )

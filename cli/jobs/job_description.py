@@ -60,7 +60,7 @@ def describe(
     code, defined = _read(source)
     absolute_source = source.absolute()  # running the file may change the current folder
     if _is_complete(defined, flags):
-        pipeline: dict[str, Any] = {plan_version.KEY: str(plan_version.LATEST)}
+        pipeline = plan_version.record()
         code_spec = Code(
             filename=str(source),
             job=source_check.JOB,
@@ -223,7 +223,7 @@ def _one_step(
     """Build a one-step job specification from the mapper and reducer classes in a file."""
     own_inputs = flags.get("own_inputs", ())
     mappers = tuple(dict.fromkeys(mapper for mapper, _ in own_inputs))
-    code = Code(filename=str(path), mappers=mappers, folder=folder)
+    code = Code(filename=str(path), mappers=mappers, pipeline=plan_version.record(), folder=folder)
     input_format = flags.get("input_format", "text")
     read = [InputSpec(path, input_format) for path in inputs]
     read += [

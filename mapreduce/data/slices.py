@@ -125,6 +125,8 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     change it. It is "" if the step names only one file, and in older plans. The task's number
     is then used instead.
     """
+    is_sparse: bool = False
+    """For a sampled split, True if the task first tries a sample from fewer byte ranges."""
 
     @property
     def size_bytes(self) -> int:

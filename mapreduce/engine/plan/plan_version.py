@@ -2,11 +2,14 @@
 
 Each task compiles its job file again, and finds its step by number. So a stored job must be
 compiled by the rules with which it was created, and `Code.pipeline` records their version.
+Since version 4 it does so for every kind of job, because the version also decides how a sort
+samples its input, and thereby which part file receives a row.
 
 1. Releases up to 0.6.0, which recorded no version.
 2. `shuffle` has a second pass, and joins of pairs send the left keys along with their values.
 3. SQL operations blank the columns that nothing uses after them.
 4. The paths of one `Dataset.read` share a mapper, so a file that several match is read once.
+   A sort of a large input begins with a sparse sample (`mapreduce.engine.shuffle.sampling`).
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """
@@ -27,10 +30,20 @@ def current() -> int:
     return _version.get()
 
 
+def record() -> dict[str, Any]:
+    """Return the initial `Code.pipeline` of a new job."""
+    return {KEY: str(LATEST)}
+
+
+def of(pipeline: Mapping[str, Any]) -> int:
+    """Return the version in a job's `Code.pipeline`."""
+    return int(pipeline.get(KEY, 1))
+
+
 @contextlib.contextmanager
 def recorded_in(pipeline: Mapping[str, Any]) -> Iterator[None]:
     """Compile datasets by the version in a job's `Code.pipeline` during the block."""
-    token = _version.set(int(pipeline.get(KEY, 1)))
+    token = _version.set(of(pipeline))
     try:
         yield
     finally:

@@ -6,9 +6,11 @@ and `TotalOrderPartitioner` sample the input's keys. We sample the mapper's outp
 change the key.)
 """
 
+import math
 from bisect import bisect_left, bisect_right
+from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from typing import Any
 
 from mapreduce.engine.shuffle.ordering import Ordering
@@ -18,6 +20,10 @@ HEAVY = 1.1
 """A key is heavy if it has more than this multiple of an even partition's data."""
 NEARLY_HALF = 0.45
 """A key with more than this fraction of all data is heavy, however few partitions there are."""
+QUANTILES = 16
+"""The number of key ranges by which `are_mixed` compares distributions."""
+MAX_DEVIATION = 2.0
+"""The critical value of the Kolmogorov-Smirnov test, which chance exceeds once in 1,500 times."""
 
 
 def borders(keys: Sequence[Any], weights: Sequence[float], partitions: int) -> list[Any]:
@@ -75,6 +81,33 @@ def heavy(
     too_large = [(weight, index) for index, weight in enumerate(weights) if weight > threshold]
     for weight, index in sorted(too_large, key=lambda item: (-item[0], item[1])):
         yield keys[index], weight / sum(weights)
+
+
+def are_mixed(keys: Sequence[Any], parts: int, ordering: Ordering) -> bool:
+    """Return whether each of `parts` equal parts of `keys` is distributed like all of them.
+
+    >>> are_mixed([n * 37 % 100 for n in range(400)], 4, Ordering())
+    True
+    >>> are_mixed([n % 200 for n in range(400)], 4, Ordering())
+    False
+    """
+    if len(keys) < parts * QUANTILES:
+        return False
+    in_order = ordering.sorted(keys)
+    quantiles = [in_order[at * len(keys) // QUANTILES] for at in range(1, QUANTILES)]
+    ranges = RangePartitioner(quantiles, ordering).each(keys)
+    overall = _cumulative_shares(ranges)
+    for start, stop in pairwise(at * len(keys) // parts for at in range(parts + 1)):
+        own = _cumulative_shares(ranges[start:stop])
+        deviation = max(abs(share - expected) for share, expected in zip(own, overall))
+        if deviation > MAX_DEVIATION * math.sqrt(1 / (stop - start) - 1 / len(keys)):
+            return False
+    return True
+
+
+def _cumulative_shares(ranges: Sequence[int]) -> list[float]:
+    counts = Counter(ranges)
+    return [count / len(ranges) for count in accumulate(counts[at] for at in range(QUANTILES))]
 
 
 class RangePartitioner:

@@ -10,6 +10,10 @@ times its share, whether the input is sorted, unsorted, or changes over time:
 - At least `PLACES` sampled places for each partition. In sorted input, the distance between places
   limits the precision of split points. If there is room, there are four times as many, because each
   part of the input may be sorted on its own.
+- The store transfers a whole chunk for each place, so that many places would fetch most of the
+  input. From `SPARSE_BYTES` on, a task therefore begins with a *sparse* sample of only `PLACES`
+  places for each partition. The task reads the other places only if the first ones contain
+  different ranges of keys. A short run of unusual keys between the first places is not noticed.
 - Files that can't be read from just any place (Parquet, compressed files, CSV with quotes) are read
   to the end, because their first records say nothing about the last ones. That takes up to a fifth
   of the time of the step. If it would be more than `WHOLE_BYTES`, only some *sections* of a split
@@ -26,7 +30,7 @@ import math
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import accumulate, chain, pairwise
+from itertools import accumulate, chain, groupby, pairwise
 from random import Random
 
 import msgspec
@@ -58,12 +62,14 @@ NUMBER_BYTES = 100
 """The assumed record size for each number of a `range` input."""
 SCAN_BYTES = 8 << 20
 """The assumed size of a split that scans the store, whose real size is unknown in advance."""
+SPARSE_BYTES = 256 << 20
+"""The input size from which sampling begins with a sparse sample."""
 WHOLE_BYTES = 8 << 30
 SECTIONS_PART = 8
 """At most 1/8 of a split's sections (such as row groups) are read, unless `PLACES` needs more."""
 
 
-def chosen(splits: Sequence[Split], partitions: int) -> list[Split]:
+def chosen(splits: Sequence[Split], partitions: int, *, may_be_sparse: bool = False) -> list[Split]:
     """Return the splits to sample, with `share` set to the input fraction that each represents.
 
     All large splits are included. Small splits are chosen at random, with a probability
@@ -80,8 +86,11 @@ def chosen(splits: Sequence[Split], partitions: int) -> list[Split]:
         size / total if size * count >= total else hits[index] / count
         for index, size in enumerate(sizes)
     )
+    is_sparse = may_be_sparse and total >= SPARSE_BYTES
     return [
-        msgspec.structs.replace(split, share=share) for split, share in zip(splits, shares) if share
+        msgspec.structs.replace(split, share=share, is_sparse=is_sparse)
+        for split, share in zip(splits, shares)
+        if share
     ]
 
 
@@ -112,6 +121,28 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
     starts = (at * apart + random.randrange(apart - size) for at in range(count))
     sampled = (_slices_between(split.slices, start, start + size) for start in starts)
     return msgspec.structs.replace(split, slices=tuple(chain.from_iterable(sampled)))
+
+
+def thin_out(sampled: Split, partitions: int, number: int) -> tuple[Split, Split] | None:
+    """Divide the result of `places` into a sparse sample and the remaining places.
+
+    The sparse sample includes each file. Returns None if it would save less than half the places.
+    """
+    needed = max(math.ceil(PLACES * partitions * sampled.share), MIN_PLACES)
+    random = Random(number)
+    sparse: list[Slice] = []
+    rest: list[Slice] = []
+    for _, group in groupby(sampled.slices, lambda place: place.path):
+        of_file = list(group)
+        count = min(len(of_file), math.ceil(needed * len(of_file) / len(sampled.slices)))
+        for start, stop in pairwise(at * len(of_file) // count for at in range(count + 1)):
+            neighbours = of_file[start:stop]
+            sparse.append(neighbours.pop(random.randrange(len(neighbours))))
+            rest += neighbours
+    if len(sparse) > len(rest):
+        return None
+    replace = msgspec.structs.replace
+    return replace(sampled, slices=tuple(sparse)), replace(sampled, slices=tuple(rest))
 
 
 def needs_sections(split: Split) -> bool:

@@ -9,8 +9,9 @@ import contextlib
 import math
 import pickle
 from collections.abc import Iterable, Iterator
-from itertools import groupby
+from itertools import groupby, islice
 from operator import itemgetter
+from random import Random
 from typing import Any
 
 from dynamo.errors import Conflict
@@ -28,7 +29,7 @@ from mapreduce.engine.tasks import mapping, shuffle_io
 from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.usercode import calling
 from mapreduce.engine.usercode.executables.running import ExecutableTask
-from mapreduce.errors import JobError
+from mapreduce.errors import BadPair, JobError
 
 FILTERED = 16
 """The number of records sampled per wanted key, because a mapper may drop most records."""
@@ -38,25 +39,59 @@ FEWER = 5
 """A sample needs at least 1/5 of the wanted keys. With fewer, a larger sample is read."""
 PLACE_SHARE = 4
 """One sampled byte range may supply at most 1/4 of a partition's share of the sample."""
+COMPARED = 8
+"""A sparse sample maps up to this many records per wanted key, to compare its byte ranges."""
+KEPT = 2
+"""A sparse sample keeps at most this many keys per wanted key."""
 
 
 def sample_keys(task: AttemptContext) -> tuple[Piece, ...]:
     """Map a sample of the split, and store the resulting keys with their weights."""
+    return shuffle_io.store_map_output(task, iter(_weighted_keys(task)), Partitioning(1))
+
+
+def _weighted_keys(task: AttemptContext) -> list[Pair]:
+    """Return the keys of the smallest adequate sample."""
     split = task.map_task.split
-    sample = None
+    number = task.task_spec.attempt.task.index
+    is_sparse = split.is_sparse and not sampling.needs_sections(split)
     for places in _places_to_try(task):
         if places is split:
             break
-        sample = _Sample(task, split.share, places)
-        if sample.is_even(len(places.slices)) and sample.map():
-            break
-        sample = None
-    if sample is None:
-        sample = _Sample(task, split.share, split)
-        sample.map()
-    weight = sample.weight
-    keys = ((key, weight) for key in sample.keys)
-    return shuffle_io.store_map_output(task, keys, Partitioning(1))
+        keys: list[Pair] = []
+        unread = places
+        if is_sparse and (divided := sampling.thin_out(places, task.subjob.reducers, number)):
+            sparse, unread = divided
+            keys, suffices = _map_sparse(task, sparse)
+            if suffices:
+                return keys
+            keys = [(key, weight * sparse.size_bytes / places.size_bytes) for key, weight in keys]
+        sample = _Sample(task, split.share, unread)
+        if sample.is_even(len(unread.slices)) and sample.map():
+            return keys + sample.weighted(sampling.size_of(unread) / sampling.size_of(places))
+    sample = _Sample(task, split.share, split)
+    sample.map()
+    return sample.weighted()
+
+
+def _map_sparse(task: AttemptContext, places: Split) -> tuple[list[Pair], bool]:
+    """Return the weighted keys of a sparse sample, and whether they can stand for the split.
+
+    They can if all places have similar keys. If each part of the input is sorted on its own, a
+    place shows only one point of the key range, and so few points give uneven partitions.
+    """
+    sample = _Sample(task, task.map_task.split.share, places)
+    sample.map_one_round()
+    count = len(places.slices)
+    suffices = sample.is_even(count) and len(sample.keys) >= sample.wanted
+    try:
+        suffices = suffices and borders.are_mixed(sample.keys, count, task.ordering)
+    except (BadPair, TypeError):  # the shuffle reports an invalid key, with its cause
+        return sample.weighted(), False
+    kept = KEPT * sample.wanted
+    if len(sample.keys) <= kept:
+        return sample.weighted(), suffices
+    return Random(0).sample(sample.weighted(len(sample.keys) / kept), kept), suffices
 
 
 def _places_to_try(task: AttemptContext) -> Iterator[Split]:
@@ -79,8 +114,8 @@ class _Sample:
         self._task = task
         self._part = part
         self._share = share
-        self._wanted = math.ceil(sampling.KEYS * task.subjob.reducers * share)
-        self._records = Reservoir(FILTERED * self._wanted, task.subjob.spec.memory_bytes // 4)
+        self.wanted = math.ceil(sampling.KEYS * task.subjob.reducers * share)
+        self._records = Reservoir(FILTERED * self.wanted, task.subjob.spec.memory_bytes // 4)
         self._mapper = mapping.make_mapper(task)
         self._maps_tables = calling.maps_tables(self._mapper)
         own = calling.own_method(self._mapper)
@@ -96,19 +131,26 @@ class _Sample:
         """
         max_batch = self._records.seen / (PLACE_SHARE * self._task.subjob.reducers * self._share)
         is_everywhere = self._records.batches >= places and self._records.largest <= max_batch
-        return is_everywhere and self._records.seen >= self._wanted
+        return is_everywhere and self._records.seen >= self.wanted
 
     def map(self) -> bool:
         """Map the sample. Returns False if it has too few keys, and a larger one may have more."""
         # An executable receives the whole sample at once. It may buffer its output, so its
         # keys can't be counted between rounds.
         is_program = isinstance(self._mapper, ExecutableTask)
-        first_round = FILTERED * self._wanted if is_program else max(1, self._wanted // FILTERED)
-        batches = self._batches(self._records.rounds(first_round))
+        first_round = FILTERED * self.wanted if is_program else max(1, self.wanted // FILTERED)
+        self._map(self._records.rounds(first_round))
+        is_full = self._records.seen >= FILTERED * self.wanted // 2
+        return is_full or len(self.keys) >= self.wanted // FEWER
+
+    def map_one_round(self) -> None:
+        """Map records in the order of the input, so that the keys of a byte range are adjacent."""
+        self._map(islice(self._records.rounds(COMPARED * self.wanted), 1))
+
+    def _map(self, rounds: Iterator[list[Record]]) -> None:
+        batches = self._batches(rounds)
         for pair in mapping.call_mapper(self._task, self._mapper, batches, self._part):
             self.keys.append(calling.check_pair(pair)[0])
-        is_full = self._records.seen >= FILTERED * self._wanted // 2
-        return is_full or len(self.keys) >= self._wanted // FEWER
 
     def _batches(self, rounds: Iterator[list[Record]]) -> Iterator[Batch]:
         """Yield batches of sampled records, each from one file, until there are enough keys."""
@@ -131,13 +173,16 @@ class _Sample:
     @property
     def _is_enough(self) -> bool:
         count = len(self.keys)
-        return count >= self._wanted and max(self._mapped, count // FILTERED) >= self._wanted
+        return count >= self.wanted and max(self._mapped, count // FILTERED) >= self.wanted
 
-    @property
-    def weight(self) -> float:
-        """How many pairs of the whole job a key stands for, relative to keys of other samples."""
+    def weighted(self, factor: float = 1.0) -> list[Pair]:
+        """Pair each key with its weight, multiplied by `factor`.
+
+        The weight is how many pairs of the whole job a key stands for, relative to other keys.
+        """
         records_per_mapped = self._records.seen / self._mapped if self._mapped else 1
-        return self._share * records_per_mapped / sampling.size_of(self._part)
+        weight = factor * self._share * records_per_mapped / sampling.size_of(self._part)
+        return [(key, weight) for key in self.keys]
 
 
 def store_split_points(task: AttemptContext) -> None:

@@ -173,6 +173,7 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
         **{f"{source.name} of depends_on": source.version for source in run.spec.depends_on},
         "the environment": variables.fingerprint(run.spec.env),
         "the sampling": subjob.sampling,
+        **({"the sampling method": run.spec.may_sample_sparsely} if subjob.sampling else {}),
         "the runner": run.can_skip_tasks,
     }
 
@@ -281,7 +282,8 @@ class TaskPrints:
         spec = self._run.spec
         writes = not self._layout.reduce_nodes or spec.outputs
         writes_header = bool(spec.merged and writes and index == 0)
-        return split.name, number, split.share, writes_header
+        sparse = ["sparse"] if split.is_sparse else []
+        return split.name, number, split.share, writes_header, *sparse
 
     def _version(self, part: Slice) -> str:
         if (writer := self._writers[part.input]) is not None:

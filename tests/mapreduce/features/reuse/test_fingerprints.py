@@ -59,6 +59,7 @@ UNNAMED = {"split": replace(SPLIT, name="")}
         (UNNAMED, {"before": 1}),
         (SAMPLING, {"before": 1}),
         (SAMPLING, {"split": replace(SPLIT, share=0.5)}),
+        (SAMPLING, {"split": replace(SPLIT, is_sparse=True)}),
     ],
     ids=lambda values: ",".join(values),
 )
