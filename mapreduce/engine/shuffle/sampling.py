@@ -13,7 +13,7 @@ times its share, whether the input is sorted, unsorted, or changes over time:
 - The store transfers a whole chunk for each place, so that many places would fetch most of the
   input. From `SPARSE_BYTES` on, a task therefore begins with a *sparse* sample of only `PLACES`
   places for each partition. The task reads the other places only if the first ones contain
-  different ranges of keys. A short run of unusual keys between the first places is not noticed.
+  different ranges of keys. Short runs of unusual keys are thus measured half as precisely.
 - Files that can't be read from just any place (Parquet, compressed files, CSV with quotes) are read
   to the end, because their first records say nothing about the last ones. That takes up to a fifth
   of the time of the step. If it would be more than `WHOLE_BYTES`, only some *sections* of a split
@@ -30,7 +30,7 @@ import math
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from itertools import accumulate, chain, groupby, pairwise
+from itertools import accumulate, chain, pairwise
 from random import Random
 
 import msgspec
@@ -123,26 +123,21 @@ def places(split: Split, partitions: int, number: int, times: int = 1) -> Split:
     return msgspec.structs.replace(split, slices=tuple(chain.from_iterable(sampled)))
 
 
-def thin_out(sampled: Split, partitions: int, number: int) -> tuple[Split, Split] | None:
-    """Divide the result of `places` into a sparse sample and the remaining places.
+def sparse_samples(sampled: Split, partitions: int, number: int) -> list[Split]:
+    """Divide the result of `places` at random into sparse samples that each span the whole split.
 
-    The sparse sample includes each file. Returns None if it would save less than half the places.
+    The list is empty if there are too few places, or more files than a sparse sample would cover.
     """
     needed = max(math.ceil(PLACES * partitions * sampled.share), MIN_PLACES)
+    count = min(MORE_PLACES, len(sampled.slices) // needed)
+    if count < 2 or len({place.path for place in sampled.slices}) > needed:
+        return []
     random = Random(number)
-    sparse: list[Slice] = []
-    rest: list[Slice] = []
-    for _, group in groupby(sampled.slices, lambda place: place.path):
-        of_file = list(group)
-        count = min(len(of_file), math.ceil(needed * len(of_file) / len(sampled.slices)))
-        for start, stop in pairwise(at * len(of_file) // count for at in range(count + 1)):
-            neighbours = of_file[start:stop]
-            sparse.append(neighbours.pop(random.randrange(len(neighbours))))
-            rest += neighbours
-    if len(sparse) > len(rest):
-        return None
-    replace = msgspec.structs.replace
-    return replace(sampled, slices=tuple(sparse)), replace(sampled, slices=tuple(rest))
+    samples: list[list[Slice]] = [[] for _ in range(count)]
+    for start in range(0, len(sampled.slices), count):
+        for sample, place in zip(random.sample(samples, count), sampled.slices[start:]):
+            sample.append(place)
+    return [msgspec.structs.replace(sampled, slices=tuple(sample)) for sample in samples]
 
 
 def needs_sections(split: Split) -> bool:

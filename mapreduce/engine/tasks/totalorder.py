@@ -9,7 +9,7 @@ import contextlib
 import math
 import pickle
 from collections.abc import Iterable, Iterator
-from itertools import groupby, islice
+from itertools import chain, groupby, islice
 from operator import itemgetter
 from random import Random
 from typing import Any
@@ -39,7 +39,7 @@ FEWER = 5
 """A sample needs at least 1/5 of the wanted keys. With fewer, a larger sample is read."""
 PLACE_SHARE = 4
 """One sampled byte range may supply at most 1/4 of a partition's share of the sample."""
-COMPARED = 8
+SPARSE_RECORDS = 8
 """A sparse sample maps up to this many records per wanted key, to compare its byte ranges."""
 KEPT = 2
 """A sparse sample keeps at most this many keys per wanted key."""
@@ -58,40 +58,56 @@ def _weighted_keys(task: AttemptContext) -> list[Pair]:
     for places in _places_to_try(task):
         if places is split:
             break
-        keys: list[Pair] = []
-        unread = places
-        if is_sparse and (divided := sampling.thin_out(places, task.subjob.reducers, number)):
-            sparse, unread = divided
-            keys, suffices = _map_sparse(task, sparse)
-            if suffices:
+        if is_sparse and (parts := sampling.sparse_samples(places, task.subjob.reducers, number)):
+            if (keys := _sparse_keys(task, parts)) is not None:
                 return keys
-            keys = [(key, weight * sparse.size_bytes / places.size_bytes) for key, weight in keys]
-        sample = _Sample(task, split.share, unread)
-        if sample.is_even(len(unread.slices)) and sample.map():
-            return keys + sample.weighted(sampling.size_of(unread) / sampling.size_of(places))
+            continue
+        sample = _Sample(task, split.share, places)
+        if sample.is_even(len(places.slices)) and sample.map():
+            return sample.weighted()
     sample = _Sample(task, split.share, split)
     sample.map()
     return sample.weighted()
 
 
-def _map_sparse(task: AttemptContext, places: Split) -> tuple[list[Pair], bool]:
-    """Return the weighted keys of a sparse sample, and whether they can stand for the split.
+def _sparse_keys(task: AttemptContext, parts: list[Split]) -> list[Pair] | None:
+    """Return the weighted keys of the first sparse sample, or of several if that is not enough.
 
-    They can if all places have similar keys. If each part of the input is sorted on its own, a
+    Returns None if the byte ranges must be larger.
+    """
+    samples: list[list[Pair]] = []
+    has_enough_keys = False
+    for places in parts:
+        sample = _Sample(task, task.map_task.split.share, places)
+        if not sample.is_even(len(places.slices), len(parts)):
+            return None
+        has_enough_keys |= sample.map_one_round(len(parts))
+        # A later sample that suffices is left out. Tasks whose first sample suffices already
+        # represent such samples, so including it would give unusual keys too little weight.
+        if not _suffices(task, sample, len(places.slices)):
+            samples.append(sample.weighted())
+        elif not samples:
+            samples.append(sample.weighted())
+            break
+    if not has_enough_keys:
+        return None
+    keys = list(chain.from_iterable(samples))
+    kept = Random(0).sample(keys, min(len(keys), KEPT * sample.wanted))
+    return [(key, weight * len(keys) / len(kept) / len(samples)) for key, weight in kept]
+
+
+def _suffices(task: AttemptContext, sample: "_Sample", places: int) -> bool:
+    """Return whether a sparse sample can stand for the whole split.
+
+    It can if all places have similar keys. If each part of the input is sorted on its own, a
     place shows only one point of the key range, and so few points give uneven partitions.
     """
-    sample = _Sample(task, task.map_task.split.share, places)
-    sample.map_one_round()
-    count = len(places.slices)
-    suffices = sample.is_even(count) and len(sample.keys) >= sample.wanted
+    if not sample.is_even(places) or len(sample.keys) < sample.wanted:
+        return False
     try:
-        suffices = suffices and borders.are_mixed(sample.keys, count, task.ordering)
+        return borders.are_mixed(sample.keys, places, task.ordering)
     except (BadPair, TypeError):  # the shuffle reports an invalid key, with its cause
-        return sample.weighted(), False
-    kept = KEPT * sample.wanted
-    if len(sample.keys) <= kept:
-        return sample.weighted(), suffices
-    return Random(0).sample(sample.weighted(len(sample.keys) / kept), kept), suffices
+        return False
 
 
 def _places_to_try(task: AttemptContext) -> Iterator[Split]:
@@ -124,14 +140,16 @@ class _Sample:
         for batch in mapping.read_batches(task, part, wanted, as_tables=self._maps_tables):
             self._records.add(task.context.input, batch)
 
-    def is_even(self, places: int) -> bool:
+    def is_even(self, places: int, samples: int = 1) -> bool:
         """Return True if the sample has enough records, spread evenly over `places` ranges.
 
         A range can contain too few records if they are long, or compressed in large frames.
+        `samples` is the number of similar samples that are used together.
         """
-        max_batch = self._records.seen / (PLACE_SHARE * self._task.subjob.reducers * self._share)
+        seen = samples * self._records.seen
+        max_batch = seen / (PLACE_SHARE * self._task.subjob.reducers * self._share)
         is_everywhere = self._records.batches >= places and self._records.largest <= max_batch
-        return is_everywhere and self._records.seen >= self.wanted
+        return is_everywhere and seen >= self.wanted
 
     def map(self) -> bool:
         """Map the sample. Returns False if it has too few keys, and a larger one may have more."""
@@ -140,12 +158,16 @@ class _Sample:
         is_program = isinstance(self._mapper, ExecutableTask)
         first_round = FILTERED * self.wanted if is_program else max(1, self.wanted // FILTERED)
         self._map(self._records.rounds(first_round))
-        is_full = self._records.seen >= FILTERED * self.wanted // 2
-        return is_full or len(self.keys) >= self.wanted // FEWER
+        return self._has_enough_keys(1)
 
-    def map_one_round(self) -> None:
-        """Map records in the order of the input, so that the keys of a byte range are adjacent."""
-        self._map(islice(self._records.rounds(COMPARED * self.wanted), 1))
+    def map_one_round(self, samples: int) -> bool:
+        """Like `map`, but in the order of the input, so that a byte range's keys are adjacent."""
+        self._map(islice(self._records.rounds(SPARSE_RECORDS * self.wanted), 1))
+        return self._has_enough_keys(samples)
+
+    def _has_enough_keys(self, samples: int) -> bool:
+        is_full = samples * self._records.seen >= FILTERED * self.wanted // 2
+        return is_full or samples * len(self.keys) >= self.wanted // FEWER
 
     def _map(self, rounds: Iterator[list[Record]]) -> None:
         batches = self._batches(rounds)
@@ -175,13 +197,13 @@ class _Sample:
         count = len(self.keys)
         return count >= self.wanted and max(self._mapped, count // FILTERED) >= self.wanted
 
-    def weighted(self, factor: float = 1.0) -> list[Pair]:
-        """Pair each key with its weight, multiplied by `factor`.
+    def weighted(self) -> list[Pair]:
+        """Pair each key with its weight.
 
         The weight is how many pairs of the whole job a key stands for, relative to other keys.
         """
         records_per_mapped = self._records.seen / self._mapped if self._mapped else 1
-        weight = factor * self._share * records_per_mapped / sampling.size_of(self._part)
+        weight = self._share * records_per_mapped / sampling.size_of(self._part)
         return [(key, weight) for key in self.keys]
 
 

@@ -167,13 +167,14 @@ def _common(run: Run, subjob: Subjob, fields: Mapping[str, Any]) -> dict[str, An
     counted = sorted(fields.keys() - HARMLESS - IN_CODE - OF_SPLITS - _APART)
     if subjob.sampling or fields["combiner"] is not None:
         counted.append("memory_bytes")  # It limits a sample, and decides when a combiner runs.
+    may_be_sparse = subjob.sampling and run.spec.may_sample_sparsely(subjob.step)
     return {
         **{f"the option {name}": fields[name] for name in counted},
         **{f"the parameter {name}": value for name, value in run.spec.params.items()},
         **{f"{source.name} of depends_on": source.version for source in run.spec.depends_on},
         "the environment": variables.fingerprint(run.spec.env),
         "the sampling": subjob.sampling,
-        **({"the sampling method": run.spec.may_sample_sparsely} if subjob.sampling else {}),
+        **({"the sampling method": "sparse"} if may_be_sparse else {}),
         "the runner": run.can_skip_tasks,
     }
 

@@ -2,6 +2,7 @@
 
 import io
 import random
+from bisect import bisect_right
 from collections import Counter
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from mapreduce import Dataset, Job, Reducer
 from mapreduce.data import formats, inputs
 from mapreduce.data.inputs import InputSpec, Slice, Split
 from mapreduce.engine.plan import plan_version
-from mapreduce.engine.shuffle import sampling
+from mapreduce.engine.shuffle import borders, sampling
 from mapreduce.engine.tasks import attempt_context, attempts, totalorder
 from mapreduce.engine.usercode.shipping import loading
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
@@ -99,6 +100,23 @@ def test_sorted_input_is_sampled_in_all_places_with_the_same_total_weight() -> N
     assert sum(w for _, w in keys) == pytest.approx(sum(w for _, w in dense), rel=0.02)
 
 
+@pytest.mark.slow
+def test_partitions_are_even_despite_short_runs_of_unusual_keys() -> None:
+    keys = random_keys(16 * MIB // 200)
+    unusual_runs = {3, 14, 25, 37, 46, 59}  # of 64 runs, so most sparse samples miss all of them
+    keys = [
+        key % 10**6 if at * 64 // len(keys) in unusual_runs else key for at, key in enumerate(keys)
+    ]
+    store, [split], _ = stored(lines_of(keys))
+    weights = Counter()
+    for number in range(60):
+        for key, weight in sampled_keys(store, split, number):
+            weights[int(key)] += weight
+    split_points = borders.borders(*zip(*sorted(weights.items())), 16)
+    sizes = Counter(bisect_right(split_points, key) for key in keys)
+    assert max(sizes.values()) < 1.3 * len(keys) / 16
+
+
 def test_only_a_large_input_of_a_new_job_is_sampled_sparsely() -> None:
     def is_sparse(size_bytes: int, may_be_sparse: bool) -> bool:
         splits = [Split((Slice("a", 0, 9),)), Split((Slice("b", 0, size_bytes - 9),))]
@@ -111,13 +129,13 @@ def test_only_a_large_input_of_a_new_job_is_sampled_sparsely() -> None:
 
 @pytest.mark.parametrize("sizes", [[16 * MIB], [13 * MIB, MIB, 2 * MIB], [4 * MIB] * 4])
 @pytest.mark.parametrize("partitions", [16, 32])
-def test_sparse_sample_has_enough_places_and_includes_each_file(sizes, partitions) -> None:
+def test_each_sparse_sample_has_enough_places(sizes, partitions) -> None:
     split = Split(tuple(Slice(f"file-{n}", 0, size) for n, size in enumerate(sizes)), 1 / 50)
     places = sampling.places(split, partitions, 1)
-    sparse, rest = sampling.thin_out(places, partitions, 1)
-    assert sampling.PLACES * partitions / 50 <= len(sparse.slices) <= len(rest.slices)
-    assert Counter(sparse.slices + rest.slices) == Counter(places.slices)
-    assert {part.path for part in sparse.slices} == {part.path for part in places.slices}
+    samples = sampling.sparse_samples(places, partitions, 1)
+    assert len(samples) == 4
+    assert all(len(sample.slices) >= sampling.PLACES * partitions / 50 for sample in samples)
+    assert Counter(part for sample in samples for part in sample.slices) == Counter(places.slices)
 
 
 class Size(Reducer):
@@ -141,14 +159,13 @@ def outcomes(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
     """Sample small inputs sparsely too, and record whether each sparse sample was sufficient."""
     monkeypatch.setattr(sampling, "SPARSE_BYTES", 0)
     recorded = []
-    map_sparse = totalorder._map_sparse
+    suffices = totalorder._suffices
 
-    def recording(task, places):
-        keys, suffices = map_sparse(task, places)
-        recorded.append(suffices)
-        return keys, suffices
+    def recording(*arguments):
+        recorded.append(suffices(*arguments))
+        return recorded[-1]
 
-    monkeypatch.setattr(totalorder, "_map_sparse", recording)
+    monkeypatch.setattr(totalorder, "_suffices", recording)
     return recorded
 
 
@@ -186,6 +203,17 @@ def test_dataset_sort_samples_sparsely(tmp_path: Path, outcomes: list[bool]) -> 
 
 
 @pytest.mark.slow
+def test_large_shuffle_keeps_its_order_and_partitions(tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "in").write_bytes(lines_of(random_keys(10_000), 400))
+    keys = Dataset.read(tmp_path / "in", format="text").map(lambda line: line[:10])
+    batches = keys.shuffle(1, reducers=2).map_batches(lambda batch: [batch])
+    small = batches.collect(runner="inline", split_bytes=2 * MIB)
+    monkeypatch.setattr(sampling, "SPARSE_BYTES", 0)
+    large = batches.collect(runner="inline", split_bytes=2 * MIB)
+    assert large == small
+
+
+@pytest.mark.slow
 def test_stored_job_keeps_its_split_points_and_shares_no_sample_with_a_new_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -209,4 +237,4 @@ def test_jobs_from_the_command_line_may_sample_sparsely(tmp_path: Path, kind: st
         spec, _ = job_description.describe("sort", None, ("/in",), "/out", mapper="cat")
     else:
         spec, _ = job_description.describe("sort", source, ("/in",), "/out")
-    assert spec.may_sample_sparsely
+    assert spec.may_sample_sparsely(0)
