@@ -20,7 +20,6 @@ from hypothesis import strategies as st
 from mapreduce import Job, Mapper, Reducer
 from mapreduce.api import REDUCERS
 from mapreduce.errors import BadPair
-from mapreduce.features import checks
 from tests.mapreduce.spellings import FAMILIES, KEYS, MOMENTS, NANS, NULLS, NUMBERS, WRAPPERS
 from tests.support import lengths
 
@@ -32,7 +31,7 @@ unshrunk = settings(lengths.fewer_examples, phases=[Phase.generate])
 def tiny_memory():
     """Disable the minimum for `memory_bytes`, so that even a few pairs can spill to disk."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(checks, "_check_numbers", lambda spec: None)
+        patch.setattr("mapreduce.engine.plan.options.check_range", lambda *arguments: None)
         yield
 
 

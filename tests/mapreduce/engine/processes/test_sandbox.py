@@ -256,7 +256,8 @@ def test_sandboxed_daemon_ends_with_its_task(boxed: Bench, no_earlier_runs):
         "os.wait()\nwhile not os.path.exists('daemon'): time.sleep(0.01)"
     )
     assert outcome.error == ""
-    assert len(living_descendants()) == IDLE_PROCESSES
+    # A process whose children had to be killed is not used again.
+    wait_until(lambda: not living_descendants(), "the end of the whole sandbox")
 
 
 @pytest.mark.slow
