@@ -1,4 +1,4 @@
-"""Tests docs/operating/upgrading.md by upgrading and rolling back the real release 0.1.0."""
+"""Tests docs/operating/old-upgrades.md by upgrading and rolling back the real release 0.1.0."""
 
 import re
 import shutil
@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-PAGE = (releases.ROOT / "docs/operating/upgrading.md").read_text()
+PAGE = (releases.ROOT / "docs/operating/old-upgrades.md").read_text()
 SECTIONS = dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE))
 REPEATED = (["mapreduce", "status"], ["dynamo", "check"], ["dynamo", "backup"])
 """Commands that are retried until they succeed, as an operator would do."""
