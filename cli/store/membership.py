@@ -13,7 +13,7 @@ import click
 
 from dynamo.cli.common_options import json_option
 from dynamo.cli.options import check_listening, config_file_option, config_option
-from dynamo.cli.store.planning import Plan, plan_of
+from dynamo.cli.store.planning import ChangePlan, plan_of
 from dynamo.cli.views import plan_view, show, tolerance_view, transfers_view
 from dynamo.config import ClusterConfig
 from dynamo.errors import RequestError, Unreachable
@@ -302,7 +302,7 @@ def _check_commit(planned: dict[str, Any], is_confirmed: bool) -> None:
         )
 
 
-def _planned(wanted: Plan, survey: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
+def _planned(wanted: ChangePlan, survey: ClusterReport, config: ClusterConfig) -> dict[str, Any]:
     names = survey.addresses.keys() & {*survey.cluster.members, *survey.by_node}
     statuses = admin.statuses({name: survey.addresses[name] for name in names})
     try:

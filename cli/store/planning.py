@@ -15,26 +15,26 @@ from dynamo.values.cluster import ClusterState, Layout, Phase, sites_of
 from dynamo.values.domains import Domains, Site
 
 
-class Plan(NamedTuple):
+class ChangePlan(NamedTuple):
     name: str
     changes: Sequence[str]
     """A description of each change, for the user. Empty if there is nothing to do."""
     layout: Layout | None
 
 
-def plan_of(cluster: ClusterState, config: ClusterConfig) -> Plan:
+def plan_of(cluster: ClusterState, config: ClusterConfig) -> ChangePlan:
     state = cluster.ring_state
     name = str(state.ring_version)
     staged = [str(change) for change in state.staged]
     if state.phase is not Phase.STABLE or not state.ring_version.epoch:
-        return Plan(name, staged, None)
+        return ChangePlan(name, staged, None)
     stay = changes.staying(state, state.staged)
     in_file = {node: at for node, at in config.node_addresses.items() if node in stay}
     wanted = Layout(layout.replicas(config, state.n, stay), layout.sites(config, in_file))
     differences = list(_differences(cluster, wanted))
     if differences:
         name += "+" + hashlib.blake2b(repr(wanted).encode(), digest_size=2).hexdigest()
-    return Plan(name, [*staged, *differences], wanted)
+    return ChangePlan(name, [*staged, *differences], wanted)
 
 
 def _differences(cluster: ClusterState, wanted: Layout) -> Iterator[str]:

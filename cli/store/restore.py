@@ -13,7 +13,7 @@ from dynamo import keyfiles
 from dynamo.backup import space
 from dynamo.backup.comparing import Found
 from dynamo.backup.format import Backup, SavedKey, Value
-from dynamo.backup.restoring import Plan, Restore
+from dynamo.backup.restoring import Restore, RestorePlan
 from dynamo.backup.saving import SUCCESS
 from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
@@ -136,7 +136,7 @@ def restore(
 
 
 def _answer(
-    as_json: bool, backup: Backup, plan: Plan, figures: Mapping[str, int], text: str
+    as_json: bool, backup: Backup, plan: RestorePlan, figures: Mapping[str, int], text: str
 ) -> None:
     value: dict[str, object] = {"backup": backup.number, **figures}
     lines = [f"backup {backup.number} of {show.moment(backup.began_at)} {text}"]
@@ -157,7 +157,7 @@ def _written(counts: Counter[str]) -> str:
 
 
 def _check_space(
-    config: ClusterConfig, plan: Plan, overwrite: bool, *, refuse: bool
+    config: ClusterConfig, plan: RestorePlan, overwrite: bool, *, refuse: bool
 ) -> tuple[int, bool]:
     """Return how many bytes the restore writes across all replicas, and whether they fit.
 
@@ -219,7 +219,7 @@ class _Survey:
             if restored_jobs.is_record(key):
                 self.jobs[name] = found
 
-    def compare_outputs(self, store: Store, work: Restore, plan: Plan) -> None:
+    def compare_outputs(self, store: Store, work: Restore, plan: RestorePlan) -> None:
         """Find the conflicting job outputs, after all keys have been noted."""
         self.conflicts = restored_outputs.conflicts(
             store, work, plan, self._changed_folders, self._saved_outputs
@@ -245,7 +245,7 @@ class _Survey:
         more = ", ..." * (counts["differing"] > MAX_LISTED)
         return text + f" ({', '.join(map(repr, self._differing))}{more})" * bool(self._differing)
 
-    def check(self, backup: Backup, plan: Plan, *, may_differ: bool) -> None:
+    def check(self, backup: Backup, plan: RestorePlan, *, may_differ: bool) -> None:
         """Raise `RequestError` if the restore must not begin."""
         if self._unmatched and not plan.damage:  # a damaged backup may have lost the matching keys
             raise RequestError(
@@ -291,7 +291,12 @@ def _check_replaceable(conflicts: Sequence[Conflict]) -> None:
 
 
 def _write(
-    work: Restore, plan: Plan, survey: _Survey, store: Store, config: ClusterConfig, overwrite: bool
+    work: Restore,
+    plan: RestorePlan,
+    survey: _Survey,
+    store: Store,
+    config: ClusterConfig,
+    overwrite: bool,
 ) -> Counter[str]:
     """Write the backup into the cluster, and return counts of what was written and skipped.
 

@@ -18,7 +18,7 @@ import msgspec
 from dynamo import files
 from dynamo.backup.comparing import Found
 from dynamo.backup.format import manifest_of
-from dynamo.backup.restoring import Plan, Restore
+from dynamo.backup.restoring import Restore, RestorePlan
 from dynamo.backup.thread_pool import Pipeline
 from dynamo.errors import CorruptData, FileMissing
 from dynamo.files import outputs
@@ -65,7 +65,7 @@ class Conflict(NamedTuple):
 
 
 def conflicts(
-    store: Store, work: Restore, plan: Plan, changed: Collection[str], saved: Collection[str]
+    store: Store, work: Restore, plan: RestorePlan, changed: Collection[str], saved: Collection[str]
 ) -> list[Conflict]:
     """Return the outputs in which the restore would mix two states.
 
@@ -109,7 +109,7 @@ def finish(store: Store, conflict: Conflict) -> None:
         store.delete(f"{conflict.folder}/{_KEEPS_MERGED}")
 
 
-def _conflict_in(store: Store, work: Restore, plan: Plan, folder: str) -> Conflict | None:
+def _conflict_in(store: Store, work: Restore, plan: RestorePlan, folder: str) -> Conflict | None:
     prefix = f"{folder}/"
     present = set(store.list(prefix))
     if not present or prefix.startswith(plan.spared):

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from dynamo.cli.ui import graph_layout
 from dynamo.cli.views import show
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.features.report.record import JobRecord, StepRecord, shown_state
 
@@ -46,7 +46,7 @@ def of_job(record: JobRecord, spec: JobSpec) -> Graph | None:
     """Return a job's step graph, or None if the job has more than `STEPS_LIMIT` steps."""
     if len(spec.steps) > STEPS_LIMIT:
         return None
-    plan = Plan(spec)
+    plan = ExecutionPlan(spec)
     boxes: dict[Hashable, Box] = {}
     reads: dict[Hashable, Sequence[Hashable]] = {}
     for index, step in enumerate(spec.steps):

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
-from dynamo.cli.store.planning import Plan
+from dynamo.cli.store.planning import ChangePlan
 from dynamo.cli.views import show, tolerance_view
 from dynamo.cli.views.node_view import answered, in_natural_order, seen_as_down_by
 from dynamo.config import ClusterConfig
@@ -30,7 +30,7 @@ SITE_CELLS: show.Cells = {
 
 
 def describe(
-    plan: Plan, cluster: ClusterState, statuses: Answers, config: ClusterConfig
+    plan: ChangePlan, cluster: ClusterState, statuses: Answers, config: ClusterConfig
 ) -> dict[str, Any]:
     """Return the plan and its effects, as `dynamo plan --json` prints them.
 

@@ -42,7 +42,7 @@ A single segment has too few keys per partition for efficient batches.
 
 
 @dataclass
-class Plan:
+class RestorePlan:
     """What `Restore.check` has found out for `Restore.write`."""
 
     damage: Damage = field(default_factory=Damage)
@@ -95,13 +95,13 @@ class Restore:
         self.size_bytes = _size_bytes(segments)
         """The total number of bytes that `check` and `write` each report as progress."""
 
-    def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> Plan:
+    def check(self, seen: Callable[[str, Found], object], progress: Progress = int) -> RestorePlan:
         """Verify the backup and compare it with the store, without changing anything.
 
         `seen` is called with each restorable key and the result of its comparison. Raises
         `RequestError` if a file in the backup is a folder in the store, or the reverse.
         """
-        plan = Plan()
+        plan = RestorePlan()
         first_paths = dict[bytes, str]()
         completing = dict[str, Found]()
         for key, verdict, stored_bytes, chunks in self._check_all(plan.damage, progress):
@@ -128,7 +128,7 @@ class Restore:
         """Return whether `key` is within the restore's scope, be it in the backup or not."""
         return key.startswith(self._prefixes) and not key.startswith(self._whole)
 
-    def compare_files(self, prefix: str, plan: Plan) -> dict[str, Found]:
+    def compare_files(self, prefix: str, plan: RestorePlan) -> dict[str, Found]:
         """Compare the backup's files below `prefix` with the store, even if they aren't selected.
 
         Damaged segments are skipped, and damaged files are reported as `Found.NOTHING`.
@@ -183,7 +183,7 @@ class Restore:
         check_writable(self._store, new.difference(*map(parents, new)))
         return verdicts
 
-    def _protect_units(self, plan: Plan, completing: Mapping[str, Found]) -> None:
+    def _protect_units(self, plan: RestorePlan, completing: Mapping[str, Found]) -> None:
         """Update `plan` so that damaged jobs and outputs are not restored as if complete.
 
         They also must not overwrite complete versions in the store. `completing` contains the
@@ -214,7 +214,7 @@ class Restore:
 
     def write(
         self,
-        plan: Plan,
+        plan: RestorePlan,
         is_wanted: Callable[[str, Found], bool],
         progress: Progress = int,
         *,
@@ -301,7 +301,7 @@ class Restore:
         moves.link(self._store, links)
         return set(links)
 
-    def _restorable(self, group: Iterable[Segment], plan: Plan) -> list[SavedKey]:
+    def _restorable(self, group: Iterable[Segment], plan: RestorePlan) -> list[SavedKey]:
         intact = (segment for segment in group if segment not in plan.damage.segments)
         return [
             entry

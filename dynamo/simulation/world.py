@@ -15,7 +15,7 @@ from dynamo.protocol.cluster.disk_watch import DiskWatch
 from dynamo.protocol.cluster.gossip import load
 from dynamo.protocol.cluster.view import View
 from dynamo.protocol.messages import Envelope, ErrorReason, Progress, Put, Request
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.simulation import read_checks, tree_checks
 from dynamo.simulation.bad_blocks import BadBlocks
 from dynamo.simulation.history import Clocks, History
@@ -70,7 +70,7 @@ class Machine:
         """Received requests without a reply, by sender and id."""
         self._arrived_at: dict[tuple[str, int], float] = {}
         """The arrival times of unanswered application and bulk requests, for admission control."""
-        self._committing: Step | None = None
+        self._committing: StepResult | None = None
         self._wake_at: float | None = None
         self._slow_s = 0.0
         self._busy_s = 0.0
@@ -79,9 +79,9 @@ class Machine:
         self._late = False
         """True while a slow machine delays its next step."""
         self._paused = False
-        self._committed_in_pause: Step | None = None
+        self._committed_in_pause: StepResult | None = None
         self._fsync_s = 0.0
-        self._hung_in: Step | None = None
+        self._hung_in: StepResult | None = None
         """The step whose commit is stuck in a hanging fsync, if any."""
         self._watch: DiskWatch | None = None
         self._full = False
@@ -273,7 +273,7 @@ class Machine:
             self.send([reply])
         return reply is not None
 
-    def _give_back(self, step: Step) -> None:
+    def _give_back(self, step: StepResult) -> None:
         """Send waiting requests back to their senders if the commit of `step` is overdue."""
         if self._committing is not step or self.node is None or self._paused:
             return
@@ -351,11 +351,11 @@ class Machine:
             self.send(step.envelopes)
             self._plan_wake()
 
-    def work_s(self, envelopes: Sequence[Envelope], step: Step) -> float:
+    def work_s(self, envelopes: Sequence[Envelope], step: StepResult) -> float:
         """Return the simulated CPU time that the node needs for a step."""
         return self._busy_s * len(envelopes)
 
-    def perform(self, step: Step) -> None:
+    def perform(self, step: StepResult) -> None:
         """Send a step's copies to other replicas, commit its writes, then send its other messages.
 
         Messages that arrive in the meantime wait for the next step.
@@ -366,7 +366,7 @@ class Machine:
         else:
             self._commit(self._incarnation, step)
 
-    def _commit(self, incarnation: int, step: Step) -> None:
+    def _commit(self, incarnation: int, step: StepResult) -> None:
         if incarnation != self._incarnation:
             return
         self.send(step.before_commit)
@@ -383,7 +383,7 @@ class Machine:
         else:
             self._clock.after(delay_s, self._committed, incarnation, step)
 
-    def _committed(self, incarnation: int, step: Step) -> None:
+    def _committed(self, incarnation: int, step: StepResult) -> None:
         if incarnation != self._incarnation:
             return
         if self._paused:

@@ -7,7 +7,7 @@ from mapreduce.data.inputs.split_sizes import MAX_SPLIT_BYTES
 from mapreduce.data.locations import KEYS, SCAN, is_url, paths_in_store, source_for
 from mapreduce.data.outputs import partitions
 from mapreduce.engine.plan import options, store_keys
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.scheduling.resources import Capacity, describe_capacities
 from mapreduce.engine.usercode.current import REJECTED
@@ -45,7 +45,7 @@ def check_spec(spec: JobSpec) -> None:
             raise JobError(f"mappers of inputs are numbered from 1, not {mapper}")
     if spec.profile:
         profiles.check(spec.code.kind)
-    Plan(spec).check()
+    ExecutionPlan(spec).check()
     _check_outputs(spec)
 
 

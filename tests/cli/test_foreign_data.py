@@ -16,7 +16,7 @@ from dynamo.backup import maintenance
 from dynamo.backup.lock import locked
 from dynamo.disk.engines import default_engine, open_disk
 from dynamo.files.catalog import parts
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.foreign import _report_counter
 from dynamo.system import atomic
 from examples import wordcount
@@ -282,7 +282,7 @@ def test_interrupted_commit_keeps_a_users_merged_file(monkeypatch, reported, mer
 )
 def test_collector_warns_once_about_foreign_keys(store, reported, prefix):
     foreign = [prefix + name for name in ("knight", "pawn", "rook")]
-    collector = Collector(store, lease_s=0, keep_deleted_s=0)
+    collector = GarbageCollector(store, lease_s=0, keep_deleted_s=0)
     for key in foreign:
         store.put(key, b"mine")
         collector.collect()

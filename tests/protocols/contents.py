@@ -164,7 +164,7 @@ IN_NO_PROTOCOL = {
         dynamo.protocol.replica.replica.StagedWrite dynamo.protocol.replica.trees._StagedEntry
         dynamo.simulation.network dynamo.store mapreduce.engine.plan.plan
         mapreduce.runners.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
-        mapreduce.runners.cluster.transfers.Upload mapreduce.engine.runs.subjob.Layout
+        mapreduce.runners.cluster.transfers.Upload mapreduce.engine.runs.subjob.TaskLayout
         mapreduce.engine.scheduling.events mapreduce.engine.scheduling.policy
         mapreduce.engine.scheduling.status.JobStatus
         mapreduce.engine.scheduling.status.RunningAttempt

@@ -11,7 +11,7 @@ import msgspec
 
 from dynamo.cli.cluster.restart import hosts
 from dynamo.cli.cluster.restart.patience import STALLED_S
-from dynamo.cli.cluster.restart.plan import Step
+from dynamo.cli.cluster.restart.plan import RestartStep
 from dynamo.cli.cluster.restart.rolling import RollingRestart
 from dynamo.cli.cluster.up_down import this_host
 from dynamo.cli.common_options import json_option
@@ -142,7 +142,7 @@ class _Progress:
 
     def __init__(self, options: str) -> None:
         self._options = options
-        self.steps: Sequence[Step] = ()
+        self.steps: Sequence[RestartStep] = ()
         self.begun = self.done = 0
         """How many steps have begun, and how many have finished."""
         self.problem = ""
@@ -225,7 +225,7 @@ def _run(
     _say_what_remains(rolling, say)
 
 
-def _refuse_pauses(rolling: RollingRestart, steps: Sequence[Step]) -> None:
+def _refuse_pauses(rolling: RollingRestart, steps: Sequence[RestartStep]) -> None:
     pauses = [
         f"\n  without {step}, {step.pause}" for step in steps if step.pause and not step.is_joint
     ]
@@ -239,7 +239,7 @@ def _refuse_pauses(rolling: RollingRestart, steps: Sequence[Step]) -> None:
         )
 
 
-def _paused_jobs(rolling: RollingRestart, steps: Sequence[Step]) -> str:
+def _paused_jobs(rolling: RollingRestart, steps: Sequence[RestartStep]) -> str:
     """Return a message naming the running jobs that `steps` would pause, or "" if none."""
     jobs = rolling.running_jobs() if any(step.is_joint for step in steps) else []
     return f"these jobs would pause, unless you let them end: {', '.join(jobs)}" if jobs else ""

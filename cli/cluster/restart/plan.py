@@ -37,7 +37,7 @@ class Quorums(NamedTuple):
         return ""
 
 
-class Step(NamedTuple):
+class RestartStep(NamedTuple):
     """Servers that are restarted together."""
 
     servers: tuple[Server, ...]
@@ -67,7 +67,7 @@ class Step(NamedTuple):
         return f"{', '.join(map(str, self.servers))} on {', '.join(self.hosts)}"
 
 
-def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[Step]:
+def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[RestartStep]:
     """Plan one step per host, or one per server where the cluster can't spare the whole host.
 
     The master `leader` comes after all other masters, so the leader changes only once.
@@ -79,22 +79,24 @@ def steps(servers: Sequence[Server], quorums: Quorums, leader: str) -> list[Step
     return [step for group in in_order for step in _steps_of_host(group, quorums, leader)]
 
 
-def _steps_of_host(servers: Sequence[Server], quorums: Quorums, leader: str) -> Iterator[Step]:
+def _steps_of_host(
+    servers: Sequence[Server], quorums: Quorums, leader: str
+) -> Iterator[RestartStep]:
     if not quorums.pause_without(servers):
-        yield Step(tuple(servers))
+        yield RestartStep(tuple(servers))
         return
     for server in sorted(servers, key=lambda server: leader in names_of("master", [server])):
-        yield Step((server,), quorums.pause_without([server]))
+        yield RestartStep((server,), quorums.pause_without([server]))
 
 
-def joint_step(servers: Collection[Server]) -> Step:
+def joint_step(servers: Collection[Server]) -> RestartStep:
     """Return the step that restarts all masters, workers and the dashboard together.
 
     The step is needed when their protocols change. Old and new servers refuse each other, so
     the step looks to them like a network partition, in which at most one side has a leader.
     """
     together = tuple(server for server in servers if server.kind not in STORE_KINDS)
-    return Step(together, "jobs pause, and new ones are refused", is_joint=True)
+    return RestartStep(together, "jobs pause, and new ones are refused", is_joint=True)
 
 
 def store_servers(servers: Collection[Server]) -> list[Server]:

@@ -9,7 +9,7 @@ from dynamo.cli.cluster.restart import health, plan
 from dynamo.cli.cluster.restart.health import Health
 from dynamo.cli.cluster.restart.hosts import Host, Inventory
 from dynamo.cli.cluster.restart.patience import Patience
-from dynamo.cli.cluster.restart.plan import Step
+from dynamo.cli.cluster.restart.plan import RestartStep
 from dynamo.cli.cluster.restart.upgrade import MANUAL, Change, check_protocols
 from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.control import still_busy
@@ -103,7 +103,7 @@ class RollingRestart:
                     f"pip install {' '.join(inventory.missing_packages)}, or see {MANUAL}"
                 )
 
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[RestartStep]:
         """Wait until the cluster is healthy, and plan its restart."""
 
         def problems_in(observed: Health) -> list[str]:
@@ -142,7 +142,7 @@ class RollingRestart:
 
     # One step ------------------------------------------------------------------------------------
 
-    def perform(self, step: Step) -> None:
+    def perform(self, step: RestartStep) -> None:
         """Restart the servers of `step`, and wait until they have caught up."""
         if not step.pause:
             self._hand_over(plan.names_of("master", step.servers))
@@ -158,7 +158,7 @@ class RollingRestart:
             "the cluster has not caught up",
         )
 
-    def _restart(self, step: Step) -> None:
+    def _restart(self, step: RestartStep) -> None:
         def restart_on(host: HostConfig) -> None:
             for line in self._hosts[host.name].restart(step.servers_on(host.name)):
                 if "already running" not in line:
@@ -170,7 +170,7 @@ class RollingRestart:
         for wave in step.waves():
             remote_hosts.on_hosts([self._config.host(name) for name in wave], restart_on)
 
-    def _outdated(self, step: Step, observed: Health) -> list[str]:
+    def _outdated(self, step: RestartStep, observed: Health) -> list[str]:
         return [
             problem
             for host in step.hosts

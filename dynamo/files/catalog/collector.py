@@ -29,7 +29,7 @@ class Round(NamedTuple):
     waiting: int
 
 
-class Collector:
+class GarbageCollector:
     """Collects the garbage of files in `store`, one round per call of `collect`.
 
     An upload's lease expires after `lease_s` without a heartbeat, unless its process may be
@@ -39,7 +39,7 @@ class Collector:
     >>> from dynamo import files, store
     >>> memory = store.MemoryStore()
     >>> _ = files.write(memory, "/a", io.BytesIO(bytes(9000))); files.remove(memory, "/a")
-    >>> Collector(memory, lease_s=3600, keep_deleted_s=0).collect(), list(memory.list(""))
+    >>> GarbageCollector(memory, lease_s=3600, keep_deleted_s=0).collect(), list(memory.list(""))
     (Round(leases=0, deleted_files=1, chunks=0, waiting=0), [])
     """
 

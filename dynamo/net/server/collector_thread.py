@@ -17,7 +17,7 @@ from typing import Any
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError
 from dynamo.files.catalog import census
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.catalog.leases import MIN_LEASE_S
 from dynamo.net.client import Client
 from dynamo.protocol.node import Node
@@ -72,7 +72,7 @@ class _Service:
         self._due_at = time.monotonic() + min(self._interval_s, 10 * SECOND_SCAN_S)
         self._stopped = threading.Event()
         self._addresses: list[str] = []
-        self._parts: tuple[Client, Collector] | None = None
+        self._parts: tuple[Client, GarbageCollector] | None = None
         self._is_failing = False
         self._census_at = 0.0
         self._census_fails = False
@@ -148,14 +148,14 @@ class _Service:
             log.warning("unnamed chunks are not deleted until all replicas answer: %s", error)
         self._is_failing = True
 
-    def _connected(self, addresses: list[str]) -> tuple[Client, Collector]:
+    def _connected(self, addresses: list[str]) -> tuple[Client, GarbageCollector]:
         """Return the client and its collector, recreating both if `addresses` has changed."""
         if self._parts is None or addresses != self._addresses:
             self._disconnect()
             config = self._config
             client = Client(addresses, silence_s=config.timeout_s, cluster=config.required_name)
             self._addresses = addresses
-            self._parts = client, Collector(client, self._lease_s, self._keep_s)
+            self._parts = client, GarbageCollector(client, self._lease_s, self._keep_s)
         return self._parts
 
     def _disconnect(self) -> None:

@@ -66,7 +66,7 @@ from dynamo.protocol.messages import (
     Request,
     RequestLost,
 )
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 
 log = logging.getLogger("dynamo.loop")
 
@@ -343,7 +343,7 @@ class NodeLoop:
                 detail = f"it waited in the queue of {self.node.name} for {waited_s:.1f} s"
                 self._send([envelope.decline(ErrorReason.OVERLOADED, f"{detail}; send less")])
 
-    def _committed(self, step: Step) -> bool:
+    def _committed(self, step: StepResult) -> bool:
         """Commit the step's writes and return whether that succeeded.
 
         If the disk rejects the writes, the node is replaced by a read-only node.
@@ -358,7 +358,7 @@ class NodeLoop:
             return False
         return True
 
-    def _commit(self, step: Step) -> None:
+    def _commit(self, step: StepResult) -> None:
         began = time.monotonic()
         self._watch.begin(step, began)
         commit = partial(self._disk.commit, use_reserve=self.node.deletes_only)

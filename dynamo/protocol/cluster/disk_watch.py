@@ -17,7 +17,7 @@ import math
 
 from dynamo.disk.contract import SYNC_MARKER, Write
 from dynamo.protocol.messages import Envelope, ErrorReason, FetchCopies, GetRing, StoreCopies
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 
 OVERDUE_S = 0.5
 """How long a small commit may take before the disk counts as slow (*overdue*)."""
@@ -30,7 +30,7 @@ RECOVERY_S = 3.0
 class DiskWatch:
     """Times the commits of one disk. All times are monotonic, with the same origin.
 
-    >>> watch, step = DiskWatch(), Step([Write(b"key", b"")], True, [])
+    >>> watch, step = DiskWatch(), StepResult([Write(b"key", b"")], True, [])
     >>> watch.begin(step, now=10.0)
     >>> watch.is_overdue(10.2), watch.is_overdue(10.8), watch.is_hung(10.8)
     (False, True, False)
@@ -50,7 +50,7 @@ class DiskWatch:
         self._late_s = 0.0
         """The duration of the last overdue commit; 0.0 once the disk has recovered."""
 
-    def begin(self, step: Step, now: float) -> None:
+    def begin(self, step: StepResult, now: float) -> None:
         size_bytes = sum([len(write.value or b"") for write in step.writes])
         self._began_at = now
         self._syncs = step.sync
@@ -65,7 +65,7 @@ class DiskWatch:
             self.probe_at = math.inf
         self.due_at = math.inf
 
-    def with_probe(self, step: Step, now: float) -> Step:
+    def with_probe(self, step: StepResult, now: float) -> StepResult:
         """Return `step`, with an fsync added if it is time to test whether the disk recovered.
 
         Clients avoid a slow node, so it may have no other writes that would show the recovery.

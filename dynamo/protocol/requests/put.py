@@ -1,6 +1,7 @@
 """A put at its coordinator: write locally, replicate, and wait for W acknowledgements.
 
-The other replicas store the copy while the coordinator commits its own: see `Step.before_commit`.
+The other replicas store the copy while the coordinator commits its own (see
+`StepResult.before_commit`).
 """
 
 from collections.abc import Collection, Iterable

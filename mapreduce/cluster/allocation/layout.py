@@ -39,14 +39,14 @@ class Card(NamedTuple):
     """The folder in which the member's servers store their data."""
 
 
-class Layout:
+class ServerLayout:
     """The assignment of a temporary cluster's servers to its members (Slurm tasks).
 
     `shares` lists each member's resources, by rank. A nonzero `node_count` fixes the number of
     nodes, because a store preserved with `--keep` must keep the number that it started with.
 
     >>> shares = [Share(host, cpus=8, memory_bytes=16 << 30) for host in "aab"]
-    >>> Layout(shares).ranks, Layout(shares, 2).ranks
+    >>> ServerLayout(shares).ranks, ServerLayout(shares, 2).ranks
     ({'n0': 0, 'n1': 2, 'n2': 1}, {'n0': 0, 'n1': 2})
     """
 

@@ -20,7 +20,7 @@ from dynamo.system.resources import granted_memory_bytes, usable_cpus
 from mapreduce.cluster.allocation import leftovers, servers, signals, slurm
 from mapreduce.cluster.allocation.command import Command
 from mapreduce.cluster.allocation.keep_folder import Kept
-from mapreduce.cluster.allocation.layout import MASTER, Card, Layout, Share
+from mapreduce.cluster.allocation.layout import MASTER, Card, ServerLayout, Share
 from mapreduce.cluster.allocation.rendezvous import Rendezvous, Topic, is_visible, make_private
 from mapreduce.cluster.allocation.servers import Server
 from mapreduce.cluster.allocation.watch import POLL_S, Ended, Watch
@@ -62,7 +62,11 @@ class Member:
     """
 
     def __init__(
-        self, meeting: Rendezvous, step: slurm.Step, kept: Kept | None, stack: contextlib.ExitStack
+        self,
+        meeting: Rendezvous,
+        step: slurm.SlurmStep,
+        kept: Kept | None,
+        stack: contextlib.ExitStack,
     ) -> None:
         self._meeting = meeting
         self._step = step
@@ -84,7 +88,7 @@ class Member:
             )
         if kept:
             self._stack.enter_context(kept.locked())
-        layout = Layout(shares, kept.node_count() if kept else 0)
+        layout = ServerLayout(shares, kept.node_count() if kept else 0)
         meeting.post("stages", "layout", len(layout.ranks))
         ip = slurm.own_ip(layout.hosts, interface)
         cards = self._gather("cards", self._card(layout, ip))
@@ -105,7 +109,7 @@ class Member:
             return command.run(words, is_kept=bool(kept))
 
     def follow(self, interface: str | None) -> int:
-        layout = Layout(self._shares(), self._stage("layout"))
+        layout = ServerLayout(self._shares(), self._stage("layout"))
         if self._kept and not is_visible(self._kept.lock):
             raise RequestError(
                 f"{socket.gethostname()} does not see {self._kept.lock.parent}: give --keep a "
@@ -144,7 +148,7 @@ class Member:
         self._watch.until(lambda: name in self._meeting.names("stages"))
         return self._meeting.read("stages", name)
 
-    def _card(self, layout: Layout, ip: str) -> Card:
+    def _card(self, layout: ServerLayout, ip: str) -> Card:
         """Reserve ports for this member's servers, and return their addresses and data folder."""
         hold = self._stack.enter_context
         data = str(self._kept.data if self._kept else self._scratch)
@@ -159,12 +163,12 @@ class Member:
         }
         return Card(addresses, data)
 
-    def _start_servers(self, layout: Layout) -> None:
+    def _start_servers(self, layout: ServerLayout) -> None:
         for name in layout.servers_of(self._step.rank):
             kind = "master" if name == MASTER else "node"
             self._watch.servers.append(Server(kind, name, self._meeting.config, self._meeting.logs))
 
-    def _start_worker(self, layout: Layout, ip: str) -> None:
+    def _start_worker(self, layout: ServerLayout, ip: str) -> None:
         meeting = self._meeting
         rank = self._step.rank
         config = meeting.folder / f"worker-{rank}.ini"

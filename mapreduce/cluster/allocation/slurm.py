@@ -23,7 +23,7 @@ _SPECIAL_STEPS = 0xFFFFFFF0
 """Slurm step ids from this value up denote a batch script or an salloc shell, not an srun step."""
 
 
-class Step(NamedTuple):
+class SlurmStep(NamedTuple):
     """A Slurm step (one call of srun), with this process's `rank` among its `size` tasks."""
 
     name: str
@@ -32,7 +32,7 @@ class Step(NamedTuple):
     size: int = 1
 
 
-def own_step() -> Step:
+def own_step() -> SlurmStep:
     """Return the Slurm step of this process, or a step with one task if there is no srun.
 
     Raise `RequestError` if the Slurm job has other hosts, which can't be used without srun.
@@ -45,10 +45,10 @@ def own_step() -> Step:
             f"{hosts} host(s) of this Slurm job: write `srun mapreduce cluster ...`"
         )
     if size <= 1:
-        return Step(secrets.token_hex(4))
+        return SlurmStep(secrets.token_hex(4))
     # The restart count is needed because a requeued Slurm job repeats its job and step ids.
     name = "-".join(str(slurm_number(part)) for part in ("JOB_ID", "RESTART_COUNT", "STEP_ID"))
-    return Step(name, slurm_number("PROCID"), size)
+    return SlurmStep(name, slurm_number("PROCID"), size)
 
 
 def complete_variables() -> None:

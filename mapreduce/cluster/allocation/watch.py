@@ -11,7 +11,7 @@ from pathlib import Path
 from dynamo.errors import NodeFailed
 from mapreduce.cluster.allocation.rendezvous import SILENCE_S, Rendezvous, version_of
 from mapreduce.cluster.allocation.servers import Server
-from mapreduce.cluster.allocation.slurm import Step
+from mapreduce.cluster.allocation.slurm import SlurmStep
 
 POLL_S = 0.2
 HEARTBEAT_S = 5.0
@@ -23,7 +23,7 @@ class Ended(Exception):
 
 
 class Watch:
-    def __init__(self, meeting: Rendezvous, step: Step) -> None:
+    def __init__(self, meeting: Rendezvous, step: SlurmStep) -> None:
         self._meeting = meeting
         self._step = step
         self.servers: list[Server] = []

@@ -17,7 +17,7 @@ import pyarrow
 import pyarrow.compute
 from pyarrow import types
 
-from mapreduce.data.columnar.tables import MARK, Column, ItemTable, Layout, Made, NeedsRows
+from mapreduce.data.columnar.tables import MARK, Column, ItemLayout, ItemTable, Made, NeedsRows
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
 from mapreduce.data.formats.arrow.column_types import canonical, family, type_name
@@ -116,7 +116,7 @@ def convert(name: str, column: Column, function: Callable[[Any], Any]) -> Column
     return converted.take(encoded.indices)
 
 
-def layout_of(items: Sequence[Any]) -> Layout:
+def layout_of(items: Sequence[Any]) -> ItemLayout:
     """Convert items of one structure to columns. Raises `NeedsRows` if a value would change."""
     first = items[0]
     classes = set(map(type, items))
@@ -222,7 +222,7 @@ def _widest(kind: Any) -> Any:
     return next((widest for fits, widest in _WIDEST if fits(kind)), kind)
 
 
-def _name_in(layout: Layout, column: Column) -> str | None:
+def _name_in(layout: ItemLayout, column: Column) -> str | None:
     if type(layout) is dict:
         return next((name for name, field in layout.items() if field is column), None)
     parts = layout.parts if type(layout) is Made else layout if type(layout) is tuple else ()

@@ -14,7 +14,7 @@ from pyarrow import types
 
 import mapreduce.data.columnar.vectors as vectors
 from mapreduce.data.columnar.groups import Groups
-from mapreduce.data.columnar.tables import Column, ItemTable, Layout, Same
+from mapreduce.data.columnar.tables import Column, ItemLayout, ItemTable, Same
 from mapreduce.data.columnar.vectors import Vector, binaries_of, vector_of
 from mapreduce.data.formats.arrow.column_types import family
 from mapreduce.values.portable_hash import written
@@ -59,7 +59,7 @@ def _checksums(forms: Column) -> Vector:
     return sums
 
 
-def _forms(layout: Layout, size: int) -> Column:
+def _forms(layout: ItemLayout, size: int) -> Column:
     """Serialize each key to the same bytes as `portable_hash.written`."""
     if type(layout) is Same:
         return _repeat(written(layout.value), size)
@@ -94,7 +94,7 @@ def _repeat(value: bytes, size: int) -> Column:
 # An integer is serialized as the letter i and then as many big-endian bytes as it needs.
 
 
-def _are_integers(layout: Layout) -> bool:
+def _are_integers(layout: ItemLayout) -> bool:
     """Return whether `layout` is a column of integers that serialize to at most eight bytes."""
     if not isinstance(layout, pyarrow.Array) or not types.is_integer(layout.type):
         return False

@@ -13,7 +13,7 @@ import numpy
 import mapreduce.data.columnar.arrays as arrays
 import mapreduce.data.columnar.vectors as vectors
 from mapreduce.data.columnar.groups import Codes, Groups
-from mapreduce.data.columnar.tables import Column, ItemTable, Layout, Made, Same
+from mapreduce.data.columnar.tables import Column, ItemLayout, ItemTable, Made, Same
 from mapreduce.data.columnar.vectors import Vector, column_of, starts_of
 
 ABSENT = Same(None)
@@ -40,7 +40,7 @@ class _Side(NamedTuple):
     def widths(self) -> Vector:
         return numpy.append(vectors.widths_of(self.values.columns, self.values.size), 0)
 
-    def layout_at(self, places: Vector) -> Layout:
+    def layout_at(self, places: Vector) -> ItemLayout:
         is_present = places >= 0
         if not is_present.any():
             return ABSENT
@@ -98,14 +98,14 @@ def _matches(
             yield matched.with_layout((key, (value, other.layout_at(at_other[chunk]))))
 
 
-def presence(side: Layout, size: int, is_present: bool = True) -> Column:
+def presence(side: ItemLayout, size: int, is_present: bool = True) -> Column:
     """Return a mask of the join results in which `side` is present, or else absent."""
     if type(side) is Made:
         return column_of(vectors.vector_of(side.parts[0]) == is_present)
     return column_of(numpy.full(size, (where_present(side) is not None) == is_present))
 
 
-def where_present(side: Layout) -> Layout | None:
+def where_present(side: ItemLayout) -> ItemLayout | None:
     """Return a join side's values, null where it is absent, or None if it is always absent."""
     if type(side) is Made:
         return side.parts[1]

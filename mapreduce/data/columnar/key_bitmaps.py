@@ -12,7 +12,7 @@ import pyarrow
 from pyarrow import types
 
 import mapreduce.data.columnar.hashing as hashing
-from mapreduce.data.columnar.tables import ItemTable, Layout
+from mapreduce.data.columnar.tables import ItemLayout, ItemTable
 from mapreduce.data.columnar.vectors import Vector, vector_of
 from mapreduce.data.formats.arrow.column_types import family
 
@@ -32,7 +32,7 @@ def kind_of(pairs: ItemTable) -> str:
     return _kind(pairs.layout[0]) if type(pairs.layout) is tuple else UNSUPPORTED
 
 
-def _kind(key: Layout) -> str:
+def _kind(key: ItemLayout) -> str:
     if type(key) is tuple:
         kinds = list(map(_kind, key))
         return f"({', '.join(kinds)})" if kinds and all(kinds) else UNSUPPORTED
@@ -71,7 +71,7 @@ def _indexes(pairs: ItemTable) -> Vector:
     return folded & ((1 << INDEX_BITS) - 1)
 
 
-def _numbers(key: Layout) -> Vector:
+def _numbers(key: ItemLayout) -> Vector:
     """Hash each key to a 64-bit integer. Null is hashed too, because None matches None."""
     if type(key) is tuple:
         return functools.reduce(lambda a, b: a * 0x9E3779B1 + b, map(_numbers, key))

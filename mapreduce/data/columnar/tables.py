@@ -30,7 +30,7 @@ Column = Any
 
 Only the keys on their way from a file to an aggregation can be dictionary arrays.
 """
-Layout = Any
+ItemLayout = Any
 """The structure of a table's items: a `Column`, `Same`, `Made`, or a tuple or dict of these."""
 Shape = Any
 """A layout as plain data, in which each column is replaced by its index."""
@@ -55,7 +55,7 @@ class Made:
     """A layout node for objects that a function in `_MAKERS` builds from the values of `parts`."""
 
     maker: Literal["optional", "total", "mean"]
-    parts: tuple[Layout, ...]
+    parts: tuple[ItemLayout, ...]
 
 
 def _terms(total: Any) -> tuple[Any, ...]:
@@ -88,13 +88,13 @@ class ItemTable:
     size: int
 
     @classmethod
-    def of(cls, layout: Layout, size: int) -> "ItemTable":
+    def of(cls, layout: ItemLayout, size: int) -> "ItemTable":
         numbered: dict[int, tuple[int, Column]] = {}
         shape = _shape_of(layout, numbered)
         return cls(shape, [column for _, column in numbered.values()], size)
 
     @functools.cached_property
-    def layout(self) -> Layout:
+    def layout(self) -> ItemLayout:
         return _layout_of(self.shape, self.columns)
 
     @functools.cached_property
@@ -116,7 +116,7 @@ class ItemTable:
     def __len__(self) -> int:
         return self.size
 
-    def with_layout(self, layout: Layout) -> "ItemTable":
+    def with_layout(self, layout: ItemLayout) -> "ItemTable":
         """Return a table with the same number of items and a different layout."""
         return ItemTable.of(layout, self.size)
 
@@ -130,7 +130,7 @@ class ItemTable:
         """The values of this table of pairs, as a table."""
         return self.with_layout(self.pair()[1])
 
-    def pair(self) -> tuple[Layout, Layout]:
+    def pair(self) -> tuple[ItemLayout, ItemLayout]:
         """Return the key and value layouts. Raises `NeedsRows` if the items are not tuples."""
         if type(self.layout) is not tuple:
             raise NeedsRows
@@ -191,7 +191,7 @@ class ItemTable:
         return iter(_items_of(_layout_of(self.shape, lists), self.size))
 
 
-def _shape_of(layout: Layout, numbered: dict[int, tuple[int, Column]]) -> Shape:
+def _shape_of(layout: ItemLayout, numbered: dict[int, tuple[int, Column]]) -> Shape:
     """Return a layout's shape, and collect its columns in `numbered`.
 
     Columns are deduplicated by `id`, because a key is usually also a field of its row.
@@ -208,7 +208,7 @@ def _shape_of(layout: Layout, numbered: dict[int, tuple[int, Column]]) -> Shape:
     return numbered.setdefault(id(layout), (len(numbered), layout))[0]
 
 
-def _layout_of(shape: Shape, columns: Sequence[Any]) -> Layout:
+def _layout_of(shape: Shape, columns: Sequence[Any]) -> ItemLayout:
     match shape:
         case "same", value:
             return Same(value)
@@ -221,7 +221,7 @@ def _layout_of(shape: Shape, columns: Sequence[Any]) -> Layout:
     return columns[shape]
 
 
-def _items_of(layout: Layout, size: int) -> Iterable[Any]:
+def _items_of(layout: ItemLayout, size: int) -> Iterable[Any]:
     """Assemble the items of a layout whose columns have been converted to Python lists."""
     match layout:
         case Same(value):

@@ -7,7 +7,7 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data import columnar
-from mapreduce.data.columnar.tables import ItemTable, Layout
+from mapreduce.data.columnar.tables import ItemLayout, ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.wanted import Wanted
@@ -116,7 +116,7 @@ def type_of(function: object, columns: Columns) -> str:
     return columns.get(function.name, NO_TYPE) if type(function) is Field else NO_TYPE
 
 
-def key_in(table: ItemTable, function: object, *, allows_nan: bool = False) -> Layout:
+def key_in(table: ItemTable, function: object, *, allows_nan: bool = False) -> ItemLayout:
     """Return the column or columns that a `Field` key selects from a table.
 
     Raises `NeedsRows` if their values can't be compared in columnar form.
@@ -125,7 +125,7 @@ def key_in(table: ItemTable, function: object, *, allows_nan: bool = False) -> L
     return columns if isinstance(function, Fields) else columns[0]
 
 
-def key_columns(table: ItemTable, names: Sequence[str], *, allows_nan: bool = False) -> Layout:
+def key_columns(table: ItemTable, names: Sequence[str], *, allows_nan: bool = False) -> ItemLayout:
     """Return a table's key columns as a tuple; raise `NeedsRows` if they can't be compared."""
     row = table.row(names)
     columnar.arrays.check_keys({name: row[name] for name in names}, allows_nan=allows_nan)

@@ -31,7 +31,7 @@ def repartitioned(parent: Node, count: int) -> Node:
 
 
 @dataclass(frozen=True)
-class Layout:
+class FileLayout:
     """The requested number or size of output files; 0 means unspecified."""
 
     files: int = 0
@@ -52,15 +52,15 @@ def is_count(files: object) -> bool:
     return isinstance(files, numbers.Number)
 
 
-def taken_from(options: dict[str, Any], output: str) -> Layout:
-    """Pop `files` and `file_size` from a job's options, and return them as a checked `Layout`.
+def taken_from(options: dict[str, Any], output: str) -> FileLayout:
+    """Pop `files` and `file_size` from a job's options, and return them as a checked `FileLayout`.
 
     If `files` is not a number, it names side files and is not removed.
     """
     files = options.pop("files") if is_count(options.get("files")) else None
     size = options.pop("file_size", None)
     if files is None and size is None:
-        return Layout()
+        return FileLayout()
     name = "files" if size is None else "file_size"
     others = {
         "files": files is not None and size is not None,
@@ -71,8 +71,8 @@ def taken_from(options: dict[str, Any], output: str) -> Layout:
     if other := next((other for other, is_given in others.items() if is_given), None):
         raise JobError(f"{name} can't be combined with {other}: leave one of them out")
     if files is None:
-        return Layout(file_bytes=_file_bytes(size))
-    return Layout(files=as_count("files", files, 1))
+        return FileLayout(file_bytes=_file_bytes(size))
+    return FileLayout(files=as_count("files", files, 1))
 
 
 def _file_bytes(size: object) -> int:

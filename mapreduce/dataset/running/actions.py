@@ -86,7 +86,7 @@ def job_of(
         output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
         if is_partitioned and output_format == "text":
             output_format = "parquet"
-    if output_format == FILES and files != layout.Layout():
+    if output_format == FILES and files != layout.FileLayout():
         raise JobError(
             'the format "files" writes a file for each item: leave out `files=N` and `file_size`'
         )

@@ -9,7 +9,7 @@ from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT, JobSpec, Read
 from mapreduce.errors import JobError
 
 
-class Plan(msgspec.Struct, frozen=True):
+class ExecutionPlan(msgspec.Struct, frozen=True):
     """A job's steps, viewed as a dependency graph.
 
     Steps are numbered from 0. A step reads only files and earlier steps. The last step
@@ -18,7 +18,8 @@ class Plan(msgspec.Struct, frozen=True):
     >>> from mapreduce.engine.plan.specs import StepSpec
     >>> join = StepSpec(reads=(Read(step=1), Read(step=0), Read(input=0)))
     >>> steps = StepSpec(), StepSpec(), join
-    >>> plan = Plan(JobSpec(name="join", inputs=(InputSpec("/in"),), output="/out", steps=steps))
+    >>> spec = JobSpec(name="join", inputs=(InputSpec("/in"),), output="/out", steps=steps)
+    >>> plan = ExecutionPlan(spec)
     >>> [plan.needs(step) for step in range(3)]
     [(), (0,), (1, 0)]
     >>> [source.path for source in plan.inputs(2, "/work/{}".format)]

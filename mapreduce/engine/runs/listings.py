@@ -15,7 +15,7 @@ from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.data.inputs.sources import InputFile
 from mapreduce.data.locations import is_url, source_for
 from mapreduce.data.outputs.parts import Choice
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import InputChanged, InputMissing
 
@@ -29,7 +29,7 @@ class Listings:
     def __init__(self, files: Files, spec: JobSpec, steps: Iterable[int]) -> None:
         self._files = files
         self._spec = spec
-        self._plan = Plan(spec)
+        self._plan = ExecutionPlan(spec)
         self._readers = Counter(path for step in steps for path in self._paths(step))
         self._lock = threading.Lock()
         self._kept: Listed = {}

@@ -14,7 +14,7 @@ from mapreduce.engine.plan.specs import TaskResult
 from mapreduce.engine.runs.journal_entries import Entry
 from mapreduce.engine.runs.procedures import Request
 from mapreduce.engine.runs.run import End
-from mapreduce.engine.runs.subjob import Layout, Subjob, SubjobResult, WholeSubjob
+from mapreduce.engine.runs.subjob import Subjob, SubjobResult, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId
 
 # Starting a subjob -------------------------------------------------------------------------------
@@ -31,7 +31,7 @@ class SaveWhole(Request[None]):
 
 
 @dataclass(eq=False)
-class PlanSplits(Request[Layout]):
+class PlanSplits(Request[TaskLayout]):
     """Find the files of the subjob's step, cut them into splits, and locate its tasks' data."""
 
     subjob: Subjob
@@ -214,7 +214,7 @@ class SaveResult(Request[None]):
 class StoredSubjob(NamedTuple):
     """A subjob that an earlier leader has begun."""
 
-    layout: Layout
+    layout: TaskLayout
     entries: Sequence[Entry]
 
 

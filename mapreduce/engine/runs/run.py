@@ -18,7 +18,7 @@ from mapreduce.data.outputs import Part
 from mapreduce.data.outputs.parts import final_name, tag_for, tagged
 from mapreduce.data.outputs.updates import KnownFiles
 from mapreduce.engine.plan.notes import Note
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec, MapTask, SubjobSpec, TaskSpec
 from mapreduce.engine.runs.listings import Listings
 from mapreduce.engine.runs.subjob import Subjob, TaskTables
@@ -67,7 +67,7 @@ class Run:
     ) -> None:
         self.id = id
         self.spec = spec
-        self.plan = Plan(spec)
+        self.plan = ExecutionPlan(spec)
         self.files = files
         self.code = code if code is not None and len(code) <= SENT_CODE_BYTES else None
         """The job's code if it is small enough to send. If None, tasks read it from the store."""

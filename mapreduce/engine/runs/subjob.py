@@ -38,7 +38,7 @@ class TaskTables(Protocol):
     def results(self, job: str) -> list[Any]: ...
 
 
-class Layout(msgspec.Struct, frozen=True):
+class TaskLayout(msgspec.Struct, frozen=True):
     """The tasks of a subjob: a split for each map, and for each reduce the nodes of its pieces."""
 
     splits: Sequence[Split] = ()
@@ -79,9 +79,9 @@ class WholeSubjob(NamedTuple, Generic[Result]):
     """The step's number of reducers, as decided during planning."""
 
     @property
-    def layout(self) -> Layout:
+    def layout(self) -> TaskLayout:
         """A layout with the right numbers of tasks, which have nothing to read."""
-        return Layout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
+        return TaskLayout([Split(())] * len(self.maps), ((),) * len(self.reduces), self.partitions)
 
     def by_task(self, subjob: str) -> dict[TaskId, Result]:
         maps = (TaskId(subjob, "map", index) for index in range(len(self.maps)))
@@ -105,7 +105,7 @@ class Subjob:
         self.step = step
         self.sampling = sampling
         self.needs = needs
-        self.layout = Layout()
+        self.layout = TaskLayout()
         self.is_begun = False
         """True once the subjob's planning has started, or it was loaded in a takeover."""
         self.is_scheduled = False
@@ -227,6 +227,6 @@ class Subjob:
         """Keep only `result` and the status: the scheduler may now forget the tasks."""
         self._final_status = self.status()
         self.result = result
-        self.layout = Layout()
+        self.layout = TaskLayout()
         self.updates = MapOutputUpdates()
         self._counters = TotalCounters()

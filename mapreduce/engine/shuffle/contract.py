@@ -1,6 +1,6 @@
 """What the shuffles of pairs, lines and tables have in common.
 
-    map task     a `Collector` takes the mapper's output, and stores it with a `PieceWriter`
+    map task     a `MapOutputCollector` stores the mapper's output with a `PieceWriter`
     reduce task  a `Gather` fetches the pieces of one partition, merges them, and returns groups
 
 Every shuffle promises the same:
@@ -24,7 +24,7 @@ from mapreduce.engine.shuffle.pieces import MEMORY_BYTES, Group, Piece
 from mapreduce.engine.shuffle.progress import ReduceProgress
 
 
-class Collector(Protocol):
+class MapOutputCollector(Protocol):
     """Collects the output of one map attempt and stores it as pieces."""
 
     counters: Counter[str]

@@ -37,7 +37,7 @@ class _Standalone:
         super().__init__(writer, Partitioning(partitions, partition), **options)  # type: ignore[call-arg]
 
 
-class Collector(_Standalone, collector.Collector):
+class Collector(_Standalone, collector.PairCollector):
     """Collects pairs and stores them as pieces, without a job.
 
     >>> stored = []

@@ -18,7 +18,7 @@ from mapreduce.engine.shuffle.combining import CombineAll, Combiner, Fold
 from mapreduce.engine.shuffle.contract import Gather as Gather
 from mapreduce.engine.shuffle.lines.collector import LineCollector, can_be_sorted
 from mapreduce.engine.shuffle.ordering import PLAIN
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partial_aggregation import aggregate_of, partial_aggregation
 from mapreduce.engine.shuffle.partitioning import HashPartitioner, Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
@@ -79,7 +79,7 @@ def _make_collector(
     writer: PieceWriter,
     partitioning: Partitioning,
     combiner: Callable[..., Any] | None,
-) -> contract.Collector:
+) -> contract.MapOutputCollector:
     """Make the collector for lines, tables or pairs."""
     memory_bytes = task.subjob.spec.memory_bytes
     ordering = task.ordering
@@ -99,7 +99,7 @@ def _make_collector(
     # Don't pre-aggregate when sampling, because those values are weights, not reducer input.
     if combiner is None and not ordering.sort_values and not task.subjob.sampling:
         combine = partial_aggregation(task.step.reducer)
-    collector = Collector(writer, partitioning, combine, ordering, memory_bytes)
+    collector = PairCollector(writer, partitioning, combine, ordering, memory_bytes)
     if isinstance(pairs, TableStream):
         return ItemCollector(writer, partitioning, ordering, collector)
     if not (isinstance(pairs, Results) and ordering == PLAIN and has_kernels()):

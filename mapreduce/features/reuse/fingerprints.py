@@ -26,7 +26,7 @@ from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs.parts import portion_id
 from mapreduce.engine.plan import options
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout, Subjob
+from mapreduce.engine.runs.subjob import Subjob, TaskLayout
 from mapreduce.features.environments import variables
 from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse.versions import FileVersion, derived_for
@@ -224,7 +224,7 @@ class TaskPrints:
         self,
         run: Run,
         subjob: Subjob,
-        layout: Layout,
+        layout: TaskLayout,
         recipe: Recipe,
         files: Mapping[str, FileVersion],
         split_points: bytes,

@@ -20,7 +20,7 @@ from mapreduce.engine.runs import effects as run_effects
 from mapreduce.engine.runs.listings import Listed
 from mapreduce.engine.runs.procedures import Steps
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.engine.runs.subjob import Subjob, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.features.outcomes import FullResult, Reads, StepPrints
 from mapreduce.features.reuse import effects, fingerprints, older_code, reasons, versions
@@ -225,7 +225,7 @@ class Lookup:
 
     # Single tasks --------------------------------------------------------------------------------
 
-    def own(self, subjob: Subjob, layout: Layout, done: Mapping[TaskId, FullResult]) -> Found:
+    def own(self, subjob: Subjob, layout: TaskLayout, done: Mapping[TaskId, FullResult]) -> Found:
         """Fingerprint a started subjob's tasks for saving, without looking them up.
 
         `done` contains the results of the tasks that have finished so far.
@@ -239,7 +239,7 @@ class Lookup:
         accepted = self._older_code(subjob) if is_mixed else ()
         return Found(maps | reduces, {}, set(), accepted, prints.matches_files() and not is_mixed)
 
-    def tasks(self, subjob: Subjob, layout: Layout, number: int | None, salt: object) -> Found:
+    def tasks(self, subjob: Subjob, layout: TaskLayout, number: int | None, salt: object) -> Found:
         """Look up a subjob's tasks, and restore the results of those that need not run.
 
         `number` is the attempt number for restored results, or None for a dry run. `salt` seeds
@@ -317,7 +317,7 @@ class Lookup:
         similar = (code for code in older if code.maps.keys() == own.maps.keys())
         return tuple(older_code.usable(code, own) for code in similar if code.all != own.all)
 
-    def _task_prints(self, subjob: Subjob, layout: Layout) -> TaskPrints:
+    def _task_prints(self, subjob: Subjob, layout: TaskLayout) -> TaskPrints:
         sampling = next((need for need in subjob.needs if need.sampling), None)
         points = effects.split_points(self._using, sampling.step) if sampling else b""
         inputs = self._files[subjob.step]

@@ -15,7 +15,7 @@ from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs.hooks import Hooks, as_won
 from mapreduce.engine.runs.procedures import Procedure, Steps
 from mapreduce.engine.runs.run import End, Run
-from mapreduce.engine.runs.subjob import Layout, Subjob, WholeSubjob
+from mapreduce.engine.runs.subjob import Subjob, TaskLayout, WholeSubjob
 from mapreduce.engine.scheduling.events import AttemptId, AttemptWon, JobState, OutputLost, TaskId
 from mapreduce.errors import JobError
 from mapreduce.features.outcomes import FullResult, Reads
@@ -39,7 +39,7 @@ _NOT_SAVED = "finished tasks could not be saved"
 class _Work:
     """A subjob's finished tasks as this leader knows them, kept even after the subjob ends."""
 
-    layout: Layout
+    layout: TaskLayout
     spare_number: int
     """The attempt number for restored results. No real attempt uses it."""
     found: Found | None = None

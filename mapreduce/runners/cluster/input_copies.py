@@ -31,7 +31,7 @@ from mapreduce.data.inputs import uploads
 from mapreduce.data.inputs.local_walk import real_path
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.engine.plan import provenance
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import InputMissing
 from mapreduce.runners.cluster import excerpts, local_inputs, transfers
@@ -76,7 +76,10 @@ def plan_copies(
     """
     local_paths = list(dict.fromkeys(item.path for item in spec.inputs if item.path in local))
     readings = [
-        Reading([item.path for item in Plan(spec).files(index)], step.max_splits and first_bytes)
+        Reading(
+            [item.path for item in ExecutionPlan(spec).files(index)],
+            step.max_splits and first_bytes,
+        )
         for index, step in enumerate(spec.steps)
     ]
     for item in spec.inputs:

@@ -25,7 +25,7 @@ from mapreduce.data.formats.pickled import NO_KEY
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs.folder import FolderOutput
 from mapreduce.engine.plan import auto_reducers, store_keys
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec, MapTask, ReduceTask, SubjobSpec, TaskSpec
 from mapreduce.engine.runs.run import step_folder
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
@@ -129,7 +129,7 @@ class _Replay(NamedTuple):
     @property
     def subjob(self) -> SubjobSpec:
         step = self.task.step
-        plan = Plan(self.spec)
+        plan = ExecutionPlan(self.spec)
         folder_of = functools.partial(step_folder, records.work_folder(self.run))
         return SubjobSpec(
             name=store_keys.subjob(self.run, step),
@@ -193,7 +193,7 @@ def _plan(
             f"step {task.step + 1} of job {record.name!r} has not been planned in its latest "
             f"run, {record.run}: there is nothing to replay"
         )
-    for need in Plan(spec).needs(task.step):
+    for need in ExecutionPlan(spec).needs(task.step):
         if not files.paths_under(store, step_folder(records.work_folder(record.run), need)):
             raise JobError(
                 f"step {task.step + 1} of job {record.name!r} reads the output of step "

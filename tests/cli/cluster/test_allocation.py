@@ -88,7 +88,7 @@ def test_cluster_fails_when_a_member_stops_sending_heartbeats(tmp_path, monkeypa
         monkeypatch.setattr(watch, name, 0.001)
     (meeting := Rendezvous(tmp_path)).post("heartbeats", 1 - rank, 1.0)
     with pytest.raises(NodeFailed, match=f"task {1 - rank} .* silent"):
-        watch.Watch(meeting, slurm.Step("7", rank, 2)).until(lambda: False)
+        watch.Watch(meeting, slurm.SlurmStep("7", rank, 2)).until(lambda: False)
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from dynamo.cli.store.planning import Plan
+from dynamo.cli.store.planning import ChangePlan
 from dynamo.cli.views import plan_view
 from dynamo.config import load
 from dynamo.values.changes import advance, stage
@@ -34,7 +34,9 @@ def refusal(tmp_path):
             }
             for name in [*members, "n12"]
         }
-        return plan_view.describe(Plan("1.1-n1", [], layout), cluster, statuses, config)["refusal"]
+        return plan_view.describe(ChangePlan("1.1-n1", [], layout), cluster, statuses, config)[
+            "refusal"
+        ]
 
     return refusal
 

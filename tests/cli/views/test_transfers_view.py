@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from dynamo.cli.store.planning import Plan
+from dynamo.cli.store.planning import ChangePlan
 from dynamo.cli.views import plan_view, transfers_view
 from dynamo.config import ClusterConfig
 from dynamo.net.client.admin import ClusterReport
@@ -150,7 +150,7 @@ def test_leaving_node_may_be_stopped_only_after_its_handoff() -> None:
 
 
 def planned(cluster, statuses, config):
-    return plan_view.describe(Plan("1.1-n1", [], None), cluster, statuses, config)
+    return plan_view.describe(ChangePlan("1.1-n1", [], None), cluster, statuses, config)
 
 
 def test_a_plan_puts_no_two_replicas_on_one_host(config: ClusterConfig) -> None:

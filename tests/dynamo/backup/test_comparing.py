@@ -12,7 +12,7 @@ from dynamo.backup import format, maintenance, space
 from dynamo.backup.comparing import Found
 from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.files.catalog import moves
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.store import MemoryStore
 from tests.dynamo.backup.stores import (
     MIB,
@@ -224,7 +224,7 @@ def test_restored_file_copies_share_chunks_and_survive_deleting_the_original(fol
     assert files.stat(store, "/days/3").modified_at == files.stat(days, "/days/3").modified_at
     files.remove(store, "/days/0", purge=True)
     for _ in range(3):
-        Collector(store, lease_s=3600, keep_deleted_s=0).collect()
+        GarbageCollector(store, lease_s=3600, keep_deleted_s=0).collect()
     assert contents(store) == {
         path: one for path, one in contents(days).items() if path != "/days/0"
     }

@@ -19,7 +19,7 @@ from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import SavedKey, Value
 from dynamo.errors import CorruptData, DynamoError, QuorumFailed, RequestError
 from dynamo.files.catalog import moves
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.store import MemoryStore
 from dynamo.values import versions
 from mapreduce.engine.plan import store_keys
@@ -476,7 +476,7 @@ def test_output_replaced_during_a_backup_is_consistent_or_marked_incomplete(fold
 def test_garbage_collector_keeps_the_chunks_of_a_running_restore(full, folder):
     back_up(full, folder)
     store = HookedStore()
-    collector = Collector(store, lease_s=3600, keep_deleted_s=0)
+    collector = GarbageCollector(store, lease_s=3600, keep_deleted_s=0)
     collecting = threading.Lock()
 
     def collect(items):

@@ -3,7 +3,7 @@
 from dynamo import files
 from dynamo.file_system import DynamoFileSystem
 from dynamo.files.catalog import trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.store import MemoryStore
 
 
@@ -25,7 +25,7 @@ def local_contents(root):
 
 def collected(store):
     """Run the collector until all deleted files are dropped, and return the store."""
-    collector = Collector(store, lease_s=3600, keep_deleted_s=0)
+    collector = GarbageCollector(store, lease_s=3600, keep_deleted_s=0)
     collector.collect()
     collector.collect()
     return store

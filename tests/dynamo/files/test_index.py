@@ -20,7 +20,7 @@ from dynamo.backup.folder import Damaged
 from dynamo.errors import CorruptData, QuorumFailed
 from dynamo.files import index, ranges, smallfiles
 from dynamo.files.catalog import contents, damage, keys, leases, moves, naming, scan, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.manifest import Chunk, Extent, Manifest, chunk_key
 from dynamo.files.streams import FileReader
 from dynamo.store import MemoryStore
@@ -64,7 +64,7 @@ def read(store, path):
 
 
 def collect(store, keep_deleted_s=3600):
-    collector = Collector(store, lease_s=3600, keep_deleted_s=keep_deleted_s)
+    collector = GarbageCollector(store, lease_s=3600, keep_deleted_s=keep_deleted_s)
     collector.collect(), collector.collect()
     return list(store.list(""))
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dynamo.disk import record
 from dynamo.disk.contract import INDEXED, Disk, MemoryDisk, Write, copy_key
 from dynamo.protocol.messages import Envelope, Gossip, GossipReply, Message
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import ClusterState, Member, Phase, RingState, RingVersion, Seen
 from dynamo.values.ring import Ring
@@ -74,7 +74,7 @@ class Bench:
             if isinstance(asked.message, Gossip):
                 self.hears(GossipReply(asked.message.id, None), sender=asked.receiver)
 
-    def step(self, *envelopes: Envelope) -> Step:
+    def step(self, *envelopes: Envelope) -> StepResult:
         step = self.node.step(envelopes, self.now, self.now)
         self.disk.commit(step.writes, sync=step.sync)
         self.node.on_committed()

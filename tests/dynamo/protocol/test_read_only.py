@@ -23,7 +23,7 @@ from dynamo.protocol.messages import (
     StoreCopies,
     StoreCopiesReply,
 )
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.values.versions import EMPTY, update
 from tests.dynamo.protocol.bench import (
     SETTINGS,
@@ -54,7 +54,7 @@ class FullBench(Bench):
         self.disk.refuses = FULL
         self.settle()
 
-    def step(self, *envelopes: Envelope) -> Step:
+    def step(self, *envelopes: Envelope) -> StepResult:
         step = self.node.step(envelopes, self.now, self.now)
         assert step.writes == []
         return step
@@ -140,7 +140,7 @@ class ReserveBench(Bench):
         self.node = Node(self.name, cluster, self.settings, self.disk, 99, FULL)
         self.settle()
 
-    def step(self, *envelopes: Envelope) -> Step:
+    def step(self, *envelopes: Envelope) -> StepResult:
         step = self.node.step(envelopes, self.now, self.now)
         self.disk.commit(step.writes, sync=step.sync, use_reserve=True)
         return step

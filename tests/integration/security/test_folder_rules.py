@@ -24,7 +24,7 @@ from dynamo.errors import BatchFailed, DynamoError, NotPermitted, OverQuota, Unr
 from dynamo.file_system.core import DynamoFileSystem
 from dynamo.files import smallfiles
 from dynamo.files.catalog import census, folders, keys, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.manifest import of_small_file
 from dynamo.keyfiles import Role
 from dynamo.net.transport.probe import on_connection
@@ -303,7 +303,9 @@ def test_other_user_cannot_change_a_protected_file_through_its_chunks(team, orig
     files.remove(store, "/shared/twin", purge=True)
     record = msgspec.msgpack.encode(trash.Deleted("/shared/twin", 0.0, manifest, is_settled=True))
     store.put(keys.deleted("/shared/twin", record), record)
-    assert Collector(team["server"].store, 3600, time.time() - 1).collect().deleted_files == 1
+    assert (
+        GarbageCollector(team["server"].store, 3600, time.time() - 1).collect().deleted_files == 1
+    )
     assert team["owner"].read(path) == content
 
 

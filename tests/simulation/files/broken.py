@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 from dynamo import files
 from dynamo.files.catalog import leases, moves, parts, sharing, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.catalog.scan import Scan
 from dynamo.s3 import buckets, multipart
 from tests.simulation.files.gateway import GatewayRun
@@ -14,7 +14,7 @@ from tests.simulation.files.run import Run, StoppedUploadsRun
 from tests.simulation.files.stores import SimulatedStore
 
 
-class SingleScanCollector(Collector):
+class SingleScanCollector(GarbageCollector):
     """A garbage collector that trusts a single scan.
 
     One scan is enough if every key has one copy. Without the second scan, the simulation detects
@@ -65,9 +65,9 @@ BROKEN = {
     "the scan compares no marks": [(Scan, "_compare_marks", nothing)],
     "the scan reads leases after files": swapped("_read_leases", "_read_files"),
     "the scan reads deleted files first": swapped("_read_files", "_read_deleted"),
-    "the scan reads one replica": [(Collector, "_scan", scan_of_one_replica)],
-    "no lease ever ends": [(Collector, "_end_silent_leases", nothing)],
-    "a stopped process loses its lease": [(Collector, "_is_stopped", nothing)],
+    "the scan reads one replica": [(GarbageCollector, "_scan", scan_of_one_replica)],
+    "no lease ever ends": [(GarbageCollector, "_end_silent_leases", nothing)],
+    "a stopped process loses its lease": [(GarbageCollector, "_is_stopped", nothing)],
     "a witness that has restarted is believed": [(SimulatedStore, "witnesses", lambda _: ())],
     "no upload waits for its connections": [(SimulatedStore, "stay_connected", connect_later)],
     "an upload has no heartbeat": [(leases, "beat", nothing)],

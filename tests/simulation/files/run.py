@@ -26,7 +26,7 @@ from dynamo import files
 from dynamo.errors import DynamoError
 from dynamo.files import smallfiles
 from dynamo.files.catalog import keys, leases, moves, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.manifest import manifests_among
 from mapreduce.data.outputs.store import StoreOutput, manifest_of, sweep
 from mapreduce.engine.plan import store_keys
@@ -56,7 +56,7 @@ class Run:
     collected_s = COLLECTED_S
     stops_s = (0.3, 1, 3, 3 * LEASE_S)
 
-    def __init__(self, seed, collector_type=Collector, on_nodes=False):
+    def __init__(self, seed, collector_type=GarbageCollector, on_nodes=False):
         self.random = random = Random(seed)
         self.store = Nodes(random, BUSY_S) if on_nodes else UnreplicatedStore(random)
         self.store.before_call, self.store.after_delete = self._disturb, self._after_delete

@@ -16,7 +16,7 @@ from mapreduce.data.slices import Slice, Split
 from mapreduce.engine.runs import requests
 from mapreduce.engine.runs.procedures import Request
 from mapreduce.engine.runs.run import End, Run
-from mapreduce.engine.runs.subjob import Layout, Subjob, TaskTables
+from mapreduce.engine.runs.subjob import Subjob, TaskLayout, TaskTables
 from mapreduce.engine.scheduling.events import AttemptId, JobState
 from mapreduce.errors import TermOver
 from tests.simulation.jobs.plan import JobPlan
@@ -138,7 +138,7 @@ class Record:
             raise TermOver(term)
         self.state, self.term = state, term
 
-    def _layout(self, run: Run, subjob: Subjob) -> Layout:
+    def _layout(self, run: Run, subjob: Subjob) -> TaskLayout:
         for need in subjob.needs:
             check(need.name in self.published, f"{subjob} begins without the output of {need}")
         step = self.plan.steps[subjob.step]
@@ -146,7 +146,7 @@ class Record:
         splits = [
             Split((Slice("/in", 0, 1, nodes=nodes, source=source),)) for nodes in step.map_nodes
         ]
-        return Layout(splits, step.reduce_nodes)
+        return TaskLayout(splits, step.reduce_nodes)
 
     def _check_unneeded(self, data: str, readers: list[Subjob]) -> None:
         """Check that none of `readers` can still need the data that is being deleted.

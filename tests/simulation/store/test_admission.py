@@ -10,7 +10,7 @@ import pytest
 
 from dynamo.protocol.admission.controller import Controller
 from dynamo.protocol.messages import Envelope, Item, Progress, Put, PutReply
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.settings import Settings
 from dynamo.simulation.network import Passage
 from dynamo.simulation.plan import Plan
@@ -29,7 +29,7 @@ TARGET_S = 0.1
 class ThroughputLimitedMachine(Machine):
     """A machine whose steps take time in proportion to the bytes written."""
 
-    def work_s(self, envelopes: Sequence[Envelope], step: Step) -> float:
+    def work_s(self, envelopes: Sequence[Envelope], step: StepResult) -> float:
         return sum(len(write.value or b"") for write in step.writes) / BYTES_PER_S
 
 

@@ -9,7 +9,7 @@ import pytest
 from dynamo.protocol.cluster.gossip import Gossiper
 from dynamo.protocol.cluster.view import View
 from dynamo.protocol.messages import Envelope, GetReply, ListKeysReply, PutReply
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.repair.ownership_handoff import OwnershipHandoff
 from dynamo.protocol.replica.bootstrap import Bootstrap
 from dynamo.simulation.plan import Plan
@@ -107,7 +107,7 @@ class TrustsItsOldDisk(Node):
 class AnswersNoClient(Node):
     """Handles all requests, but drops the replies to clients."""
 
-    def step(self, *arguments: Any) -> Step:
+    def step(self, *arguments: Any) -> StepResult:
         step = super().step(*arguments)
         told = (PutReply, GetReply, ListKeysReply)
         return step._replace(

@@ -24,7 +24,7 @@ from dynamo.protocol.messages import (
     StoreCopies,
     StoreCopiesReply,
 )
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.repair.antientropy import AntiEntropy
 from dynamo.protocol.repair.hinted_handoff import HintedHandoff
 from dynamo.protocol.replica.pages import Pages
@@ -55,7 +55,7 @@ from tests.simulation.store.worlds import (
 class AcknowledgesTooEarly(Machine):
     """Sends the messages of a step before its commit."""
 
-    def perform(self, step: Step) -> None:
+    def perform(self, step: StepResult) -> None:
         self.send(step.envelopes)
         super().perform(step._replace(envelopes=[]))
 
@@ -63,7 +63,7 @@ class AcknowledgesTooEarly(Machine):
 class NeverSyncs(Machine):
     """Commits without fsync."""
 
-    def perform(self, step: Step) -> None:
+    def perform(self, step: StepResult) -> None:
         super().perform(step._replace(sync=False))
 
 
@@ -167,7 +167,7 @@ class AcknowledgesWithoutStoring(BrokenReplicaNode):
 class NeverRepairs(Node):
     """Drops the messages of read repair."""
 
-    def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
+    def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> StepResult:
         step = super().step(envelopes, now, wall)
         self._gets = getattr(self, "_gets", set()) | {
             sent.message.id for sent in step.envelopes if isinstance(sent.message, FetchCopies)

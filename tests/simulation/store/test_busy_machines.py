@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from dynamo.protocol.messages import Envelope
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.requests.put import PendingPut
 from dynamo.simulation.network import Note
 from dynamo.simulation.run import Run, simulate
@@ -35,7 +35,7 @@ def test_busy_machine_is_considered_up_and_no_operation_fails(seeds: range) -> N
 class TakesBusyMembersForDown(Node):
     """Considers a member down if a put waits for it too long."""
 
-    def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
+    def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> StepResult:
         for pending in self.coordinator._pending.values():
             if isinstance(pending, PendingPut):
                 late = now - pending._ctx.began_at > pending._ctx.settings.suspect_s

@@ -9,7 +9,7 @@ import pytest
 from dynamo.disk.contract import Write, copy_key
 from dynamo.disk.record import Copy, encode
 from dynamo.protocol.messages import Envelope, Ping, Pong
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.simulation.client import VirtualClient
 from dynamo.simulation.faults import Losses
 from dynamo.simulation.history import Operation
@@ -105,7 +105,7 @@ def test_node_sees_the_wall_clock_of_its_machine() -> None:
     times: list[float] = []
 
     class Listens(Node):
-        def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
+        def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> StepResult:
             if self.name == "n1":
                 times.append(wall)
             return super().step(envelopes, now, wall)

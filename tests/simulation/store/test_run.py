@@ -13,7 +13,7 @@ from functools import cache
 import pytest
 
 from dynamo.protocol.messages import Envelope
-from dynamo.protocol.node import Node, Step, Ticker
+from dynamo.protocol.node import Node, StepResult, Ticker
 from dynamo.simulation.__main__ import main
 from dynamo.simulation.network import NODE_DOWN, Note
 from dynamo.simulation.plan import FAULTS, Plan
@@ -180,7 +180,7 @@ def test_command_prints_which_of_several_seeds_raised_an_exception(
 
 
 class Raises(Node):
-    def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
+    def step(self, envelopes: Iterable[Envelope], now: float, wall: float) -> StepResult:
         raise ZeroDivisionError
 
 

@@ -33,14 +33,14 @@ from mapreduce.errors import BadPair
 
 
 @dataclass
-class Collector:
+class PairCollector:
     """Collects the output of one map attempt and stores it as pieces.
 
     `combine` is the combiner, if any. `memory_bytes` limits the memory for pairs.
 
     >>> stored = []
     >>> writer = PieceWriter(0, 1, lambda *block: stored.append(block))
-    >>> collector = Collector(writer, Partitioning(1))
+    >>> collector = PairCollector(writer, Partitioning(1))
     >>> collector.collect([("to", 1), ("be", 1), ("to", 1)])
     >>> [(piece.partition, piece.records) for piece in collector.finish()]
     [(0, 3)]
@@ -164,7 +164,9 @@ class Collector:
     def _write_combined(self, combine: CombineAll) -> None:
         """Write the combiner's results for all groups."""
         held: Any = self._held  # a `ByteBuffer` or a `ChunkBuffer`
-        results = Collector(self.writer, self.partitioning, None, self.ordering, self.memory_bytes)
+        results = PairCollector(
+            self.writer, self.partitioning, None, self.ordering, self.memory_bytes
+        )
         results.collect(combine.function(held.groups()))
         results.finish()
         self.counters["combine_output_records"] += results.counters["map_output_records"]

@@ -16,7 +16,7 @@ from mapreduce.data.columnar.vectors import Vector, column_of
 from mapreduce.data.formats.arrow import table_frames
 from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, Block, encoded_content
 from mapreduce.engine.shuffle.columns import Results
-from mapreduce.engine.shuffle.contract import Collector
+from mapreduce.engine.shuffle.contract import MapOutputCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import MEMORY_BYTES, Piece
@@ -45,7 +45,7 @@ class TableCollector:
 
     writer: PieceWriter
     partitioning: Partitioning
-    rest: Collector
+    rest: MapOutputCollector
     aggregate: str | None = None
     has_combiner: bool = False
     memory_bytes: int = MEMORY_BYTES

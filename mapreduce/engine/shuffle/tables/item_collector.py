@@ -9,7 +9,7 @@ from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.engine.shuffle.blocks import BLOCK_BYTES, Block, encoded_content
-from mapreduce.engine.shuffle.contract import Collector
+from mapreduce.engine.shuffle.contract import MapOutputCollector
 from mapreduce.engine.shuffle.ordering import Ordering
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
@@ -31,7 +31,7 @@ class ItemCollector:
     partitioning: Partitioning
     """Must be the default hash partitioning, or the range partitioning of a total order."""
     ordering: Ordering
-    rest: Collector
+    rest: MapOutputCollector
 
     def __post_init__(self) -> None:
         self.counters = self.rest.counters

@@ -10,7 +10,7 @@ import msgspec
 from mapreduce.api import MAP_METHODS, check_partition_reducer
 from mapreduce.data import formats
 from mapreduce.engine.plan import options
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import Code, JobSpec, StepSpec
 from mapreduce.errors import JobError, SourceError
 
@@ -127,10 +127,10 @@ def check_classes(source: bytes, spec: JobSpec) -> None:
 
 
 def _check_mappers(spec: JobSpec, table_mappers: set[str]) -> None:
-    Plan(spec).check()
+    ExecutionPlan(spec).check()
     for index, step in enumerate(spec.steps):
         mappers = step.mapper, *spec.code.mappers
-        for entry in Plan(spec).inputs(index, str):
+        for entry in ExecutionPlan(spec).inputs(index, str):
             if entry.mapper >= len(mappers):
                 raise JobError(
                     f"an input of {step.label(index)} has the mapper {entry.mapper}, but the job's "

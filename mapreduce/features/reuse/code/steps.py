@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from mapreduce.api import Mapper, Step, TaskObject
 from mapreduce.data.locations import ITEMS
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import OUR_FILES, JobSpec
 from mapreduce.engine.shuffle.partial_aggregation import aggregate_of
 from mapreduce.engine.usercode.executables.streaming import Executable
@@ -168,7 +168,7 @@ class _Job:
 
     def _maps(self, index: int) -> dict[int, _Stage]:
         step = self._program.steps[index]
-        plan = Plan(self._spec)
+        plan = ExecutionPlan(self._spec)
         inputs = list(zip(plan.inputs(index, str), plan.input_steps(index)))
         maps = {}
         for number in sorted({spec.mapper for spec, _ in inputs}):

@@ -14,7 +14,7 @@ from dynamo import files
 from dynamo.errors import QuorumFailed, ReadOnly, Unreachable
 from dynamo.files import smallfiles
 from dynamo.files.catalog import collector, keys, leases, moves, naming, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.streams import FileWriter
 from dynamo.store import MemoryStore, Sightings
 from mapreduce.cluster import records
@@ -51,7 +51,7 @@ def advance(store, monkeypatch):
     for module in (collector, leases, trash):
         monkeypatch.setattr(module, "time", clock)
     monkeypatch.setattr(leases, "_process", SimpleNamespace(held={}, start_beating=int))
-    collecting = Collector(store, LEASE_S, KEEP_S)
+    collecting = GarbageCollector(store, LEASE_S, KEEP_S)
 
     def advance(seconds, beating=True, **options):
         for _ in range(seconds // 10):

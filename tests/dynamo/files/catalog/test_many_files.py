@@ -15,7 +15,7 @@ from dynamo.cli.store import deletion
 from dynamo.cli.store.file_commands import _Files
 from dynamo.files import smallfiles
 from dynamo.files.catalog import calls, spool, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.manifest import SMALL_BYTES
 from dynamo.net.client import Client
 from mapreduce.cluster.launch.loopback import write_config
@@ -52,7 +52,7 @@ def peaks(store, count):
     found["delete"] = peak_bytes(lambda: deletion.delete_files(None, "/b", **options))
     times = [record.deleted_at for _, record in trash.records_under(store)]
     assert times == times[:1] * len(contents)
-    found["collector"] = peak_bytes(Collector(store, lease_s=3600, keep_deleted_s=0).collect)
+    found["collector"] = peak_bytes(GarbageCollector(store, lease_s=3600, keep_deleted_s=0).collect)
     assert not files.paths_under(store, "/") and not list(trash.records_under(store))
     return found
 

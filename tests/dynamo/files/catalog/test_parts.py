@@ -9,7 +9,7 @@ import pytest
 from dynamo import files
 from dynamo.errors import Unreachable
 from dynamo.files.catalog import moves, parts, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.manifest import Manifest
 from dynamo.store import MemoryStore
 from tests.dynamo.backup.stores import back_up, local, restore
@@ -38,7 +38,7 @@ def upload(store):
 
 
 def collect(store):
-    collector = Collector(store, lease_s=3600, keep_deleted_s=0)
+    collector = GarbageCollector(store, lease_s=3600, keep_deleted_s=0)
     for _ in range(3):
         collector.collect()
 

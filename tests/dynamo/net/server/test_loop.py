@@ -30,7 +30,7 @@ from dynamo.protocol.messages import (
     PutReply,
     StoreCopies,
 )
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.settings import Settings
 from dynamo.values.cluster import initial_state
 from mapreduce.cluster.launch.ports import free_ports
@@ -123,7 +123,7 @@ def test_copies_are_sent_before_the_commit_and_the_reply_after(
     events: list[str] = []
     step, commit, send = bench.loop.node.step, bench.disk.commit, bench.loop._send
 
-    def with_copies(*arguments: Any) -> Step:
+    def with_copies(*arguments: Any) -> StepResult:
         done = step(*arguments)
         copies = [Envelope("n1", "n2", StoreCopies(9, ()))] if done.writes else []
         return done._replace(envelopes=[*done.envelopes, *copies])
@@ -149,7 +149,7 @@ def test_node_answers_other_callers_during_a_long_step(
     step = bench.loop.node.step
     answered: list[bool] = []
 
-    def watched(envelopes: Iterable[Envelope], now: float, wall: float) -> Step:
+    def watched(envelopes: Iterable[Envelope], now: float, wall: float) -> StepResult:
         other = gevent.spawn_later(0.0, bench.exchange, caller="another")
         done = step(envelopes, now, wall)
         answered.append(other.ready())
@@ -303,7 +303,7 @@ def test_large_replies_are_spread_over_several_loop_steps(bench: Bench) -> None:
     weights: list[int] = []
     step = bench.loop.node.step
 
-    def weighed(*arguments: Any) -> Step:
+    def weighed(*arguments: Any) -> StepResult:
         done = step(*arguments)
         weights.append(sum(map(wire.estimated_bytes, done.envelopes)))
         return done

@@ -21,7 +21,7 @@ from dynamo.protocol.messages import (
     repeated,
     with_dots,
 )
-from dynamo.protocol.node import Node, Step
+from dynamo.protocol.node import Node, StepResult
 from dynamo.protocol.requests.conditional_put import HANDOVER_S
 from dynamo.values.contexts import MARKS
 from dynamo.values.versions import EMPTY
@@ -38,7 +38,7 @@ from tests.dynamo.protocol.benches import Benches
 
 RING = ring_of(4)
 KEY = key_owned_by(RING, "n1", "n2", "n3")
-SMALL = Step([Write(b"key", b"")], True, [])
+SMALL = StepResult([Write(b"key", b"")], True, [])
 
 
 def put(id, context=None, condition=Condition.NONE):
@@ -57,7 +57,7 @@ def test_overdue_disk_recovers_only_by_a_fast_fsync_after_the_recovery_period():
         watch.begin(SMALL._replace(sync=sync), began_at)
         watch.end(ended_at)
         assert watch.is_overdue(ended_at)
-    idle, at = Step([], False, []), 6.0 + RECOVERY_S
+    idle, at = StepResult([], False, []), 6.0 + RECOVERY_S
     assert watch.with_probe(idle, at - 0.1) == idle
     assert watch.with_probe(idle, at).writes
     watch.begin(watch.with_probe(idle, at), at)
@@ -67,7 +67,7 @@ def test_overdue_disk_recovers_only_by_a_fast_fsync_after_the_recovery_period():
 
 def test_large_commit_is_allowed_more_time_before_it_is_overdue():
     watch = DiskWatch()
-    watch.begin(Step([Write(b"key", bytes(8 << 20))], True, []), 0.0)
+    watch.begin(StepResult([Write(b"key", bytes(8 << 20))], True, []), 0.0)
     assert (watch.is_overdue(2.0), watch.is_overdue(3.0)) == (False, True)
 
 

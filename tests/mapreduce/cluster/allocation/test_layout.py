@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from mapreduce.cluster.allocation.layout import Layout, Share
+from mapreduce.cluster.allocation.layout import ServerLayout, Share
 
 
 def shares(*cpus, gib=256):
@@ -29,11 +29,11 @@ def nodes_by_member(layout):
     ],
 )
 def test_node_count_scales_with_host_cpus_and_memory_up_to_a_limit(members, nodes):
-    assert nodes_by_member(first := Layout(members)) == nodes
+    assert nodes_by_member(first := ServerLayout(members)) == nodes
     # The other members compute the same layout from the number of nodes.
-    assert Layout(members, len(first.ranks)).ranks == first.ranks
+    assert ServerLayout(members, len(first.ranks)).ranks == first.ranks
 
 
 @pytest.mark.parametrize(("kept", "nodes"), [(1, [1, 0]), (2, [1, 1]), (15, [12, 3])])
 def test_existing_store_keeps_its_node_count(kept, nodes):
-    assert nodes_by_member(Layout(shares(64, 16), kept)) == nodes
+    assert nodes_by_member(ServerLayout(shares(64, 16), kept)) == nodes

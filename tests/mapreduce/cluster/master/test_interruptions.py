@@ -16,7 +16,7 @@ import pytest
 
 from dynamo import files
 from dynamo.files.catalog import keys, sharing, trash
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.catalog.scan import Scan
 from mapreduce.cluster import inline_output, records
 from mapreduce.cluster.consensus.election import Undecided
@@ -484,7 +484,7 @@ def test_takeover_after_success_keeps_the_end_time_and_writes_no_keys(masters, l
 
 def uploads_after_collection(trial: Trial) -> set[str]:
     """Return the run's uploads that are left after two rounds of the collector."""
-    collector = Collector(trial.store, lease_s=FOREVER_S, keep_deleted_s=FOREVER_S)
+    collector = GarbageCollector(trial.store, lease_s=FOREVER_S, keep_deleted_s=FOREVER_S)
     for _ in range(2):
         collector.collect(is_short_of_space=True)
     return {u for u in Scan(trial.store).run().chunks if keys.owner_of(u) == trial.run_id}

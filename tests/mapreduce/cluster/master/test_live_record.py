@@ -12,7 +12,7 @@ from mapreduce.cluster.master.calls.client_service import ClientService
 from mapreduce.data.inputs import Split
 from mapreduce.engine.runs.lifecycle import Begin
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout
+from mapreduce.engine.runs.subjob import TaskLayout
 from mapreduce.engine.runs.tracker import RunEvent, Tracker
 from mapreduce.engine.scheduling.events import (
     AttemptId,
@@ -43,7 +43,7 @@ def service(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.setattr(live_record, "summed", slowly)
     scheduler = Scheduler()
     run, tracker = Run("wc-1", job_spec("wc"), scheduler, "store", "/_runs"), Tracker(scheduler)
-    run.last.layout = Layout([Split(())] * 3)
+    run.last.layout = TaskLayout([Split(())] * 3)
     tracker.handle(RunEvent(run, Begin()), now=clock.now)
     scheduler.handle(WorkerReported("w1", "n1", 3), now=clock.now)
     dispatcher = SimpleNamespace(

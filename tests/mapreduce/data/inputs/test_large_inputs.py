@@ -12,7 +12,7 @@ from mapreduce.data.inputs import InputSpec, splits
 from mapreduce.data.inputs.sources import Extent, InputFile
 from mapreduce.engine.runs import effects
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout
+from mapreduce.engine.runs.subjob import TaskLayout
 from mapreduce.runners.local.one_worker import scheduler
 from tests.mapreduce.specs import job_spec
 
@@ -28,7 +28,7 @@ def sparse(folder: Path, *sizes: int) -> str:
     return str(folder)
 
 
-def planned(path: str, **options: object) -> Layout:
+def planned(path: str, **options: object) -> TaskLayout:
     spec = job_spec(inputs=(path,), reducer="Sum", reducers="auto", **options)
     run = Run("wc", spec, scheduler(), "local", "work")
     return effects.plan_splits(MemoryStore(), run, run.last)

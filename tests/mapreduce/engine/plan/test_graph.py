@@ -15,7 +15,7 @@ from click.testing import CliRunner
 from dynamo.cli.mapreduce import main
 from mapreduce import JOB_INPUTS, Executable, Input, Job, Mapper, Step
 from mapreduce.data.inputs import InputSpec
-from mapreduce.engine.plan.plan import Plan
+from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import Code, JobSpec, Read, StepSpec
 from mapreduce.errors import JobError
 from mapreduce.features import checks
@@ -85,7 +85,7 @@ def test_job_at_the_step_limit_can_be_planned_and_its_steps_hashed_and_printed()
     while len(steps) < checks.STEPS_LIMIT:
         steps.append(Step(inputs=steps[-2:]))
     spec, _ = Job("long", steps=steps).pickled("/in", output="/out", as_objects=True)
-    assert Plan(spec).needs(999) == (997, 998)
+    assert ExecutionPlan(spec).needs(999) == (997, 998)
     assert steps[-1] in {steps[-1]}
     assert len(repr(steps[-1])) < 300
 

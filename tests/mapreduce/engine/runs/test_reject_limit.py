@@ -6,7 +6,7 @@ from mapreduce.data.inputs import Split
 from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.runs import lifecycle, requests, tracker
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout, SubjobResult
+from mapreduce.engine.runs.subjob import SubjobResult, TaskLayout
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId, JobState, Locality, TaskId
 from mapreduce.engine.scheduling.scheduler import Scheduler
@@ -27,7 +27,7 @@ def test_records_rejected_before_a_leader_change_are_counted_once(journaled, lim
     journal = [events.AttemptWon(attempt, "w1", Locality.ANY, ONE_REJECT) for attempt in attempts]
     stored = requests.StoredRun(
         results={finished: SubjobResult(counters=ONE_REJECT.counters)},
-        begun={begun: requests.StoredSubjob(Layout([Split(())] * 2), journal)},
+        begun={begun: requests.StoredSubjob(TaskLayout([Split(())] * 2), journal)},
         decisions={},
     )
 

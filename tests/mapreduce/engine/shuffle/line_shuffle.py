@@ -10,7 +10,7 @@ from typing import Any
 from mapreduce.engine import shuffle
 from mapreduce.engine.shuffle.lines.collector import LineCollector
 from mapreduce.engine.shuffle.lines.text import LinePairs, whole_lines
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Group, Piece
@@ -78,8 +78,8 @@ class Blocks:
             self.stored[map_index, partition, run, block] = data
 
         into = PieceWriter(map_index, 1, put), Partitioning(partitions, partition)
-        if how is Collector:
-            collector = Collector(*into, **options)
+        if how is PairCollector:
+            collector = PairCollector(*into, **options)
             collector.collect(pairs)
             return collector.finish()
         scratch = Path(tempfile.gettempdir())

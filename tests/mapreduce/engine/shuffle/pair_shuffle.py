@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from mapreduce.api import Pair
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
@@ -29,7 +29,7 @@ class Blocks:
             self.stored[map_index, 1, partition, run, block] = data
 
         into = PieceWriter(map_index, 1, put), Partitioning(partitions, partition)
-        collector = Collector(*into, **options)
+        collector = PairCollector(*into, **options)
         collector.collect(pairs)
         return collector.finish()
 

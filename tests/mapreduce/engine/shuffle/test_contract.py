@@ -14,7 +14,7 @@ from mapreduce.engine.shuffle import blocks
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.lines.collector import LineCollector
 from mapreduce.engine.shuffle.lines.text import LinePairs
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import LineForm
@@ -55,7 +55,7 @@ class Shuffle:
 
     def _collector(self, kind, into, pairs, memory_bytes, stack):
         batches = [pairs[at : at + 100] for at in range(0, len(pairs), 100)]
-        plain = Collector(*into, memory_bytes=memory_bytes)
+        plain = PairCollector(*into, memory_bytes=memory_bytes)
         if kind == "tables":
             tables = (pyarrow.table(list(zip(*batch)), ["key", "value"]) for batch in batches)
             output = Results(map(TablePairs, tables))

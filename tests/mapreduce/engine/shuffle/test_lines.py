@@ -23,7 +23,7 @@ from mapreduce.engine.shuffle.lines import collector as linecollector
 from mapreduce.engine.shuffle.lines import sort
 from mapreduce.engine.shuffle.lines.collector import LineCollector, can_be_sorted
 from mapreduce.engine.shuffle.lines.text import LineGroups, LinePairs, Lines, whole_lines
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import LineForm
@@ -76,7 +76,7 @@ some_lines = st.lists(st.lists(some_fields, min_size=1, max_size=3).map(b"\t".jo
 some_texts = st.lists(
     some_lines.map(lambda lines: b"".join(line + b"\n" for line in lines)), max_size=4
 )
-ways = st.lists(st.sampled_from([Collector, LineCollector]), min_size=4, max_size=4)
+ways = st.lists(st.sampled_from([PairCollector, LineCollector]), min_size=4, max_size=4)
 
 
 @given(some_texts, st.integers(1, 3), ways, st.sampled_from([80, 1 << 20]))

@@ -31,13 +31,14 @@ from mapreduce.engine.shuffle.ordering import Ordering
 from mapreduce.engine.shuffle import Fold, grouped
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 
 pairs, combine, ordering = eval(sys.argv[1])
 folder, budget = Path(sys.argv[2]), int(sys.argv[3])
 put = lambda *name_and_data: (folder / repr(name_and_data[:3])).write_bytes(name_and_data[3])
 fetch = lambda wanted: [(folder / repr((p.partition, p.run, b))).read_bytes() for p, b in wanted]
-collector = Collector(PieceWriter(0, 1, put), Partitioning(1), combine=combine, memory_bytes=budget)
+writer = PieceWriter(0, 1, put)
+collector = PairCollector(writer, Partitioning(1), combine=combine, memory_bytes=budget)
 collector.collect(pairs)
 pieces = collector.finish()
 counters = Counter()

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from mapreduce.api import Pair
 from mapreduce.engine.shuffle import grouped, spill_files
 from mapreduce.engine.shuffle.ordering import Ordering
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
@@ -42,7 +42,7 @@ def shuffled(
             stored[index, partition, run, block] = data
 
         into = PieceWriter(index, 1, put), Partitioning(2, group_key=ordering.group_key)
-        collector = Collector(*into, ordering=ordering, memory_bytes=map_memory)
+        collector = PairCollector(*into, ordering=ordering, memory_bytes=map_memory)
         collector.collect(pairs)
         pieces += collector.finish()
     random.Random(1).shuffle(pieces)

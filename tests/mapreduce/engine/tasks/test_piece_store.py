@@ -14,7 +14,7 @@ from mapreduce.cluster.launch.loopback import write_config
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.shuffle import grouped
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
@@ -44,7 +44,7 @@ def mapped(
     store: Store, index: int, pairs: Any, partitions: int, attached_bytes: int = 0
 ) -> tuple[Piece, ...]:
     sink = PieceSink(store, AttemptId(TaskId("job", "map", index), 1))
-    collector = Collector(PieceWriter(index, 1, sink.put), Partitioning(partitions))
+    collector = PairCollector(PieceWriter(index, 1, sink.put), Partitioning(partitions))
     collector.collect(pairs)
     return sink.finish(collector.finish(), attached_bytes)
 

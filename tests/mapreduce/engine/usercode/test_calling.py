@@ -10,7 +10,7 @@ import pytest
 from mapreduce.api import Context, Mapper, Pair, Reducer
 from mapreduce.data.formats import Batch
 from mapreduce.engine.shuffle.combining import Fold
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import HashPartitioner, Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.usercode import calling, error_context
@@ -30,7 +30,7 @@ def batches(lines: Iterable[str] = LINES) -> Iterator[Batch]:
 def run(make: Callable[[], Any], **options: Any) -> list[Pair]:
     """Run a mapper to completion, then collect its pairs as a task does and return them."""
     context = Context("job", "map-00000.1", input="/in/a.txt")
-    collector = Collector(NULL_WRITER, Partitioning(1), **options)
+    collector = PairCollector(NULL_WRITER, Partitioning(1), **options)
     with error_context.with_error_context(context):
         pairs = list(calling.map_pairs(calling.instantiate(make, context), batches()))
         collector.collect(pairs)
@@ -41,7 +41,7 @@ def run(make: Callable[[], Any], **options: Any) -> list[Pair]:
 def collected(make: Callable[[], Any], partition: Any = None, **options: Any) -> None:
     """Run a mapper, collecting each pair while the mapper is still running."""
     context = Context("job", "map-00000.1", input="/in/a.txt")
-    collector = Collector(NULL_WRITER, Partitioning(4, partition), **options)
+    collector = PairCollector(NULL_WRITER, Partitioning(4, partition), **options)
     with error_context.with_error_context(context):
         collector.collect(calling.map_pairs(calling.instantiate(make, context), batches()))
         collector.finish()

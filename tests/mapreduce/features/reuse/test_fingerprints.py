@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from mapreduce.data.inputs import InputSpec, Slice, Split
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout, Subjob, SubjobResult
+from mapreduce.engine.runs.subjob import Subjob, SubjobResult, TaskLayout
 from mapreduce.engine.scheduling.scheduler import Scheduler
 from mapreduce.features.outcomes import CodePrint, StepPrints
 from mapreduce.features.reuse import fingerprints
@@ -35,7 +35,7 @@ def fingerprint(
     for one in run.subjobs.values():
         code = StepPrints({0: CodePrint(never="" if one.step else never)})
         recipes[one] = fingerprints.recipe(run, one, code, {}, recipes)
-    layout = Layout([*[SPLIT] * before, split], ((),) * partitions, partitions)
+    layout = TaskLayout([*[SPLIT] * before, split], ((),) * partitions, partitions)
     own = run.subjobs[subjob]
     prints = fingerprints.TaskPrints(run, own, layout, recipes[own], {}, b"")
     return prints.maps(recipes[own].code)[-1]

@@ -13,7 +13,7 @@ from mapreduce import Job, Mapper, Reducer
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.shuffle import grouped
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
 from mapreduce.engine.shuffle.pieces import Piece
@@ -28,7 +28,7 @@ def run_map(folder: Path, index: int) -> list[Piece]:
     """Write one pair per reducer through a new `PackStore`, and return the map's pieces."""
     sink = PieceSink(PackStore(folder), AttemptId(TaskId("job", "map", index), 1))
     partitioning = Partitioning(REDUCERS, lambda key, count: key % count)
-    collector = Collector(PieceWriter(index, 1, sink.put), partitioning)
+    collector = PairCollector(PieceWriter(index, 1, sink.put), partitioning)
     collector.collect((key, index) for key in range(REDUCERS))
     pieces = collector.finish()
     sink.flush()

@@ -15,7 +15,7 @@ from mapreduce.engine.runs import effects, requests
 from mapreduce.engine.runs.procedures import Request
 from mapreduce.engine.runs.requests import SaveWhole
 from mapreduce.engine.runs.run import Run
-from mapreduce.engine.runs.subjob import Layout, Subjob, TaskTables
+from mapreduce.engine.runs.subjob import Subjob, TaskLayout, TaskTables
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import TermOver
 from mapreduce.features.reuse.cluster.entries import Limits
@@ -82,7 +82,7 @@ class StoredRecord(Record):
             raise Violation(f"the output of {self.plan.name} is damaged: {error}") from error
         check(output == expected, f"the output of {self.plan.name} differs from a fresh run")
 
-    def _layout(self, run: Run, subjob: Subjob) -> Layout:
+    def _layout(self, run: Run, subjob: Subjob) -> TaskLayout:
         return effects.plan_splits(self._world.keys, run, subjob)
 
     def _publish(self, request: requests.Publish, run: Run) -> None:

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Callable
 
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.catalog.scan import Scan
 from dynamo.files.smallfiles import write_many
 from mapreduce.engine.plan import store_keys
@@ -35,7 +35,7 @@ class ReuseWorld(World):
 
     def __init__(self, plan: ReusePlan, log: Callable[[str], None] | None = None) -> None:
         super().__init__(plan, log=log)
-        self._collector = Collector(self.keys, lease_s=3600, keep_deleted_s=0)
+        self._collector = GarbageCollector(self.keys, lease_s=3600, keep_deleted_s=0)
         self._repeats: list[str] = []
         """The runs that started after an identical job had succeeded."""
         write_many(self.keys, {f"/in/{n}": work.encoded(work.numbers_of(n)) for n in range(FILES)})

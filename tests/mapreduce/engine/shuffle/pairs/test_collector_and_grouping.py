@@ -20,7 +20,7 @@ from mapreduce.engine.shuffle import blocks as blocks_module
 from mapreduce.engine.shuffle import piece_reader
 from mapreduce.engine.shuffle.combining import Fold
 from mapreduce.engine.shuffle.ordering import PLAIN
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
@@ -195,7 +195,7 @@ def test_mutating_an_emitted_list_does_not_change_earlier_pairs() -> None:
 
 
 def test_counters_count_each_pair_once() -> None:
-    collector = Collector(NULL_WRITER, Partitioning(1), combine=total, memory_bytes=5_000)
+    collector = PairCollector(NULL_WRITER, Partitioning(1), combine=total, memory_bytes=5_000)
     collector.collect([(number % 3, 1) for number in range(5000)])
     collector.finish()
     counters = collector.counters
@@ -208,7 +208,7 @@ def test_counters_count_each_pair_once() -> None:
 def test_counters_of_a_folding_combiner_are_exact(
     fold: Callable[[int, int], int], pairs: int
 ) -> None:
-    collector = Collector(NULL_WRITER, Partitioning(1), combine=Fold(fold))
+    collector = PairCollector(NULL_WRITER, Partitioning(1), combine=Fold(fold))
     collector.collect([(number % 3, number) for number in range(pairs)])
     collector.collect([("more", number) for number in range(7)])
     collector.finish()

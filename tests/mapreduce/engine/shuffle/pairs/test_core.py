@@ -32,7 +32,7 @@ from mapreduce.engine.shuffle.borders import RangePartitioner
 from mapreduce.engine.shuffle.combining import CombineAll, Fold
 from mapreduce.engine.shuffle.ordering import PLAIN, Ordering
 from mapreduce.engine.shuffle.pairs import core
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partial_aggregation import partial_aggregation
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
@@ -124,7 +124,7 @@ def shuffled(
 
         into = PieceWriter(index, 1, put), Partitioning(2, partition, ordering.group_key)
         with using_shuffle(next(paths)):
-            collector = Collector(*into, combine, ordering, memory[0])
+            collector = PairCollector(*into, combine, ordering, memory[0])
             collector.collect(pairs)
             pieces += collector.finish()
         counters += collector.counters
@@ -243,7 +243,7 @@ def test_compiled_core_and_python_combine_and_spill_at_the_same_pair(
 def new_collector(path, combine, ordering=PLAIN, memory_bytes=LARGE):
     writer = PieceWriter(0, 1, lambda *block: None)
     with using_shuffle(path):
-        return Collector(writer, Partitioning(1), combine, ordering, memory_bytes)
+        return PairCollector(writer, Partitioning(1), combine, ordering, memory_bytes)
 
 
 def sizes_after_each(pairs, *options):
@@ -405,7 +405,9 @@ def test_sort_key_is_called_once_per_key_in_each_task():
 def test_compiled_core_stores_common_types_in_packed_blocks():
     stored = []
     with using_shuffle("bytes"):
-        collector = Collector(PieceWriter(0, 1, lambda *b: stored.append(b[3])), Partitioning(1))
+        collector = PairCollector(
+            PieceWriter(0, 1, lambda *b: stored.append(b[3])), Partitioning(1)
+        )
         collector.collect([("a", {"x": [1]}), (("b", 2.5, None, b""), date.min), (2**100, 1)])
         collector.finish()
     assert [type(unpacked(data)) for data in stored] == [Packed]

@@ -23,7 +23,7 @@ from mapreduce.engine.shuffle import grouped, spill_files
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.combining import Fold
 from mapreduce.engine.shuffle.contract import GroupingOptions
-from mapreduce.engine.shuffle.pairs.collector import Collector
+from mapreduce.engine.shuffle.pairs.collector import PairCollector
 from mapreduce.engine.shuffle.partial_aggregation import aggregate_of
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.piece_writer import PieceWriter
@@ -94,7 +94,7 @@ class Shuffled:
         has_combiner = combiner is not None
         writer = PieceWriter(number, 1, put)
         combine = Fold(combiner) if has_combiner else None
-        collector = Collector(writer, Partitioning(2), combine=combine)
+        collector = PairCollector(writer, Partitioning(2), combine=combine)
         aggregate = aggregate_of(reducer, combiner)
         if memory_bytes is not None and (aggregate or not has_combiner):
             options = aggregate, has_combiner, memory_bytes

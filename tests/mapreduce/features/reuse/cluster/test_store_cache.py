@@ -12,7 +12,7 @@ import pytest
 from dynamo import files
 from dynamo.cli.ui import job_page
 from dynamo.cli.views import job_view
-from dynamo.files.catalog.collector import Collector
+from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.store import MemoryStore
 from mapreduce.cluster import records
 from mapreduce.cluster.master import live_record
@@ -92,7 +92,7 @@ def saved(store: MemoryStore, name: str, day: float = 0, ttl_s: float | None = N
 def evict(store: MemoryStore, day: float, limits: Limits = LIMITS) -> list[str]:
     """Run eviction and garbage collection, and return the jobs that still have cache entries."""
     eviction.evict(store, limits, day * DAY_S)
-    collector = Collector(store, lease_s=3600, keep_deleted_s=0)
+    collector = GarbageCollector(store, lease_s=3600, keep_deleted_s=0)
     collector.collect()
     collector.collect()
     return sorted(one.job for one in eviction.usage(store))
