@@ -10,5 +10,4 @@ own_objects   finds references to the user's code in a result
 sources       checks whether the files behind a result have changed
 path_calls    intercepts the paths that code tests or builds
 reloads       tells the user about slow loads that each run repeats
-slow_imports  measures the time of library imports
 """

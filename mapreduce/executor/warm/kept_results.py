@@ -108,8 +108,6 @@ class KeptResults:
         self.reloads = Reloads()
         self.is_outdated = False
         """Whether a kept result has turned out to be outdated, so the run needs a new process."""
-        self.were_asked_for = False
-        """Whether a `per_process` function with an explicit `keep` argument has been called."""
         self._is_large = is_large
         self._kept: dict[object, _Kept] = {}
         self._lock = threading.Lock()
@@ -138,7 +136,6 @@ class KeptResults:
         `keep` is the argument of `per_process`. Raises `LoadedOnce` if a kept result is outdated.
         """
         self._has_loop |= getattr(function, "__module__", "") == awaiting.__name__
-        self.were_asked_for |= keep is not None
         call = _Call(function, arguments, make, keep)
         if self._has_loop or inspect.iscoroutinefunction(function):
             return self._pass(self._new(call), _HAS_LOOP if keep else "")

@@ -12,18 +12,15 @@ import os
 import sys
 import tempfile
 import warnings
-from collections.abc import Callable
 from pathlib import Path
 
 from msgspec.structs import replace
 
-from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.processes.inherited_state import settings
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.executor.loaded_code import CodeLoader
 from mapreduce.executor.messages import Rested
 from mapreduce.executor.warm.kept_results import KeptResults
-from mapreduce.executor.warm.slow_imports import SlowImports
 from mapreduce.features.outcomes import Outcome
 
 LARGE_BYTES = 512 << 20
@@ -39,26 +36,17 @@ class Resting:
 
     def __init__(self) -> None:
         self.results = KeptResults(lambda: _memory_bytes() > LARGE_BYTES)
-        self._imports = SlowImports()
         self._settings = settings()
         self._modules = sys.modules.copy().keys()
         self._collected_bytes = 0
 
-    def watch(self, attempt: Callable[[], Outcome], spec: JobSpec) -> Outcome:
-        """Run an attempt, and add advice about slow loads to its outcome.
+    def amended(self, outcome: Outcome) -> Outcome:
+        """Return an attempt's outcome with any advice about slow loads.
 
         If a kept result was outdated, the outcome instead hands the task back for a new process.
         """
-        with self._imports.measuring():
-            outcome = attempt()
         if self.results.is_outdated:
             outcome = Outcome(attempt=outcome.attempt, spent=True, is_returned=True)
-        imports = self._imports.cpu_s
-        self._imports.cpu_s = {}
-        # A user who already passes `keep` is advised by the note about that result instead.
-        if not self.results.were_asked_for:
-            for library, cpu_s in imports.items():
-                self.results.reloads.imported(library, cpu_s, not spec.modules)
         advice = self.results.reloads.take_notes()
         return replace(outcome, advice=advice) if advice else outcome
 

@@ -1,4 +1,4 @@
-"""Tests of the notes that explain why each action repeats a slow function call or import."""
+"""Tests of the notes that explain why each action repeats a slow function call."""
 
 import sys
 from collections import Counter
@@ -6,7 +6,6 @@ from collections import Counter
 import pytest
 
 from mapreduce.executor.warm.reloads import SLOW_S
-from mapreduce.executor.warm.slow_imports import SAMPLE_S
 from mapreduce.runners import result
 from tests.mapreduce.executor.warm.notebook import Notebook
 
@@ -66,18 +65,3 @@ def test_new_reload_reason_is_printed_after_the_user_adds_keep(notes):
 @pytest.mark.parametrize(("keep", "value"), [(False, "0"), (True, "0"), (True, "words.learn(1)")])
 def test_no_reload_note_is_printed_when_the_keep_option_is_honoured(notes, keep, value):
     assert notes(keep, value) == ["", "", ""]
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("task", ["0", "per_process(list, keep=True)()"])
-def test_slow_import_is_reported_once_unless_its_process_is_kept(notebook, capsys, task):
-    notebook.patch.setattr(result, "_reloads", Counter())
-    end = f"end = time.process_time() + {SLOW_S + 4 * SAMPLE_S}"
-    notebook.install("inner", f"import time\n{end}\nwhile time.process_time() < end: pass")
-    notebook.install("heavy", "import inner")
-    notebook.cell(f"import mapreduce\ndef work(_):\n import heavy\n {task}")
-    said = []
-    for _ in range(3):
-        notebook.cell("mapreduce.Dataset.range(1).map(work).count()")
-        said.append(capsys.readouterr().err.partition(" took")[0])
-    assert said == ["", "reload: importing heavy" if task == "0" else "", ""]
