@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from dynamo import keyfiles
@@ -41,11 +42,12 @@ def load_for_client(
 
 def check_environment_path() -> None:
     """Raise `ConfigError` if DYNAMO_CONFIG names a file that does not exist."""
-    if (path := os.environ.get(ENVIRONMENT)) and not lookup.is_visible(path):
-        raise ConfigError(
-            f"{path}: no such file; this path comes from the environment variable {ENVIRONMENT}: "
-            "correct or unset the variable"
-        ) from None
+    with suppress(OSError):  # the file may exist, and `load` reports why it can't be read
+        if (path := os.environ.get(ENVIRONMENT)) and not lookup.lexists(path):
+            raise ConfigError(
+                f"{path}: no such file; this path comes from the environment variable "
+                f"{ENVIRONMENT}: correct or unset the variable"
+            ) from None
 
 
 def _places(servers: Iterable[NodeConfig | MasterConfig]) -> tuple[Place, ...]:

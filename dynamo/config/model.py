@@ -1,6 +1,7 @@
 """The checked contents of a cluster.ini, as frozen dataclasses."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
@@ -220,10 +221,13 @@ class ClusterConfig:
 
         A cluster.ini without `keys` may just list the addresses of a secured cluster, so
         DYNAMO_KEY still applies. It is ignored if a node's data folder exists here, because
-        the nodes then run from this very file, without keys.
+        the nodes then run from this very file, without keys. Other users of the machine need
+        no access to those folders.
         """
-        if self.keys is None and any(lookup.exists(node.data) for node in self.nodes):
-            return ""
+        for node in self.nodes if self.keys is None else ():
+            with suppress(PermissionError):
+                if lookup.exists(node.data):
+                    return ""
         return keyfiles.of_cluster(self.keys)
 
     @property

@@ -1,5 +1,7 @@
 """A client without a cluster.ini takes the cluster's addresses from its key file."""
 
+import errno
+import os
 from pathlib import Path
 
 import pytest
@@ -7,7 +9,7 @@ from msgspec.structs import replace
 
 from dynamo import keyfiles
 from dynamo.config import load
-from dynamo.config.from_key import addresses_of, load_for_client
+from dynamo.config.from_key import addresses_of, check_environment_path, load_for_client
 from dynamo.errors import ConfigError
 from dynamo.net.transport.sockets import new_key
 
@@ -51,3 +53,33 @@ def test_error_for_an_invalid_address_names_the_key_file() -> None:
     Path("ann.key").write_text(Path("ann.key").read_text().replace(":7401", ""))
     with pytest.raises(ConfigError, match=r"ann\.key: the address of n1: "):
         load_for_client("cluster.ini", "ann.key")
+
+
+@pytest.fixture
+def private_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Refuse lookups below `private/`. A real permission would not stop root."""
+    real_stat = os.stat
+
+    def stat(path, **options):
+        if "private/" in os.path.relpath(str(path)):
+            raise PermissionError(errno.EACCES, "Permission denied", str(path))
+        return real_stat(path, **options)
+
+    monkeypatch.setattr(os, "stat", stat)
+
+
+@pytest.mark.usefixtures("private_folder")
+@pytest.mark.parametrize("key", ["", "ann.key"])
+def test_client_needs_no_access_to_data_folders(key: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DYNAMO_KEY", key)
+    Path("cluster.ini").write_text(INI.replace("keys = keys", "data = private"))
+    assert load("cluster.ini").client_key == key
+
+
+@pytest.mark.usefixtures("private_folder")
+def test_inaccessible_config_is_not_reported_as_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DYNAMO_CONFIG", "private/cluster.ini")
+    check_environment_path()
+    monkeypatch.setenv("DYNAMO_CONFIG", "absent/cluster.ini")
+    with pytest.raises(ConfigError, match="no such file; this path comes from the environment"):
+        check_environment_path()
