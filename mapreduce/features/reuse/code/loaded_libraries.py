@@ -15,6 +15,7 @@ import sys
 import time
 import weakref
 from collections.abc import Iterable
+from importlib.machinery import PathFinder
 from pathlib import Path
 from types import ModuleType
 from typing import NamedTuple
@@ -128,14 +129,19 @@ def _as_loaded(name: str, module: ModuleType) -> _Library | None:
 
     The version is "" if the library may have been replaced since the module was imported.
     """
-    location = location_of(module)
+    # A subclass may be a lazy module, which any attribute access would import, even `vars`.
+    space = object.__getattribute__(module, "__dict__")
+    if type(module) is ModuleType:
+        location = location_of(module)
+    else:
+        location = space.get("__file__") or getattr(PathFinder.find_spec(name), "origin", None)
     place = _place_of(location) if location else None
     if not place:
         return None
-    library = _read(place[1], place[2], is_namespace=not vars(module).get("__file__"))
+    library = _read(place[1], place[2], is_namespace=not space.get("__file__"))
     imported_ns = max(_imported_ns.get(name, 0), _searched_ns)
     is_older = not any(files.has_changed_since(path, imported_ns) for path in library.stamps)
-    is_confirmed = str(vars(module).get("__version__")) == library.version
+    is_confirmed = str(space.get("__version__")) == library.version
     return library if is_older or is_confirmed else library._replace(version="")
 
 

@@ -78,7 +78,7 @@ class Recorder:
         self._files = opened.existing() | self._files
         self._written |= opened.written
         self._error = self._error or opened.error
-        self._definitions |= _own(name for name, by_user in unpickled.items() if by_user)
+        self._definitions |= _own(name for name, by_user in unpickled.copy().items() if by_user)
         return loaded
 
     @contextlib.contextmanager
@@ -101,7 +101,7 @@ class Recorder:
             try:
                 yield functools.partial(self._reads, task_spec, opened, unpickled)
             finally:  # Even a failed attempt may leave data in memory.
-                self._share_with_later_tasks(subjob, opened, unpickled)
+                self._share_with_later_tasks(subjob, opened, unpickled.copy())
 
     def _share_with_later_tasks(
         self, subjob: SubjobSpec, opened: "_Opened", unpickled: Mapping[tuple[str, str], bool]
@@ -123,14 +123,14 @@ class Recorder:
         self,
         task_spec: TaskSpec,
         opened: "_Opened",
-        unpickled: Iterable[tuple[str, str]],
+        unpickled: dict[tuple[str, str], bool],
         context: Context,
     ) -> Reads:
         noticed = self._noticed(task_spec, context)
         error = self._error
         if error is None:
             try:
-                return self._known_reads(opened, unpickled, noticed)
+                return self._known_reads(opened, unpickled.copy(), noticed)
             except OSError as raised:
                 error = raised
         return Reads(never=masked_ours(f"what a task has read is unknown: {error}", self._spec.env))
@@ -195,20 +195,21 @@ class Recorder:
         exact, patterns = self._inputs
         if not exact.isdisjoint(candidates):
             return True
-        return any(fnmatch.filter(candidates, pattern) for pattern in patterns)
+        return any(_matches(candidate, pattern) for pattern in patterns for candidate in candidates)
 
     @functools.cached_property
     def _inputs(self) -> tuple[set[str], list[str]]:
         """The absolute paths of the job's inputs, and those of them that are glob patterns."""
         input_paths = (Path(i.folder, i.path.removeprefix("file://")) for i in self._spec.inputs)
         paths = {files.absolute(str(path)) for path in input_paths}
-        return paths, [path.replace("**/", "*") for path in paths if re.search(r"[*?[]", path)]
+        return paths, [path for path in paths if re.search(r"[*?[]", path)]
 
 
 class _Opened:
     """The files that user code reads and writes while the job loads, or during one attempt.
 
-    `is_input` tells whether an absolute path is input, which the fingerprints cover.
+    `is_input` tells whether an absolute path is input, which the fingerprints cover. Other
+    threads may record a file at any time, so iterate only over copies of the dicts.
     """
 
     def __init__(
@@ -288,13 +289,19 @@ class _Opened:
         """Return the files that were read, without temporary files that were deleted since."""
         return {
             path: read
-            for path, read in self.read.items()
+            for path, read in self.read.copy().items()
             if read.stamp == files.MISSING or self.stamp(path) != files.MISSING
         }
 
     def make_absolute(self) -> None:
-        self.read = {str(Path(self.folder, path)): read for path, read in self.read.items()}
-        self.written = {str(Path(self.folder, path)): None for path in self.written}
+        self.read = {str(Path(self.folder, path)): read for path, read in self.read.copy().items()}
+        self.written = {str(Path(self.folder, path)): None for path in self.written.copy()}
+
+
+def _matches(path: str, pattern: str) -> bool:
+    """Return whether a path matches a glob pattern, in which only `**` spans several folders."""
+    has_right_depth = "**" in pattern or path.count("/") == pattern.count("/")
+    return has_right_depth and fnmatch.fnmatch(path, pattern.replace("**/", "*"))
 
 
 def _by_file(definition: str, read: Container[str]) -> str:

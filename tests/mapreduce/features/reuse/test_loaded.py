@@ -1,16 +1,20 @@
 """Reuse compares what tasks have loaded: files, libraries and unpickled classes, and no more."""
 
-import importlib
+import importlib.util
+import mimetypes
 import shutil
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
 
 from mapreduce import Dataset
 from mapreduce.features.reuse import fingerprints
+from mapreduce.features.reuse.code import files
 from tests.mapreduce.features.reuse.code.taking import write
+from tests.mapreduce.features.reuse.here import LocalPlace
 from tests.mapreduce.features.reuse.inline_jobs import DESPITE, UNNAMED_LIBRARY, run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("job_folder")]
@@ -53,6 +57,38 @@ def test_input_that_per_process_reads_while_loading_counts_for_every_task():
     run(code)
     Path("in/a").write_text("new")
     assert run(code)[0] == "new"
+
+
+def test_file_that_is_deeper_than_an_input_glob_counts_if_read_while_loading(monkeypatch):
+    monkeypatch.setattr(mimetypes, "shop_word", "", raising=False)
+    code = """
+        import mapreduce, mimetypes, pathlib
+        mimetypes.shop_word = pathlib.Path("WORDS/A.TXT".lower()).read_text()
+        class MyMapper(mapreduce.Mapper):
+            def map(self, key, line): yield mimetypes.shop_word, 1
+    """
+    flags = "--reuse", "--reducers", "0"
+    write(Path(), {"job.py": code, "a.txt": "a"})
+    for word in "old", "new":
+        write(Path(), {"words/a.txt": word})
+        ran = LocalPlace("--runner", "inline").run(Path("job.py").resolve(), Path("*.txt"), flags)
+        assert ran.files["part-00000"].decode() == f"{word}\t1\n"
+
+
+def test_thread_that_opens_a_file_just_as_a_task_ends_does_not_fail_the_task(monkeypatch):
+    stamp = files.stamp
+    other = threading.Thread(target=Path("in/a").read_text)
+
+    def stamp_while_a_thread_reads(path):
+        if path.endswith("/word") and other.ident is None:  # The task's files are being checked.
+            other.start()
+            other.join()
+        return stamp(path)
+
+    monkeypatch.setattr(files, "stamp", stamp_while_a_thread_reads)
+    words = Dataset.range(1).map(lambda _: Path("word").read_text())
+    assert words.collect(runner="inline") == ["old"]
+    assert other.ident is not None
 
 
 # Libraries ---------------------------------------------------------------------------------------
@@ -99,6 +135,15 @@ def test_library_that_is_loaded_but_no_longer_importable_does_not_prevent_reuse(
     code = "def mapped(): return 'same'"
     run(code)
     assert run(code)[1] == [0, 0]
+
+
+def test_lazy_module_is_not_imported_for_its_version(install):
+    install(1)
+    Path("site-packages/glossary/__init__.py").write_text("raise ImportError('no GPU')")
+    spec = importlib.util.find_spec("glossary")
+    sys.modules["glossary"] = importlib.util.module_from_spec(spec)
+    importlib.util.LazyLoader(spec.loader).exec_module(sys.modules["glossary"])
+    assert Dataset.range(2).map(str).collect(runner="inline") == ["0", "1"]
 
 
 def test_entries_of_a_release_that_recorded_less_are_not_used_despite_changes(monkeypatch):
