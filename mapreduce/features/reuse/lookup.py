@@ -48,6 +48,8 @@ class LastRun(msgspec.Struct, frozen=True):
     """The files that the run's tasks read. A later `reuse_despite_changes` run must check them."""
     definitions: tuple[str, ...] = ()
     """The definitions that the run's tasks loaded by name, whose data must be checked too."""
+    written: tuple[str, ...] = ()
+    """The files that the run's tasks wrote, such as logs. Changes to these files don't count."""
 
 
 def label(run: Run, subjob: Subjob) -> str:
@@ -138,6 +140,11 @@ class Lookup:
         """Return the definitions that cached tasks have loaded, which must be checked too."""
         older = self.last_run.definitions if self._run.spec.reuse_despite_changes else ()
         return tuple(sorted(self.checker.definitions.union(older)))
+
+    def paths_written(self) -> tuple[str, ...]:
+        """Return the files that cached tasks have written, which are not checked."""
+        older = self.last_run.written if self._run.spec.reuse_despite_changes else ()
+        return tuple(sorted(self.checker.written.union(older)))
 
     def _reads_are_unchanged(
         self, subjob: str, reads: Reads, *, ignores_code: bool = False
@@ -315,7 +322,10 @@ class Lookup:
             return ()
         older = last.code, *self.last_run.accepted.get(name, ())
         similar = (code for code in older if code.maps.keys() == own.maps.keys())
-        return tuple(older_code.usable(code, own) for code in similar if code.all != own.all)
+        written = set(self.paths_written())
+        return tuple(
+            older_code.usable(code, own, written) for code in similar if code.all != own.all
+        )
 
     def _task_prints(self, subjob: Subjob, layout: TaskLayout) -> TaskPrints:
         sampling = next((need for need in subjob.needs if need.sampling), None)

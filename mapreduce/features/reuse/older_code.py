@@ -4,6 +4,8 @@ The option ignores code, side files and libraries. But a code fingerprint also c
 environment variables, mentioned files and the paths of `depends_on`. These must be unchanged.
 """
 
+from collections.abc import Set
+
 from msgspec.structs import replace
 
 from mapreduce.features.outcomes import CodePrint, StepPrints
@@ -11,8 +13,11 @@ from mapreduce.features.reuse.code.files import has_py_suffix
 from mapreduce.features.reuse.code.messages import DECLARED, LOCALE, TIME_ZONE, VARIABLE, checksum
 
 
-def usable(old: StepPrints, new: StepPrints) -> StepPrints:
-    """Return `old`, with the stages whose data has changed marked as never reusable."""
+def usable(old: StepPrints, new: StepPrints, written: Set[str]) -> StepPrints:
+    """Return `old`, with the stages whose data has changed marked as never reusable.
+
+    The files in `written` are not compared, because the tasks themselves change them.
+    """
 
     def checked(old_code: CodePrint, new_code: CodePrint) -> CodePrint:
         before = old_code.ingredients
@@ -24,7 +29,7 @@ def usable(old: StepPrints, new: StepPrints) -> StepPrints:
             path for key in strings for path in (*old_code.mentions[key], *new_code.mentions[key])
         }
         for label in before.keys() | now.keys():
-            if before.get(label) == now.get(label):
+            if before.get(label) == now.get(label) or label in written:
                 continue
             is_in_both = label in before and label in now
             if label.startswith(VARIABLE):

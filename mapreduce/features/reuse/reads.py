@@ -171,10 +171,14 @@ class Checker:
         """The definitions that earlier tasks of this code have loaded by name."""
         return {name for record in self._records.values() for name in record.definitions}
 
+    @property
+    def written(self) -> set[str]:
+        """The files that tasks of this code have written."""
+        return {path for record in self._records.values() for path in record.written}
+
     def unwritten(self, paths: set[str]) -> set[str]:
         """Return the paths that no task of this code has written."""
-        written = (path for record in self._records.values() for path in record.written)
-        return paths.difference(self._same_files(paths, written))
+        return paths.difference(self._same_files(paths, self.written))
 
     def _same_files(self, paths: Iterable[str], others: Iterable[str]) -> list[str]:
         """Return the `paths` that are among `others`, if both are made absolute."""

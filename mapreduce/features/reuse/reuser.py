@@ -70,8 +70,8 @@ class Reuser(Hooks):
         self._difference = ""
         """The error message if `reuse_check` has found a differing result, or ""."""
         self._ttl_s = None if run.spec.reuses else KEPT_S
-        self._recorded: tuple[set[str], tuple[str, ...], tuple[str, ...]] | None = None
-        """The `accepted` keys, `paths` and `definitions` of this run's latest `LastRun`, if any."""
+        self._recorded: tuple[object, ...] | None = None
+        """The parts of this run's latest `LastRun` record that can change during the run."""
         self._is_busy = False
         """Whether fingerprinting or saving is in progress."""
 
@@ -330,11 +330,12 @@ class Reuser(Hooks):
             return
         paths = lookup.paths_read()
         definitions = lookup.definitions_loaded()
-        if self._recorded == (set(accepted), paths, definitions):
+        written = lookup.paths_written()
+        if self._recorded == (set(accepted), paths, definitions, written):
             return
-        self._recorded = set(accepted), paths, definitions
+        self._recorded = set(accepted), paths, definitions, written
         recipes = {label(run, subjob): recipe for subjob, recipe in lookup.recipes.items()}
-        record = LastRun(recipes, accepted, paths, definitions)
+        record = LastRun(recipes, accepted, paths, definitions, written)
         with contextlib.suppress(Exception):
             yield from UseCache(
                 lambda using: effects.write_record(using, lookup.job_key, record, self._ttl_s)

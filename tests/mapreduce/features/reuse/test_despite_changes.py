@@ -32,6 +32,19 @@ def test_changed_mentioned_file_reruns_tasks_despite_changes():
         assert run(code, DESPITE)[0] == str(size)
 
 
+@pytest.mark.parametrize("exists", [False, True])
+def test_log_that_tasks_write_is_ignored_despite_changes(exists):
+    code = """
+        def mapped():
+            with open("job.log", "a") as log: return log.write("x") * {}
+    """
+    if exists:
+        Path("job.log").touch()
+    run(code.format(1))
+    for factor in 2, 3:
+        assert run(code.format(factor), DESPITE)[:2] == ("1", [0, 0])
+
+
 def test_side_file_that_is_a_symbolic_link_is_ignored_only_despite_changes():
     code = "WORD = pathlib.Path('link').read_text()\ndef mapped(): return WORD"
     Path("link").symlink_to("word")
