@@ -18,11 +18,19 @@ from mapreduce.engine.usercode.shipping.imports import named_by
 from mapreduce.engine.usercode.shipping.modules import package_files, with_sibling_modules
 from mapreduce.engine.usercode.shipping.source_check import parsed
 from mapreduce.features.reuse.code import statements
-from mapreduce.features.reuse.code.files import file_digest, is_data, is_visible_file
+from mapreduce.features.reuse.code.files import (
+    file_digest,
+    is_data,
+    is_visible_file,
+    is_visible_folder,
+)
 
 _SCRIPT_BYTES = 1 << 20
 """The maximum size of a file that is searched as a script."""
 _WORD = re.compile(r"[\w./+-]+")
+_HOME = re.compile(r"(?:(?<![\w/])~|\$HOME\b|\$\{HOME\})\"?")
+_RUN_MODULE = re.compile(r"python[\d.]*(?:\s+-\w+)*\s+-m\s*(\w+)")
+"""Matches the top-level module in a command such as `python3 -u -m tools.count`."""
 _SUFFIXES = (".py", ".sh", ".bash", ".awk", ".pl", ".rb", ".js", ".R")
 """The suffixes by which a script without a `#!` line is recognised."""
 
@@ -56,18 +64,19 @@ class Scripts:
         for word in sorted(arguments):
             if word.startswith("/") and _is_file(Path(word)):
                 self._add_file(f"the file {word}", Path(word))
-        self._follow(commands, folder=None)
-        self.imports -= self._own_modules
+        self._follow(commands, _folders_in(commands))
         self._add_programs(arguments)
+        self.imports.update(_RUN_MODULE.findall(self._may_run))
+        self.imports -= self._own_modules
 
-    def _follow(self, text: str, folder: Path | None) -> None:
-        """Search the scripts that `text` mentions. `folder` contains the script `text`."""
+    def _follow(self, text: str, folders: Collection[Path]) -> None:
+        """Search the scripts that `text` mentions. Their paths may start in any of `folders`."""
         for name in sorted(mentioned_in(text, self._side_files)):
             self._search(self._find(name))
-        for word in sorted(set(_WORD.findall(text))):
+        for word in _words_in(text):
             paths = [Path(word)] if word.startswith("/") else []
-            if folder and ("/" in word or "." in word):
-                # The word may follow the script's folder, as in `$(dirname $0)/a` or `$HERE/a`.
+            for folder in folders if "/" in word or "." in word else ():
+                # The word may follow the folder, as in `$(dirname $0)/a` or `$HERE/a`.
                 paths += (folder / word.lstrip("/"), folder / word.partition("/")[2])
             for path in paths:
                 if _is_script(path):
@@ -97,7 +106,7 @@ class Scripts:
             self._follow_imports(path)
         if is_script := _is_script(path):  # Other files are data, which `named` finds.
             self.paths.append(str(path))
-        self._follow(script, path.parent if is_script else None)
+        self._follow(script, [path.parent, *_folders_in(script)] if is_script else [])
 
     def _follow_imports(self, script: Path) -> None:
         source = script.read_bytes()
@@ -120,8 +129,13 @@ class Scripts:
     def _add_programs(self, arguments: Iterable[str]) -> None:
         for word in sorted({*_WORD.findall(self._may_run), *arguments}):
             path = shutil.which(word) if word.startswith("/") or "/" not in word else None
-            if path and os.access(path, os.R_OK) and Path(path) not in self._searched:
-                self.ingredients[f"the program {word}"] = file_digest(path)
+            if not path or not os.access(path, os.R_OK) or Path(path) in self._searched:
+                continue
+            self.ingredients[f"the program {word}"] = file_digest(path)
+            # Shell scripts on the PATH are not searched. Most of them belong to the system, and
+            # mention variables that differ between terminals.
+            if "python" in _interpreter(_text_of(Path(path))):
+                self._search(Path(path))
 
 
 def named_in(text: str, side_files: Iterable[str]) -> set[str]:
@@ -142,6 +156,18 @@ def digest_of(path: Path) -> str:
         with contextlib.suppress(SyntaxError, ValueError):
             return f"{statements.digest_of_script(source)} {_interpreter(source.decode())}"
     return file_digest(path)
+
+
+def _words_in(text: str) -> list[str]:
+    """Return the words of a command or script, with the home folder filled in."""
+    home = os.path.expanduser("~")  # noqa: PTH111 - it raises nothing
+    return sorted(set(_WORD.findall(_HOME.sub(lambda _: home, text))))
+
+
+def _folders_in(text: str) -> list[Path]:
+    """Return the folders that `text` names by an absolute path, as in `cd /tools`."""
+    paths = (word for word in _words_in(text) if word.startswith("/") and word.strip("/."))
+    return [Path(path) for path in paths if is_visible_folder(path)]
 
 
 def _text_of(path: Path) -> str:

@@ -201,6 +201,29 @@ def test_scripts_fingerprint_includes_what_the_modules_beside_it_use(
     assert {Path(path).name for path in step.maps[0].named} == {"rates.db"}
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "change"),
+    [
+        ("map.py", "the module lists/stop.py"),
+        ("sh -c 'cd FOLDER/tools && python3 map.py'", "the module lists/stop.py"),
+        ("sh -c 'TOP=FOLDER; python3 $TOP/tools/map.py'", "the module lists/stop.py"),
+        ("sh -c 'python3 ~/tools/map.py'", "the module lists/stop.py"),
+        ("sh -c 'python3 \"$HOME\"/tools/map.py'", "the module lists/stop.py"),
+        ("python3 -u -m lists.stop", "the library lists"),
+    ],
+)
+def test_commands_fingerprint_includes_a_script_however_the_command_finds_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str, change: str
+) -> None:
+    write(tmp_path, BESIDE)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("PATH", str(tmp_path / "tools"), prepend=os.pathsep)
+    monkeypatch.syspath_prepend(tmp_path / "tools")
+    options = {"mapper": command.replace("FOLDER", str(tmp_path)), "reducers": 0}
+    assert changes(tmp_path, BESIDE, "listed", "edited", **options)[0] == [f"{change} changed"]
+
+
 def test_fingerprint_includes_a_command_and_the_task_variables_it_reads(tmp_path: Path) -> None:
     commands = ("cut -f 1", "printenv mapreduce_task_partition mapreduce_job_name")
     cut, printenv = (
