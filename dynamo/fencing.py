@@ -133,8 +133,8 @@ class FencedStore(Store):
 
     def _swap(self, key: str, version: str, value: bytes | None, options: PutOptions) -> str:
         raise RequestError(
-            f"a compare-and-set of {key!r} can't be fenced: its timestamp would be later than "
-            "every write that it has read, including a successor's writes; put the key instead"
+            f"can't compare-and-set {key!r} in a fenced store; use put instead. A compare-and-set "
+            "can't be fenced, because its timestamp would be later than a successor's writes"
         )
 
     def _read_current(

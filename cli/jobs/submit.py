@@ -90,7 +90,7 @@ def new_job(
     path = source_in([source] if source else [], options)
     if source and path is None:
         raise RequestError(
-            f"{source!r} is not a Python file; name the input of programs with --input"
+            f"{source!r} is not a Python file; with --mapper or --reducer, pass inputs with --input"
         )
     cluster = open_cluster(config)
     resolved = stored_source.local_or_stored(cluster.store, path)

@@ -116,7 +116,7 @@ def what_killing_did(reply: Record) -> str:
         )
     if record.committing and not record.state.ended:
         return (
-            f"job {name} is committing its output and can't be killed any more; "
+            f"job {name} is already committing its output, so it may still succeed; "
             f"`mapreduce status {name}` shows how it ends"
         )
     return f"job {name} was killed{_how_to_continue(record)}"

@@ -36,7 +36,11 @@ CELLS: show.Cells = {
     metavar="SIZE",
     help="Limit the folder's size, as in 500GB or 2TiB; `none` removes the limit.",
 )
-@click.option("--clear", is_flag=True, help="Remove the owner, the writers and the quota first.")
+@click.option(
+    "--clear",
+    is_flag=True,
+    help="Remove the owner, the writers and the quota before the other options are applied.",
+)
 @json_option
 @config_option
 def folder(

@@ -64,7 +64,7 @@ class SeekableFile:
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
         start = {io.SEEK_SET: 0, io.SEEK_CUR: self._at, io.SEEK_END: self.size_bytes}[whence]
         if start + offset < 0:
-            raise OSError("a position before the beginning of the file")
+            raise OSError("can't seek before the beginning of the file")
         self._at = start + offset
         return self._at
 

@@ -156,7 +156,7 @@ def test_invalid_executable_job_is_refused_before_any_output_is_created(
 
 def test_new_job_with_executables_requires_the_input_option(mapreduce: Call, here: Path) -> None:
     result = mapreduce("new_job", "wrong", "book.txt", "--mapper", "cat", "--output", "/out/wrong")
-    failed(result, 2, "name the input of programs with --input")
+    failed(result, 2, "with --mapper or --reducer, pass inputs with --input")
 
 
 FUNCTIONS = (

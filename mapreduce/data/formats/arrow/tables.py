@@ -116,7 +116,7 @@ class TablePairs(Iterable[Pair]):
             names = ", ".join(self.rows.column_names) or "(none)"
             raise BadPair(
                 f"the table has the columns {names}: return two, the keys and the values; "
-                "table.to_struct_array() makes one column of several"
+                "table.to_struct_array() combines several columns into one"
             )
         return self.rows
 
