@@ -1,6 +1,6 @@
 """Builds the sidebar from the manual's index, docs/README.md.
 
-Each section of the index becomes a group, and each list item an entry. A page that the index omits
+Each list in the index becomes a group, and each list item an entry. A page that the index omits
 is placed below the first entry in the same folder that links to it. Sphinx warns about any page
 that is left over.
 """
@@ -16,11 +16,15 @@ INDEX = "docs/README.md"
 
 
 def groups(index: str) -> dict[str, dict[str, str]]:
-    """Return the pages and their titles for each section of the index."""
+    """Return the pages and their titles for each section or subsection that lists pages."""
     found = {}
-    for heading, section in re.findall(r"(?ms)^## (.*?)$(.*?)(?=^## |\Z)", index):
-        items = re.findall(r"(?m)^- (\[(.*?)\]\(.*?\))", section)
-        found[heading] = {linked_from(INDEX, link)[0]: title for link, title in items}
+    section = ""
+    for level, heading, text in re.findall(r"(?ms)^(###?) (.*?)$(.*?)(?=^###? |\Z)", index):
+        if level == "##":
+            section = heading
+        caption = section if level == "##" else f"{section} · {heading}"
+        if items := re.findall(r"(?m)^- (\[(.*?)\]\(.*?\))", text):
+            found[caption] = {linked_from(INDEX, link)[0]: title for link, title in items}
     return found
 
 

@@ -1,4 +1,4 @@
-"""The commands and programs in README.md and the getting-started guide work as written."""
+"""The commands and programs in README.md and the first two guides work as written."""
 
 import doctest
 import re
@@ -20,7 +20,7 @@ from tests.support.waiting import wait_until
 
 ROOT = EXAMPLES.parent
 SETUP_COMMANDS = ("make ", ". .venv/", "pip install ")
-READ_ONLY_COMMANDS = ("dynamo explain ", "dynamo ls ")
+READ_ONLY_COMMANDS = ("dynamo explain ", "dynamo ls ", "grep -l ")
 """Read-only commands, which are repeated until the cluster shows the documented output."""
 
 
@@ -70,12 +70,13 @@ def without_a_checkout(parent: Path) -> Shell:
     return Shell(folder)
 
 
-def run_page(page: str, checkout: Path) -> None:
+def run_page(page: str, checkout: Path) -> Path:
+    """Run a page's commands and programs, and return the folder in which the last one ran."""
     shell, preamble = Shell(checkout), "exec 2>&1\n"
     for command, shown in steps((ROOT / page).read_text()):
         if command.startswith(("export ", "unset ")):
             preamble += f"{command}\n"
-        elif command.startswith("pip install ") and page == "README.md":
+        elif command.startswith("pip install PATH-OR-URL"):
             shell = without_a_checkout(checkout / "var")
         elif command.startswith(READ_ONLY_COMMANDS):
             script = f"{preamble}{command}\ntrue"  # grep may find nothing yet
@@ -83,22 +84,28 @@ def run_page(page: str, checkout: Path) -> None:
         elif not command.startswith(SETUP_COMMANDS):
             printed = shell.run(preamble + command)
             assert is_as_shown(printed, shown), f"$ {command}\n{printed}"
-    assert list(shell.folder.glob("*/part-*"))
+    return shell.folder
 
 
 def test_the_readme_works_from_top_to_bottom(checkout: Path) -> None:
-    run_page("README.md", checkout)
+    assert list(run_page("README.md", checkout).glob("book/part-*"))
 
 
 @pytest.mark.slow
 def test_readme_commands_work_twice_in_the_same_checkout(checkout: Path) -> None:
     run_page("README.md", checkout)
-    run_page("README.md", checkout)
+    assert list(run_page("README.md", checkout).glob("book/part-*"))
 
 
 @pytest.mark.slow
 def test_getting_started_works_from_top_to_bottom(checkout: Path) -> None:
-    run_page("docs/guides/getting-started.md", checkout)
+    assert list(run_page("docs/guides/getting-started.md", checkout).glob("fetched/part-*"))
+
+
+@pytest.mark.slow
+def test_how_it_works_prints_what_it_shows(checkout: Path) -> None:
+    run_page("docs/guides/how-it-works.md", checkout)
+    assert not (checkout / "var/ideas").exists()
 
 
 def test_the_readme_shows_the_classes_that_it_runs() -> None:

@@ -64,10 +64,13 @@ def test_the_sidebar_has_each_page_of_the_manual_once():
 def test_the_sidebar_has_the_groups_titles_and_order_of_the_index():
     index = (
         "[x](x.md)\n## One\n- [B](../b.md): see [c](c.md)\n- [A](../A.md)\n## Two\n- [C](../c.md)"
+        "\n## Three\n### Old\n- [D](../d.md)\n### New\n- [E](../e.md)"
     )
     assert [(name, list(group.items())) for name, group in navigation.groups(index).items()] == [
         ("One", [("b.md", "B"), ("A.md", "A")]),
         ("Two", [("c.md", "C")]),
+        ("Three · Old", [("d.md", "D")]),
+        ("Three · New", [("e.md", "E")]),
     ]
 
 

@@ -81,7 +81,7 @@ def test_wheel_and_sdist_contain_code_and_manual_as_regular_files(packages: Path
         "CONTRIBUTING.md",
         "cluster.ini",
         "docs/reference/commands.md",
-        "docs/guides/jobs.md",
+        "docs/guides/how-it-works.md",
         "docs/_pictures/dashboard.png",
         "examples/wordcount.py",
     }
@@ -172,5 +172,5 @@ def check_first_commands(
 
 def first_commands(readme: str) -> list[str]:
     """Return the README's quick-start commands for a user without a checkout."""
-    block = readme[readme.index("$ pip install") :].partition("```")[0]
+    block = readme[readme.index("$ pip install PATH-OR-URL") :].partition("```")[0]
     return re.findall(r"^\$ (.*?)(?: +#.*)?$", block, re.MULTILINE)
