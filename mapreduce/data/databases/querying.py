@@ -59,8 +59,11 @@ def _converted(database: Database, values: Any) -> Any:
     if isinstance(values, dict):
         converted = copy.copy(values)  # a `defaultdict` must keep its default
         for name, value in values.items():
-            converted[name] = database.query_value(value)
+            if (new := database.query_value(value)) is not value:  # the dict may be read-only
+                converted[name] = new
         return converted
     if isinstance(values, list | tuple) or hasattr(values, "__array__"):
-        return [database.query_value(value) for value in values]
+        # Index as sqlite3 does. Iteration would ignore the labels of a pandas Series, and so give
+        # named placeholders the wrong values.
+        return [database.query_value(values[index]) for index in range(len(values))]
     return values

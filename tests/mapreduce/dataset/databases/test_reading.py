@@ -140,3 +140,22 @@ def test_sqlite_compares_a_numpy_query_value_as_a_number(connect_sqlite, last):
     for placeholder, values in ("?", [last]), (":last", {"last": last}), ("?", numpy.array([last])):
         newer = Dataset.from_database(connect_sqlite(), query + placeholder, values)
         assert newer.collect(**INLINE) == [{"n": 2}]
+
+
+def test_query_values_may_be_a_read_only_dict(connect_sqlite):
+    class ReadOnly(dict):  # like the `request.args` of Flask
+        def __setitem__(self, name, value):
+            raise TypeError("read-only")
+
+        def __copy__(self):
+            return self
+
+    rows = Dataset.from_database(connect_sqlite(), "select :town as town", ReadOnly(town="Oslo"))
+    assert rows.collect(**INLINE) == [{"town": "Oslo"}]
+
+
+def test_labels_of_a_series_of_query_values_are_not_ignored(connect_sqlite):
+    pandas = pytest.importorskip("pandas")
+    values = pandas.Series([20, 10], index=[1, 0])
+    rows = Dataset.from_database(connect_sqlite(), "select ? as low, ? as high", values)
+    assert rows.collect(**INLINE) == [{"low": 10, "high": 20}]
