@@ -19,7 +19,7 @@ _DOS_LINE = re.compile(r"\d\d-\d\d-\d+ +\d\d:\d\d")
 def entries_in(client: ftplib.FTP, folder: str) -> list[Entry]:
     """Return the files, folders and links in a folder."""
     try:
-        facts = list(client.mlsd(folder))
+        facts = [(name, _with_lowercase_type(fact)) for name, fact in client.mlsd(folder)]
     except ftplib.error_perm:  # if the reason is not an unknown command, LIST fails too
         facts = list(_listed(client, folder))
         if not facts:
@@ -47,7 +47,15 @@ def _facts_by_mlst(client: ftplib.FTP, path: str) -> list[dict[str, str]]:
     """Look up a path with MLST, which replies " NAME=VALUE;NAME=VALUE; PATH" (RFC 3659, 7.2)."""
     lines = client.sendcmd(f"MLST {path}").splitlines()[1:-1]
     facts = ([e.partition("=") for e in line.split()[0].split(";")] for line in lines if line)
-    return [{name.lower(): value for name, _, value in entry if name} for entry in facts]
+    return [
+        _with_lowercase_type({name.lower(): value for name, _, value in entry if name})
+        for entry in facts
+    ]
+
+
+def _with_lowercase_type(facts: dict[str, str]) -> dict[str, str]:
+    """Normalize the fact `type`, whose value a server may send in any case (RFC 3659, 7.5.1)."""
+    return {name: value.lower() if name == "type" else value for name, value in facts.items()}
 
 
 def _facts_by_list(client: ftplib.FTP, path: str) -> list[dict[str, str]]:
@@ -90,4 +98,4 @@ def _entry(path: str, facts: dict[str, str]) -> Entry:
 
 def _is_link(facts: dict[str, str]) -> bool:
     """Return whether an entry is a symbolic link, whose size is not its target's."""
-    return "link" in facts["type"].lower() or facts.get("unix.mode", "").startswith("l")
+    return "link" in facts["type"] or facts.get("unix.mode", "").startswith("l")

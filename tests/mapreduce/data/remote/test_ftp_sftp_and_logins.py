@@ -177,6 +177,23 @@ def test_an_ftp_transfer_that_ends_early_is_resumed_or_fails(resumes, tmp_path):
                 read(f"{server.address}{tmp_path}/a.txt")
 
 
+def test_ftp_server_may_send_the_types_of_entries_in_capitals(tmp_path):
+    class Capitals(FTPHandler.abstracted_fs):
+        def format_mlsx(self, *arguments, **options):
+            for line in super().format_mlsx(*arguments, **options):
+                yield line.replace(b"type=dir", b"Type=Dir").replace(b"type=file", b"Type=FILE")
+
+    class Handler(FTPHandler):
+        abstracted_fs = Capitals
+
+    (tmp_path / "inner").mkdir()
+    (tmp_path / "a.txt").write_text("a")
+    (tmp_path / "inner" / "b.txt").write_text("b")
+    with logins.ftp_server(Handler) as server:
+        assert read(f"{server.address}{tmp_path}") == ["a", "b"]
+        assert read(f"{server.address}{tmp_path}/a.txt") == ["a"]
+
+
 @pytest.mark.parametrize("has_mlst", [True, False])
 def test_an_ftp_folder_is_listed_once_and_a_change_is_still_noticed(has_mlst, tmp_path):
     folder, listings = tmp_path / "stations", []
