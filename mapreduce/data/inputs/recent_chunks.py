@@ -26,16 +26,16 @@ class RecentChunks:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._manifest: files.Manifest | None = None
-        self._chunks: deque[tuple[int, bytes]] = deque()
-        """The offsets and contents of the last chunks that were fetched from `_manifest`."""
+        self._recent: tuple[files.Manifest | None, deque[tuple[int, bytes]]] = None, deque()
+        """The last file that was read, and the offsets and contents of its last chunks."""
 
     def read(self, manifest: files.Manifest, start: int, stop: int) -> Iterator[bytes]:
         """Yield the same bytes as `files.read_range`."""
-        if manifest is not self._manifest:
-            self._manifest = manifest
-            self._chunks = deque(maxlen=RECENT_CHUNKS)
-        chunks = self._chunks  # another file may be read before this generator ends
+        # Another file may be read before this generator ends, even in another thread.
+        last_manifest, chunks = self._recent
+        if manifest is not last_manifest:
+            chunks = deque(maxlen=RECENT_CHUNKS)
+            self._recent = manifest, chunks
         for offset, data in list(chunks):
             if offset <= start < min(stop, offset + len(data)):
                 yield data[start - offset : stop - offset]
