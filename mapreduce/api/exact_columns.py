@@ -1,16 +1,12 @@
-"""Exact columns: the lines of a `KnownTypes` text that list which fields the rows have.
+"""Exact columns: the names and types of the fields that rows have.
 
-    line = marker JSON        as in  ={"town": "string", "total": "int64"}
-
-There is one line for each schema that a task has read. Operations that name their fields, such
-as `select`, update each line. After a user's function the fields are unknown, so the lines are
-dropped. Parsing them needs no pyarrow. They contain no tab, so releases up to 0.3.0 skip them in
-stored files.
+`mapreduce.api.known_types` keeps them for each schema that a task has read. Operations that name
+their fields, such as `select`, update them. After a user's function they are `UNKNOWN`.
 """
 
-import functools
 import json
-from collections.abc import Callable, Iterable, Mapping
+import re
+from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
 
 Columns = Mapping[str, str]
 """Maps the field names of rows, in order, to the names of their types."""
@@ -28,44 +24,54 @@ TEXT, UNTYPED = "string", "utf8"
 OTHERS = "\0others"
 """A placeholder field name, which means that the rows may have further, unknown fields."""
 UNKNOWN: Columns = {OTHERS: NO_TYPE}
-"""The columns of rows about which nothing is known, because no line describes them."""
+"""The columns of rows about which nothing is known."""
 
-ROWS, LEFT, RIGHT = MARKS = "=", "<", ">"
-"""A line's first character says what it describes: the items, or one side of `join(on=)`."""
-
-
-def line_for(columns: Columns, mark: str = ROWS) -> str:
-    """Encode columns as a line, or return "" if nothing is known about the items' columns."""
-    return "" if (columns, mark) == (UNKNOWN, ROWS) else mark + json.dumps(columns)
+QUOTED = r'"(?:[^"\\]|\\.)*"'
+"""The pattern of a field name that is written as a JSON string."""
 
 
-def each_in(text: str, mark: str = ROWS) -> list[Columns]:
-    """Return the columns of each line in `text` that begins with the marker `mark`."""
-    return [_parse(line) for line in text.split("\n") if line.startswith(mark)]
+class FrozenColumns(Columns):
+    """An immutable, hashable copy of a mapping by column name. Equal ones have the same order."""
 
+    def __init__(self, columns: Columns) -> None:
+        self._columns = dict(columns)
+        self._hash = hash(tuple(self._columns.items()))
 
-def columns_in(text: str) -> Columns:
-    """Return the merged columns of all lines, with types that can be written to a file."""
-    columns = unite(each_in(text) or [UNKNOWN])
-    in_files = {ANY_DATETIME: NO_TYPE, ANY_DECIMAL: NO_TYPE, UNTYPED: TEXT}
-    return {name: in_files.get(kind, kind) for name, kind in columns.items()}
+    @classmethod
+    def of(cls, columns: Columns) -> "FrozenColumns":
+        return columns if type(columns) is cls else cls(columns)
 
+    def __getitem__(self, name: str) -> str:
+        return self._columns[name]
 
-def complete_in(text: str) -> Columns:
-    """Return the columns to give an empty result, or {} unless all columns are known."""
-    columns = columns_in(text)
-    return {} if OTHERS in columns else columns
+    def __contains__(self, name: object) -> bool:
+        return name in self._columns
 
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._columns)
 
-def unread_in(text: str) -> list[str]:
-    columns = columns_in(text) if UNREAD in text else {}
-    return [name for name, kind in columns.items() if kind == UNREAD]
+    def __len__(self) -> int:
+        return len(self._columns)
 
+    def items(self) -> ItemsView[str, str]:
+        return self._columns.items()
 
-@functools.lru_cache(maxsize=64)
-def untyped_in(text: str) -> tuple[str, ...]:
-    """Return the CSV fields that are strings only because the user gave them no type."""
-    return tuple(name for name, kind in unite(each_in(text)).items() if kind == UNTYPED)
+    def values(self) -> ValuesView[str]:
+        return self._columns.values()
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Mapping):
+            return NotImplemented
+        return len(self) == len(other) and list(self.items()) == list(other.items())
+
+    def __hash__(self) -> int:
+        return self._hash
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return FrozenColumns, (self._columns,)  # the hash differs between processes
+
+    def __repr__(self) -> str:
+        return repr(self._columns)
 
 
 def distinct_types(kinds: Iterable[str]) -> set[str]:
@@ -80,7 +86,7 @@ def distinct_types(kinds: Iterable[str]) -> set[str]:
 def unite(schemas: Iterable[Columns]) -> Columns:
     """Merge several schemas into one that has all their fields.
 
-    A field with conflicting types receives `NO_TYPE`, so the type hints of `KnownTypes` decide.
+    A field with conflicting types receives `NO_TYPE`, so the type hints decide.
 
     Examples:
         >>> unite([{"id": "int8", "day": "null"}, {"id": "int64", "day": "date32"}])
@@ -99,16 +105,41 @@ def _common_type(types: set[str]) -> str:
     return types.pop() if len(types) == 1 else NO_TYPE
 
 
-def change_each(text: str, change: Callable[[Columns], Columns], mark: str = ROWS) -> str:
-    """Apply `change` to each `ROWS` line in `text`, and return the new text.
+# Lists of fields, whose grammar is in `mapreduce.data.formats.arrow.column_types` -----------------
 
-    The changed lines begin with the marker `mark`. All other lines are kept.
+
+def format_fields(columns: Columns) -> str:
+    """Format columns as the string that `parse_fields` reads.
+
+    >>> format_fields({"id": "int32", "full name": "string"})
+    'id:int32,"full name":string'
     """
-    changed = (line_for(change(columns), mark) for columns in each_in(text) or [UNKNOWN])
-    return "\n".join([*changed, *(line for line in text.split("\n") if not line.startswith(ROWS))])
+    return ",".join(
+        f"{name if name.isalnum() else json.dumps(name)}:{kind}" for name, kind in columns.items()
+    )
 
 
-@functools.lru_cache(maxsize=64)
-def _parse(line: str) -> Columns:
-    columns: Columns = json.loads(line[1:])
+def parse_fields(text: str) -> Columns:
+    """Parse comma-separated name:type fields, or raise ValueError. The types are not checked."""
+    columns = {}
+    for field in split_at_commas(text):
+        if not (match := re.fullmatch(rf"\s*({QUOTED}|\w+)\s*:(.*)", field)):
+            raise ValueError(f"{field!r} is not a field such as price:double")
+        name = json.loads(match[1]) if match[1].startswith('"') else match[1]
+        if name in columns:
+            raise ValueError(f"two fields are called {name!r}")
+        columns[name] = match[2]
     return columns
+
+
+def split_at_commas(text: str) -> list[str]:
+    """Split a string at the commas that are outside brackets and quotes."""
+    items = []
+    depth = 0
+    start = 0
+    for token in re.finditer(rf"{QUOTED}|[][<>(),]", text):
+        depth += (token[0] in "<[(") - (token[0] in ">])")
+        if token[0] == "," and depth == 0:
+            items.append(text[start : token.start()])
+            start = token.end()
+    return [*items, text[start:]] if text else []

@@ -1,70 +1,309 @@
 """The column types that a task knows for its rows.
 
 Rows travel as Python objects, which don't distinguish int32 from int64. So the types of the
-original tables are sent along as text, in each frame of a pickled file and through a shuffle.
-The text has two kinds of lines:
+original tables are sent along as `ColumnTypes`, which contain two kinds of entries:
 
-- *Hints* restore a column's type if its values still fit that type. They are kept across a
+- A `Hint` restores a column's type if its values still fit that type. Hints are kept across a
   user's function, and don't say which fields exist.
-  `mapreduce.data.formats.arrow.travelling_types` has their grammar.
 - *Exact columns* supply the fields and types when there are no values to infer them from: see
   `mapreduce.api.exact_columns`.
+
+Types are given by name, so this module needs no pyarrow. Pieces, the frames of pickled files and
+stored operations contain them as text, with one line for each entry:
+
+    hint    = fields TAB fields [TAB JSON [TAB fields [TAB fields]]]    the parts of `Hint`
+    columns = ("=" / "<" / ">") JSON                                    `rows`, `left` or `right`
+
+Readers skip all other lines, as releases up to 0.3.0 skip the exact columns.
 """
 
-from collections.abc import Callable
+import functools
+import itertools
+import json
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from mapreduce.api.exact_columns import (
+    ANY_DATETIME,
+    ANY_DECIMAL,
+    NO_TYPE,
+    OTHERS,
+    TEXT,
+    UNKNOWN,
+    UNREAD,
+    UNTYPED,
+    Columns,
+    FrozenColumns,
+    format_fields,
+    parse_fields,
+    unite,
+)
+
+_Entry = TypeVar("_Entry")
+_EMPTY = FrozenColumns({})
+
+
+@dataclass(frozen=True)
+class Hint:
+    """What is lost when the rows of one table become Python objects.
+
+    Each part maps column names to one kind of information.
+    `mapreduce.data.formats.arrow.travelling_types` creates hints and applies them.
+    """
+
+    schema: Columns = _EMPTY
+    texts: Columns = _EMPTY
+    """The time columns that a reader turned into strings. Only these are parsed back."""
+    orders: Mapping[str, str] = _EMPTY
+    """The listings of ordered categories; see `categories`."""
+    losses: Mapping[str, str] = _EMPTY
+    """Warnings about what can't be restored. Each is worded to follow the column's name."""
+    in_utc: Columns = _EMPTY
+    """The types of columns whose naive timestamps stand for UTC; see `naive_utc`."""
+    assumed: Columns = _EMPTY
+    """The types that pandas has assumed for columns without values; see `assumed_types`."""
+
+    def __post_init__(self) -> None:
+        for name, part in vars(self).items():
+            object.__setattr__(self, name, FrozenColumns.of(part))
+
+    def __bool__(self) -> bool:
+        return any(vars(self).values())
+
+    def of_columns(self, is_kept: Callable[[str], bool]) -> "Hint":
+        """Return the hint for only the columns for which `is_kept` is true."""
+        parts = vars(self).values()
+        return Hint(*({name: part[name] for name in part if is_kept(name)} for part in parts))
+
+    def renamed(self, names: Mapping[str, str]) -> "Hint":
+        """Rename columns, replacing any that already have a new name. `names` maps old to new."""
+        kept = self.of_columns(lambda name: name in names or name not in names.values())
+        parts = vars(kept).values()
+        return Hint(*({names.get(name, name): part[name] for name in part} for part in parts))
+
+
+@dataclass(frozen=True)
+class ColumnTypes:
+    """The hints and exact columns of all tables that some rows may stem from.
+
+    Entries that say nothing are dropped, so the value is false if nothing is known.
+
+    Examples:
+        >>> types = ColumnTypes([Hint({"id": "int32"})], rows=[{"id": "int32", "day": "null"}])
+        >>> types.encode()
+        '={"id": "int32", "day": "null"}\\nid:int32\\t'
+        >>> ColumnTypes.decode(types.encode()) == types
+        True
+    """
+
+    hints: Sequence[Hint] = ()
+    rows: Sequence[Columns] = ()
+    """The exact columns of the items, for each schema that the task has read."""
+    left: Sequence[Columns] = ()
+    """Inside `join(on=)`, the exact columns of the left side."""
+    right: Sequence[Columns] = ()
+
+    def __post_init__(self) -> None:
+        rows = (columns for columns in self.rows if columns != UNKNOWN)
+        object.__setattr__(self, "hints", tuple(filter(None, self.hints)))
+        object.__setattr__(self, "rows", tuple(map(FrozenColumns.of, rows)))
+        object.__setattr__(self, "left", tuple(map(FrozenColumns.of, self.left)))
+        object.__setattr__(self, "right", tuple(map(FrozenColumns.of, self.right)))
+
+    def __bool__(self) -> bool:
+        return bool(self.hints or self.rows or self.left or self.right)
+
+    # Combining and changing
+
+    @classmethod
+    def concatenate(cls, all_types: Iterable["ColumnTypes"]) -> "ColumnTypes":
+        """Return all entries of `all_types`, in the order given."""
+        by_field = zip(*((types.hints, types.rows, types.left, types.right) for types in all_types))
+        return cls(*(list(itertools.chain(*entries)) for entries in by_field))
+
+    def union(self, *others: "ColumnTypes") -> "ColumnTypes":
+        """Return the distinct entries of all these types, in the order in which they are stored.
+
+        The order decides between conflicting entries, so it must not depend on which came first.
+        """
+        every = self.concatenate([self, *others])
+        return ColumnTypes(
+            _distinct(every.hints, _format_hint),
+            _distinct(every.rows, _format_columns),
+            _distinct(every.left, _format_columns),
+            _distinct(every.right, _format_columns),
+        )
+
+    def includes(self, other: "ColumnTypes") -> bool:
+        """Return whether each entry of `other` is among these types."""
+        return (
+            set(self.hints).issuperset(other.hints)
+            and set(self.rows).issuperset(other.rows)
+            and set(self.left).issuperset(other.left)
+            and set(self.right).issuperset(other.right)
+        )
+
+    @functools.cached_property
+    def only_hints(self) -> "ColumnTypes":
+        """What is still known after a user's function, which may return other fields."""
+        return ColumnTypes(self.hints)
+
+    def map_hints(self, change: Callable[[Hint], Hint]) -> "ColumnTypes":
+        return replace(self, hints=[change(hint) for hint in self.hints])
+
+    def map_rows(self, change: Callable[[Columns], Columns]) -> "ColumnTypes":
+        """Apply `change` to each schema in `rows`, or to `UNKNOWN` if there is none."""
+        return replace(self, rows=[change(columns) for columns in self.rows or [UNKNOWN]])
+
+    # The columns of the rows
+
+    @functools.cached_property
+    def columns(self) -> Columns:
+        """The merged columns of all `rows`, with types that can be written to a file."""
+        columns = unite(self.rows or [UNKNOWN])
+        in_files = {ANY_DATETIME: NO_TYPE, ANY_DECIMAL: NO_TYPE, UNTYPED: TEXT}
+        return {name: in_files.get(kind, kind) for name, kind in columns.items()}
+
+    @property
+    def complete_columns(self) -> Columns:
+        """The columns to give an empty result, or {} unless all columns are known."""
+        return {} if OTHERS in self.columns else self.columns
+
+    @functools.cached_property
+    def unread(self) -> tuple[str, ...]:
+        """The columns that the reader left blank because nothing uses them."""
+        return self._of_type(UNREAD)
+
+    @functools.cached_property
+    def untyped(self) -> tuple[str, ...]:
+        """The CSV fields that are strings only because the user gave them no type."""
+        return self._of_type(UNTYPED)
+
+    def _of_type(self, kind: str) -> tuple[str, ...]:
+        if not any(kind in columns.values() for columns in self.rows):
+            return ()
+        return tuple(name for name, common in unite(self.rows).items() if common == kind)
+
+    # The stored form
+
+    def encode(self) -> str:
+        lines = [_format_hint(hint) for hint in self.hints]
+        for marker, schemas in zip(_MARKERS, (self.rows, self.left, self.right)):
+            lines += (marker + _format_columns(columns) for columns in schemas)
+        return "\n".join(sorted(lines))
+
+    @classmethod
+    def decode(cls, text: str) -> "ColumnTypes":
+        """Parse what `encode` has returned in any release.
+
+        Raises ValueError or TypeError if a line is malformed.
+        """
+        hints = []
+        schemas: dict[str, list[Columns]] = {marker: [] for marker in _MARKERS}
+        for line in text.split("\n"):
+            if "\t" in line:
+                hints.append(_parse_hint(line))
+            elif line.startswith(_MARKERS):
+                schemas[line[0]].append(_parse_columns(line[1:]))
+        return cls(hints, *schemas.values())
+
+
+NO_TYPES = ColumnTypes()
 
 
 class KnownTypes:
-    """A growing set of schemas, each encoded as a line of text.
+    """A growing set of column types.
 
-    The set includes the lines of its `sources`, even lines that are added to them later.
-    `change` is applied to the text of each source.
+    The set includes the types of its `sources`, even those that are added to them later.
+    `change` is applied to the value of each source.
 
     Examples:
         >>> read = KnownTypes()
         >>> both = KnownTypes(read)
-        >>> both.add("size:float"), read.add("id:int32"), both.text
-        (None, None, 'id:int32\\nsize:float')
+        >>> both.add(ColumnTypes(rows=[{"size": "float"}]))
+        >>> read.add(ColumnTypes(rows=[{"id": "int32"}]))
+        >>> both.value.columns
+        {'id': 'int32', 'size': 'float'}
     """
 
-    def __init__(self, *sources: "KnownTypes", change: Callable[[str], str] = str) -> None:
+    def __init__(
+        self, *sources: "KnownTypes", change: Callable[[ColumnTypes], ColumnTypes] | None = None
+    ) -> None:
         self.on_growth: Callable[[], object] | None = None
-        """A callback that `add` calls when it has added a new line."""
-        self._lines: set[str] = set()
+        """A callback that `add` calls when it has added a new entry."""
+        self._added = NO_TYPES
+        self._last_added = NO_TYPES
         self._sources = sources
         self._change = change
-        self._last: tuple[object, str] = None, ""
-        """A cache of (inputs, resulting text), because `text` is read for each block of rows."""
+        self._value = NO_TYPES
+        self._inputs: list[ColumnTypes] = []
+        """What `_value` was computed from. It is kept, because each block of rows reads `value`."""
 
-    def add(self, text: str) -> None:
-        count = len(self._lines)
-        self._lines.update(text.split("\n"))
-        if self.on_growth and len(self._lines) > count:
-            self.on_growth()
+    def add(self, types: ColumnTypes) -> None:
+        if types is self._last_added:  # each block of rows adds its types again
+            return
+        self._last_added = types
+        if not self._added.includes(types):
+            self._added = self._added.union(types)
+            if self.on_growth:
+                self.on_growth()
 
     @property
-    def text(self) -> str:
-        """All lines, in an order that does not depend on when they were added."""
+    def value(self) -> ColumnTypes:
+        """All types known so far, in an order that does not depend on when they were added."""
         chain = [self]
-        text = ""
+        value = NO_TYPES
         while chain[-1]._sources:  # a chain of operations may be too long for recursion
             chain.append(chain[-1]._sources[0])
         for types in reversed(chain):
-            text = types._text_after(text)
-        return text
+            value = types._value_after(value)
+        return value
 
-    def _text_after(self, of_first_source: str) -> str:
-        """Return this object's text, given the already computed text of its first source."""
-        texts = [of_first_source, *(source.text for source in self._sources[1:])]
-        if (state := (len(self._lines), texts)) != self._last[0]:
-            lines = self._lines.union(*(self._change(text).split("\n") for text in texts))
-            self._last = state, "\n".join(sorted(filter(None, lines)))
-        return self._last[1]
+    def _value_after(self, of_first_source: ColumnTypes) -> ColumnTypes:
+        """Return this object's value, given the already computed value of its first source."""
+        inherited = [of_first_source, *(source.value for source in self._sources[1:])]
+        inputs = [self._added, *inherited]
+        if inputs != self._inputs:
+            changed = [*map(self._change, inherited)] if self._change else inherited
+            self._value = self._added.union(*changed)  # `change` may have called `add`
+        self._inputs = inputs
+        return self._value
 
 
-def hints_in(text: str) -> str:
-    """Return only the hint lines of a `KnownTypes` text, without importing pyarrow.
+# Lines of the stored form ------------------------------------------------------------------------
 
-    Only pyarrow creates hints, so pyarrow may not be installed if there are none.
-    """
-    return "\n".join(line for line in text.split("\n") if "\t" in line)
+_MARKERS = "=", "<", ">"
+
+
+def _distinct(entries: Sequence[_Entry], format_line: Callable[[_Entry], str]) -> list[_Entry]:
+    distinct = set(entries)
+    return sorted(distinct, key=format_line) if len(distinct) > 1 else list(distinct)
+
+
+def _format_columns(columns: Columns) -> str:
+    return json.dumps(dict(columns.items()))
+
+
+def _format_hint(hint: Hint) -> str:
+    parts = [format_fields(hint.schema), format_fields(hint.texts)]
+    if hint.orders or hint.losses or hint.in_utc or hint.assumed:
+        parts.append(json.dumps([dict(hint.orders), dict(hint.losses)]))
+    if hint.in_utc or hint.assumed:
+        parts.append(format_fields(hint.in_utc))
+    if hint.assumed:
+        parts.append(format_fields(hint.assumed))
+    return "\t".join(parts)
+
+
+@functools.lru_cache(maxsize=256)  # each frame of a file repeats the lines
+def _parse_columns(line: str) -> Columns:
+    return FrozenColumns(json.loads(line))
+
+
+@functools.lru_cache(maxsize=256)
+def _parse_hint(line: str) -> Hint:
+    schema, texts, *rest = line.split("\t")
+    orders, losses = json.loads(rest[0]) if rest else ({}, {})
+    optional = map(parse_fields, rest[1:])
+    return Hint(parse_fields(schema), parse_fields(texts), orders, losses, *optional)

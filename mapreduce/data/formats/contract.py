@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Literal, Protocol
 import msgspec
 
 from mapreduce.api import Pair
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes
 from mapreduce.data import codecs
 from mapreduce.data.batching import Batcher, fitting
 from mapreduce.data.codecs import Codec, Compressor
@@ -69,8 +70,8 @@ class Batch:
         self._pairs: Iterator[Pair] | None = None
         self.size = len(values)
         """The number of records."""
-        self.column_types = ""
-        """The records' column types, encoded as in `mapreduce.api.known_types`.
+        self.column_types = NO_TYPES
+        """The records' column types.
 
         A file without records may yield an empty batch only to report its types.
         """
@@ -90,7 +91,7 @@ class Batch:
         values = self._make(self._unread)
         return map(operator.itemgetter(1), values) if self._keys is None else values
 
-    def with_types(self, column_types: str) -> "Batch":
+    def with_types(self, column_types: ColumnTypes) -> "Batch":
         self.column_types = column_types
         return self
 

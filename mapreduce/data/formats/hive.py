@@ -24,6 +24,7 @@ from urllib.parse import quote, unquote
 import msgspec
 
 from mapreduce.api import Pair, exact_columns
+from mapreduce.api.known_types import ColumnTypes
 from mapreduce.data import columnar, formats
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown
 from mapreduce.data.formats.tabular import is_missing
@@ -321,13 +322,13 @@ def _with_columns(batch: Batch, part: Slice) -> Batch:
         extended: Batch = ItemBatch(batch.table.with_layout((key, row)), batch.keys)
     else:
         extended = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
-    for file_types in exact_columns.each_in(batch.column_types):
+    for file_types in batch.column_types.rows:
         in_path = {
             name: exact_columns.UNTYPED if kind == "string" else kind
             for name, (_, kind) in values(part).items()
             if name not in file_types
         }
-        extended.column_types = exact_columns.line_for({**file_types, **in_path})
+        extended.column_types = ColumnTypes(rows=[{**file_types, **in_path}])
     return extended
 
 

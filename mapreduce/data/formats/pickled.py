@@ -6,7 +6,7 @@
     body   = ((pairs / items) [types]) / table, in which each `mark` is replaced with `mark 01`
     pairs  = a pickled list of pairs, protocol 5, which ends with "."
     items  = pairs in columns (`columnar.arrays`); only between steps, and in temporary results
-    types  = a text of `mapreduce.api.known_types`  its length (4)  "T"
+    types  = encoded `known_types.ColumnTypes`  its length (4)  "T"
     table  = a stream of Arrow's IPC format, which begins with FF; only between two steps
 
 `mark` is seven bytes. In a body it is never followed by 00, so a body never contains the magic. A
@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 
 from dynamo.crc import crc32
 from mapreduce.api import Pair
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import codecs, columnar
 from mapreduce.data.columnar import tables
 from mapreduce.data.columnar.tables import ItemTable
@@ -69,7 +69,7 @@ class Frame(NamedTuple):
     position: int
     size_bytes: int
     content: Any
-    column_types: str = ""
+    column_types: ColumnTypes = NO_TYPES
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -114,7 +114,7 @@ class ReadPickle(ReadFormat):
             return
         while window.position < stop_of(part) and window.fill(1):
             start = window.position
-            body, column_types = _without_types(_body(window, part))
+            body, column_types = _without_types(_body(window, part), part, start)
             content = _loaded(body, part, start, self.trust is not False)
             yield Frame(start, len(body), content, column_types)
         # Check the magic of the following frame here. That frame belongs to the next slice,
@@ -127,12 +127,12 @@ class ReadPickle(ReadFormat):
 class WritePickle(BlockFormat):
     """Writes pairs of any picklable objects as frames."""
 
-    def write(self, pairs: list[Pair], column_types: str = "") -> bytes:
+    def write(self, pairs: list[Pair], encoded_types: str = "") -> bytes:
         try:
             body = value_pickles.dumps(pairs)
         except Exception as error:
             raise _unpicklable(pairs, error) from None
-        return _framed(body, column_types)
+        return _framed(body, encoded_types)
 
     def reads_back(self) -> ReadFormat:
         return ReadPickle()
@@ -169,20 +169,26 @@ class TypedEncoder(BlockEncoder):
         super().__init__(self._frame, b"", compressor)
         self._form = form
         self._known = known
-        self._written = ""
+        self._written = NO_TYPES
+        self._encoded = ""
+
+    def _types_to_write(self) -> str:
+        if (types := self._known.value) is not self._written:
+            self._written = types
+            self._encoded = types.encode()
+        return self._encoded
 
     def _frame(self, pairs: list[Pair]) -> bytes:
-        self._written = self._known.text
-        return self._form.write(pairs, self._written)
+        return self._form.write(pairs, self._types_to_write())
 
     def add_items(self, pairs: ItemTable) -> Iterator[tuple[bytes, int]]:
         """Encode a table of pairs, yielding (frame, number of pairs)."""
-        self._written = self._known.text
+        encoded_types = self._types_to_write()
         for some in pairs.divide(TABLE_BYTES):
-            yield self._compress(_framed(columnar.arrays.encode(some), self._written)), some.size
+            yield self._compress(_framed(columnar.arrays.encode(some), encoded_types)), some.size
 
     def finish(self) -> bytes:
-        last = self.add([]) if self._known.text != self._written else b""
+        last = self.add([]) if self._known.value != self._written else b""
         return last + super().finish()
 
 
@@ -200,8 +206,8 @@ class StepEncoder(BlockEncoder):
             yield _framed(table_frames.encoded(rows)), rows.num_rows
 
 
-def _framed(body: bytes, column_types: str = "") -> bytes:
-    if text := column_types.encode():
+def _framed(body: bytes, encoded_types: str = "") -> bytes:
+    if text := encoded_types.encode():
         body += text + _TYPES.pack(len(text), b"T")
     if MARK in body:
         body = body.replace(MARK, ESCAPED)
@@ -239,12 +245,15 @@ def _body(window: "_Window", part: Slice) -> bytes:
     return body.replace(ESCAPED, MARK) if MARK in body else body
 
 
-def _without_types(body: bytes) -> tuple[bytes, str]:
+def _without_types(body: bytes, part: Slice, position: int) -> tuple[bytes, ColumnTypes]:
     """Split a frame's body into its data and its trailing column types, if any."""
     if body.startswith(_TABLE) or not body.endswith(b"T") or len(body) < _TYPES.size:
-        return body, ""
+        return body, NO_TYPES
     start = -_TYPES.size - _TYPES.unpack(body[-_TYPES.size :])[0]
-    return body[:start], body[start : -_TYPES.size].decode(errors="replace")
+    try:
+        return body[:start], ColumnTypes.decode(body[start : -_TYPES.size].decode(errors="replace"))
+    except (TypeError, ValueError):
+        raise _corrupt(part, position) from None
 
 
 def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:

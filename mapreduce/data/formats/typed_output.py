@@ -4,7 +4,6 @@ import functools
 from collections.abc import Callable
 from typing import Any
 
-from mapreduce.api import exact_columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import formats
 from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
@@ -16,7 +15,7 @@ def encoder_factory(name: str, known: KnownTypes) -> Callable[[], formats.Encode
     if isinstance(write_format, WritePickle):
         return functools.partial(TypedEncoder, write_format, known)
     if getattr(write_format, "dicts", False):
-        return lambda: write_format.dict_encoder(lambda: exact_columns.complete_in(known.text))
+        return lambda: write_format.dict_encoder(lambda: known.value.complete_columns)
     if not name.startswith("parquet"):
         return None
     from mapreduce.data.formats.parquet.writing import ParquetEncoder  # pyarrow is optional

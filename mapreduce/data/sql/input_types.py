@@ -19,11 +19,12 @@ from mapreduce.api.exact_columns import (
     Columns,
     distinct_types,
 )
+from mapreduce.api.known_types import Hint
 from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
-from mapreduce.data.formats.arrow.column_types import family, parse_types
-from mapreduce.data.formats.arrow.travelling_types import Line
+from mapreduce.data.formats.arrow.column_types import family, names_of, parse_types, types_of
+from mapreduce.data.formats.arrow.travelling_types import retype
 
 USUAL_DIGITS = 18
 """The default precision for decimals whose column type is unknown.
@@ -56,7 +57,7 @@ class FieldType:
             return pyarrow.nulls(len(column), self.of_nulls)
         if column.type in self._exact or family(column.type) != "number":
             return column
-        typed = Line({} if self.only is None else {"": self.only}).retype("", column)
+        typed = retype(Hint({} if self.only is None else names_of({"": self.only})), "", column)
         if types.is_null(typed.type):
             return column
         try:
@@ -83,10 +84,10 @@ def empty_columns(schema: Columns) -> dict[str, Column]:
     return {name: pyarrow.nulls(0, FieldType(name, [schema]).only) for name in schema}
 
 
-def hint(schema: Columns, names: Iterable[str]) -> str:
-    """Return encoded type hints that make writers keep the `schema` types of these fields."""
-    known = (name for name in names if schema[name] != NO_TYPE)
-    return str(Line({name: parse_types(schema[name])[0] for name in known}))
+def hint(schema: Columns, names: Iterable[str]) -> Hint:
+    """Return the hint that makes writers keep the `schema` types of these fields."""
+    known = {name: schema[name] for name in names if schema[name] != NO_TYPE}
+    return Hint(names_of(types_of(known)))  # a hint uses only one of a type's names
 
 
 def example_of_schema(schema: Columns) -> dict[str, Any]:

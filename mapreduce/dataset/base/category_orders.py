@@ -7,21 +7,22 @@ categories, if the sources disagree on the order, or if the column is a partitio
 import contextlib
 from typing import Any
 
+from mapreduce.api.known_types import Hint
 from mapreduce.data.formats import tabular
 from mapreduce.errors import JobError
 
 
-def known_orders(table: Any) -> str:
-    """Return `KnownTypes` hints for a table's ordered categorical columns, or "" if it has none."""
+def known_orders(table: Any) -> Hint:
+    """Return the hint for a table's ordered categorical columns, which is empty if it has none."""
     if tabular.is_pandas(table):
         levels = getattr(table.index, "levels", [table.index])
         kinds = [*table.dtypes, *(level.dtype for level in levels)]
     else:
         kinds = getattr(getattr(table, "schema", None), "types", [])
     if not any(getattr(kind, "ordered", False) for kind in kinds):
-        return ""
+        return Hint()
     with contextlib.suppress(ImportError, JobError):  # hints only matter if Arrow can use them
         from mapreduce.data.formats.arrow.row_tables import orders_of  # it needs pyarrow
 
         return orders_of(table)
-    return ""
+    return Hint()

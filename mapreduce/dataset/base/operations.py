@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
-from mapreduce.api import Context, exact_columns
+from mapreduce.api import Context
 from mapreduce.api.exact_columns import UNKNOWN, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.columnar.stream import TableStream
@@ -259,7 +259,7 @@ def fail(
 
 def shown_as_read(item: Any, context: Context) -> str:
     """Format an item for a message, omitting unread fields, which would look like None values."""
-    unread = exact_columns.unread_in(context.input_types.text)
+    unread = context.input_types.value.unread
     if type(item) is not dict or item.keys().isdisjoint(unread):
         return shown(item)
     read = {name: item[name] for name in item if name not in unread or item[name] is not None}

@@ -1,12 +1,11 @@
 """Helpers with which operations update column type hints; see `mapreduce.api.known_types`."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
 
-from mapreduce.api import Context, exact_columns
+from mapreduce.api import Context
 from mapreduce.api.exact_columns import Columns
-from mapreduce.api.known_types import KnownTypes, hints_in
+from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -21,7 +20,13 @@ def after_sums(types: KnownTypes, kept: Iterable[str]) -> KnownTypes:
     give it the name of any such column.
     """
     names = tuple(kept)
-    return _change_hints(types, lambda text: _types().without_numbers(text, names))
+
+    def change(hint: Hint) -> Hint:
+        from mapreduce.data.formats.arrow import travelling_types  # it needs pyarrow
+
+        return travelling_types.without_numbers(hint, names)
+
+    return _map_hints(types, change)
 
 
 def beside_tables(types: KnownTypes) -> KnownTypes:
@@ -29,49 +34,48 @@ def beside_tables(types: KnownTypes) -> KnownTypes:
 
     Those tables carry their own types, but don't record which naive times are in UTC.
     """
-    return _change_hints(types, lambda text: _types().only_utc(text))
+
+    def change(known: ColumnTypes) -> ColumnTypes:
+        in_utc = {name: kind for hint in known.hints for name, kind in hint.in_utc.items()}
+        return replace(known, hints=[Hint(in_utc=in_utc)])
+
+    return KnownTypes(types, change=change)
 
 
 def renamed(types: KnownTypes, names: Mapping[str, str]) -> KnownTypes:
     """Rename columns in the type hints. `names` maps old names to new ones."""
-    pairs = tuple(names.items())
-    return _change_hints(types, lambda text: _types().renamed(text, pairs))
+    return _map_hints(types, lambda hint: hint.renamed(names))
 
 
 def only(types: KnownTypes, names: Collection[str]) -> KnownTypes:
     """Keep the type hints of only the given columns."""
-    return _change_hints(types, lambda text: _types().of_columns(text, lambda name: name in names))
+    return _map_hints(types, lambda hint: hint.of_columns(lambda name: name in names))
 
 
 def without(types: KnownTypes, gone: Collection[str]) -> KnownTypes:
-    return _change_hints(types, lambda text: _types().of_columns(text, lambda col: col not in gone))
+    return _map_hints(types, lambda hint: hint.of_columns(lambda name: name not in gone))
 
 
-def assumed_after(text: str, change: Callable[[Columns], Columns]) -> str:
-    """Return hints for the columns that `change` derives from columns with assumed types."""
-    return _types().assumed_after(text, change) if hints_in(text) else ""
+def assumed_after(types: ColumnTypes, change: Callable[[Columns], Columns]) -> Hint:
+    """Return a hint for the columns that `change` derives from columns with assumed types."""
+    if not any(hint.assumed for hint in types.hints):
+        return Hint()
+    from mapreduce.data.formats.arrow import travelling_types  # it needs pyarrow
+
+    return travelling_types.assumed_after(types, change)
 
 
-def _change_hints(types: KnownTypes, change: Callable[[str], str]) -> KnownTypes:
-    def changed(text: str) -> str:
-        exact = (line for line in text.split("\n") if line.startswith(exact_columns.MARKS))
-        return "\n".join([*exact, change(hints)]) if (hints := hints_in(text)) else text
-
-    return KnownTypes(types, change=changed)
+def _map_hints(types: KnownTypes, change: Callable[[Hint], Hint]) -> KnownTypes:
+    return KnownTypes(types, change=lambda known: known.map_hints(change))
 
 
 @dataclass(frozen=True)
 class Remember(KeepsRows):
-    """Passes items through, and declares their column types, given in `KnownTypes` syntax."""
+    """Passes items through, and declares their column types."""
 
     text: str
+    """The encoded `ColumnTypes`, because operations are stored and fingerprinted."""
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        types.after.add(self.text)
+        types.after.add(ColumnTypes.decode(self.text))
         return items
-
-
-def _types() -> Any:
-    from mapreduce.data.formats.arrow import travelling_types  # it needs pyarrow
-
-    return travelling_types

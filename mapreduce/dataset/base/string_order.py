@@ -12,7 +12,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import untyped_in
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -31,7 +30,7 @@ def watch(operation: Operation, items: Items, types: KnownTypes, context: Contex
     def check_rows(rows: Items) -> Iterator[Items]:
         for first in itertools.islice(rows, 1):  # the columns are known once a row is read
             sample = itertools.chain([first], itertools.islice(rows, SAMPLE_ROWS - 1))
-            yield _checked(operation, sample, untyped_in(types.text), context)
+            yield _checked(operation, sample, types.value.untyped, context)
             yield rows
 
     def check_part(part: Part) -> Part:
@@ -43,7 +42,7 @@ def watch(operation: Operation, items: Items, types: KnownTypes, context: Contex
             return itertools.chain.from_iterable(check_rows(iter(part)))
         with contextlib.suppress(NeedsRows):
             sample = part.slice(0, SAMPLE_ROWS)
-            if names := _ordered_fields(operation, untyped_in(types.text)):
+            if names := _ordered_fields(operation, types.value.untyped):
                 row = sample.row(names)
                 rows = iter(sample.with_layout({name: row[name] for name in names}))
                 list(_checked(operation, rows, names, context))

@@ -149,9 +149,9 @@ class _Method(OwnMethod):
                 types = around.after
             aliasing = max(aliasing, operation.aliasing)
         context.output_types = types
-        # Reading `types.text` runs the checks in `column_flow`. Do that for each new input
+        # Reading `types.value` runs the checks in `column_flow`. Do that for each new input
         # schema, so its columns are checked before any operation receives such a row.
-        context.input_types.on_growth = lambda: types.text
+        context.input_types.on_growth = lambda: types.value
         context.input_types.on_growth()
         return items
 

@@ -1,8 +1,7 @@
 """Propagates column types through a task's operations, and checks each one's input columns."""
 
-from mapreduce.api import Context, exact_columns
-from mapreduce.api.exact_columns import LEFT, RIGHT
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api import Context
+from mapreduce.api.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.operations import (
@@ -24,28 +23,25 @@ def types_around(
     `wanted_after` is the fields that later tasks, or the user, need from this task's results.
     """
 
-    def change(text: str) -> str:
-        if unread := exact_columns.unread_in(text):
+    def change(types: ColumnTypes) -> ColumnTypes:
+        if types.unread:
             used = wanted_after if isinstance(operation, Pack) else operation.wanted(ONLY_NAMES)
-            for name in filter(used.includes, unread):
+            for name in filter(used.includes, types.unread):
                 raise _was_not_read(name, operation)
-        if isinstance(operation, MakesKeys) and not _has_keys_already(text):
+        has_keys_already = types.left or types.right  # the rows are a side of `join(on=)`
+        if isinstance(operation, MakesKeys) and not has_keys_already:
             context.warnings += [
                 warning
-                for name, warning in time_strings_in(text).items()
+                for name, warning in time_strings_in(types).items()
                 if operation.compares.includes(name) and warning not in context.warnings
             ]
-        if assumed := remembered.assumed_after(text, operation.columns_after):
-            after.add(assumed)  # not returned, because `types_after` drops hints of new columns
-        return exact_columns.change_each(text, operation.columns_after)
+        if assumed := remembered.assumed_after(types, operation.columns_after):
+            # This hint is not returned, because `types_after` drops the hints of new columns.
+            after.add(ColumnTypes([assumed]))
+        return types.map_rows(operation.columns_after)
 
     after = operation.types_after(KnownTypes(before, change=change), context)
     return TypesAround(before, after)
-
-
-def _has_keys_already(text: str) -> bool:
-    """Return whether the types describe a side of `join(on=)`, whose rows are already keyed."""
-    return any(exact_columns.each_in(text, mark) for mark in (LEFT, RIGHT))
 
 
 def _was_not_read(name: str, operation: Operation) -> JobError:

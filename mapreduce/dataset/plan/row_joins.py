@@ -5,11 +5,11 @@ the names are collected from that side first, and are sent to every task.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from mapreduce.api import Context, Pair, exact_columns
-from mapreduce.api.exact_columns import LEFT, NO_TYPE, RIGHT, UNREAD, Columns
-from mapreduce.api.known_types import KnownTypes, hints_in
+from mapreduce.api import Context, Pair
+from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN, UNREAD, Columns, unite
+from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -32,6 +32,8 @@ from mapreduce.dataset.verbs.keying import OneKey
 from mapreduce.dataset.verbs.rows import Rename, Select, checked_names
 from mapreduce.errors import JobError
 
+LEFT, RIGHT = "<", ">"
+"""The two sides of a join, as stored operations name them."""
 _ABSENT_SIDES = {"left": (1,), "right": (0,), "outer": (0, 1)}
 """For each kind of join, the sides that a result may lack: 0 is left, and 1 is right."""
 
@@ -92,8 +94,13 @@ class _KeyedRows(KeepsRows, MakesKeys):
         return self.looks_at
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        mark = self.mark
-        return KnownTypes(types, change=lambda text: exact_columns.change_each(text, dict, mark))
+        def as_side(known: ColumnTypes) -> ColumnTypes:
+            rows = known.rows or [UNKNOWN]
+            if self.mark == LEFT:
+                return replace(known, rows=(), left=[*known.left, *rows])
+            return replace(known, rows=(), right=[*known.right, *rows])
+
+        return KnownTypes(types, change=as_side)
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         key_of = function_of(self.on[0] if len(self.on) == 1 else self.on)
@@ -104,15 +111,9 @@ class _KeyedRows(KeepsRows, MakesKeys):
         return table.with_layout((key_in(table, key_of), table.row()))
 
 
-def _of_sides(types: KnownTypes, *marks: str) -> KnownTypes:
-    """Return the known types of rows that combine the columns of the given join sides."""
-
-    def change(text: str) -> str:
-        sides = (exact_columns.each_in(text, mark) or [exact_columns.UNKNOWN] for mark in marks)
-        columns = exact_columns.unite(map(exact_columns.unite, sides))
-        return f"{hints_in(text)}\n{exact_columns.line_for(columns)}"
-
-    return KnownTypes(types, change=change)
+def _joined(hints: Sequence[Hint], *sides: Sequence[Columns]) -> ColumnTypes:
+    """Return the types of rows that combine the columns of the given join sides."""
+    return ColumnTypes(hints, rows=[unite(unite(side or [UNKNOWN]) for side in sides)])
 
 
 class _Values(KeepsRows):
@@ -120,7 +121,7 @@ class _Values(KeepsRows):
     on_tables = OnTables.GAINS
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return _of_sides(types, LEFT)
+        return KnownTypes(types, change=lambda known: _joined(known.hints, known.left))
 
     def apply(self, items: Items, context: Context) -> Items:
         return (row for _, row in items)
@@ -165,7 +166,7 @@ class _AllFieldNames(_FieldNames):
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         for nulls in super().run(items, types, context):
-            known = exact_columns.complete_in(types.before.text)
+            known = types.before.value.complete_columns
             if not nulls and (not known or NO_TYPE in known.values()):
                 context.warnings.append(
                     "a side of a join has no rows, so its fields or their types are unknown, and "
@@ -225,7 +226,7 @@ class _Merge(KeepsRows):
     on_tables = OnTables.GAINS
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        return _of_sides(types, LEFT, RIGHT)
+        return KnownTypes(types, change=lambda known: _joined(known.hints, known.left, known.right))
 
     def apply(self, items: Items, context: Context) -> Items:
         on = self.on

@@ -4,6 +4,7 @@ import sys
 import traceback
 
 from mapreduce.api import exact_columns
+from mapreduce.api.known_types import ColumnTypes
 from mapreduce.api.option_values import as_count
 from mapreduce.data import databases
 from mapreduce.data.databases import querying
@@ -38,7 +39,7 @@ def read(
     ):
         items = staged_items.staged(counted_rows, per_task)
     columns = {name: _column_type(types) for name, types in result.value_types.items()}
-    return Source((), (items,), conversions=(Remember(exact_columns.line_for(columns)),))
+    return Source((), (items,), conversions=(Remember(ColumnTypes(rows=[columns]).encode()),))
 
 
 def _column_type(value_types: set[type]) -> str:

@@ -7,8 +7,9 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from mapreduce.api import Pair, exact_columns
+from mapreduce.api import Pair
 from mapreduce.api.exact_columns import ANY_DATETIME, NO_TYPE, UNKNOWN
+from mapreduce.api.known_types import ColumnTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import Batch, tabular
@@ -48,8 +49,10 @@ def types_of(frame: Any) -> tuple[Operation, ...]:
     """Return operations that declare a DataFrame's column types and category orders."""
     columns = {name: _type_of(column) for name, column in tabular.flat_frame(frame).items()}
     are_named = all(isinstance(name, str) for name in columns)
-    exact = exact_columns.line_for(columns if are_named else UNKNOWN)
-    return (Remember(f"{known_orders(frame)}\n{exact}"),)
+    orders = ColumnTypes([known_orders(frame)])
+    exact = ColumnTypes(rows=[columns if are_named else UNKNOWN])
+    # The text is part of reuse fingerprints, so it keeps both lines even if one is empty.
+    return (Remember(f"{orders.encode()}\n{exact.encode()}"),)
 
 
 def _type_of(column: Any) -> str:
@@ -139,12 +142,12 @@ def united(tables: list[Any]) -> Any:
         ) from None
 
 
-def _known_types(batches: Iterable[Batch]) -> str:
-    return "\n".join(dict.fromkeys(batch.column_types for batch in batches))
+def _known_types(batches: Iterable[Batch]) -> ColumnTypes:
+    return ColumnTypes.concatenate(dict.fromkeys(batch.column_types for batch in batches))
 
 
-def _empty_frame(known_types: str, names: list[str] | None) -> Any:
-    known = exact_columns.complete_in(known_types)
+def _empty_frame(known_types: ColumnTypes, names: list[str] | None) -> Any:
+    known = known_types.complete_columns
     names = list(known) if names is None else names
     if known and known.keys() >= set(names):
         with contextlib.suppress(ImportError):  # without pyarrow, the columns have no dtypes

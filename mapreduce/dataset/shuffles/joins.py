@@ -57,7 +57,7 @@ class _Unmatched:
 class InJoin(KeepsRows):
     """An operation inside a join, whose results are pairs without known columns.
 
-    For `join(on=)`, each side's columns are tracked separately; see `exact_columns.LEFT`.
+    For `join(on=)`, each side's columns are tracked separately; see `ColumnTypes.left`.
     """
 
     def columns_after(self, columns: Columns) -> Columns:

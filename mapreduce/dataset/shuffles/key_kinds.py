@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from mapreduce.api import Context, exact_columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api import Context
+from mapreduce.api.known_types import ColumnTypes, KnownTypes
 from mapreduce.errors import is_pair
 from mapreduce.values.portable_hash import is_plain, shape_of
 
@@ -129,10 +129,9 @@ def compare_counts(
 def checking_columns(types: KnownTypes, key_fields: Sequence[str], context: Context) -> KnownTypes:
     """Return the same types, and warn once their schemas disagree on a key field's category."""
 
-    def check(text: str) -> str:
-        schemas = exact_columns.each_in(text)
+    def check(known: ColumnTypes) -> ColumnTypes:
         for name in key_fields:
-            kinds = {_kind_of_column(columns.get(name, "")) for columns in schemas} - {""}
+            kinds = {_kind_of_column(columns.get(name, "")) for columns in known.rows} - {""}
             warning = (
                 f"the inputs disagree on the type of {name!r} ({', '.join(sorted(kinds))}), and "
                 "each type is sorted and grouped apart: read the inputs separately, convert the "
@@ -140,7 +139,7 @@ def checking_columns(types: KnownTypes, key_fields: Sequence[str], context: Cont
             )
             if len(kinds) > 1 and warning not in context.warnings:
                 context.warnings.append(warning)
-        return text
+        return known
 
     return KnownTypes(types, change=check) if key_fields else types
 

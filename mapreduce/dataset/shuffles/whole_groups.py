@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import KnownTypes, hints_in
+from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.formats import tabular
@@ -79,8 +79,8 @@ class MapWholeGroups(Call, MakesTimes):
                 rows.sort(key=lambda row: comparable(sort(row)))
             if self.batch_format != "list":
                 plain = [tabular.plain(tabular.as_row(row)) for row in rows]
-                table = row_tables().table_of(plain, types.text)
-                rows = empty_times().typed(table, types.text)
+                table = row_tables().table_of(plain, types.value)
+                rows = empty_times().typed(table, types.value)
         except (JobError, MemoryError, TypeError) as error:  # other errors come from the shuffle
             fail(self.function, error, key, context, "key")
         return _Neighbours(rows, [key], [len(rows)])
@@ -99,8 +99,8 @@ class MapWholeGroups(Call, MakesTimes):
         def cut(span: slice) -> _Neighbours:
             sizes = groups.sizes[span].tolist()
             selected = rows.take(order[starts[span.start] :][: sum(sizes)])
-            table = row_tables().table_of_columns(selected.row(), types.text)
-            table = empty_times().typed(table, types.text)
+            table = row_tables().table_of_columns(selected.row(), types.value)
+            table = empty_times().typed(table, types.value)
             return _Neighbours(table, firsts.slice(span.start, span.stop), sizes)
 
         widths = groups.sizes * (rows.size_bytes // rows.size)
@@ -138,7 +138,7 @@ class MapWholeGroups(Call, MakesTimes):
         context = check.context
         for kind, alike in itertools.groupby(calls, lambda call: group_results.kind_of(call[1])):
             if kind is group_results.ITEMS:
-                types.after.add(hints_in(types.before.text))
+                types.after.add(types.before.value.only_hints)
                 for key, items in alike:
                     yield check.items(watched(items, self.function, key, context, "key"))
                 continue
@@ -146,7 +146,7 @@ class MapWholeGroups(Call, MakesTimes):
             for table in self._tables(alike, limit, like, context):
                 vague = ()
                 if like is not None:
-                    table, vague = empty_times().untyped(table, like, types.before.text)
+                    table, vague = empty_times().untyped(table, like, types.before.value)
                 self._note(table, types.after, context, vague)
                 if len(table):
                     yield self._part_of(table, context)

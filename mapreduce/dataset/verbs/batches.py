@@ -3,11 +3,11 @@
 import functools
 import itertools
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Context, exact_columns
-from mapreduce.api.known_types import KnownTypes, hints_in
+from mapreduce.api.known_types import ColumnTypes, KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -75,14 +75,13 @@ class MakesTimes(Operation):
 
         `vague` names time columns without values, whose time zone is therefore unknown.
         """
-        line = row_tables().line_of(table, in_pandas=self.in_pandas)
-        if line.orders and hints_in(types.text).count("\n") >= MAX_HINTS:
-            line = line._replace(orders={})
-        text = str(line)
-        types.add(text)
+        hint = row_tables().hint_of(table, in_pandas=self.in_pandas)
+        if hint.orders and len(types.value.hints) > MAX_HINTS:
+            hint = replace(hint, orders={})
+        columns = row_tables().exact_columns_of(table, hint)
         times = dict.fromkeys(vague, exact_columns.ANY_DATETIME)
-        types.add(exact_columns.line_for({**row_tables().exact_columns_of(table, line), **times}))
-        context.returned_types.add(text)
+        types.add(ColumnTypes([hint], rows=[{**columns, **times}]))
+        context.returned_types.add(ColumnTypes([hint]))
 
     def _part_of(self, table: Any, context: Context) -> Part:
         """Wrap a non-empty Arrow table as an `ItemTable` if possible; else iterate its rows."""
@@ -130,7 +129,7 @@ class MapLists(Call, InBatches, MakesTimes, Retryable):
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             if table is None:
-                types.after.add(hints_in(types.before.text))
+                types.after.add(types.before.value.only_hints)
             else:
                 self._note(table, types.after, context)
                 results = row_tables().rows_of(table, in_pandas=self.in_pandas)
@@ -167,10 +166,10 @@ class ToTables(InBatches, KeepsRows):
         def of_rows(items: Items) -> Items:
             rows = (tabular.plain(tabular.as_row(item)) for item in items)
             batches = lists(rows, self.size, self.budget_bytes)
-            return (row_tables().table_of(batch, types.before.text) for batch in batches)
+            return (row_tables().table_of(batch, types.before.value) for batch in batches)
 
         def of_table(table: ItemTable) -> list[Any]:
-            return [row_tables().table_of_columns(table.row(), types.before.text)]
+            return [row_tables().table_of_columns(table.row(), types.before.value)]
 
         if not isinstance(items, TableStream):
             return of_rows(items)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.known_types import ColumnTypes, KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable
@@ -77,7 +77,7 @@ class Where(KeepsRows):
         return self._of_rows(items, types.before, context)
 
     def _of_rows(self, items: Items, types: KnownTypes, context: Context) -> Items:
-        from mapreduce.data.formats.arrow.row_tables import line_of, table_of  # it needs pyarrow
+        from mapreduce.data.formats.arrow.row_tables import hint_of, table_of  # it needs pyarrow
 
         used = columnar.filters.fields_in(self.condition)
         names = dict[str, None]()
@@ -87,8 +87,8 @@ class Where(KeepsRows):
             fields = dict.fromkeys(itertools.chain.from_iterable(rows))
             names |= {name: None for name in fields if name in used}
             narrow = [tabular.plain({name: row.get(name) for name in names}) for row in rows]
-            table = table_of(narrow, types.text)
-            types.add(str(line_of(table)))
+            table = table_of(narrow, types.value)
+            types.add(ColumnTypes([hint_of(table)]))
             mask = self._mask_of(table, len(rows), context)
             yield from itertools.compress(batch, mask.to_pylist())
 
@@ -99,7 +99,7 @@ class Where(KeepsRows):
 
         def kept(table: ItemTable) -> ItemTable:
             named = {name: column for name, column in table.row().items() if name in used}
-            narrow = table_of_columns(named, types.text)
+            narrow = table_of_columns(named, types.value)
             return table.filter(self._mask_of(narrow, table.size, tables.context))
 
         return tables.map(kept, lambda rows: self._of_rows(rows, types, tables.context))

@@ -12,6 +12,7 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from mapreduce.api import Context
+from mapreduce.api.known_types import ColumnTypes, Hint
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base.category_orders import known_orders
@@ -131,12 +132,12 @@ class ReturnsMany(Call, ABC):
     aliasing = Aliasing.SHARED
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
-        orders: set[str] = set()
+        orders: set[Hint] = set()
 
         def note(results: Any) -> None:
             if tabular.is_table(results) and len(orders) <= MAX_HINTS:
-                orders.add(text := known_orders(results))
-                types.after.add(text)
+                orders.add(hint := known_orders(results))
+                types.after.add(ColumnTypes([hint]))
 
         return self.results(items, note, context)
 

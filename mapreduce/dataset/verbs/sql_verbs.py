@@ -2,12 +2,12 @@
 
 import itertools
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from mapreduce.api import Context, exact_columns
+from mapreduce.api import Context
 from mapreduce.api.exact_columns import OTHERS, UNREAD, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.known_types import ColumnTypes, KnownTypes
 from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
@@ -66,7 +66,7 @@ class UsesSql(batches.MakesTimes):
         names = NameCheck(f"{self.texts} {self.occurrence}", self.expressions, context)
 
         def schemas() -> Sequence[Columns]:
-            return exact_columns.each_in(types.before.text)
+            return types.before.value.rows
 
         def warn(text: str) -> None:
             if text not in context.warnings:
@@ -184,9 +184,9 @@ class WithColumns(UsesSql):
         return {**super().columns_after(columns), **dict(zip(self.names, kinds))}
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
-        def with_hints(text: str) -> str:
-            schemas = exact_columns.each_in(text)
-            return "\n".join([text, *(sql.input_types.hint(s, self.names) for s in schemas)])
+        def with_hints(known: ColumnTypes) -> ColumnTypes:
+            new = (sql.input_types.hint(columns, self.names) for columns in known.rows)
+            return replace(known, hints=[*known.hints, *new])
 
         return KnownTypes(remembered.without(types, self.names), change=with_hints)
 

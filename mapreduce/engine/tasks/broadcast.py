@@ -20,7 +20,7 @@ from typing import IO, Any, NamedTuple
 
 from dynamo.errors import FileMissing
 from mapreduce.api import Pair
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import columnar, outputs
 from mapreduce.data.batching import size_of
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -94,17 +94,17 @@ class SpilledTable:
 class ColumnTable:
     """A broadcast table stored as columns, and converted to a dict at the first lookup."""
 
-    def __init__(self, pairs: ItemTable, column_types: Iterable[str]) -> None:
+    def __init__(self, pairs: ItemTable, column_types: Iterable[ColumnTypes]) -> None:
         self.pairs = pairs
         self.column_types = KnownTypes()
-        self.column_types.add("\n".join(column_types))
+        self.column_types.add(ColumnTypes.concatenate(column_types))
 
     def __iter__(self) -> Iterator[Any]:
         return iter(self.pairs.keys)
 
     @functools.cached_property
     def get(self) -> Callable[..., Any]:
-        return _by_key([(self.pairs, "")]).get
+        return _by_key([(self.pairs, NO_TYPES)]).get
 
 
 class _Spill:
@@ -160,7 +160,7 @@ def table(
 
 def _load(batches: Iterator[Batch], spill: _Spill) -> Table | SpilledTable | ColumnTable:
     frames = ((spill.pairs(batch), batch.column_types) for batch in batches)
-    held: list[tuple[Iterable[Pair], str]] = []
+    held: list[tuple[Iterable[Pair], ColumnTypes]] = []
     for pairs, column_types in frames:
         held.append((pairs, column_types))
         if isinstance(pairs, Iterator):
@@ -168,12 +168,14 @@ def _load(batches: Iterator[Batch], spill: _Spill) -> Table | SpilledTable | Col
     else:
         with contextlib.suppress(NeedsRows):
             if tables := [pairs for pairs, _ in held if isinstance(pairs, ItemTable)]:
-                return ColumnTable(columnar.arrays.concatenate(tables), (text for _, text in held))
+                return ColumnTable(
+                    columnar.arrays.concatenate(tables), (types for _, types in held)
+                )
     loaded = _by_key(itertools.chain(held, frames))
     return SpilledTable(loaded, spill.file) if spill.file else loaded
 
 
-def _by_key(frames: Iterable[tuple[Iterable[Pair], str]]) -> Table:
+def _by_key(frames: Iterable[tuple[Iterable[Pair], ColumnTypes]]) -> Table:
     """Build a `Table` from batches of (pairs, column types)."""
     # Most keys have a single value, so temporary lists are created only for repeated keys.
     values = Table()

@@ -26,13 +26,14 @@ import contextlib
 import functools
 import re
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 from typing import Any
 
 import msgspec
 
-from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer, exact_columns
+from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer
 from mapreduce.api.exact_columns import NO_TYPE
-from mapreduce.api.known_types import KnownTypes, hints_in
+from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
@@ -60,7 +61,7 @@ def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | Non
         is_map = isinstance(task.task_spec, MapTask)
         reducer = None if is_map or form.types else task.step.reducer
         of_file = _first_file(task, form)
-        change = functools.cache(functools.partial(_job_output_types, form, reducer, of_file))
+        change = functools.partial(_job_output_types, form, reducer, of_file)
         known = KnownTypes(task.context.input_types, change=change)
     return None if known is None else typed_output.encoder_factory(task.subjob.output_format, known)
 
@@ -78,12 +79,13 @@ def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
     is_job = task.context.output_types is None
     if not (is_job and isinstance(pairs, Results) and _untyped_parquet(task)):
         return pairs
-    from mapreduce.data.formats.arrow.tables import TablePairs  # it needs pyarrow
+    from mapreduce.data.formats.arrow.tables import TablePairs  # these need pyarrow
+    from mapreduce.data.formats.arrow.travelling_types import hint_for
 
     def note(result: Iterable[Pair]) -> Iterable[Pair]:
         if isinstance(result, TablePairs) and result.table:
             schema = result.table.rename_columns(["key", "value"]).schema
-            task.context.returned_types.add(str(_types().line_for(schema)))
+            task.context.returned_types.add(ColumnTypes([hint_for(schema)]))
         return result
 
     return Results(map(note, pairs.results))
@@ -94,13 +96,13 @@ def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
     context = task.context
     if context.output_types is None:
         return
-    if seen := hints_in(KnownTypes(context.input_types, context.returned_types).text):
-        for name, loss in sorted(_types().merged(seen).losses.items()):
-            yield Note(topic="warning", text=f"the column {name!r} {loss}")
+    seen = KnownTypes(context.input_types, context.returned_types)
+    for name, loss in sorted(_merged(seen.value).losses.items()):
+        yield Note(topic="warning", text=f"the column {name!r} {loss}")
     empty = [part for part in parts if is_main(part.name) and not part.records]
     is_published = not task.subjob.spec.updates_table  # empty files are not added to a table
     if empty and is_published and (form := _untyped_parquet(task)):
-        has_names = form.columns or exact_columns.complete_in(context.output_types.text)
+        has_names = form.columns or context.output_types.value.complete_columns
         yield from _unknown_types(empty[0].schema, has_names=bool(has_names))
 
 
@@ -141,25 +143,27 @@ def with_hints(task: AttemptContext) -> Iterator[None]:
         context = task.context
         if context.output_types is not None:
             seen = KnownTypes(context.input_types, context.returned_types)
-            for warning in time_strings_in(seen.text).values():
+            for warning in time_strings_in(seen.value).values():
                 error.add_note(warning)
         raise
 
 
-def time_strings_in(text: str) -> dict[str, str]:
+def time_strings_in(types: ColumnTypes) -> dict[str, str]:
     """Return a warning for each column whose times were read as strings, by column name.
 
-    `text` contains encoded column types. There is no warning if the user chose `times=text`.
+    There is no warning if the user chose `times=text`.
     """
-    texts = _types().merged(text).texts if hints_in(text) else {}
-    names = sorted(name for name, kind in texts.items() if str(kind) != NO_TYPE)
+    names = sorted(name for name, kind in _merged(types).texts.items() if kind != NO_TYPE)
     return {name: f"the column {name!r} {_AS_STRINGS}" for name in names}
 
 
-def _types() -> Any:
-    from mapreduce.data.formats.arrow import travelling_types  # it needs pyarrow
+def _merged(types: ColumnTypes) -> Hint:
+    """Merge the hints. Only pyarrow creates hints, so it may be missing if there are none."""
+    if not types.hints:
+        return Hint()
+    from mapreduce.data.formats.arrow.travelling_types import merged
 
-    return travelling_types
+    return merged(types)
 
 
 # Jobs that don't track column types --------------------------------------------------------------
@@ -172,24 +176,27 @@ def _untyped_parquet(task: AttemptContext) -> Any:
     return None if form is None or form.declares_types else form
 
 
-def _only_times(text: str) -> str:
-    read = _types().merged(text)
-    return str(_types().Line(texts=read.texts, in_utc=read.in_utc))
+def _only_times(types: ColumnTypes) -> ColumnTypes:
+    read = _merged(types)
+    return ColumnTypes([Hint(texts=read.texts, in_utc=read.in_utc)])
 
 
-def _job_output_types(form: Any, reducer: Any, of_file: Any, text: str) -> str:
-    """Return the encoded column types for the output of a plain `Job`.
+def _job_output_types(form: Any, reducer: Any, of_file: Hint, types: ColumnTypes) -> ColumnTypes:
+    """Return the column types for the output of a plain `Job`.
 
-    `of_file` contains the types from the job's first input file, and `text` the encoded types
-    of this task's input.
+    `of_file` contains the types from the job's first input file, and `types` those of this
+    task's input.
     """
-    read = _types().merged(text)
-    tables = read.schema if reducer is not None and read.schema.keys() == {"key", "value"} else {}
-    if tables and (schema := _types_after_reducer(reducer, form, tables["key"], tables["value"])):
-        return str(_types().Line(schema, in_utc=read.in_utc))
+    from mapreduce.data.formats.arrow.column_types import names_of, types_of
+
+    read = _merged(types)
+    if reducer is not None and read.schema.keys() == {"key", "value"}:
+        tables = types_of(read.schema)
+        if schema := _types_after_reducer(reducer, form, tables["key"], tables["value"]):
+            return ColumnTypes([Hint(names_of(schema), in_utc=read.in_utc)])
     texts = {**of_file.texts, **read.texts}
     in_utc = {**of_file.in_utc, **read.in_utc}
-    return str(of_file._replace(texts=texts, in_utc=in_utc))
+    return ColumnTypes([replace(of_file, texts=texts, in_utc=in_utc)])
 
 
 def _types_after_reducer(reducer: Any, form: Any, key: Any, value: Any) -> dict[str, Any]:
@@ -226,7 +233,7 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
 
     subjob = task.subjob
     first = task.subjob.first_slice
-    nothing = _types().Line()
+    nothing = Hint()
     if first is None or first.source == "scan" or subjob.step:
         return nothing
     read = inputs.reading(first, subjob.inputs[first.input].format).of_file(first.path)
@@ -239,7 +246,7 @@ def _first_file(task: AttemptContext, form: Any) -> Any:
     reader = inputs.open_reader(task.environment.store, folder)
     reader.prepare([first])
     for file, file_reader in inputs.files_of(_with_file_size(first), reader, read, folder):
-        return form.line_like(read.row_type(file, file_reader), by_position=read.pairs)
+        return form.hint_like(read.row_type(file, file_reader), by_position=read.pairs)
     return nothing
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from mapreduce.api import Context, Pair, Step
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.columnar.stream import TableStream, has_kernels
 from mapreduce.engine.plan.specs import ReduceTask
 from mapreduce.engine.shuffle import blocks, contract
@@ -63,7 +63,7 @@ def _add_types(
     pieces: tuple[Piece, ...], known: KnownTypes | None, writer: PieceWriter
 ) -> tuple[Piece, ...]:
     """Add the known column types to the pieces, writing an empty piece if there are none."""
-    if known is None or not (text := known.text):
+    if known is None or not (text := known.value.encode()):
         return pieces
     if not pieces:
         writer.runs = 1
@@ -141,7 +141,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
     )
     fetched = task.context.ending.enter_context(pieces)
     for column_types in {piece.column_types for piece in fetched.pieces}:
-        task.context.input_types.add(column_types)
+        task.context.input_types.add(ColumnTypes.decode(column_types))
     with_pairs = (piece for piece in fetched.pieces if piece.records or not piece.column_types)
     fetched = fetched._replace(pieces=tuple(with_pairs))
     task.context.ending.enter_context(reporting_all_losses(fetched.pieces, fetched.fetch))

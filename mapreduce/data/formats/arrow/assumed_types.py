@@ -6,7 +6,7 @@ needs a type and no other is known: in a result without any value, and in the ta
 function receives.
 
 In an Arrow table, the marker is in the metadata of the column's field. Rows carry the assumed types
-as hints, in `travelling_types.Line.assumed`.
+as hints, in `known_types.Hint.assumed`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping

@@ -13,13 +13,20 @@ Spaces between these are ignored, so types can be copied from what pyarrow print
 """
 
 import functools
-import json
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 import pyarrow
 from pyarrow import types
+
+from mapreduce.api.exact_columns import (
+    QUOTED,
+    Columns,
+    format_fields,
+    parse_fields,
+    split_at_commas,
+)
 
 Schema = Mapping[str, Any]
 """The Arrow type of each table column or struct field, by name."""
@@ -38,8 +45,6 @@ PLACEHOLDER = "__no_fields__"
 It is removed when the part is rewritten with the fields that other parts have.
 """
 
-_QUOTED = r'"(?:[^"\\]|\\.)*"'
-_FIELD = re.compile(rf"\s*({_QUOTED}|\w+)\s*:(.*)")
 _FAMILIES = {
     "number": (types.is_integer, types.is_floating, types.is_decimal),
     "text": (types.is_string, types.is_large_string, types.is_string_view),
@@ -99,42 +104,32 @@ def parse_types(text: str) -> list[Any]:
     >>> [str(kind) for kind in parse_types("decimal(9,2), list<float32>")]
     ['decimal128(9, 2)', 'list<item: float>']
     """
-    return [_type(name) for name in _separated(text)]
+    return [parse_type(name) for name in split_at_commas(text)]
 
 
 def parse_schema(text: str) -> Schema:
     """Parse comma-separated name:type fields. Raises ValueError if one is invalid."""
-    schema = {}
-    for field in _separated(text):
-        if not (match := _FIELD.fullmatch(field)):
-            raise ValueError(f"{field!r} is not a field such as price:double")
-        name = json.loads(match[1]) if match[1].startswith('"') else match[1]
-        if name in schema:
-            raise ValueError(f"two fields are called {name!r}")
-        schema[name] = _type(match[2])
-    return schema
+    return types_of(parse_fields(text))
 
 
-def _separated(text: str) -> list[str]:
-    """Split a string at the commas that are outside brackets and quotes."""
-    items = []
-    depth = 0
-    start = 0
-    for token in re.finditer(rf"{_QUOTED}|[][<>(),]", text):
-        depth += (token[0] in "<[(") - (token[0] in ">])")
-        if token[0] == "," and depth == 0:
-            items.append(text[start : token.start()])
-            start = token.end()
-    return [*items, text[start:]] if text else []
+def types_of(columns: Columns) -> Schema:
+    """Replace the name of each column's type by the Arrow type."""
+    return {name: parse_type(kind) for name, kind in columns.items()}
+
+
+def names_of(schema: Schema) -> Columns:
+    """Replace each column's Arrow type by its name."""
+    return {name: type_name(kind) for name, kind in schema.items()}
 
 
 @functools.lru_cache(maxsize=1024)  # called for each column of each batch
-def _type(name: str) -> Any:
+def parse_type(name: str) -> Any:
+    """Parse one type name. Raises ValueError if it is invalid."""
     name = name.strip()
     if match := re.fullmatch(r"(large_)?list<(?:\w+:)?(.*)>", name):
-        return (pyarrow.large_list if match[1] else pyarrow.list_)(_type(match[2]))
+        return (pyarrow.large_list if match[1] else pyarrow.list_)(parse_type(match[2]))
     if match := re.fullmatch(r"fixed_size_list<(?:\w+:)?(.*)>\[(\d{1,9})\]", name):
-        return pyarrow.list_(_type(match[1]), int(match[2]))
+        return pyarrow.list_(parse_type(match[1]), int(match[2]))
     if match := re.fullmatch(r"struct<(.*)>", name):
         return pyarrow.struct(parse_schema(match[1]))
     if (match := re.fullmatch(r"map<(.*)>", name)) and len(both := parse_types(match[1])) == 2:
@@ -179,15 +174,8 @@ def _stored_name(kind: Any) -> str:
 
 
 def schema_text(schema: Schema) -> str:
-    """Format a schema as the string that `parse_schema` reads.
-
-    >>> schema_text({"id": pyarrow.int32(), "full name": pyarrow.string()})
-    'id:int32,"full name":string'
-    """
-    return ",".join(
-        f"{name if name.isalnum() else json.dumps(name)}:{type_name(kind)}"
-        for name, kind in schema.items()
-    )
+    """Format a schema as the string that `parse_schema` reads."""
+    return format_fields(names_of(schema))
 
 
 def canonical(kind: Any) -> Any:
@@ -196,7 +184,7 @@ def canonical(kind: Any) -> Any:
     Parts are written with canonical types, so equal names mean equal schemas. Raises
     ValueError for a type that has no name.
     """
-    return _type(type_name(kind))
+    return parse_type(type_name(kind))
 
 
 def detected(kind: Any) -> Any:
@@ -221,7 +209,7 @@ def storable(kind: Any) -> Any:
     if NO_FIELDS not in name:
         return kind
     filled = f"struct<{PLACEHOLDER}:null>"
-    return _type(re.sub(f"({_QUOTED})|{NO_FIELDS}", lambda match: match[1] or filled, name))
+    return parse_type(re.sub(f"({QUOTED})|{NO_FIELDS}", lambda match: match[1] or filled, name))
 
 
 # Common types ------------------------------------------------------------------------------------

@@ -10,17 +10,18 @@ from typing import Any
 
 import pyarrow
 
-from mapreduce.api.exact_columns import ANY_DATETIME, each_in
+from mapreduce.api.exact_columns import ANY_DATETIME
+from mapreduce.api.known_types import ColumnTypes
 
 _NAIVE = pyarrow.timestamp("us")
 
 
-def typed(table: Any, known_types: str) -> Any:
+def typed(table: Any, known_types: ColumnTypes) -> Any:
     """Give all-null `datetime` columns a naive timestamp type, for the user's function."""
     return _with_type(table, _declared(table, pyarrow.null(), known_types), _NAIVE)
 
 
-def untyped(result: Any, argument: Any, known_types: str) -> tuple[Any, list[str]]:
+def untyped(result: Any, argument: Any, known_types: ColumnTypes) -> tuple[Any, list[str]]:
     """Undo `typed` in the result that the user's function returned for `argument`.
 
     Returns the table and the names of the columns that were reset to the null type.
@@ -29,11 +30,9 @@ def untyped(result: Any, argument: Any, known_types: str) -> tuple[Any, list[str
     return _with_type(result, names, pyarrow.null()), names
 
 
-def _declared(table: Any, kind: Any, known_types: str) -> list[str]:
-    if ANY_DATETIME not in known_types:
-        return []
-    schemas = each_in(known_types)
-    names = _empty(table, kind)
+def _declared(table: Any, kind: Any, known_types: ColumnTypes) -> list[str]:
+    schemas = [schema for schema in known_types.rows if ANY_DATETIME in schema.values()]
+    names = _empty(table, kind) if schemas else []
     return [name for name in names if any(schema.get(name) == ANY_DATETIME for schema in schemas)]
 
 

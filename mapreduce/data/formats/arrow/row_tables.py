@@ -8,14 +8,15 @@ import functools
 import itertools
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from importlib import import_module
 from typing import Any
 
 import pyarrow
 from pyarrow import types
 
-from mapreduce.api import exact_columns
-from mapreduce.api.exact_columns import NO_TYPE
+from mapreduce.api.exact_columns import NO_TYPE, Columns
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes, Hint
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import (
     assumed_types,
@@ -29,7 +30,15 @@ from mapreduce.data.formats.arrow.assumed_types import TYPED_IN_SQL, UNTYPED_IN_
 from mapreduce.data.formats.arrow.column_types import canonical, detected
 from mapreduce.data.formats.arrow.copies import copy_of
 from mapreduce.data.formats.arrow.tables import PAIRS, TablePairs
-from mapreduce.data.formats.arrow.travelling_types import Line, line_for, merged, without_values
+from mapreduce.data.formats.arrow.travelling_types import (
+    hint_for,
+    hinted_array,
+    hinted_columns,
+    in_order,
+    merged,
+    retype,
+    without_values,
+)
 from mapreduce.data.formats.contract import shown
 from mapreduce.errors import JobError
 
@@ -39,32 +48,32 @@ _LISTS = (pyarrow.ListType, pyarrow.LargeListType, pyarrow.FixedSizeListType)
 # Rows --------------------------------------------------------------------------------------------
 
 
-def table_of(rows: Sequence[tabular.Row], known_types: str = "") -> Any:
+def table_of(rows: Sequence[tabular.Row], known_types: ColumnTypes = NO_TYPES) -> Any:
     """Build an Arrow table with a column for each field that occurs in any row.
 
     The rows must have passed through `tabular.plain`. Raises `JobError` if a field's values
     don't fit one column.
     """
     fields = ((name, [row.get(name) for row in rows]) for name in column_building.field_names(rows))
-    return _table(fields, Line.array, known_types)
+    return _table(fields, hinted_array, known_types)
 
 
-def table_of_columns(named: Mapping[str, Any], known_types: str) -> Any:
+def table_of_columns(named: Mapping[str, Any], known_types: ColumnTypes) -> Any:
     """Build a table from Arrow columns, with the types that `table_of` would choose.
 
     The columns are copied, because pickling a slice would include its whole underlying array.
     """
     copies = ((name, pyarrow.concat_arrays([column])) for name, column in named.items())
-    return _table(copies, Line.retype, known_types)
+    return _table(copies, retype, known_types)
 
 
-def empty_table(known_types: str) -> Any:
+def empty_table(known_types: ColumnTypes) -> Any:
     """Return a table without rows that has the columns listed in `known_types`."""
-    fields = ((name, ()) for name in exact_columns.complete_in(known_types))
-    return _table(fields, Line.array, known_types)
+    fields = ((name, ()) for name in known_types.complete_columns)
+    return _table(fields, hinted_array, known_types)
 
 
-def empty_frame(known_types: str) -> Any:
+def empty_frame(known_types: ColumnTypes) -> Any:
     """Return `empty_table` as a data frame, with the dtypes that Python values would give."""
     fields = empty_table(known_types).schema
     plain = {field.name: pyarrow.nulls(0, detected(canonical(field.type))) for field in fields}
@@ -72,20 +81,22 @@ def empty_frame(known_types: str) -> Any:
 
 
 def _table(
-    fields: Iterable[tuple[str, Any]], build: Callable[[Line, str, Any], Any], known_types: str
+    fields: Iterable[tuple[str, Any]],
+    build: Callable[[Hint, str, Any], Any],
+    known_types: ColumnTypes,
 ) -> Any:
-    known = merged(known_types)
+    hint = merged(known_types)
     built = {}
     markers = {}
     for name, values in fields:
         with _fitting(name):
-            column = build(known, name, values)
+            column = build(hint, name, values)
         if types.is_null(column.type):
             column = pyarrow.nulls(len(values), without_values(known_types).get(name))
-            if name in known.assumed:
-                exact = exact_columns.columns_in(known_types).get(name, NO_TYPE)
+            if name in hint.assumed:
+                exact = known_types.columns.get(name, NO_TYPE)
                 markers[name] = UNTYPED_IN_SQL if exact == NO_TYPE else TYPED_IN_SQL
-        built[name] = known.in_order(name, column)
+        built[name] = in_order(hint, name, column)
     table = pyarrow.Table.from_arrays(list(built.values()), list(built))
     if not markers:
         return table
@@ -130,32 +141,33 @@ def _needs_texts(chunks: Iterable[Any], in_pandas: bool) -> bool:
     return not all(columns.is_exact(leaf, in_pandas=in_pandas) for leaf in leaves)
 
 
-def line_of(table: Any, *, in_pandas: bool = False) -> Line:
-    """Return the type hints that restore a table's column types after it has become rows."""
+def hint_of(table: Any, *, in_pandas: bool = False) -> Hint:
+    """Return the hint that restores a table's column types after it has become rows."""
     if assumed := assumed_types.fields_in(table):
-        line = line_of(assumed_types.untyped(table), in_pandas=in_pandas)
-        return line._replace(assumed=line_for(assumed.values()).schema)
+        hint = hint_of(assumed_types.untyped(table), in_pandas=in_pandas)
+        return replace(hint, assumed=hint_for(assumed.values()).schema)
     schema = table.schema.remove_metadata()  # pyarrow 17 can't hash that
-    line = _line(schema, frozenset(_text_columns(table, in_pandas)))
-    return line._replace(orders=categories.listings_in(table))
+    hint = _hint_for(schema, frozenset(_text_columns(table, in_pandas)))
+    orders = categories.listings_in(table)
+    return replace(hint, orders=orders) if orders else hint
 
 
-def exact_columns_of(table: Any, line: Line) -> exact_columns.Columns:
-    """Return the names and types of a table's columns, given the table's `line_of`."""
-    if line.assumed:
-        line = line_of(assumed_types.unmarked(assumed_types.untyped(table, for_sql=True)))
-    return line.exact(table.column_names)
+def exact_columns_of(table: Any, hint: Hint) -> Columns:
+    """Return the names and types of a table's columns, given the table's `hint_of`."""
+    if hint.assumed:
+        hint = hint_of(assumed_types.unmarked(assumed_types.untyped(table, for_sql=True)))
+    return hinted_columns(hint, table.column_names)
 
 
-def orders_of(table: Any) -> str:
-    """Return encoded type hints that hold only the category orders of a table or frame."""
+def orders_of(table: Any) -> Hint:
+    """Return a hint with only the category orders of a table or frame."""
     if tabular.is_pandas(table):
         named = tabular.flat_frame(table.head(1)).items()
         table = {name: column for name, column in named if getattr(column.dtype, "ordered", False)}
-    return str(Line(orders=categories.listings_in(as_table(table))))
+    return Hint(orders=categories.listings_in(as_table(table)))
 
 
-_line = functools.lru_cache(maxsize=16)(line_for)  # called for each batch
+_hint_for = functools.lru_cache(maxsize=16)(hint_for)  # called for each batch
 
 
 @contextlib.contextmanager
@@ -270,10 +282,10 @@ def as_table(value: Any, like: Any = None) -> Any:
 
     def of_objects(name: str, objects: list[Any]) -> Any:
         has_namesake = like is not None and name in like.column_names
-        known = line_of(like.select([name])) if has_namesake else Line()
-        column = known.array(name, objects)
+        hint = hint_of(like.select([name])) if has_namesake else Hint()
+        column = hinted_array(hint, name, objects)
         # A data frame would use a categorical dtype if the column were still ordered.
-        return column if is_frame else known.in_order(name, column)
+        return column if is_frame else in_order(hint, name, column)
 
     built = {}
     for name, values in value.items():

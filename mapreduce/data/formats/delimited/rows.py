@@ -29,6 +29,7 @@ from typing import Any, ClassVar, Literal, Self
 import msgspec
 
 from mapreduce.api import Pair, exact_columns
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import INPUT_FORMATS, hive
 from mapreduce.data.formats.contract import (
@@ -193,16 +194,16 @@ class ReadRows(LineFormat):
                 batch = item_tables.as_items(batch, columns())
             elif batch.size and read_names() is not None:
                 wanted.note(["a row has more or fewer fields than its header"])
-            yield batch.with_types(exact_columns.line_for(columns()))
+            yield batch.with_types(ColumnTypes(rows=[columns()]))
 
     def _batches(self, part: Slice, reader: Reader, top: "_Top") -> Iterator[Batch]:
         blocks = self._content(part, reader, top.position)
         keeps_ragged = self.invalid == "bytes" and bool(self.header) and not self.pairs
         named = self._with_names(part, reader, blocks, top, keeps_ragged=keeps_ragged)
-        known = ""
+        known = NO_TYPES
         for names, rows, positions in named:
             if names and not known:
-                known = exact_columns.line_for(dict.fromkeys(names, exact_columns.UNTYPED))
+                known = ColumnTypes(rows=[dict.fromkeys(names, exact_columns.UNTYPED)])
             if self.pairs:
                 yield Batch(self._as_pairs(part, list(rows), positions))
             elif keeps_ragged and not _all_fit(rows, names):

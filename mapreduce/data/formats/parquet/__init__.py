@@ -26,7 +26,7 @@ own schema.
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api.known_types import Hint, KnownTypes
 from mapreduce.data.formats.contract import (
     Encoder,
     ReadFormat,
@@ -48,25 +48,25 @@ class WriteParquet(ParquetOptions, WriteFormat):
 
         return ParquetEncoder(self, KnownTypes())
 
-    def line_like(self, row_type: Any, *, by_position: bool) -> Any:
-        """Return the known types with which the output keeps the column types of an input.
+    def hint_like(self, row_type: Any, *, by_position: bool) -> Hint:
+        """Return the hint with which the output keeps the column types of an input.
 
         `row_type` is a struct of the input's columns. `by_position` is True if the input is
         read as pairs, so that its columns are matched by position instead of by name.
         """
         import pyarrow
 
-        from mapreduce.data.formats.arrow.travelling_types import line_for
+        from mapreduce.data.formats.arrow.travelling_types import hint_for
 
         if by_position:
             types = dict(zip(reversed(self.names), reversed([field.type for field in row_type])))
         elif self.spreads_dicts or (self.columns and row_type.get_field_index(self.names[-1]) >= 0):
-            return line_for(row_type)
+            return hint_for(row_type)
         else:
             types = {self.names[-1]: row_type}
         # The reader reports under the input's column names which times it turned into
         # strings. The names differ here, so assume that any column may hold such strings.
-        return line_for(pyarrow.schema(types), texts=types)
+        return hint_for(pyarrow.schema(types), texts=types)
 
     def reads_back(self) -> ReadFormat:
         if self.keys:

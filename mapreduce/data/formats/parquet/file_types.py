@@ -1,12 +1,13 @@
 """Extracts from a Parquet file the type information that Python values would lose."""
 
 from collections.abc import Collection, Iterator
+from dataclasses import replace
 from typing import Any
 
-from mapreduce.api import exact_columns
 from mapreduce.api.exact_columns import UNREAD
+from mapreduce.api.known_types import ColumnTypes, Hint
 from mapreduce.data.formats.arrow import categories
-from mapreduce.data.formats.arrow.travelling_types import Line, line_for
+from mapreduce.data.formats.arrow.travelling_types import hint_for, hinted_columns
 
 
 class FileTypes:
@@ -26,27 +27,28 @@ class FileTypes:
         *,
         is_whole: bool,
     ) -> None:
-        line = line_for((field for field in row_type if field.name not in unread), texts)
+        hint = hint_for((field for field in row_type if field.name not in unread), texts)
         listings = categories.listings_of_file(file.metadata.metadata)
-        orders = {name: listings[name] for name in line.schema if name in listings}
+        orders = {name: listings[name] for name in hint.schema if name in listings}
         absent = dict(_absent_indexes(file.schema_arrow)) if is_whole else {}
-        self._line = line._replace(orders=orders, losses={**line.losses, **absent})
-        columns = line.exact(field.name for field in row_type)
-        self._columns = exact_columns.line_for({**columns, **dict.fromkeys(unread, UNREAD)})
-        self._text = f"{self._line}\n{self._columns}"
-        self.of_tables = str(Line(losses=absent, in_utc=line.in_utc))
+        self._hint = replace(hint, orders=orders, losses={**hint.losses, **absent})
+        columns = hinted_columns(hint, (field.name for field in row_type))
+        self._types = ColumnTypes([self._hint], rows=[{**columns, **dict.fromkeys(unread, UNREAD)}])
+        self.of_tables = ColumnTypes([Hint(losses=absent, in_utc=hint.in_utc)])
         """The known types to send with Arrow tables: only what their schema does not show."""
 
-    def known(self, batch: Any = None) -> str:
-        """Return the encoded known types, including the category orders found in `batch`."""
+    def known(self, batch: Any = None) -> ColumnTypes:
+        """Return the known types, including the category orders found in `batch`."""
         own = {} if batch is None else categories.listings_in(batch)
         if not own:
-            return self._text
-        return f"{self._line._replace(orders={**self._line.orders, **own})}\n{self._columns}"
+            return self._types
+        return replace(
+            self._types, hints=[replace(self._hint, orders={**self._hint.orders, **own})]
+        )
 
     def with_orders(self, batch: Any) -> Any:
         """Restore in a record batch the ordered categories that the file's footer lists."""
-        return categories.restored(batch, self._line.orders)
+        return categories.restored(batch, self._hint.orders)
 
 
 def _absent_indexes(schema: Any) -> Iterator[tuple[str, str]]:

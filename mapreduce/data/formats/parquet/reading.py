@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
 
 from mapreduce.api import Pair
+from mapreduce.api.known_types import NO_TYPES
 from mapreduce.data import columnar
 from mapreduce.data.batching import fitting
 from mapreduce.data.columnar.tables import NeedsRows, Same
@@ -84,7 +85,7 @@ class ReadParquet(ReadFormat):
         with explained(part):
             texts = text_columns(file, self.times, selection.stored)
             types = self._file_types(file, selection, texts)
-        known = "" if self.pairs else types.known()
+        known = NO_TYPES if self.pairs else types.known()
         if known and not file.metadata.num_rows:
             yield Batch([]).with_types(known)
         as_tables = wanted.as_tables and not self.pairs
@@ -97,7 +98,7 @@ class ReadParquet(ReadFormat):
                     decode = functools.partial(encoded_strings.decode_long, chosen=keys)
             wanted = wanted._replace(encoded=tuple(keys))
         for rows, batch in _batches(file, part, selection, as_tables=as_tables, decode=decode):
-            own_types = known and types.known(batch)
+            own_types = types.known(batch) if known else NO_TYPES
             if as_tables:
                 for records in self._items(part, batch, texts, rows, wanted):
                     yield records.with_types(own_types)

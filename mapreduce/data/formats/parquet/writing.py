@@ -11,8 +11,8 @@ from typing import Any
 import pyarrow
 import pyarrow.parquet
 
-from mapreduce.api import Pair, exact_columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api import Pair
+from mapreduce.api.known_types import Hint, KnownTypes
 from mapreduce.data.formats.arrow import assumed_types, categories, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array, field_names
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast, cast_fields
@@ -21,11 +21,17 @@ from mapreduce.data.formats.arrow.column_types import (
     Schema,
     canonical,
     common_schema,
+    parse_type,
     schema_of,
     storable,
 )
 from mapreduce.data.formats.arrow.columns import values as python_values
-from mapreduce.data.formats.arrow.travelling_types import Line, merged, without_values
+from mapreduce.data.formats.arrow.travelling_types import (
+    hinted_array,
+    merged,
+    retype,
+    without_values,
+)
 from mapreduce.data.formats.contract import BLOCK_PAIRS, check_pairs, fitting_pairs, shown
 from mapreduce.data.formats.parquet.dictionaries import repeating_columns
 from mapreduce.data.formats.parquet.options import ParquetOptions
@@ -58,7 +64,7 @@ class ParquetEncoder:
         self._form = form
         self._declared = form.declared_schema()
         self._known = known
-        self._preferred = Line()
+        self._preferred = Hint()
         self._assumed: dict[str, Any] = {}
         """The types that pandas has assumed for the key or the value of a batch without values."""
         self._file = _File(form.compress, self._declared)
@@ -134,19 +140,22 @@ class ParquetEncoder:
     def finish(self) -> bytes:
         self._prefer_known()
         if not self._file.rows:
-            preferred = list(exact_columns.complete_in(self._known.text) or self._preferred.schema)
+            preferred = list(self._known.value.complete_columns or self._preferred.schema)
             names = (self._form.has_open_columns and preferred) or self._form.names
             self._file.add({name: self._array(name, []) for name in names}, 0)
         return self._file.finish()
 
     def _prefer_known(self) -> None:
         """Refresh the preferred column types from the types that the task knows by now."""
-        self._preferred = known = merged(text := self._known.text)
-        in_utc = known.schema.keys() & known.in_utc.keys()
-        marked = {name: self._marked(name, pyarrow.nulls(0, known.schema[name])) for name in in_utc}
-        in_zones = {name: column.type for name, column in marked.items()}
-        self._file.guesses = {**self._assumed, **without_values(text), **in_zones}
-        self._file.orders = known.orders
+        types = self._known.value
+        self._preferred = hint = merged(types)
+        in_zones = {
+            name: self._marked(name, pyarrow.nulls(0, parse_type(hint.schema[name]))).type
+            for name in hint.in_utc
+            if name in hint.schema
+        }
+        self._file.guesses = {**self._assumed, **without_values(types), **in_zones}
+        self._file.orders = hint.orders
 
     def _fields(self, pairs: list[Pair]) -> Iterable[tuple[str, Sequence[Any]]]:
         """Transpose pairs into (column name, values)."""
@@ -183,12 +192,12 @@ class ParquetEncoder:
     def _array(self, name: str, values: Sequence[Any]) -> Any:
         if self._declared:
             return array(values, self._declared[name], fit=Fit.DECLARED)
-        return self._marked(name, self._preferred.array(name, values))
+        return self._marked(name, hinted_array(self._preferred, name, values))
 
     def _retype(self, name: str, column: Any) -> Any:
         """Convert an Arrow column to the type that `_array` would choose for its values."""
         if not self._declared:
-            return self._marked(name, self._preferred.retype(name, column))
+            return self._marked(name, retype(self._preferred, name, column))
         if column.type == self._declared[name]:
             return column
         return self._array(name, python_values(column))
@@ -196,7 +205,7 @@ class ParquetEncoder:
     def _marked(self, name: str, column: Any) -> Any:
         """Mark a column's naive timestamps as UTC if they were so marked in the input."""
         model = None if self._declared else self._preferred.in_utc.get(name)
-        return column if model is None else naive_utc.marked_like(column, model)
+        return column if model is None else naive_utc.marked_like(column, parse_type(model))
 
     def _unfit(self, pairs: list[Pair], error: Exception) -> BadRecord:
         """Return an error that names the pair or column that does not fit the schema."""
