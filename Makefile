@@ -18,6 +18,9 @@ CORE := $(VENV)/built-core
 CORE_SOURCES := setup.py $(shell find mapreduce -name '*.pyx' -o -name '*.pxi')
 SPHINX := $(VENV)/installed-docs
 LARGE := $(VENV)/installed-large
+# The newest Python for which a storage engine has a wheel. Later ones need the extra `leveldb`.
+WITH_WHEELS := 3.14
+ENGINE = $$($(BIN)/python -c 'import sys; print("leveldb" if sys.version_info[:2] > tuple(map(int, sys.argv[1].split("."))) else "")' $(WITH_WHEELS))
 
 # $(call step,TITLE,COMMAND) shows one line with a dot every two seconds, and the log after a failure.
 step = printf '%s ' '$(1)'; \
@@ -35,17 +38,19 @@ libraries = $(BIN)/python -c 'import sys, tomllib; \
 	$(1) <pyproject.toml >$@.txt && $(PIP) --requirement $@.txt && \
 	{ $(BIN)/python -m compileall -qq -j 0 -x /tests/ $(VENV)/lib || true; }
 
-.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-storage-newest test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems counts bench picture clean
+.PHONY: help install install-large core demo docs test test-spawn test-python test-lowest test-newest test-storage-newest test-from-source test-rest test-all test-more test-long coverage check lint types simulate simulate-jobs faults fuzz fuzz-core soak systems counts bench picture clean
 
 help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
 
-# A failed first installation starts from scratch, because PYTHON may have changed.
+# A failed first installation starts from scratch, because PYTHON may have changed. A finished
+# environment keeps its Python.
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c 'import sys; sys.exit("Python 3.11 or newer is needed, this is %s; try: make PYTHON=python3.11" % sys.version.split()[0] if sys.version_info < (3, 11) else 0)'
 	@if [ -e $(VENV)/unfinished ]; then rm -rf $(VENV); fi
 	@if [ ! -e $(VENV) ]; then mkdir -p $(VENV) && touch $(VENV)/unfinished; fi
-	@$(call step,Creating $(VENV) with the libraries,$(PYTHON) -m venv $(VENV) && $(call libraries,ui))
+	@python=$(BIN)/python; [ -x $$python ] || python=$$($(PYTHON) .ci/choose_python.py $(WITH_WHEELS)) || exit 1; \
+	$(call step,Creating $(VENV) with the libraries,"$$python" -m venv $(VENV) && $(call libraries,ui $(ENGINE)))
 	@rm -f $(VENV)/unfinished
 	@touch $@
 
@@ -108,16 +113,22 @@ test-lowest: $(DEVELOPERS)  ## Run the quick tests with the lowest library versi
 	PYTEST_ADDOPTS= $(subst $(BIN),build/lowest/bin,$(PYTEST)) -m '$(QUICK)'
 
 # test-newest imitates a typical new user's machine. LevelDB is not installed on Python 3.13 and later.
-NEWEST = python$(shell grep -o ':: 3\.[0-9]*' pyproject.toml | tail -n 1 | cut -c 4-)
+NEWEST = python$(WITH_WHEELS)
 IN_NEWEST = --no-print-directory VENV=build/newest PYTHON=$(NEWEST)
-test-newest:  ## Run the quick tests on the newest Python, without a compiler, with 16 simulated cores
+test-newest:  ## Run the quick tests on the newest Python that needs no compiler, without one, with 16 simulated cores
 	CC=false $(MAKE) $(IN_NEWEST) install
 	cp tests/support/many_cores.py build/newest/lib/$(NEWEST)/site-packages/sitecustomize.py
 	PRETEND_CORES=16 PYTEST_ADDOPTS="$$PYTEST_ADDOPTS --may-lack-compiled" $(MAKE) $(IN_NEWEST) test
 
-test-storage-newest:  ## Fail each call to the storage in turn, on the newest Python
+test-storage-newest:  ## Fail each call to the storage in turn, in the environment of test-newest
 	CC=false $(MAKE) $(IN_NEWEST) install
 	$(subst $(BIN),build/newest/bin,$(PYTEST)) -m long --timeout 3600 --may-lack-compiled tests/integration/storage
+
+LATEST = python$(shell grep -o ':: 3\.[0-9]*' pyproject.toml | tail -n 1 | cut -c 4-)
+test-from-source:  ## Run the quick tests on the newest supported Python, where pip has to build the storage engine
+	$(MAKE) --no-print-directory VENV=build/from-source PYTHON=$(LATEST) install
+	@[ -x build/from-source/bin/$(LATEST) ] || { echo 'build/from-source has another Python than $(LATEST); delete it, and run .ci/install --for-long' >&2; exit 1; }
+	$(MAKE) --no-print-directory VENV=build/from-source PYTHON=$(LATEST) test
 
 test-rest: $(LARGE)  ## Run the CI tests that `make test` skips (TESTS=folder)
 	$(PYTEST) -m '(slow or faults or systems) and not long' $(TESTS)
@@ -131,7 +142,7 @@ test-more: $(LARGE)  ## Run the tests marked long, and all property tests with m
 # The simulation starts at seed 51, because the tests already cover the first 50 seeds.
 test-long: $(LARGE)  ## Run all tests that CI skips, and continue after failures
 	$(MAKE) --no-print-directory --keep-going test-more test-spawn test-python test-lowest test-storage-newest \
-		fuzz-core simulate counts EXAMPLES=300 SEED=51 SEEDS=500
+		test-from-source fuzz-core simulate counts EXAMPLES=300 SEED=51 SEEDS=500
 
 # Tracing can disturb tests of memory and signals, so the report follows even if a test fails.
 MARKS := $(QUICK)

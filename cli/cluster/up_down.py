@@ -14,6 +14,7 @@ from dynamo.cli.options import config_file_option, open_master, ssh_option, use_
 from dynamo.cli.ui import command as ui_command
 from dynamo.cli.ui import identity
 from dynamo.config import ENVIRONMENT, ClusterConfig, load
+from dynamo.disk import engines
 from dynamo.errors import DynamoError, RequestError
 from dynamo.system import lookup
 from mapreduce.cluster.launch import cluster_keys, worker_counts
@@ -108,6 +109,7 @@ def up(
         remote_hosts.up(config, click.echo, copy=copy, replace_key=replace_key)
         return
     here = this_host(config, host, "up")
+    _check_engines(config, here)
     warn = click.echo if with_caller else _warn  # the calling `up --ssh` shows only stdout
     with identity.watched(config, warn):
         if workers is None:
@@ -117,6 +119,15 @@ def up(
     known_folders.remember(config, here, warn)
     if workers is None:
         ui_command.announce(config, warn)
+
+
+def _check_engines(config: ClusterConfig, host: str) -> None:
+    """Raise if the storage engine of a node that has to start on `host` is not installed."""
+    processes = ClusterProcesses(config)
+    for server in servers(config):
+        if (server.kind, server.host) == ("node", host) and not processes.process(server):
+            node = config.node(server.name)
+            engines.check_installed(node.data, node.engine)
 
 
 def _up_with_workers(config: ClusterConfig, host: str, count: int) -> None:

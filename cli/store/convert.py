@@ -17,7 +17,7 @@ def convert(node: str, config: ClusterConfig) -> None:
 
     Stop the node first, and run this on its machine. During the copy the data needs twice the disk
     space. The old data is deleted when the copy is complete. If the conversion is interrupted, run
-    it again.
+    it again. If cluster.ini names no engine, the data is copied to LevelDB if that is installed.
 
     \b
     Example, after adding engine = rocksdb to [node n1]:

@@ -268,7 +268,7 @@ CLUSTER_KEYS = (
         "MiB kept free on a node's disk; with less free space, the node accepts only reads and "
         "deletes",
     ),
-    Key("engine", ENGINE, None, "leveldb or rocksdb; default: LevelDB if it is installed"),
+    Key("engine", ENGINE, None, "leveldb or rocksdb; default: the one that wrote the node's data"),
     Key(
         "reap_after_s",
         seconds_or_never,

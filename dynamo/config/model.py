@@ -26,7 +26,7 @@ class NodeConfig:
     data: Path
     host: str = ""
     engine: str = ""
-    """The storage engine, leveldb or rocksdb; "" for whichever is installed, preferring LevelDB."""
+    """The storage engine, leveldb or rocksdb; "" for the engine that wrote the node's folder."""
     metrics: str = ""
     """The host:port at which the node serves Prometheus metrics, or "" for none."""
     zone: str = ""

@@ -106,11 +106,10 @@ def finish_conversion(folder: Path) -> None:
     Raises `NodeFailed` if the folder is in use.
     """
     _finish_renames(folder)
+    if not is_being_replaced(folder):
+        return
     converted = folder / CONVERTED
     arriving = folder / ARRIVING
-    # The lock file is the last to leave `arriving`, so it identifies that folder until the end.
-    if not (_has_database(converted) or lookup.exists(arriving / LOCK)):
-        return
     with locked(folder):
         if _has_database(converted):
             _delete_database(folder)
@@ -122,6 +121,12 @@ def finish_conversion(folder: Path) -> None:
                 _move_into(folder, path)
             sync_folder(folder)
             _remove_emptied(arriving)
+
+
+def is_being_replaced(folder: Path) -> bool:
+    """Return whether a complete converted copy has yet to take the place of the database."""
+    # The lock file is the last to leave `arriving`, so it identifies that folder until the end.
+    return _has_database(folder / CONVERTED) or lookup.exists(folder / ARRIVING / LOCK)
 
 
 def _has_database(folder: Path) -> bool:

@@ -5,10 +5,13 @@ CI installs everything that tests need, so a skip there would hide a test. Only 
 """
 
 import re
+import sys
 from collections.abc import Generator
 from typing import TypeVar
 
 import pytest
+
+from dynamo.disk.engines import NEWEST_WITH_WHEELS
 
 UNAVOIDABLE = (
     # The test makes no sense for this parameter or this user.
@@ -23,6 +26,8 @@ UNAVOIDABLE = (
     r"no tcp6 here",
 )
 """Patterns that match the start of the skip reasons that `--strict-skips` allows."""
+if sys.version_info[:2] > NEWEST_WITH_WHEELS:  # rocksdict has no release for this Python
+    UNAVOIDABLE += (r"could not import 'rocksdict'", r"rocksdict is not installed")
 COMPILED = (r"needs the compiled core", r"could not import 'plyvel'")
 """The additional skip reasons that `--may-lack-compiled` allows."""
 

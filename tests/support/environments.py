@@ -10,12 +10,15 @@ from pathlib import Path
 
 import pytest
 
+from dynamo.disk.engines import NEWEST_WITH_WHEELS
 from tests.support.paths import ROOT
 
 CONSTRAINTS = ROOT / "constraints.txt"
 PYPROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 PYTHONS = re.findall(r"Python :: (3\.\d+)", " ".join(PYPROJECT["project"]["classifiers"]))
 """The supported Python versions, oldest first."""
+WITH_WHEELS = "{}.{}".format(*NEWEST_WITH_WHEELS)
+"""The newest Python version on which pip installs a storage engine by default."""
 QUICKLY = {"CFLAGS": "-O0 -g0", "PIP_COMPILE": "no", "PYTHONDONTWRITEBYTECODE": ""}
 """Variables that speed up installation by skipping C optimization and bytecode precompilation."""
 ENVIRONMENT = QUICKLY | {

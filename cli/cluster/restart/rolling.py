@@ -15,6 +15,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.jobs.control import still_busy
 from dynamo.cli.store.ring import newest_ring
 from dynamo.config import ClusterConfig, HostConfig
+from dynamo.disk import engines
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.cluster import records
@@ -97,6 +98,12 @@ class RollingRestart:
     def check_packages(self) -> None:
         """Raise if a server could not start again in the installed environment."""
         for host, inventory in self.installed.items():
+            for engine, library in engines.LIBRARIES.items():
+                if library in inventory.missing_packages:
+                    raise CommandError(
+                        f"the nodes on {host} need the package {library}, which their new "
+                        f"environment lacks; {engines.remedy(engine)}"
+                    )
             if inventory.missing_packages:
                 raise CommandError(
                     f"the servers on {host} need packages that their new environment lacks: "

@@ -16,7 +16,7 @@ from zmq.error import ZMQError
 
 import dynamo.users as users
 from dynamo.config import ClusterConfig
-from dynamo.disk.engines import default_engine, open_disk
+from dynamo.disk.engines import check_installed, open_disk
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed, NotPermitted, OutcomeUnknown
 from dynamo.files.catalog import folders
@@ -188,11 +188,12 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
     allow_many_files()
     node = next(node for node in config.nodes if node.name == name)
+    check_installed(node.data, node.engine)
     metrics = _with_retries(lambda: exporter.Exporter(f"node {name}", node.metrics))
     disk = _with_retries(
         lambda: open_disk(
             node.data,
-            node.engine or default_engine(),
+            node.engine,
             node=name,
             fsync=config.fsync,
             reserve_bytes=config.reserve_mb << 20,

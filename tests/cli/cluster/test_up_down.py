@@ -5,6 +5,7 @@ import os
 import resource
 import signal
 import socket
+import sys
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -13,6 +14,7 @@ import msgspec
 import pytest
 from click.testing import CliRunner, Result
 
+from dynamo.cli import dynamo
 from dynamo.cli.mapreduce import main
 from dynamo.cli.options import open_store
 from dynamo.config import ClusterConfig
@@ -102,6 +104,18 @@ def test_up_rolls_back_and_shows_the_log_if_a_port_is_in_use(
     assert config.node("n2").address in result.stderr.partition("ends with:")[2]
     assert "Traceback" not in result.stderr
     assert cluster.running() == {}
+
+
+def test_without_a_storage_engine_up_and_serve_name_the_remedy_and_start_nothing(
+    config: ClusterConfig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for module in "plyvel", "rocksdict", "dynamo.disk.leveldb", "dynamo.disk.rocksdb":
+        monkeypatch.setitem(sys.modules, module, None)
+    served = CliRunner().invoke(dynamo.main, ["serve", "n1", "--config", str(config.path)])
+    for result in served, mapreduce(config, "up"):
+        assert result.exit_code == 1
+        assert "pip install plyvel" in result.stderr and "libleveldb-dev" in result.stderr
+    assert not config.data.exists()
 
 
 def test_down_does_not_kill_an_unrelated_process_that_reuses_a_recorded_pid(

@@ -3,13 +3,13 @@
 import os
 import sys
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
 
 import pytest
 
-from dynamo.disk import conversion, record
+from dynamo.disk import conversion, engines, record
 from dynamo.disk.contract import LARGE_BYTES, Write
 from dynamo.disk.engines import default_engine, disk_class, engine_of, open_disk
 from dynamo.disk.local import LocalDisk
@@ -215,5 +215,27 @@ def test_missing_engine_raises_an_error_with_the_install_command(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setitem(sys.modules, "dynamo.disk.rocksdb", None)
+    monkeypatch.setattr(engines, "NEWEST_WITH_WHEELS", sys.version_info[:2])
     with pytest.raises(NodeFailed, match="pip install rocksdict"):
         disk_class("rocksdb")
+
+
+def test_unconfigured_node_uses_the_engine_that_wrote_its_folder(
+    engine: type[LocalDisk], tmp_path: Path
+) -> None:
+    with closing(engine(tmp_path)) as disk:
+        disk.commit([Write(b"vcolour", b"green")], sync=False)
+    engines.check_installed(tmp_path, "")
+    with closing(open_disk(tmp_path, "", node="n1", fsync=False, reserve_bytes=0)) as disk:
+        assert (disk.engine, disk.get(b"vcolour")) == (engine.engine, b"green")
+
+
+@pytest.mark.parametrize("configured", ["", "leveldb", "rocksdb"])
+def test_rocksdb_data_on_a_python_without_rocksdict_must_be_converted_first(
+    configured: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(sys.modules, "dynamo.disk.rocksdb", None)
+    monkeypatch.setattr(engines, "NEWEST_WITH_WHEELS", (3, 10))
+    (tmp_path / "IDENTITY").touch()
+    with pytest.raises(NodeFailed, match=r"convert it under the older Python.*dynamo convert"):
+        engines.check_installed(tmp_path, configured)

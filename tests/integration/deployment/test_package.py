@@ -1,7 +1,7 @@
 """The package runs without the checkout, however it is installed: wheel, sdist or git.
 
-It also runs with the lowest versions that pyproject.toml allows, on the newest Python, and without
-a C compiler.
+It also runs with the lowest versions that pyproject.toml allows, on the newest Pythons, and without
+a C compiler or a storage engine.
 """
 
 import os
@@ -22,6 +22,7 @@ from tests.support.environments import (
     ENVIRONMENT,
     PYPROJECT,
     PYTHONS,
+    WITH_WHEELS,
     find_python,
     new_python,
     run,
@@ -120,7 +121,7 @@ def test_an_installed_package_runs_jobs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     source, age, versions, core = row
-    version = {"oldest": PYTHONS[0], "newest": PYTHONS[-1]}.get(age)
+    version = {"oldest": PYTHONS[0], "newest": WITH_WHEELS}.get(age)
     python = new_python(tmp_path / "venv", find_python(version) if version else sys.executable)
     package = {
         "wheel": next(packages.glob("*.whl")),
@@ -140,6 +141,28 @@ def test_an_installed_package_runs_jobs(
     assert run(tmp_path, python.with_name("dynamo"), "--version").startswith("dynamo, version")
     run(tmp_path, python.with_name("mapreduce"), "run", "wc.py", "book.txt", "-o", "out")
     assert (tmp_path / "out/part-00000").read_text() == COUNTS
+
+
+@pytest.mark.long
+def test_a_python_without_wheels_runs_local_jobs_and_needs_an_extra_for_nodes(
+    packages: Path, tmp_path: Path
+) -> None:
+    python = new_python(tmp_path / "venv", find_python(PYTHONS[-1]))
+    sdist = next(packages.glob("*.tar.gz"))
+    install = python, "-m", "pip", "install", "--constraint", CONSTRAINTS
+    mapreduce = python.with_name("mapreduce")
+    run(tmp_path, *install, sdist)
+    job = "from mapreduce import Dataset; print(sum(Dataset.range(5).collect()))"
+    assert run(tmp_path, python, "-c", job) == "10\n"
+    with pytest.raises(AssertionError, match='the extra "leveldb"'):
+        run(tmp_path, mapreduce, "up", "--init")
+
+    run(tmp_path, *install, f"{sdist}[leveldb]")
+    try:
+        run(tmp_path, mapreduce, "up")
+        assert "storage engine: leveldb" in run(tmp_path, python.with_name("dynamo"), "status")
+    finally:
+        run(tmp_path, mapreduce, "down")
 
 
 def lowest(dependency: str) -> str:
