@@ -11,7 +11,6 @@ path, such as `/books/../a`. Until you delete that key, every download of the fo
 without writing any local file.
 """
 
-import os
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
@@ -121,7 +120,7 @@ def _folders_among(store: Store, paths: Iterable[str]) -> Iterator[str]:
     The sorted paths are merged with a listing, so that many paths need few requests.
     """
     prefixes = sorted(path + "/" for path in paths)
-    common = os.path.commonprefix(prefixes)  # noqa: RUF071  # listings take any prefix
+    common = _common_prefix(prefixes[0], prefixes[-1]) if prefixes else ""
     keys: Iterator[str] = iter(())
     key = ""
     for prefix in prefixes:
@@ -133,3 +132,8 @@ def _folders_among(store: Store, paths: Iterable[str]) -> Iterator[str]:
                 return
         if key.startswith(prefix):
             yield prefix[:-1]
+
+
+def _common_prefix(first: str, last: str) -> str:
+    differences = (index for index, (a, b) in enumerate(zip(first, last)) if a != b)
+    return first[: next(differences, min(len(first), len(last)))]

@@ -34,11 +34,11 @@ class _Side(NamedTuple):
     @classmethod
     def of(cls, values: ItemTable, numbers: Vector, groups: int) -> "_Side":
         sizes = numpy.bincount(numbers, minlength=groups)
-        order = numpy.append(Codes(numbers, groups).order(), -1)
+        order = numpy.append(Codes(numbers, groups).order(), [-1])
         return cls(values, order, numpy.where(sizes, starts_of(sizes), values.size), sizes)
 
     def widths(self) -> Vector:
-        return numpy.append(vectors.widths_of(self.values.columns, self.values.size), 0)
+        return numpy.append(vectors.widths_of(self.values.columns, self.values.size), [0])
 
     def layout_at(self, places: Vector) -> ItemLayout:
         is_present = places >= 0

@@ -16,7 +16,6 @@ a value can: it may encode it, or write it to its output.
 
 import functools
 import json
-import os
 import re
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -220,8 +219,9 @@ def _beginnings(form: str, text: str) -> Iterator[Span]:
     head = form[:MIN_PART_LENGTH]
     start = text.find(head)
     while start >= 0:
-        common = os.path.commonprefix([form, text[start : start + len(form)]])  # noqa: RUF071
-        stop = start + len(common)
+        rest = text[start : start + len(form)]
+        differences = (index for index, (a, b) in enumerate(zip(form, rest)) if a != b)
+        stop = start + next(differences, len(rest))
         yield start, stop
         start = text.find(head, stop)
 

@@ -110,7 +110,7 @@ def test_each_pair_is_written_as_a_json_array_of_key_and_value() -> None:
         (np.bool_(True), "true"),
         (np.str_("é"), '"é"'),
         (np.datetime64("2024-05-01T12:30:00.000000001"), '"2024-05-01T12:30:00.000000001"'),
-        (np.datetime64("nat"), "null"),
+        (np.datetime64("nat", "s"), "null"),
         (np.array([[1, 2], [3, 4]]), "[[1,2],[3,4]]"),
         (np.array([0.1, np.nan], np.float32), "[0.1,null]"),
         (np.array(7), "7"),
