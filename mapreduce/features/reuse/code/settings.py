@@ -1,6 +1,7 @@
 """The settings of a process that change what the same code computes."""
 
 import ast
+import codecs
 import decimal
 import hashlib
 import linecache
@@ -25,6 +26,8 @@ def ingredients(reach: Reach, *, has_executables: bool) -> dict[str, str]:
     """Return the process settings, such as time zone and locale, that can affect results."""
     context = decimal.getcontext()
     locales = [locale.getencoding(), *map(locale.setlocale, _CATEGORIES)]
+    if sys.flags.utf8_mode and codecs.lookup(locales[0]).name != "utf-8":
+        locales.append("UTF-8 mode")  # `open` then ignores the locale's encoding.
     if has_executables:  # Programs such as `sort` depend on the locale variables.
         variables = sorted(os.environ.items())
         locales += (
