@@ -47,7 +47,8 @@ class Loaded:
 
     @functools.cached_property
     def reloads(self) -> ReloadWatch:
-        return ReloadWatch(self.code.state.caches, self.code.state.own_code)
+        state = self.code.state
+        return ReloadWatch(state.caches, [function.__code__ for function in state.own_functions])
 
     @functools.cached_property
     def libraries(self) -> dict[str, str]:

@@ -8,6 +8,7 @@ So the engine compares canonical stand-ins, which user code never receives as ke
 numpy and pandas are never imported here: their objects exist only if the job has imported them.
 """
 
+import builtins
 import copy
 import dataclasses
 import functools
@@ -25,6 +26,8 @@ ORDERED = frozenset([bool, int, str, bytes, Fraction, date, timedelta, UUID])
 """Types whose objects `comparable` returns unchanged. Loops test for them to save the call."""
 CANONICAL = ORDERED | {float, type(None)}
 """Types whose objects `canonical` returns unchanged."""
+FROZEN_DICTS: tuple[Any, ...] = tuple(filter(None, [getattr(builtins, "frozendict", None)]))
+"""The class `frozendict` for use with `isinstance`. The tuple is empty before Python 3.15."""
 
 
 # Equality ----------------------------------------------------------------------------------------
@@ -67,6 +70,7 @@ def _converter(kind: type) -> Callable[[Any], Any]:
     converters |= {
         tuple: functools.partial(_of_collection, tuple),
         frozenset: functools.partial(_of_collection, frozenset),
+        **dict.fromkeys(FROZEN_DICTS, _of_frozen_dict),
         Decimal: _of_decimal,
         complex: _of_complex,
         datetime: _of_datetime,
@@ -82,6 +86,10 @@ def _converter(kind: type) -> Callable[[Any], Any]:
 def _of_collection(kind: type, items: Any) -> Any:
     parts = list(map(canonical, items))
     return items if all(map(operator.is_, parts, items)) else kind(parts)
+
+
+def _of_frozen_dict(mapping: Any) -> Any:
+    return FROZEN_DICTS[0](map(canonical, mapping.items()))
 
 
 def _of_decimal(number: Decimal) -> Decimal | int:
@@ -256,6 +264,8 @@ def has_nan(key: Any) -> bool:
         return False
     if isinstance(key, tuple | frozenset):
         return any(map(has_nan, key))
+    if isinstance(key, FROZEN_DICTS):
+        return any(map(has_nan, key.items()))
     if compares_fields(type(key)):
         return any(map(has_nan, compared_fields(key).values()))
     return _is_nan(canonical(key))
@@ -267,6 +277,8 @@ def replace_nan(marker: Any, key: Any) -> Any:
     for collection in (tuple, frozenset):
         if isinstance(key, collection):
             return collection(map(replace, key))
+    if isinstance(key, FROZEN_DICTS):
+        return FROZEN_DICTS[0](map(replace, key.items()))
     if compares_fields(type(key)):
         return _with_fields(replace, key)
     return marker if has_nan(key) else key

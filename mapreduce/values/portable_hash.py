@@ -30,6 +30,7 @@ import msgspec
 
 from mapreduce.values.canonical import (
     CANONICAL,
+    FROZEN_DICTS,
     ORDERED,
     ExactTime,
     canonical,
@@ -306,6 +307,8 @@ def order(key: Any) -> Order:
         return _order_of_object(key)
     if isinstance(key, frozenset):
         return 5, tuple(sorted(map(order, key)))
+    if isinstance(key, FROZEN_DICTS):
+        return 6, "frozendict", tuple(sorted(map(order, key.items())))
     if compares_fields(type(key)):
         return _order_of_object(key)
     key = canonical(key)

@@ -27,6 +27,7 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.verbs.groups import FirstValues
 from mapreduce.errors import JobError
+from mapreduce.values.canonical import FROZEN_DICTS
 from mapreduce.values.portable_hash import order
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
@@ -272,7 +273,7 @@ class DistinctKeys(KeepsRows, MakesKeys):
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         for item in items:
-            if type(item) is dict:
+            if type(item) is dict or type(item) in FROZEN_DICTS:
                 key = _RowKey(_frozen(item))
                 key.row = snapshot(item)
                 yield key, 1
@@ -312,7 +313,7 @@ def _frozen(value: Any) -> Any:
     """Return a hashable form that is equal for equal values, whatever a dict's field order."""
     if type(value) in IMMUTABLE:
         return value
-    if isinstance(value, dict):
+    if isinstance(value, dict) or type(value) in FROZEN_DICTS:
         fields = sorted(value.items(), key=lambda field: order(field[0]))
         return _DICT, *(_frozen(part) for field in fields for part in field)
     if isinstance(value, list):

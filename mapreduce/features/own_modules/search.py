@@ -11,6 +11,7 @@ from enum import Enum
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
+from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules.checksums import attributes_of
@@ -74,6 +75,7 @@ class Search:
         module = function.__globals__.get("__name__", "")
         if not is_own(module):
             return
+        lazy_imports.resolve([function])
         self._functions.append(function)
         for code in codes_in(function.__code__):
             self._names.update(code.co_names)

@@ -19,7 +19,7 @@ import threading
 import weakref
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping, Set
-from types import CodeType, FunctionType, ModuleType
+from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, cast
 
 from mapreduce.api import Step
@@ -85,8 +85,8 @@ class CodeState:
         """The function `__dict__`s that were empty, and that `restore` empties again."""
         self.caches: list[Any] = []
         """The user's functions with `functools.cache` or `lru_cache`."""
-        self.own_code: list[CodeType] = []
-        """The code objects of the user's functions."""
+        self.own_functions: list[FunctionType] = []
+        """The user's functions that the program can reach."""
         self._shared: dict[int, Any] = {}
         """Objects that are never copied, by id."""
         self._made = per_process.result_ids()
@@ -314,7 +314,7 @@ class CodeState:
         else:
             self._empty_attributes.append(function.__dict__)
         if is_users:
-            self.own_code.append(function.__code__)
+            self.own_functions.append(function)
             self._follow_names(module_names, names_in(function.__code__))
 
     def _follow_names(self, module_names: dict[str, Any], names: frozenset[str]) -> None:

@@ -1,6 +1,7 @@
 """Pickling for in-process snapshots, with code and other shared objects stored by reference."""
 
 import abc
+import builtins
 import enum
 import functools
 import logging
@@ -29,6 +30,7 @@ _SHARED = (
     *(types.WrapperDescriptorType, types.MethodDescriptorType, types.ClassMethodDescriptorType),
     *(types.GetSetDescriptorType, types.MemberDescriptorType, type(vars(abc.ABC)["_abc_impl"])),
     tempfile.TemporaryDirectory,  # Its folder would be deleted when a copy replaces it.
+    *filter(None, (getattr(types, "LazyImportType", None), getattr(builtins, "sentinel", None))),
 )
 """Other types whose objects are never copied: they can't change, or Python refers to them."""
 

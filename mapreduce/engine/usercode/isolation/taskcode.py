@@ -21,6 +21,7 @@ from mapreduce.engine.usercode.isolation.codestate import KEPT_BYTES, CodeState
 from mapreduce.engine.usercode.isolation.processstate import ProcessState
 from mapreduce.engine.usercode.isolation.randomness import Randomness
 from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
+from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import forget_modules
 from mapreduce.errors import JobError
@@ -160,11 +161,19 @@ class TaskCode:
         # An earlier run in this process may have had a source file of the same name.
         self._replaced = {name for name in before if sys.modules.get(name) is not before[name]}
         began = time.perf_counter()
-        self._code = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
+        self._code = self._snapshot(program)
         self._saving_s = time.perf_counter() - began
         self._has_parts = len(program.mappers) + len(program.steps) > FEW_PARTS
         self._process = ProcessState()
         self._is_used = False
+
+    def _snapshot(self, program: Program) -> CodeState:
+        """Save the program's state, including the modules that its functions import lazily."""
+        with working_in(self._folder):
+            while True:
+                state = CodeState(program, math.inf if self._is_running else KEPT_BYTES)
+                if not lazy_imports.resolve(state.own_functions):
+                    return state
 
     def _reload(self) -> None:
         reason = (

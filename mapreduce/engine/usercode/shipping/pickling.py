@@ -16,11 +16,13 @@ receive only `limit`. But code that says `settings.limit` uses the module object
 tasks receive all variables of `settings`.
 """
 
+import builtins
 import contextlib
 import functools
 import importlib
 import io
 import linecache
+import operator
 import os
 import sys
 import threading
@@ -34,7 +36,13 @@ import msgspec
 from mapreduce.api import Step
 from mapreduce.engine.plan import options
 from mapreduce.engine.plan.specs import Code, Compared, StepSpec
-from mapreduce.engine.usercode.shipping import lazy_annotations, loading, log_levels, structs
+from mapreduce.engine.usercode.shipping import (
+    lazy_annotations,
+    lazy_imports,
+    loading,
+    log_levels,
+    structs,
+)
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by, location_of_name
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import installed_folders, is_own_file, location_of
@@ -45,6 +53,7 @@ CLASS_BYTES = 64 << 10
 """Larger classes of the user's program are sent only if the job's code refers to them."""
 
 _CODE = (FunctionType, type, ModuleType, functools._lru_cache_wrapper)
+_SENTINEL: Any = getattr(builtins, "sentinel", None)  # new in Python 3.15
 _Names = set[tuple[str, str]]
 """Pairs of a module's name and a name in it."""
 
@@ -98,6 +107,8 @@ def pickle_program(
                 raise
             left_out = {name for name, _ in late} - pickler.modules.keys()
             break
+        if lazy_imports.PLACEHOLDER and own != own_modules(same_machine, sent_as_files):
+            continue  # Lazy imports have loaded modules that must be pickled by value too.
         imported = set() if same_machine else _imported_late(pickler, sent_as_files)
         if imported <= late:
             break
@@ -213,6 +224,11 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return getattr, (os, "environ" if value is os.environ else "environb")
         if lazy := self._reduced_lazy(value):
             return lazy
+        if type(value) is _SENTINEL and not _goes_by_name(value):
+            make = functools.partial(type(value), repr=repr(value))
+            return make, (value.__name__,), (None, {"__module__": value.__module__})
+        if isinstance(value, FunctionType):
+            lazy_imports.resolve([value])
         if isinstance(value, _CODE):
             self.code.append(value)
         if isinstance(value, functools._lru_cache_wrapper) and not _goes_by_name(value):
@@ -237,6 +253,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         return reduced
 
     def _reduced_lazy(self, value: Any) -> tuple[Any, ...] | None:
+        if type(value) is lazy_imports.PLACEHOLDER:
+            return operator.getitem, ([value.resolve()], 0)
         if type(value) is lazy_annotations.ALIAS and not _goes_by_name(value):
             is_recursive = value in self._aliases
             self._aliases.add(value)
@@ -319,7 +337,7 @@ def _can_pickle(pickler: type[_Pickler], value: Any) -> bool:
 
 
 def _goes_by_name(value: Any) -> bool:
-    """Return whether tasks can import a type alias or cached function, as pickle assumes."""
+    """Return whether tasks can import a type alias, sentinel or cached function by its name."""
     module: Any = _module_of(value)
     by_value = {"__main__", *cloudpickle.list_registry_pickle_by_value()}
     if module is None or module.__name__ in by_value:

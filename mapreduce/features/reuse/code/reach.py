@@ -18,6 +18,7 @@ from types import FunctionType, ModuleType
 from typing import Any
 
 from mapreduce.api import TaskObject
+from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.imports import with_packages
 from mapreduce.engine.usercode.shipping.loading import MODULE
 from mapreduce.engine.usercode.shipping.ownership import is_own
@@ -291,6 +292,10 @@ class Reach:
             text = self._module(value) if isinstance(value, ModuleType) else self._refer(value)
             if text != label:
                 self.ingredients[label] = self.ingredients.get(label, "") + text
+        elif type(value) is lazy_imports.PLACEHOLDER:  # This is like an import inside a function.
+            target = lazy_imports.target_of(value)
+            self.ingredients[label] = self.ingredients.get(label, "") + target
+            self.mention(Mentions(frozenset(target.split(".")), imports=frozenset([target])))
         else:
             self._ingredient((id(space), name), label, lambda: value)
 
