@@ -225,8 +225,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if lazy := self._reduced_lazy(value):
             return lazy
         if type(value) is _SENTINEL and not _goes_by_name(value):
-            make = functools.partial(type(value), repr=repr(value))
-            return make, (value.__name__,), (None, {"__module__": value.__module__})
+            return _reduced_sentinel(value)
         if isinstance(value, FunctionType):
             lazy_imports.resolve([value])
         if isinstance(value, _CODE):
@@ -353,6 +352,12 @@ def _reduced_cache(cached: Any) -> tuple[Any, ...]:
     attributes = {name: attr for name, attr in vars(cached).items() if name != "cache_parameters"}
     arguments = cached.__wrapped__, options["maxsize"], options["typed"]
     return loading.make_cached, arguments, attributes
+
+
+def _reduced_sentinel(value: Any) -> tuple[Any, ...]:
+    """Return a reduce tuple that creates a new sentinel, once for all references to `value`."""
+    make = functools.partial(_SENTINEL, repr=repr(value))
+    return make, (value.__name__,), (None, {"__module__": value.__module__})
 
 
 def _imported_late(pickler: _Pickler, sent_as_files: Collection[str]) -> _Names:

@@ -129,9 +129,11 @@ def class_parts(kind: type) -> object:
     names = [
         (Prose(name), vars(kind)[name]) for name in names_in(vars(kind)) if name not in derived
     ]
-    docstring = Prose(vars(kind).get("__doc__"))
-    if dataclasses.is_dataclass(kind) and docstring.startswith(f"{kind.__name__}("):
-        docstring = Prose()  # A generated docstring may contain the addresses of default values.
+    doc = vars(kind).get("__doc__")
+    # A dataclass's generated docstring may contain the addresses of default values. Python 3.15
+    # stores an object instead, which generates the docstring on first use.
+    is_written = isinstance(doc, str) and not doc.startswith(f"{kind.__name__}(")
+    docstring = Prose(doc) if is_written or not dataclasses.is_dataclass(kind) else Prose()
     if issubclass(kind, msgspec.Struct):  # These attributes are missing from `vars(kind)`.
         hidden = ("__struct_defaults__", "__struct_encode_fields__", "__struct_config__")
         names += ((Prose(name), getattr(kind, name)) for name in hidden)

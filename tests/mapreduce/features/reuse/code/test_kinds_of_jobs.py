@@ -419,10 +419,25 @@ def test_fingerprint_depends_on_hash_randomization(
     """Inline runs can't share results with task processes, because their set order differs."""
     taken = []
     for is_random in (0, 1):
-        flags = SimpleNamespace(flags=SimpleNamespace(hash_randomization=is_random))
+        flags = SimpleNamespace(flags=SimpleNamespace(hash_randomization=is_random, utf8_mode=0))
         monkeypatch.setattr(settings, "sys", flags)
         taken += source_fingerprints(tmp_path, {"job.py": PLAIN})
     assert taken[1].reduce.changes(taken[0].reduce) == ["the seed of hash() changed"]
+
+
+def test_fingerprint_depends_on_utf8_mode_if_the_locale_has_another_encoding(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fingerprint(encoding, utf8_mode):
+        flags = SimpleNamespace(hash_randomization=0, utf8_mode=utf8_mode)
+        monkeypatch.setattr(settings, "sys", SimpleNamespace(flags=flags))
+        monkeypatch.setattr(settings.locale, "getencoding", lambda: encoding)
+        return source_fingerprints(tmp_path, {"job.py": PLAIN})[0].reduce
+
+    assert fingerprint("UTF-8", 1).changes(fingerprint("UTF-8", 0)) == []
+    assert fingerprint("ISO-8859-1", 1).changes(fingerprint("ISO-8859-1", 0)) == [
+        f"{settings.LOCALE} changed"
+    ]
 
 
 def test_users_compiled_module_is_fingerprinted_by_its_bytes(tmp_path: Path) -> None:
