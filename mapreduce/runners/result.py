@@ -83,7 +83,7 @@ class RunResult:
         """Internal: runners create results."""  # noqa: D401
         self.output = output
         """The output folder."""
-        self._absolute_output = os.path.abspath(output) if is_uploaded(output) else ""  # noqa: PTH100
+        self._absolute_output = _absolute(output)
         """The absolute path of `output` if that is a relative local path, and otherwise ""."""
         self.summary = summary
         """The job's summary as plain data: its state, times, stages and counters."""
@@ -139,6 +139,11 @@ class RunResult:
     def __iter__(self) -> Iterator[Pair]:
         is_pickled = self.output_format.startswith("pickle")
         return unpacked(self._pairs()) if is_pickled else self._pairs()
+
+    def _set_output(self, output: str) -> None:
+        """Name the output folder as the program did, if the runner has used another name."""
+        self.output = output
+        self._absolute_output = _absolute(output)
 
     def _snapshot(self) -> Snapshot:
         if self._loss:
@@ -323,6 +328,10 @@ def data_frame(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> Any:
         ):
             frame[name] = pandas.Series(column, dtype=object)
     return frame
+
+
+def _absolute(output: str) -> str:
+    return os.path.abspath(output) if is_uploaded(output) else ""  # noqa: PTH100
 
 
 def _shortened(row: str) -> str:

@@ -84,7 +84,7 @@ def run(folder: str, spec: JobSpec, code: bytes, progress: Progress | None) -> R
             raise
         finally:
             output.abandon()
-    result.output = spec.output
+    result._set_output(spec.output)
     return result
 
 

@@ -237,6 +237,25 @@ def test_jobs_use_the_allocation_by_default_and_tasks_keep_the_users_key(start, 
     assert places == ["own.key", "here", "here", "own.key", "own.key", "piped", "there"]
 
 
+MOVING = """
+import os
+from mapreduce import Dataset
+
+first = Dataset.from_items(["first"]).write("out")
+os.mkdir("other")
+os.chdir("other")
+Dataset.from_items(["second"]).write("out")
+print(*Dataset.read(first).collect())
+"""
+
+
+@pytest.mark.long
+def test_result_as_an_input_keeps_its_folder_after_the_script_changes_directory(start, capfd):
+    Path("job.py").write_text(MOVING)
+    assert start("python job.py").wait(DEADLINE_S) == 0
+    assert capfd.readouterr().out.split() == ["first"]
+
+
 LISTENING = """
 import pathlib, signal
 
