@@ -58,7 +58,9 @@ def describe(
     if isinstance(source, StoredSource):
         return _stored_source_spec(name, source, inputs, output, flags), source.code
     code, defined = _read(source)
-    absolute_source = source.absolute()  # running the file may change the current folder
+    # Running the file may change the current folder, but tasks need the modules that it imported.
+    absolute_source = source.absolute()
+    absolute_modules = [Path(path).absolute() for path in flags.get("modules", ())]
     if _is_complete(defined, flags):
         pipeline = plan_version.record()
         code_spec = Code(
@@ -84,6 +86,7 @@ def describe(
                 code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
                 job = loading.compiled(job, code_spec)
             spec = job.spec(code_spec, inputs, output, flags.get("input_format"))
+        flags["modules"] = absolute_modules
     else:
         spec = _one_step(code, source, inputs, output, flags, folder)
     spec = _with_job_options(spec, name, flags)

@@ -51,3 +51,26 @@ def test_job_file_may_change_to_a_relative_folder(tmp_path, folder, runner, name
     command = [sys.executable, "-m", "mapreduce", "run", *arguments]
     subprocess.run(command, cwd=project.parent, check=True, timeout=DEADLINE_S)
     assert (tmp_path / "out/part-00000").read_text() == f"<a>\t{name}\n"
+
+
+MODULE_JOB = """
+import os
+from mapreduce import Job
+import helper
+
+os.chdir("data")
+job = Job("modules", mapper=lambda line: [(line, helper.PLACE)])
+"""
+
+
+def test_tasks_receive_the_module_that_the_job_file_imported_before_it_changed_folder(tmp_path):
+    (tmp_path / "data/lib").mkdir(parents=True)
+    (tmp_path / "lib").mkdir()
+    (tmp_path / "lib/helper.py").write_text("PLACE = 'start'")
+    (tmp_path / "data/lib/helper.py").write_text("PLACE = 'data'")
+    (tmp_path / "data/in.txt").write_text("a\n")
+    (tmp_path / "job.py").write_text(MODULE_JOB)
+    arguments = ["job.py", "in.txt", "--module", "lib/helper.py", "-o", "out"]
+    command = [sys.executable, "-m", "mapreduce", "run", *arguments]
+    subprocess.run(command, cwd=tmp_path, check=True, timeout=DEADLINE_S)
+    assert (tmp_path / "data/out/part-00000").read_text() == "a\tstart\n"
