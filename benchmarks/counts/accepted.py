@@ -17,7 +17,7 @@ _RECORDS_READS = (
 
 ACCEPTED: dict[str, dict[str, Accepted]] = {
     "0.7.0": {
-        "empty task: task's bytecodes": Accepted(1.19, _RECORDS_READS),
+        "empty task: task's bytecodes": Accepted(1.16, _RECORDS_READS),
         "tiny job: task's bytecodes": Accepted(1.16, _RECORDS_READS),
         "tiny action: task's bytecodes": Accepted(1.15, _RECORDS_READS),
         "action of two steps: task's bytecodes": Accepted(1.14, _RECORDS_READS),
