@@ -5,7 +5,8 @@
 3. Nodes above their share give copies to nodes below theirs. Where the domains forbid that, copies
    move along a path of nodes. Paths that add the fewest transfers come first, as in the method of
    successive shortest paths for a minimum-cost flow.
-4. The first position in the lists is balanced in the same way. That moves only ephemeral data.
+4. The first position in the lists is balanced in the same way. That moves only the values that
+   were put with a lower `n` (`dynamo.values.moves.predecessors`).
 
 Nothing is random: every machine computes the same lists. The result must also be the same in every
 release, because each node computes it for itself when a dead member is removed during a change.

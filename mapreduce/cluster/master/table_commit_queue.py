@@ -5,7 +5,8 @@ left the table. The turn does not last until the final record is stored, because
 that record may need the space of a run that waits for the turn.
 
 The turn itself need not be stored, because a new leader can infer it: a run holds the turn if its
-commit is decided and its record still says that it is running.
+commit is decided and its record still says that it is running. This may include a run that had
+already released the turn. That is harmless, because such a run only repeats its cleanup.
 """
 
 import gevent
