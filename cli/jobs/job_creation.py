@@ -68,6 +68,7 @@ def described(
     """
     own_inputs = options.get("own_inputs", ())
     from_command = {*inputs, *(path for _, path in own_inputs)}
+    folder = Path.cwd()  # `describe` runs the job file, which may change the current folder
     named, code = describe(name, source, inputs, output, cluster.store, local, **options)
     from_file = (entry.path for entry in named.inputs if entry.path not in from_command)
     job = Submission(
@@ -83,12 +84,12 @@ def described(
     options["own_inputs"] = own_inputs
     stored = source if isinstance(source, StoredSource) else None
     arguments = Arguments(
-        folder=str(Path.cwd()),
+        folder=str(folder),
         source=None if source is None else str(stored.path if stored else source),
         inputs=inputs,
         output=output,
         options={key: value for key, value in options.items() if value not in (None, (), {})},
-        digests={str(path): transfers.digest(path) for path in _local_files(spec, source)},
+        digests={str(path): transfers.digest(path) for path in _local_files(spec, source, folder)},
         secrets=tuple(name for name in env if env[name] is not None),
         stored_digest=stored.digest if stored else "",
     )
@@ -96,9 +97,9 @@ def described(
     return job
 
 
-def _local_files(spec: JobSpec, source: Path | StoredSource | None) -> Iterator[Path]:
+def _local_files(spec: JobSpec, source: Path | StoredSource | None, folder: Path) -> Iterator[Path]:
     if isinstance(source, Path):
-        yield source.absolute()
+        yield folder / source
     for path in (Path(side.path) for side in spec.files + spec.modules if side.content is None):
         if lookup.is_dir(path):
             yield from (

@@ -128,3 +128,18 @@ def test_interrupted_submit_names_the_job(cluster, monkeypatch):
     after_first_call(monkeypatch, Connection, "submit_job", press_ctrl_c)
     with pytest.raises(KeyboardInterrupt, match="job unsure may have been accepted"):
         cluster.submit(*ENDLESS, name="unsure")
+
+
+def test_update_finds_a_job_file_that_changes_the_folder(mapreduce, monkeypatch, tmp_path):
+    source = f"import os\nfrom mapreduce import Dataset\nos.chdir('{tmp_path}/data')\n"
+    source += "job = Dataset.read('in.txt').map(%s)"
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data/in.txt").write_text("one")
+    (tmp_path / "moving.py").write_text(source % "str.upper")
+    monkeypatch.chdir(tmp_path)
+    done(mapreduce("submit", "moving.py", "-o", "/out/moving"))
+    assert done(mapreduce("output", "moving")).stdout == "ONE\n"
+    (tmp_path / "moving.py").write_text(source % "str.title")
+    (tmp_path / "data/moving.py").write_text(source % "str.lower")
+    done(mapreduce("run_job", "moving", "--update", "--wait"))
+    assert done(mapreduce("output", "moving")).stdout == "One\n"
