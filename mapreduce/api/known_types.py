@@ -22,7 +22,7 @@ import itertools
 import json
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from mapreduce.api.exact_columns import (
     ANY_DATETIME,
@@ -135,15 +135,6 @@ class ColumnTypes:
             _distinct(every.right, _format_columns),
         )
 
-    def includes(self, other: "ColumnTypes") -> bool:
-        """Return whether each entry of `other` is among these types."""
-        return (
-            set(self.hints).issuperset(other.hints)
-            and set(self.rows).issuperset(other.rows)
-            and set(self.left).issuperset(other.left)
-            and set(self.right).issuperset(other.right)
-        )
-
     @functools.cached_property
     def only_hints(self) -> "ColumnTypes":
         """What is still known after a user's function, which may return other fields."""
@@ -232,22 +223,30 @@ class KnownTypes:
     ) -> None:
         self.on_growth: Callable[[], object] | None = None
         """A callback that `add` calls when it has added a new entry."""
-        self._added = NO_TYPES
+        self._added: tuple[set[Any], ...] = set(), set(), set(), set()
+        """The added entries for each field of `ColumnTypes`.
+
+        They are sorted only when `value` is read, because a function may return many schemas.
+        """
         self._last_added = NO_TYPES
         self._sources = sources
         self._change = change
         self._value = NO_TYPES
-        self._inputs: list[ColumnTypes] = []
+        self._inputs: list[object] = []
         """What `_value` was computed from. It is kept, because each block of rows reads `value`."""
 
     def add(self, types: ColumnTypes) -> None:
         if types is self._last_added:  # each block of rows adds its types again
             return
         self._last_added = types
-        if not self._added.includes(types):
-            self._added = self._added.union(types)
-            if self.on_growth:
-                self.on_growth()
+        count = self._count_added()
+        for added, entries in zip(self._added, (types.hints, types.rows, types.left, types.right)):
+            added.update(entries)
+        if self.on_growth and self._count_added() > count:
+            self.on_growth()
+
+    def _count_added(self) -> int:
+        return sum(map(len, self._added))
 
     @property
     def value(self) -> ColumnTypes:
@@ -263,10 +262,11 @@ class KnownTypes:
     def _value_after(self, of_first_source: ColumnTypes) -> ColumnTypes:
         """Return this object's value, given the already computed value of its first source."""
         inherited = [of_first_source, *(source.value for source in self._sources[1:])]
-        inputs = [self._added, *inherited]
+        inputs = [self._count_added(), *inherited]
         if inputs != self._inputs:
             changed = [*map(self._change, inherited)] if self._change else inherited
-            self._value = self._added.union(*changed)  # `change` may have called `add`
+            added = ColumnTypes(*map(tuple, self._added))  # `change` may have called `add`
+            self._value = added.union(*changed)
         self._inputs = inputs
         return self._value
 

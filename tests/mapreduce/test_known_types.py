@@ -7,6 +7,7 @@ from dataclasses import fields
 
 import pytest
 
+from mapreduce.api import known_types
 from mapreduce.api.exact_columns import UNKNOWN
 from mapreduce.api.known_types import NO_TYPES, ColumnTypes, Hint, KnownTypes
 from mapreduce.data.formats.pickled import WritePickle
@@ -87,7 +88,7 @@ def test_known_types_are_the_sorted_distinct_lines_in_any_order_of_arrival(seeds
         known = KnownTypes(source)
         for types in chance.sample(added * 2, k=6):
             chance.choice([source, known]).add(types)
-            assert known.value.includes(types), seed
+            assert known.value.union(types) == known.value, seed
         assert known.value == ColumnTypes.decode("\n".join(sorted(lines))), seed
 
 
@@ -115,6 +116,21 @@ def test_growth_is_reported_only_for_new_entries():
         known.add(ColumnTypes([Hint({"id": kind})]))
     known.add(ColumnTypes([Hint()], rows=[UNKNOWN]))
     assert sizes == [1, 2]
+
+
+def test_adding_many_schemas_sorts_them_only_once(monkeypatch):
+    formatted = []
+    format_columns = known_types._format_columns
+
+    def counting(columns):
+        formatted.append(columns)
+        return format_columns(columns)
+
+    monkeypatch.setattr(known_types, "_format_columns", counting)
+    known = KnownTypes()
+    for number in range(100):
+        known.add(ColumnTypes(rows=[{f"column {number}": "int8"}]))
+    assert len(known.value.rows) == len(known.value.columns) == len(formatted) == 100
 
 
 @pytest.mark.parametrize("text", ["={", "=7", "id\t", "\t\t[]"])
