@@ -92,7 +92,8 @@ def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) ->
     if isinstance(columns, str):
         if parts and not isinstance(parts[0], ItemTable):
             parts[0] = list(parts[0])  # because the pairs are read twice
-        if not (parts and _are_letters(columns, parts[0])):
+        item = next(unpacked(iter(parts[0]))) if parts else _known_types(batches).complete_columns
+        if not _are_letters(columns, item):
             columns = [columns]
     names = None if columns is None else list(columns)
     if not parts:
@@ -104,9 +105,8 @@ def frame_of_batches(batches: Sequence[Batch], columns: Iterable[str] | None) ->
     return frame_of(list(unpacked(itertools.chain.from_iterable(parts))), names)
 
 
-def _are_letters(columns: str, pairs: Iterable[Pair]) -> bool:
-    """Return whether each letter names a field of the first item, as in `to_pandas("xy")`."""
-    item = next(unpacked(iter(pairs)))
+def _are_letters(columns: str, item: Any) -> bool:
+    """Return whether each letter names a field of the item, as in `to_pandas("xy")`."""
     row = tabular.fields_of(item)
     if row is not None:
         return columns not in row and row.keys() >= set(columns)

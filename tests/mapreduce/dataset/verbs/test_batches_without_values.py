@@ -136,3 +136,5 @@ def test_to_pandas_takes_a_string_as_one_column_name():
     assert list(Dataset.range(1).to_pandas("price", **INLINE)) == ["price"]
     points = Dataset.from_arrow(pa.table({"x": [1], "y": [2], "z": [3]}))
     assert points.to_pandas("xy", **INLINE).to_dict("list") == {"x": [1], "y": [2]}
+    assert list(points.filter("x > 1").to_pandas("xy", **INLINE)) == ["x", "y"]
+    assert list(Dataset.range(0).to_pandas("price", **INLINE)) == ["price"]
