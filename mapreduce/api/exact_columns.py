@@ -4,6 +4,7 @@
 their fields, such as `select`, update them. After a user's function they are `UNKNOWN`.
 """
 
+import functools
 import json
 import re
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
@@ -31,7 +32,7 @@ QUOTED = r'"(?:[^"\\]|\\.)*"'
 
 
 class FrozenColumns(Columns):
-    """An immutable, hashable copy of a mapping by column name. Equal ones have the same order."""
+    """An immutable, hashable copy of a mapping by column name. Equality includes the order."""
 
     def __init__(self, columns: Columns) -> None:
         self._columns = dict(columns)
@@ -40,6 +41,13 @@ class FrozenColumns(Columns):
     @classmethod
     def of(cls, columns: Columns) -> "FrozenColumns":
         return columns if type(columns) is cls else cls(columns)
+
+    @functools.cached_property
+    def formatted(self) -> str:
+        """The result of `format_fields`, cached because each new hint re-sorts all hints by it."""
+        return ",".join(
+            f"{name if name.isalnum() else json.dumps(name)}:{kind}" for name, kind in self.items()
+        )
 
     def __getitem__(self, name: str) -> str:
         return self._columns[name]
@@ -114,9 +122,7 @@ def format_fields(columns: Columns) -> str:
     >>> format_fields({"id": "int32", "full name": "string"})
     'id:int32,"full name":string'
     """
-    return ",".join(
-        f"{name if name.isalnum() else json.dumps(name)}:{kind}" for name, kind in columns.items()
-    )
+    return FrozenColumns.of(columns).formatted
 
 
 def parse_fields(text: str) -> Columns:
