@@ -4,7 +4,6 @@ Every run does this, because even a run without reuse caches its work if it fail
 """
 
 import contextlib
-import fnmatch
 import functools
 import os
 import re
@@ -16,6 +15,7 @@ from typing import NamedTuple, TypeVar
 
 from dynamo.system import lookup
 from mapreduce.api import Context
+from mapreduce.data.inputs import naming
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.usercode import frames
 from mapreduce.engine.usercode.isolation.per_process import current_scope
@@ -187,15 +187,15 @@ class Recorder:
         return files.is_printable(path) and masked_ours(path, self._spec.env) == path
 
     def _is_input(self, path: str) -> bool:
-        """Return whether an absolute path is among the job's inputs, or in an input folder."""
+        """Return whether one of the job's inputs selects the file at an absolute path."""
         file = Path(path)
-        # A job does not read hidden files and markers such as `_SUCCESS` in a folder.
-        is_listed = not file.name.startswith(("_", "."))
-        candidates = [path, *(map(str, file.parents) if is_listed else ())]
         exact, patterns = self._inputs
-        if not exact.isdisjoint(candidates):
-            return True
-        return any(_matches(candidate, pattern) for pattern in patterns for candidate in candidates)
+        folders = (folder for folder in file.parents if str(folder) in exact)
+        return (
+            path in exact
+            or any(not naming.is_hidden(str(file.relative_to(folder))) for folder in folders)
+            or any(naming.matches(pattern, path) for pattern in patterns)
+        )
 
     @functools.cached_property
     def _inputs(self) -> tuple[set[str], list[str]]:
@@ -296,12 +296,6 @@ class _Opened:
     def make_absolute(self) -> None:
         self.read = {str(Path(self.folder, path)): read for path, read in self.read.copy().items()}
         self.written = {str(Path(self.folder, path)): None for path in self.written.copy()}
-
-
-def _matches(path: str, pattern: str) -> bool:
-    """Return whether a path matches a glob pattern, in which only `**` spans several folders."""
-    has_right_depth = "**" in pattern or path.count("/") == pattern.count("/")
-    return has_right_depth and fnmatch.fnmatch(path, pattern.replace("**/", "*"))
 
 
 def _by_file(definition: str, read: Container[str]) -> str:

@@ -59,19 +59,32 @@ def test_input_that_per_process_reads_while_loading_counts_for_every_task():
     assert run(code)[0] == "new"
 
 
-def test_file_that_is_deeper_than_an_input_glob_counts_if_read_while_loading(monkeypatch):
+@pytest.mark.parametrize(
+    ("selection", "file"),
+    [
+        ("*.txt", "words/log.txt"),
+        ("data/*", "data/words/log.txt"),
+        ("data/*", "data/_words.txt"),
+        ("data/**/log*.txt", "data/catalog.txt"),
+        ("data", "data/_words/log.txt"),
+    ],
+)
+def test_file_that_the_input_does_not_select_counts_if_read_while_loading(
+    monkeypatch, selection, file
+):
     monkeypatch.setattr(mimetypes, "shop_word", "", raising=False)
-    code = """
+    code = f"""
         import mapreduce, mimetypes, pathlib
-        mimetypes.shop_word = pathlib.Path("WORDS/A.TXT".lower()).read_text()
+        mimetypes.shop_word = pathlib.Path({file.upper()!r}.lower()).read_text()
         class MyMapper(mapreduce.Mapper):
             def map(self, key, line): yield mimetypes.shop_word, 1
     """
     flags = "--reuse", "--reducers", "0"
-    write(Path(), {"job.py": code, "a.txt": "a"})
+    write(Path(), {"job.py": code, "log.txt": "a", "data/log.txt": "a"})
+    place = LocalPlace("--runner", "inline")
     for word in "old", "new":
-        write(Path(), {"words/a.txt": word})
-        ran = LocalPlace("--runner", "inline").run(Path("job.py").resolve(), Path("*.txt"), flags)
+        write(Path(), {file: word})
+        ran = place.run(Path("job.py").resolve(), Path(selection), flags)
         assert ran.files["part-00000"].decode() == f"{word}\t1\n"
 
 
