@@ -31,7 +31,17 @@ class PartialCopy:
         return self._manifest.size_bytes
 
     def fetch(self, start: int, stop: int) -> None:
-        """Add the missing chunks of a byte range to the copy."""
+        """Add the missing chunks of a byte range to the copy. A disk error empties the copy."""
+        try:
+            self._fetch(start, stop)
+        except OSError:
+            # A worker takes no tasks while its disk is full. The job would then never end, and
+            # so the copy would never be deleted.
+            self._fetched.clear()
+            os.truncate(self.path, 0)
+            raise
+
+    def _fetch(self, start: int, stop: int) -> None:
         chunks = chunks_between(self._store, self._manifest, start, stop)
         sizes = {offset: expected.chunk.size_bytes for offset, expected in chunks}
         for is_fetched, adjacent in itertools.groupby(sizes, self._fetched.__contains__):

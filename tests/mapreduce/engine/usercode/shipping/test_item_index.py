@@ -2,6 +2,8 @@
 
 import io
 import random
+import shutil
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,6 +18,7 @@ from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.errors import JobError
 from tests.mapreduce.counting_store import CountingStore
 from tests.mapreduce.specs import job_spec
+from tests.support.volumes import Volume, mounted
 
 CHUNK_BYTES = 16 << 10
 WHOLE_BYTES = 16 * CHUNK_BYTES
@@ -90,6 +93,28 @@ def test_reading_the_whole_file_between_blocks_fetches_nothing_twice(tmp_path: P
     assert sent.store.fetched_bytes == sum(sent.whole_bytes)
     sent.side_files.forget()
     assert sent.block(3) == rows[120:160]
+
+
+@pytest.fixture
+def volume(tmp_path: Path) -> Iterator[Volume]:
+    yield from mounted(Volume, tmp_path / "volume")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("reads_whole_file", [False, True])
+def test_copy_that_fills_the_disk_frees_it_again(volume: Volume, reads_whole_file: bool) -> None:
+    rows = random_rows(400, 1000)
+    sent = Sent(Items(rows, 40), volume.folder)
+    volume.fill(but_bytes=10 * CHUNK_BYTES)
+    assert sent.block(0) == rows[:40]
+    with pytest.raises(OSError, match="No space left"):
+        if reads_whole_file:
+            sent.side_files.find(sent.spec.files[0].name)
+        else:
+            for number in range(10):
+                sent.block(number)
+    assert shutil.disk_usage(volume.folder).free > 9 * CHUNK_BYTES
+    assert sent.block(9) + sent.block(0) == rows[360:] + rows[:40]
 
 
 @pytest.mark.parametrize(("count", "has_index"), [(200, True), (400, False)])
