@@ -136,7 +136,9 @@ def _boot_path(parent: Inheritance) -> list[str]:
     with contextlib.suppress(FileNotFoundError):  # the current folder has been deleted
         current.add(parent.folder or str(Path.cwd()))
     path = [folder for folder in parent.module_path if folder not in current]
-    copies = (at for at, folder in enumerate(path) if PathFinder.find_spec("mapreduce", [folder]))
+    specs = (PathFinder.find_spec("mapreduce", [folder]) for folder in path)
+    # A folder without `__init__.py` is not a copy, and its spec has no origin.
+    copies = (at for at, spec in enumerate(specs) if spec and spec.origin)
     path.insert(next(copies, len(path)), str(_ROOT))
     return path
 

@@ -38,7 +38,7 @@ _MEMORY_SHARE = 8
 def can_be_sorted(pairs: Iterable[Pair]) -> TypeGuard[LinePairs]:
     """Return True if the pairs are lines that `LineCollector` should handle.
 
-    If all lines in the first block have the same value, as in a word count, the pair
+    If all lines in the first block have the same value, as in a word count,
     `PairCollector` is faster because it only counts them.
     """
     if not isinstance(pairs, LinePairs) or isinstance(pairs.first().columns().values, Repeated):
