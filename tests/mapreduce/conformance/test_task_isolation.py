@@ -1,5 +1,6 @@
 """Changes that a task makes to its code's state or its process are invisible to later tasks."""
 
+import itertools
 import os
 import random
 import signal
@@ -12,7 +13,7 @@ from unittest.mock import Mock
 import pytest
 
 from dynamo.cli.jobs.job_description import describe
-from mapreduce import Job, Mapper
+from mapreduce import Dataset, Job, Mapper
 from mapreduce.job import Runner
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
@@ -55,6 +56,19 @@ def test_inline_run_leaves_program_and_process_state_unchanged(tmp_path: Path) -
     (tmp_path / "in").write_bytes(traces.TEXT)
     traces.job.run(tmp_path / "in", runner="inline")
     assert state() == before
+
+
+COUNTERS = [itertools.count(), itertools.count(-5, 2), itertools.count(0.1, 0.5)]
+
+
+def next_numbers(_: int) -> list[float]:
+    return [next(counter) for counter in COUNTERS for _ in range(2)]
+
+
+def test_inline_tasks_receive_copies_of_itertools_counters() -> None:
+    two_tasks = Dataset.range(1).union(Dataset.range(1))
+    assert two_tasks.map(next_numbers).collect(runner="inline") == [[0, 1, -5, -3, 0.1, 0.6]] * 2
+    assert repr(COUNTERS) == "[count(0), count(-5, 2), count(0.1, 0.5)]"
 
 
 class Counted(Mapper):

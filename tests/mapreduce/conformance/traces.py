@@ -22,8 +22,7 @@ from mapreduce import Job, Mapper, Reducer
 number = 0
 table = {"a": [1, 2], "b": {3}}
 same_table = table
-# Python 3.14 can't pickle the iterators of itertools, so inline tasks would share them.
-numbers = itertools.count() if sys.version_info < (3, 14) else iter(range(1000))
+numbers = itertools.count()
 letters = iter("abcdefghijklmnop")
 own_random = random.Random(7)
 words = collections.deque("ab")

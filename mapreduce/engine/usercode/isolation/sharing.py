@@ -1,9 +1,11 @@
 """Pickling for in-process snapshots, with code and other shared objects stored by reference."""
 
 import abc
+import ast
 import builtins
 import enum
 import functools
+import itertools
 import logging
 import pickle
 import re
@@ -105,8 +107,17 @@ class Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         """Pickle a shared object as its id, and any other object normally."""
         if value is same or not self._is_same(value):
-            return NotImplemented
+            return _reduced_count(value) if type(value) is itertools.count else NotImplemented
         return same, (id(value),)
+
+
+def _reduced_count(counter: Any) -> Any:
+    """Return a reduce tuple for an `itertools.count`, which Python 3.14 no longer pickles."""
+    arguments = repr(counter).removeprefix("count(").removesuffix(")")
+    try:
+        return itertools.count, ast.literal_eval(f"({arguments},)")
+    except (ValueError, SyntaxError):  # The numbers are not literals, such as Decimals.
+        return NotImplemented
 
 
 class Unpickler(pickle.Unpickler):
