@@ -168,6 +168,17 @@ def test_a_sentinel_keeps_its_identity_in_tasks(runner):
     assert (values, stderr) == (["<missing>", "one"], "")
 
 
+@pytest.mark.parametrize("runner", ["inline", "local"])
+def test_a_sentinel_keeps_its_identity_through_the_shuffle_and_in_the_result(runner):
+    values, _ = run_program(f"""
+        MISSING = sentinel("MISSING")
+        groups = Dataset.range(2).map(lambda number: (0, MISSING)).group_by_key()
+        values = groups.flat_map(lambda group: group[1]).collect(runner={runner!r})
+        print([value is MISSING for value in values])
+    """)
+    assert values == [True, True]
+
+
 def test_frozendicts_are_equal_keys_if_their_entries_are_equal():
     frozen = builtins.frozendict
     summer = datetime(2024, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Rome"))

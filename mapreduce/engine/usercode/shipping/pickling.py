@@ -149,7 +149,7 @@ def _pickled(program: Program, own: Iterable[ModuleType], late: _Names) -> tuple
     others = _classes_in(m for m in own if m in modules or m.__name__.encode() in code)
     file = io.BytesIO()
     pickler = _Pickler(file)
-    names = others | _by_name(code_pickler.functions) | needed
+    names = others | _by_name([*code_pickler.functions, *code_pickler.sentinels]) | needed
     for module, _ in names:
         pickler.copy_of(vars(sys.modules[module]))
     # The sources and modules come last, as they are collected while the rest is pickled.
@@ -201,6 +201,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         self.sources: dict[str, str] = {}
         self.functions: list[FunctionType] = []
         """The functions that are pickled by value."""
+        self.sentinels: list[Any] = []
+        """The sentinels that are pickled by value."""
         self.code: list[Any] = []
         """All functions, classes and modules, also those that are pickled by name."""
         self.modules: dict[str, _Call] = {}
@@ -225,6 +227,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if lazy := self._reduced_lazy(value):
             return lazy
         if type(value) is _SENTINEL and not _goes_by_name(value):
+            self.sentinels.append(value)
             return _reduced_sentinel(value)
         if isinstance(value, FunctionType):
             lazy_imports.resolve([value])
@@ -431,12 +434,13 @@ def _classes_in(modules: Iterable[ModuleType]) -> dict[tuple[str, str], Any]:
     }
 
 
-def _by_name(functions: Iterable[FunctionType]) -> dict[tuple[str, str], Any]:
-    """Return the top-level functions by (module, name), which is how process pools find them."""
+def _by_name(values: Iterable[Any]) -> dict[tuple[str, str], Any]:
+    """Return the top-level functions and sentinels by (module, name), as pickle looks them up."""
+    named_values = (((value.__module__, value.__name__), value) for value in values)
     return {
-        (function.__module__, function.__name__): function
-        for function in functions
-        if getattr(_module_of(function), function.__name__, None) is function
+        (module, name): value
+        for (module, name), value in named_values
+        if getattr(sys.modules.get(module), name, None) is value
     }
 
 
