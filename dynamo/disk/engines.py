@@ -68,7 +68,7 @@ def check_installed(folder: Path, engine: str) -> None:
 def engine_of(folder: Path) -> str | None:
     """Return the engine that wrote `folder`, or None if the folder contains no database."""
     names = [path.name for path in database_files(folder)]
-    if any(name == "IDENTITY" or name.startswith("OPTIONS-") for name in names):
+    if any(name.startswith(("IDENTITY", "OPTIONS-")) or name.endswith(".sst") for name in names):
         return "rocksdb"
     if any(name == "CURRENT" or name.endswith((".ldb", ".log")) for name in names):
         return "leveldb"

@@ -230,6 +230,14 @@ def test_unconfigured_node_uses_the_engine_that_wrote_its_folder(
         assert (disk.engine, disk.get(b"vcolour")) == (engine.engine, b"green")
 
 
+def test_rocksdb_is_recognized_by_its_sorted_files(target: str, tmp_path: Path) -> None:
+    write(tmp_path, target, ITEMS[:1])
+    write(tmp_path, target, ITEMS[1:2])  # Reopening writes the log to a sorted file.
+    for path in (tmp_path / "IDENTITY", *tmp_path.glob("OPTIONS-*")):  # RocksDB needs neither.
+        path.unlink()
+    assert held(tmp_path, "") == ITEMS[:2]
+
+
 @pytest.mark.parametrize("configured", ["", "leveldb", "rocksdb"])
 def test_rocksdb_data_on_a_python_without_rocksdict_must_be_converted_first(
     configured: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
