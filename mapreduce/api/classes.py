@@ -66,7 +66,8 @@ class Reducer(TaskObject):
     iterator of its values, which can be read until the next group is taken.
 
     A combiner is a reducer that also runs in map tasks, any number of times, on some of a key's
-    values. It must yield pairs with the key it was called with.
+    values. It must yield pairs with the key it was called with, and can't hold values back for
+    `cleanup`, whose pairs are used only in reduce tasks.
 
     Examples:
         >>> class Total(Reducer):

@@ -31,6 +31,7 @@ from mapreduce.engine.tasks.piece_store import PieceSink, make_fetch, reporting_
 from mapreduce.engine.usercode import calling, error_context, task_context
 from mapreduce.engine.usercode.executables.running import ExecutableTask
 from mapreduce.engine.usercode.executables.streaming import Executable
+from mapreduce.engine.usercode.held_values import CombinerWithCleanup
 
 
 def store_map_output(
@@ -46,12 +47,15 @@ def store_map_output(
     ttl_s = KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S
     sink = PieceSink(store, attempt, ttl_s, task.subjob.salts)
     writer = PieceWriter(attempt.task.index, attempt.number, sink.put)
-    collector = _make_collector(task, pairs, writer, partitioning, combiner)
+    combine = _make_combiner(combiner, task.context)
+    collector = _make_collector(task, pairs, writer, partitioning, combiner, combine)
     stays_here = task.environment.files == "local" and not are_kept
     quick_compression = blocks.for_one_machine(task.subjob.uncompressed_bytes)
     with quick_compression if stays_here else contextlib.nullcontext():
         collector.collect(pairs)
         pieces = _add_types(collector.finish(), output_types.for_reducers(task), writer)
+    if isinstance(combine, CombinerWithCleanup):
+        combine.check()
     pieces = sink.finish(pieces, task.subjob.attached_bytes)
     task.counters["map_output_bytes"] += sum(piece.size_bytes for piece in pieces)
     task.counters["shuffle_bytes"] += sink.stored_bytes
@@ -79,11 +83,11 @@ def _make_collector(
     writer: PieceWriter,
     partitioning: Partitioning,
     combiner: Callable[..., Any] | None,
+    combine: Combiner | None,
 ) -> contract.MapOutputCollector:
-    """Make the collector for lines, tables or pairs."""
+    """Make the collector for lines, tables or pairs. `combine` was made from `combiner`."""
     memory_bytes = task.subjob.spec.memory_bytes
     ordering = task.ordering
-    combine: Any = _make_combiner(combiner, task.context)
     if can_be_sorted(pairs) and ordering == PLAIN and _preserves_form(combiner, pairs.form):
         assert combine is None or isinstance(combine, CombineAll)
         sorting = LineCollector(
@@ -97,9 +101,9 @@ def _make_collector(
         task.context.ending.callback(sorting.close)
         return sorting
     # Don't pre-aggregate when sampling, because those values are weights, not reducer input.
-    if combiner is None and not ordering.sort_values and not task.subjob.sampling:
-        combine = partial_aggregation(task.step.reducer)
-    collector = PairCollector(writer, partitioning, combine, ordering, memory_bytes)
+    may_aggregate = combiner is None and not ordering.sort_values and not task.subjob.sampling
+    merge = partial_aggregation(task.step.reducer) if may_aggregate else combine
+    collector = PairCollector(writer, partitioning, merge, ordering, memory_bytes)
     if isinstance(pairs, TableStream):
         return ItemCollector(writer, partitioning, ordering, collector)
     if not (isinstance(pairs, Results) and ordering == PLAIN and has_kernels()):

@@ -32,6 +32,7 @@ from mapreduce.engine.shuffle.columns import Results
 from mapreduce.engine.shuffle.pairs.grouping import SortedGroups
 from mapreduce.engine.shuffle.pieces import Group
 from mapreduce.engine.usercode.error_context import during, shown, where_in_batch, where_in_group
+from mapreduce.engine.usercode.held_values import CombinerWithCleanup
 from mapreduce.engine.usercode.method_checks import (
     ARGUMENTS,
     check_has_run,
@@ -268,7 +269,10 @@ def set_up_combiner(reducer: Any) -> Callable[[Any, Iterator[Any]], Iterable[Pai
     check_methods(reducer, Reducer)
     _set_up(reducer)
     check_takes(reducer.reduce, *ARGUMENTS["reduce"])
-    return _wrap_method(reducer.reduce, reducer.context)
+    reduce = _wrap_method(reducer.reduce, reducer.context)
+    if _is_idle(reducer.cleanup):
+        return reduce
+    return CombinerWithCleanup(reduce, functools.partial(_clean_up, reducer))
 
 
 def check_pair(value: Any) -> Pair:

@@ -413,6 +413,54 @@ def test_combiner_error_names_the_values_that_it_cannot_combine(text: Path) -> N
         job.run(text, runner="inline")
 
 
+class HoldsTotals(Reducer):
+    def setup(self):
+        self.totals = {}
+
+    def reduce(self, key, values):
+        self.totals[key] = self.totals.get(key, 0) + sum(values)
+
+    def cleanup(self):
+        yield from self.totals.items()
+
+
+class EmitsTotals(HoldsTotals):
+    def cleanup(self):
+        for pair in self.totals.items():
+            self.context.emit(*pair)
+
+
+class HoldsOneKey(HoldsTotals):
+    def reduce(self, key, values):
+        return super().reduce(key, values) if key == "or" else [(key, sum(values))]
+
+
+@pytest.mark.parametrize("combiner", [HoldsTotals, EmitsTotals, HoldsOneKey])
+def test_combiner_that_holds_values_back_for_cleanup_fails(text: Path, combiner) -> None:
+    job = Job("held", mapper=Words, reducer=Sum, combiner=combiner)
+    with pytest.raises(JobError, match=r"reduce .* no pair for the key '\w+'.*only as the reducer"):
+        job.run(text, runner="inline")
+
+
+def test_combiner_may_have_a_cleanup_that_loses_no_values(text: Path) -> None:
+    class WithSummary(Sum):
+        def cleanup(self):
+            yield "tasks", 1
+
+    class WithoutOr(Reducer):
+        def reduce(self, key, values):
+            if key != "or":
+                yield key, sum(values)
+
+        def cleanup(self):
+            pass
+
+    for kind in WithSummary, WithoutOr:
+        plain = Job("plain", mapper=Words, reducer=kind).run(text, runner="inline")
+        combined = Job("combined", mapper=Words, reducer=kind, combiner=kind)
+        assert list(combined.run(text, runner="inline")) == list(plain)
+
+
 class NoMapper:
     def run(self):
         pass
