@@ -83,6 +83,9 @@ class Hint:
         return Hint(*({names.get(name, name): part[name] for name in part} for part in parts))
 
 
+NO_HINT = Hint()
+
+
 @dataclass(frozen=True)
 class ColumnTypes:
     """The hints and exact columns of all tables that some rows may stem from.
@@ -145,7 +148,8 @@ class ColumnTypes:
 
     def map_rows(self, change: Callable[[Columns], Columns]) -> "ColumnTypes":
         """Apply `change` to each schema in `rows`, or to `UNKNOWN` if there is none."""
-        return replace(self, rows=[change(columns) for columns in self.rows or [UNKNOWN]])
+        rows = [change(columns) for columns in self.rows or [UNKNOWN]]
+        return ColumnTypes(self.hints, rows, self.left, self.right)
 
     # The columns of the rows
 
@@ -190,6 +194,8 @@ class ColumnTypes:
 
         Raises ValueError or TypeError if a line is malformed.
         """
+        if not text:
+            return NO_TYPES
         hints = []
         schemas: dict[str, list[Columns]] = {marker: [] for marker in _MARKERS}
         for line in text.split("\n"):
@@ -265,8 +271,11 @@ class KnownTypes:
         inputs = [self._count_added(), *inherited]
         if inputs != self._inputs:
             changed = [*map(self._change, inherited)] if self._change else inherited
-            added = ColumnTypes(*map(tuple, self._added))  # `change` may have called `add`
-            self._value = added.union(*changed)
+            # `change` may have called `add`. Most jobs have no types, and skip the union.
+            if any(self._added) or any(changed):
+                self._value = ColumnTypes(*map(tuple, self._added)).union(*changed)
+            else:
+                self._value = NO_TYPES
         self._inputs = inputs
         return self._value
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 
 from mapreduce.api import Context
 from mapreduce.api.exact_columns import Columns
-from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
+from mapreduce.api.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -59,7 +59,7 @@ def without(types: KnownTypes, gone: Collection[str]) -> KnownTypes:
 def assumed_after(types: ColumnTypes, change: Callable[[Columns], Columns]) -> Hint:
     """Return a hint for the columns that `change` derives from columns with assumed types."""
     if not any(hint.assumed for hint in types.hints):
-        return Hint()
+        return NO_HINT
     from mapreduce.data.formats.arrow import travelling_types  # it needs pyarrow
 
     return travelling_types.assumed_after(types, change)

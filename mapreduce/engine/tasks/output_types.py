@@ -33,7 +33,7 @@ import msgspec
 
 from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer
 from mapreduce.api.exact_columns import NO_TYPE
-from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
+from mapreduce.api.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
@@ -160,7 +160,7 @@ def time_strings_in(types: ColumnTypes) -> dict[str, str]:
 def _merged(types: ColumnTypes) -> Hint:
     """Merge the hints. Only pyarrow creates hints, so it may be missing if there are none."""
     if not types.hints:
-        return Hint()
+        return NO_HINT
     from mapreduce.data.formats.arrow.travelling_types import merged
 
     return merged(types)
