@@ -1,6 +1,6 @@
 """Computes the list of a cluster's problems from the answers of its servers."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from dynamo.cli.health import availability, job_problems, node_problems
 from dynamo.cli.health.observation import Observation, member_addresses
@@ -43,10 +43,23 @@ def tolerance(observation: Observation, config: ClusterConfig) -> str:
 
 
 def non_members(observation: Observation) -> set[str]:
-    """Return the nodes of cluster.ini that are not members: new nodes, and former members."""
+    """Return the nodes of cluster.ini that are not members, usually because they were removed."""
     if not isinstance(observation.ring, Mapping):
         return set()
     return set(observation.nodes or ()) - member_addresses(observation.ring).keys()
+
+
+def removal_advice(config: ClusterConfig, nodes: Collection[str]) -> str:
+    """Say what to do about silent nodes that are not members. They may be removed or new."""
+    entry = (
+        "its address from the key file"
+        if config.is_from_key
+        else "its section and those of its workers from cluster.ini"
+    )
+    return (
+        f"the ring does not contain {', '.join(nodes)}: for a removed node, delete {entry}; "
+        "start a new node with `mapreduce up`"
+    )
 
 
 def _store_refusal(observation: Observation, config: ClusterConfig) -> str:

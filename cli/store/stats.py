@@ -8,7 +8,7 @@ import click
 from dynamo import keyfiles
 from dynamo.cli.common_options import json_option
 from dynamo.cli.errors import CommandError
-from dynamo.cli.health import diagnosis, non_members
+from dynamo.cli.health import diagnosis
 from dynamo.cli.health.observation import observe
 from dynamo.cli.options import config_option, open_store
 from dynamo.cli.views import node_view, show
@@ -39,7 +39,7 @@ def status(as_json: bool, config: ClusterConfig) -> None:
     """Show the state of each node, the failures that the cluster tolerates, and warnings.
 
     The warnings are the problems that `mapreduce health` lists, including those of masters and
-    workers. The exit code is 1 if a node does not answer, unless the node has been removed.
+    workers. The exit code is 1 if a node does not answer.
 
     "share": the part of all partitions that the node owns. "p99 ms": 99th percentile of the latency
     of client requests in the last minute. "hints": writes that the node stores for others that are
@@ -67,12 +67,10 @@ def status(as_json: bool, config: ClusterConfig) -> None:
     show.answer(
         as_json, value, _status_view(value, diagnosis.tolerance(observation, config), config)
     )
-    removed = non_members.report_removed(observation, config)
-    answers = {name: answer for name, answer in answers.items() if name not in removed}
     silent = node_view.silent(answers)
     advice = START_NODES
     if diagnosis.non_members(observation).issuperset(silent):
-        advice = non_members.advice(config, silent)
+        advice = diagnosis.removal_advice(config, silent)
     elif observation.refusals_of(config.node_addresses).keys() >= set(silent):
         advice = "they run, but refuse this client"
     _fail_for_silent(answers, advice)

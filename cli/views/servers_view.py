@@ -8,7 +8,7 @@ import msgspec
 
 from dynamo import host_names, release
 from dynamo.cli.errors import CommandError
-from dynamo.cli.health import diagnosis, non_members
+from dynamo.cli.health import diagnosis
 from dynamo.cli.health.observation import Infos, Observation, Workers, has_leader, observe
 from dynamo.cli.views import node_view, reach_view, show
 from dynamo.config import ClusterConfig, WorkerConfig
@@ -27,41 +27,31 @@ UNKNOWN = (NO_LEADER, REFUSED)
 
 
 def print_servers(config: ClusterConfig, as_json: bool) -> None:
-    """Print all servers and problems, then raise `CommandError` if a server did not answer.
-
-    Removed nodes and the workers next to them need not answer.
-    """
+    """Print all servers and problems, then raise `CommandError` if a server did not answer."""
     observation = observe(config)
     rows = _with_pids(config, [*_rows(config, observation), *observation.gateways])
     value = [dict(zip(SERVER_COLUMNS, row)) for row in rows]
     show.answer(as_json, value, [show.Table(SERVER_COLUMNS, rows)])
     for problem in diagnosis.problems(observation, config):
         click.echo(f"warning: {safe_text(str(problem))}", err=True)
-    removed = _with_workers(config, non_members.report_removed(observation, config))
-    expected = [server for server in value if (server["kind"], server["name"]) not in removed]
-    if silent := [server for server in expected if server["state"] != "up"]:
+    if silent := [server for server in value if server["state"] != "up"]:
         # Only a leader knows about the workers, so they are not to blame if none is known.
         silent = [server for server in silent if server["details"] not in UNKNOWN] or silent
         names = ", ".join(f"{server['kind']} {server['name']}" for server in silent)
         raise CommandError(f"no answer from {names}; {_advice(config, observation, silent)}")
 
 
-def _with_workers(config: ClusterConfig, nodes: Collection[str]) -> set[tuple[str, str]]:
-    """Return the kind and name of each of `nodes`, and of each worker next to them."""
-    workers = {("worker", worker.name) for worker in config.workers if worker.node in nodes}
-    return {("node", name) for name in nodes} | workers
-
-
 def _advice(config: ClusterConfig, observation: Observation, silent: list[dict[str, str]]) -> str:
     """Say what to do about the servers that did not answer."""
     former = diagnosis.non_members(observation)
-    outside = _with_workers(config, former)
-    others = [server for server in silent if (server["kind"], server["name"]) not in outside]
+    removed = {("node", name) for name in former}
+    removed |= {("worker", worker.name) for worker in config.workers if worker.node in former}
+    others = [server for server in silent if (server["kind"], server["name"]) not in removed]
     advice = []
     if others:
         advice.append(_advice_for_members(config, observation, others))
     if nodes := [s["name"] for s in silent if s["kind"] == "node" and s["name"] in former]:
-        advice.append(non_members.advice(config, nodes))
+        advice.append(diagnosis.removal_advice(config, nodes))
     return "; ".join(advice) or "see the details above"
 
 

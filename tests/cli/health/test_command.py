@@ -212,7 +212,7 @@ def test_a_removed_node_is_no_problem_although_cluster_ini_lists_it(tmp_path):
         await_health(cluster.config, 0)
         for command in mapreduce, dynamo:
             result = command("status", "--config", str(cluster.config.path))
-            assert "warning: node n4 has been removed; delete its section" in done(result).stderr
+            failed(result, 1, "n4; the ring does not contain n4: for a removed node, delete its")
         # A member that cluster.ini lacks is checked too.
         processes = cluster.processes.running()
         cluster.take_out("n3")
@@ -221,18 +221,6 @@ def test_a_removed_node_is_no_problem_although_cluster_ini_lists_it(tmp_path):
             signal.SIGKILL
         )
         await_health(cluster.config, 3, "node_down n3")
-
-
-@pytest.mark.long
-def test_status_fails_for_a_new_node_that_has_not_started(tmp_path):
-    cluster = Growing(tmp_path)
-    with running(cluster.config):
-        await_health(cluster.config, 0)
-        cluster.add("n4")
-        await_health(cluster.config, 0)
-        for command in mapreduce, dynamo:
-            result = command("status", "--config", str(cluster.config.path))
-            failed(result, 1, "n4; the ring does not contain n4: if a node has left, delete its")
 
 
 @pytest.mark.long
