@@ -272,7 +272,8 @@ def set_up_combiner(reducer: Any) -> Callable[[Any, Iterator[Any]], Iterable[Pai
     reduce = _wrap_method(reducer.reduce, reducer.context)
     if _is_idle(reducer.cleanup):
         return reduce
-    return CombinerWithCleanup(reduce, functools.partial(_clean_up, reducer))
+    clean_up = functools.partial(_clean_up, reducer)
+    return CombinerWithCleanup(reduce, clean_up, reducer.context, is_generator=is_generator(reduce))
 
 
 def check_pair(value: Any) -> Pair:

@@ -435,7 +435,12 @@ class HoldsOneKey(HoldsTotals):
         return super().reduce(key, values) if key == "or" else [(key, sum(values))]
 
 
-@pytest.mark.parametrize("combiner", [HoldsTotals, EmitsTotals, HoldsOneKey])
+class HoldsLargest(HoldsTotals):
+    def cleanup(self):
+        yield "largest", max(self.totals.values())
+
+
+@pytest.mark.parametrize("combiner", [HoldsTotals, EmitsTotals, HoldsOneKey, HoldsLargest])
 def test_combiner_that_holds_values_back_for_cleanup_fails(text: Path, combiner) -> None:
     job = Job("held", mapper=Words, reducer=Sum, combiner=combiner)
     with pytest.raises(JobError, match=r"reduce .* no pair for the key '\w+'.*only as the reducer"):
@@ -459,6 +464,41 @@ def test_combiner_may_have_a_cleanup_that_loses_no_values(text: Path) -> None:
         plain = Job("plain", mapper=Words, reducer=kind).run(text, runner="inline")
         combined = Job("combined", mapper=Words, reducer=kind, combiner=kind)
         assert list(combined.run(text, runner="inline")) == list(plain)
+
+
+class FilterWithSummary(Reducer):
+    kept = 0
+
+    def reduce(self, key, values):
+        if key != "or":
+            self.kept += 1
+            yield key, sum(values)
+
+    def cleanup(self):
+        self.context.count("kept", self.kept)
+        self.context.emit("kept", self.kept, to="summary")
+        return [("share", 1 / self.kept)]
+
+
+class EmittingFilter(FilterWithSummary):
+    def reduce(self, key, values):
+        for pair in super().reduce(key, values):
+            self.context.emit(*pair)
+
+
+@pytest.mark.parametrize(
+    ("kind", "second_file"), [(FilterWithSummary, "or"), (EmittingFilter, "or be")]
+)
+def test_reducer_with_a_filter_and_a_summary_works_as_a_combiner(tmp_path, kind, second_file):
+    (tmp_path / "a.txt").write_text("to be or to be")
+    (tmp_path / "b.txt").write_text(second_file)
+    outputs = {"summary": "text"}
+    job = Job("kept", mapper=Words, reducer=kind, combiner=kind, reducers=1, outputs=outputs)
+    result = job.run(tmp_path / "*.txt", output=tmp_path / "out", runner="inline")
+    be = 2 + second_file.count("be")
+    assert (tmp_path / "out/part-00000").read_text() == f"be\t{be}\nto\t2\nshare\t0.5\n"
+    assert result.counters["kept"] == 2
+    assert [file.read_text() for file in tmp_path.glob("out/summary-*")] == ["kept\t2\n"]
 
 
 class NoMapper:
