@@ -92,6 +92,10 @@ def _of_disk(name: str, status: Mapping[str, Any]) -> Iterator[Problem]:
     elif shortage := node_view.lack_of_space(status):
         kind = "disk_full" if is_full else "disk_nearly_full"
         yield Problem(kind, f"{name}: {shortage}", FREE_SPACE, name)
+    if status["disk"].get("damaged"):
+        message = f"the database of {name} has a corrupt block, so {name} can't list all its keys"
+        remedy = "replace the database: see docs/operating/disks.md#a-damaged-database"
+        yield Problem("database_damaged", message, remedy, name)
     if slow := node_view.slow_disk(status):
         yield Problem("disk_slow", f"{name}: {slow}", "check the disk, or stop the node", name)
 

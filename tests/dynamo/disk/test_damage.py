@@ -174,6 +174,7 @@ def test_scan_raises_if_its_last_block_is_corrupt(engine: type[LocalDisk], tmp_p
         with pytest.raises(CorruptData, match="can't read its data"):
             list(disk.scan(start, stop))
     assert len(list(disk.scan(KEYS[0], KEYS[300]))) == 300
+    assert disk.usage().damaged
     disk.close()
 
 

@@ -93,6 +93,8 @@ def test_give_up_command_warns_of_a_corrupt_database_block(tmp_path: Path) -> No
             assert "the database of n1 is damaged" in result.stderr
             client.put("order:50", b"new")
             assert client.get("order:50").value == b"new"
+            wait_until(lambda: "a corrupt block" in call(config, "status").output, "a warning")
+            assert call(config, "status").exit_code == 0
     finally:
         ClusterProcesses(config).down(say=lambda line: None)
 

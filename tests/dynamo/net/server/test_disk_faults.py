@@ -188,6 +188,7 @@ def test_too_many_open_files_is_not_treated_as_corruption(configure):
         resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
         assert store.get("key").value == LARGE
         assert (status(store)["damaged"]["found"], status(store)["corrupt_reads"]) == (0, 0)
+        assert not status(store)["disk"]["damaged"]
 
 
 def test_access_keys_and_folder_rules_can_change_on_full_disks(configure):
