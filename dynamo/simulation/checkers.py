@@ -39,10 +39,11 @@ def check(
         writes = Writes(key, history, reap_after_s)
         gets = [op for op in history.of_kind("get") if op.key == key and op.succeeded]
         violations += invented_values(key, writes, gets, copies[key])
-        violations += lost_writes(key, writes, gets, owners[key], w)
+        current_gets = [get for get in gets if not history.may_be_stale(get)]
+        violations += lost_writes(key, writes, current_gets, owners[key], w)
         if key not in history.may_return:
-            violations += resurrected(key, writes, gets, owners[key], w)
-            violations += read_again(key, writes, gets, owners[key], w)
+            violations += resurrected(key, writes, current_gets, owners[key], w)
+            violations += read_again(key, writes, current_gets, owners[key], w)
         violations += written_twice(key, writes, gets)
         violations += reordered_puts(key, writes)
         violations += false_siblings(key, writes, gets)
@@ -380,6 +381,8 @@ def wrong_lists(
             continue
         if op.listed != sorted(set(op.listed)):
             yield Violation("wrong list", op.key, f"{op} is out of order: {op.listed}")
+        if history.may_be_stale(op):
+            continue
         required = [key for key, since in certain.items() if since < op.began_at]
         if not set(required) <= set(op.listed) <= set(keys):
             text = f"{op} returned {op.listed}, but these keys exist: {required}"
@@ -399,11 +402,12 @@ def wrong_scans(
         value = scan.scanned.get(key)
         if scan.listed != sorted(set(scan.listed)):
             yield Violation("wrong scan", key, f"{scan} is out of order: {scan.listed}")
-        if value is None and certain.get(key, math.inf) < scan.began_at:
+        is_current = not history.may_be_stale(scan)
+        if is_current and value is None and certain.get(key, math.inf) < scan.began_at:
             yield Violation("wrong scan", key, f"{scan} returned only {scan.listed}")
         if value and (key, value) not in puts:
             yield Violation("invented value", key, f"{scan} has {value!r}, which no client wrote")
-        elif value:
+        elif value and is_current:
             version = Version(Dot("", 0), value, puts[key, value].written_at)
             as_get = replace(scan, siblings=Siblings({}, (version,)))
             yield from resurrected(key, Writes(key, history), [as_get], owners[key], w)

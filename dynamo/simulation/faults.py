@@ -339,6 +339,7 @@ class Faults:
         self._stop(machine, for_s)
         before = machine.disk.snapshot()
         machine.disk.restore(disk)
+        machine.has_old_disk = bool(disk)
         machine.note(note)
         return before
 

@@ -167,6 +167,8 @@ class History:
     """
     may_return: set[str] = field(default_factory=set)
     """The keys whose deleted values may come back, because an old disk outlived the tombstones."""
+    old_disk_served_at: list[float] = field(default_factory=list)
+    """The times at which a node served from an old disk, because no member had answered it."""
     crashed_at: list[float] = field(default_factory=list)
     changed_at: list[float] = field(default_factory=list)
     """When membership changes were committed."""
@@ -218,6 +220,14 @@ class History:
         written_later = sum(written_at > put.written_at for written_at in marked)
         if came_since > MARKS or written_later >= MARKS:
             self.forgotten.add(write)
+
+    def may_be_stale(self, read: Operation) -> bool:
+        """Return whether `read` may have counted an old disk that was not yet detected.
+
+        This is a limit of the store: see "When nodes fail" in docs/reference/consistency.md.
+        """
+        ended_at = read.ended_at or math.inf
+        return any(read.began_at <= at <= ended_at for at in self.old_disk_served_at)
 
     def of_kind(self, *kinds: Kind) -> Iterable[Operation]:
         return (operation for operation in self.operations if operation.kind in kinds)

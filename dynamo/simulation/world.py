@@ -88,6 +88,8 @@ class Machine:
         self._read_only = False
         self.destroyed = False
         """Whether the machine has failed permanently."""
+        self.has_old_disk = False
+        """True from the restore of a snapshot until the node has heard from another member."""
 
     @property
     def view(self) -> View | None:
@@ -227,6 +229,7 @@ class Machine:
     def receive(self, envelope: Envelope) -> bool:
         if self.node is None:
             return False
+        self._note_old_disk(self.node)
         if not self._read_now(envelope):
             self._accept(envelope)
             self._step_in_time()
@@ -337,6 +340,7 @@ class Machine:
     def _step(self) -> None:
         if self.node is None or self._committing is not None or self._paused:
             return
+        self._note_old_disk(self.node)
         envelopes = self._inbox
         self._inbox = []
         step = self.node.step(envelopes, self._now, self._world.wall + self.wall_error_s)
@@ -350,6 +354,13 @@ class Machine:
         else:
             self.send(step.envelopes)
             self._plan_wake()
+
+    def _note_old_disk(self, node: Node) -> None:
+        """Record the time if `node` serves from an old disk, having given up on the members."""
+        if self.has_old_disk and node.gossip.settled:
+            self.has_old_disk = not node.gossip.knows_its_disk
+            if self.has_old_disk:
+                self._world.history.old_disk_served_at.append(self._clock.now)
 
     def work_s(self, envelopes: Sequence[Envelope], step: StepResult) -> float:
         """Return the simulated CPU time that the node needs for a step."""

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from dynamo.simulation.checkers import (
+    check,
     differing_copies,
     false_siblings,
     forgotten_hints,
@@ -406,3 +407,13 @@ def test_key_listings_are_checked_for_order_and_completeness() -> None:
     builder.lists("key", "invented")
     assert len(list(wrong_lists(builder.history, {"key": OWNERS}, 2))) == 4
     assert list(wrong_lists(HistoryBuilder().history, {"key": OWNERS}, 2)) == []
+
+
+@pytest.mark.parametrize(("served_at", "is_excused"), [(0.95, False), (1.5, True), (1.95, False)])
+def test_old_disk_excuses_only_a_read_during_which_it_served(served_at, is_excused):
+    builder = HistoryBuilder()
+    builder.put(b"a")
+    builder.get()  # from 1.0 to 1.9
+    builder.history.old_disk_served_at.append(served_at)
+    violations = check(builder.history, {"key": OWNERS}, {"key": {}}, 2)
+    assert [violation.rule for violation in violations] == ([] if is_excused else ["lost write"])
