@@ -415,5 +415,5 @@ def test_old_disk_excuses_only_a_read_during_which_it_served(served_at, is_excus
     builder.put(b"a")
     builder.get()  # from 1.0 to 1.9
     builder.history.old_disk_served_at.append(served_at)
-    violations = check(builder.history, {"key": OWNERS}, {"key": {}}, 2)
+    violations = check(builder.history, {"key": OWNERS}, {"key": dict.fromkeys(OWNERS, EMPTY)}, 2)
     assert [violation.rule for violation in violations] == ([] if is_excused else ["lost write"])
