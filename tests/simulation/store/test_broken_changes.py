@@ -1,6 +1,6 @@
 """The checkers detect nodes that mishandle a membership change or a lost disk."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Any
 
@@ -83,6 +83,9 @@ class IsNeverReady(Node):
 
 
 class LazyHandoff(OwnershipHandoff):
+    def _find_unowned(self) -> Iterator[int]:
+        return iter(())  # or a leaving node would find and forget its copies endlessly
+
     def _work(self, now: float) -> list[Envelope]:
         self.unowned = {}
         return []
