@@ -120,6 +120,11 @@ def test_job_writes_the_right_rows_or_keeps_the_old_ones(
     def outcome(fault):
         """Write a copy of the table under a fault. Return what is wrong afterwards, or None."""
         path, url = storage.copy_of(template / "table")
+        problem = write_and_check(fault, path, url)
+        storage.fs.rm(path, recursive=True)  # each listing in moto reads the whole bucket
+        return problem
+
+    def write_and_check(fault, path, url):
         try:
             with storage.suffering(fault):
                 write(NEW, url, **work.options)
