@@ -381,9 +381,8 @@ def wrong_lists(
             continue
         if op.listed != sorted(set(op.listed)):
             yield Violation("wrong list", op.key, f"{op} is out of order: {op.listed}")
-        if history.may_be_stale(op):
-            continue
-        required = [key for key, since in certain.items() if since < op.began_at]
+        must_exist = {} if history.may_be_stale(op) else certain
+        required = [key for key, since in must_exist.items() if since < op.began_at]
         if not set(required) <= set(op.listed) <= set(keys):
             text = f"{op} returned {op.listed}, but these keys exist: {required}"
             yield Violation("wrong list", op.key, text)

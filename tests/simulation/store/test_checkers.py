@@ -417,3 +417,13 @@ def test_old_disk_excuses_only_a_read_during_which_it_served(served_at, is_excus
     builder.history.old_disk_served_at.append(served_at)
     violations = check(builder.history, {"key": OWNERS}, {"key": dict.fromkeys(OWNERS, EMPTY)}, 2)
     assert [violation.rule for violation in violations] == ([] if is_excused else ["lost write"])
+
+
+@pytest.mark.parametrize(("listed", "rules"), [([], []), (["invented"], ["wrong list"])])
+def test_old_disk_excuses_a_missing_key_in_a_listing_but_no_invented_key(listed, rules):
+    builder = HistoryBuilder()
+    builder.put(b"a")
+    builder.lists(*listed)
+    builder.history.old_disk_served_at.append(1.5)
+    violations = wrong_lists(builder.history, {"key": OWNERS}, 2)
+    assert [violation.rule for violation in violations] == rules
