@@ -38,6 +38,7 @@ HARMLESS = {
     *("series", "submission", "overwrite", "overwrite_partitions", "append", "labels"),
     *("is_attached", "accepts_inline_output", "map_hints", "reduce_hints", "caller"),
     "call_site",
+    "results",  # It only selects input files, and the selected files are fingerprinted.
     "skip_bad_records",  # See `Reads.max_skipped`.
     *("max_rejects", "earlier_rejects"),  # See `Reads.has_rejects`.
 }

@@ -14,6 +14,7 @@ import msgspec
 import pytest
 
 from mapreduce import JOB_INPUTS, Dataset, Input, Job, Mapper, Reducer, Step
+from mapreduce.api import Result
 from mapreduce.data.inputs import InputSpec
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 from mapreduce.features.reuse import fingerprints
@@ -132,6 +133,34 @@ def test_reuse_matches_a_fresh_run_when_a_new_file_renumbers_tasks(
 def test_renamed_input_folder_is_treated_as_a_new_input(runs: Runs) -> None:
     before = runs.run()
     assert runs.run(runs.books.rename(runs.books.with_name("moved"))).files != before.files
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("folder", ["earlier", None])
+def test_job_that_reads_a_result_is_reused_until_the_result_changes(
+    runs: Runs, tmp_path: Path, folder: str | None
+) -> None:
+    def run_earlier_job() -> Result:
+        output = tmp_path / folder if folder else None
+        return runs.job(overwrite=bool(folder)).run(runs.books, output=output, runner="inline")
+
+    earlier = run_earlier_job()
+    before = runs.run(earlier, mapper=Numbered)
+    assert not any(runs.run(earlier, mapper=Numbered).tasks)
+    runs.add("a")
+    assert runs.run(run_earlier_job(), mapper=Numbered).files != before.files
+
+
+@pytest.mark.slow
+def test_result_and_its_folder_differ_after_an_append(runs: Runs, tmp_path: Path) -> None:
+    def append() -> Result:
+        return runs.job(append=True).run(runs.books, output=tmp_path / "table", runner="inline")
+
+    first = append()
+    before = runs.run(first)
+    append()
+    assert not any(runs.run(first).tasks)
+    assert runs.run(tmp_path / "table").files != before.files
 
 
 @pytest.mark.slow
