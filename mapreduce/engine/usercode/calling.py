@@ -273,7 +273,7 @@ def set_up_combiner(reducer: Any) -> Callable[[Any, Iterator[Any]], Iterable[Pai
     if _is_idle(reducer.cleanup):
         return reduce
     clean_up = functools.partial(_clean_up, reducer)
-    return CombinerWithCleanup(reduce, clean_up, reducer.context, is_generator=is_generator(reduce))
+    return CombinerWithCleanup(reduce, clean_up, reducer.context)
 
 
 def check_pair(value: Any) -> Pair:

@@ -8,12 +8,14 @@ job's reducer, which yields a summary at its end.
 """
 
 import contextlib
+import inspect
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from mapreduce.api import Context, Pair
 from mapreduce.engine.usercode.error_context import shown
+from mapreduce.engine.usercode.method_checks import is_generator
 from mapreduce.errors import JobError, is_pair, place_of
 
 MAX_DROPPED_KEYS = 100_000
@@ -28,14 +30,12 @@ class CombinerWithCleanup:
         reduce: Callable[[Any, Iterator[Any]], Iterable[Pair]],
         clean_up: Callable[[], Iterable[Pair]],
         context: Context,
-        *,
-        is_generator: bool,
     ) -> None:
         self.__wrapped__ = reduce  # this attribute also gives errors the method's name
         self._clean_up = clean_up
         self._context = context
-        self._returns_pairs = is_generator
-        """Whether `reduce` contains a `yield`, or has returned a pair for any key."""
+        self._returns_pairs = _yields_or_emits(reduce)
+        """Whether `reduce` contains `yield` or `emit`, or has returned a pair for any key."""
         self._first_dropped = ""
         self._dropped_hashes: set[int] = set()
 
@@ -75,6 +75,8 @@ class CombinerWithCleanup:
         # A reducer's summary may fail in a map task, such as the mean of no keys.
         with contextlib.suppress(Exception):
             pairs.extend(self._clean_up())
+        pairs.extend(context.emitted)  # the pairs that were emitted before an error
+        context.emitted.clear()
         context.counters, context.write_named, context.where = saved
         return pairs
 
@@ -84,6 +86,11 @@ class CombinerWithCleanup:
             "and the pairs from a combiner's `cleanup` are not used: yield them in `reduce`, "
             "or use this class only as the reducer"
         )
+
+
+def _yields_or_emits(method: Callable[..., Any]) -> bool:
+    code = getattr(inspect.unwrap(method), "__code__", None)
+    return is_generator(method) or (code is not None and "emit" in code.co_names)
 
 
 def _hash(key: Any) -> int:

@@ -440,7 +440,15 @@ class HoldsLargest(HoldsTotals):
         yield "largest", max(self.totals.values())
 
 
-@pytest.mark.parametrize("combiner", [HoldsTotals, EmitsTotals, HoldsOneKey, HoldsLargest])
+class EmitsTotalsAndFails(EmitsTotals):
+    def cleanup(self):
+        super().cleanup()
+        raise ZeroDivisionError
+
+
+@pytest.mark.parametrize(
+    "combiner", [HoldsTotals, EmitsTotals, HoldsOneKey, HoldsLargest, EmitsTotalsAndFails]
+)
 def test_combiner_that_holds_values_back_for_cleanup_fails(text: Path, combiner) -> None:
     job = Job("held", mapper=Words, reducer=Sum, combiner=combiner)
     with pytest.raises(JobError, match=r"reduce .* no pair for the key '\w+'.*only as the reducer"):
@@ -486,9 +494,8 @@ class EmittingFilter(FilterWithSummary):
             self.context.emit(*pair)
 
 
-@pytest.mark.parametrize(
-    ("kind", "second_file"), [(FilterWithSummary, "or"), (EmittingFilter, "or be")]
-)
+@pytest.mark.parametrize("second_file", ["or", "or be"])
+@pytest.mark.parametrize("kind", [FilterWithSummary, EmittingFilter])
 def test_reducer_with_a_filter_and_a_summary_works_as_a_combiner(tmp_path, kind, second_file):
     (tmp_path / "a.txt").write_text("to be or to be")
     (tmp_path / "b.txt").write_text(second_file)
