@@ -279,6 +279,7 @@ def test_a_host_is_lost(site):
         site.kill("c")
     site.follow("A host is lost")
     wait_until(lambda: "bootstrapping" not in site.shell("dynamo", "status").stdout, "the copy")
+    wait_until(lambda: "lost its log" not in site.run("mapreduce status"), "the master's log")
     site.kill("a")  # now the new machine is needed for every quorum
     assert site.data() == before
     wait_until(lambda: "succeeded" in site.shell("mapreduce", "jobs").stdout, "a new leader")
