@@ -18,6 +18,7 @@ from pathlib import Path
 import fsspec
 import pytest
 
+from mapreduce.cluster.launch.ports import free_ports
 from mapreduce.data.inputs import local_files
 from tests.mapreduce import logins, s3
 from tests.mapreduce.data.inputs import places
@@ -154,6 +155,10 @@ def web(folder, status=500):
 @contextmanager
 def ftp(folder, unknown_commands=()):
     class Handler(logins.FTPHandler):
+        # With a new port for each transfer, a test would use up the machine's ports, because a
+        # closed connection occupies its port for another minute.
+        passive_ports = free_ports(8)
+
         def pre_process_command(self, line, command, argument):
             if command in unknown_commands:
                 self.respond("500 Unknown command.")
