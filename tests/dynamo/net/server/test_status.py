@@ -1,7 +1,6 @@
 """Tests for the status, statistics and logs of real nodes."""
 
 import json
-import mmap
 import os
 import signal
 import subprocess
@@ -14,7 +13,6 @@ from click.testing import CliRunner
 from dynamo.cli.dynamo import main
 from dynamo.config import ClusterConfig
 from dynamo.net.client import Client
-from dynamo.net.server.resources import memory_now
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses, servers
 from tests.dynamo.net.conftest import addresses
 from tests.dynamo.net.nodes import kill
@@ -45,18 +43,26 @@ def test_status_metrics_match_the_requests_made(own_cluster: ClusterConfig) -> N
         assert status["queues"]["inbox_requests"] == 0
 
 
+READ_MAPPED_FILE = """
+import mmap, sys
+from dynamo.net.server.resources import memory_now
+
+with open(sys.argv[1], "rb") as file:
+    mapped = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+before = memory_now()
+assert sum(mapped[::4096]) == 0
+now = memory_now()
+print(now.mapped_bytes - before.mapped_bytes, now.anonymous_bytes - before.anonymous_bytes)
+"""
+
+
 def test_mapped_files_are_reported_separately_from_anonymous_memory(tmp_path: Path) -> None:
-    before = memory_now()
     size_bytes = 64 << 20
     (tmp_path / "file").write_bytes(bytes(size_bytes))
-    with (
-        (tmp_path / "file").open("rb") as file,
-        mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as mapped,
-    ):
-        assert sum(mapped[::4096]) == 0
-        now = memory_now()
-    assert now.mapped_bytes - before.mapped_bytes > size_bytes // 2
-    assert now.anonymous_bytes - before.anonymous_bytes < size_bytes // 2
+    # Use a new process, because the memory that earlier tests have left can change at any time.
+    command = [sys.executable, "-c", READ_MAPPED_FILE, tmp_path / "file"]
+    mapped_bytes, anonymous_bytes = map(int, subprocess.check_output(command).split())
+    assert mapped_bytes > size_bytes // 2 > anonymous_bytes
 
 
 def test_status_and_stats_commands_show_all_nodes(cluster: ClusterConfig, client: Client) -> None:
