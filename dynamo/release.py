@@ -46,7 +46,7 @@ on. If no release has had the current number yet, keep the number and add `--unr
 
 from collections.abc import Iterable, Mapping
 
-VERSION = "0.8.0.dev0"
+VERSION = "0.8.0"
 """This release's version. pyproject.toml reads it from here."""
 
 PROTOCOLS = {"client": 14, "node": 14, "job": 20, "worker": 20}
