@@ -22,7 +22,11 @@ def present():
 def test_no_recorded_public_name_is_removed_or_changed_incompatibly(present):
     broken = names.breaks(names.recorded(), present)
     assert not broken, "\n".join(
-        ["programs would break: keep the old form working beside the new one.", *broken]
+        [
+            "programs would break. If users gain, give the upgrade step in the changelog, and "
+            "delete these names from recorded.txt.",
+            *broken,
+        ]
     )
 
 
