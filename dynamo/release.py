@@ -46,10 +46,10 @@ on. If no release has had the current number yet, keep the number and add `--unr
 
 from collections.abc import Iterable, Mapping
 
-VERSION = "0.8.0"
+VERSION = "0.9.0.dev0"
 """This release's version. pyproject.toml reads it from here."""
 
-PROTOCOLS = {"client": 14, "node": 14, "job": 20, "worker": 20}
+PROTOCOLS = {"client": 14, "node": 14, "job": 21, "worker": 21}
 """The current number of each protocol. Before 0.2.0, all four shared one number, up to 13."""
 
 # The protocols that each kind of connection needs.

@@ -10,6 +10,7 @@ samples its input, and thereby which part file receives a row.
 3. SQL operations blank the columns that nothing uses after them.
 4. The paths of one `Dataset.read` share a mapper, so a file that several match is read once.
    A sort of a large input begins with a sparse sample (`mapreduce.engine.shuffle.sampling`).
+5. CSV and TSV fields have inferred types by default.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """
@@ -21,7 +22,7 @@ from typing import Any
 
 KEY = "_plan_version"
 """The version's key in `Code.pipeline`."""
-LATEST = 4
+LATEST = 5
 _version = ContextVar("plan_version", default=LATEST)
 
 

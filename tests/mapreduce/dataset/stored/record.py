@@ -15,6 +15,7 @@ import operator
 import pickletools
 import sys
 import tempfile
+from datetime import date
 from importlib import metadata
 from pathlib import Path
 from unittest import mock
@@ -131,11 +132,36 @@ ACTIONS = {
         names.join(pairs)
         key_filtered(table.filter("cents > 7").join(table.select("shop"), on="shop"))
     """,
+    "0.8.0": """
+        rows.split([0.5, 0.5], key="cents")[0]
+        Dataset.read("sales.csv").split([0.5, 0.5], key="cents")[0]
+        Dataset.read("export.csv")
+        Dataset.read("export.csv").max("price", **HERE)
+        Dataset.read("export.csv", infer_types=True)
+        Dataset.read("export.csv", types={"stock": float}, on_error="reject")
+        Dataset.read("export.csv", columns=["price", "absent"])
+        Dataset.read("paths.tsv")
+        Dataset.read("tree/*")
+        Dataset.read("mixed")
+        spelled.write("spelled", format="parquet", partition_by=["code", "day", "open"], **HERE)
+        Dataset.read("spelled")
+        Dataset.read("foreign")
+    """,
 }
-OF_EARLIER_RELEASES = {"Keys"}
+OF_EARLIER_RELEASES = {"Keys", "Schemas"}
 """Operations that exist only so that jobs stored by earlier releases still load."""
 HERE = {"runner": "inline"}
 FRAME = pandas.DataFrame({"shop": list("abab"), "cents": [5, 7, 11, 2]})
+FILES = {
+    "export.csv": "price;stock;day;size\n9,5;12.000;13.05.2024;#N/A\n120;3;01.06.2024;4\n;;;\n",
+    "paths.tsv": "name\tpath\nreport\told\\new\n",
+    "tree/top.txt": "at the top\n",
+    "tree/folder/below.txt": "in a subfolder\n",
+    "mixed/README.txt": "about the table\n",
+    "mixed/table.csv": "shop\na\n",
+    "foreign/day=2024-05-01/open=true/data.csv": "shop\na\n",
+}
+"""Files that later releases read differently, except in stored jobs."""
 
 
 class Point(int):
@@ -192,6 +218,9 @@ def sources():
     Path("book.txt").write_text("to be or not to be\nthat is it\n")
     FRAME.to_csv("sales.csv", index=False)
     FRAME.to_parquet("sales.parquet")
+    for name, content in FILES.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(content)
     return {
         "lines": Dataset.read("book.txt"),
         "numbers": Dataset.range(10, per_task=5),
@@ -200,6 +229,9 @@ def sources():
         "rows": Dataset.from_items(FRAME.to_dict("records"), per_task=2),
         "shops": Dataset.from_items([{"shop": "a", "town": "Oslo"}, {"shop": "c", "town": "Rome"}]),
         "table": Dataset.read("sales.parquet"),
+        "spelled": Dataset.from_items(
+            [{"code": "7", "day": date(2024, 5, 1), "open": True, "n": 1}]
+        ),
         "operator": operator,
         "field": field,
     }
