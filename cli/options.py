@@ -20,7 +20,7 @@ from dynamo.config.from_key import check_environment_path, load_for_client
 from dynamo.errors import ConfigError, Unreachable
 from dynamo.store import Store
 from dynamo.system import shutdown
-from mapreduce.cluster.launch import log_files, worker_counts
+from mapreduce.cluster.launch import cluster_keys, log_files, worker_counts
 
 if TYPE_CHECKING:
     from mapreduce.cluster.connection import Connection
@@ -52,8 +52,9 @@ def become_server(config: ClusterConfig) -> None:
     """Prepare this process to run a server.
 
     DYNAMO_KEY and DYNAMO_CONFIG are overridden, so that the server and its tasks use the
-    servers' key and this cluster.ini.
+    servers' key and this cluster.ini. Raises `ConfigError` if that key is missing.
     """
+    cluster_keys.check(config)
     shutdown.prepare_server()
     before = {name: os.environ.pop(name, None) for name in (keyfiles.ENVIRONMENT, CONFIG)}
     os.environ[CONFIG] = str(config.path.absolute())

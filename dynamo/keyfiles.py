@@ -24,6 +24,8 @@ import msgspec
 from dynamo.errors import UNDECODABLE, ConfigError
 from dynamo.system.atomic import replacing
 
+FOLDER = "keys"
+"""The default folder of the servers' key, beside cluster.ini."""
 SERVER_KEY = "server.key"
 ENVIRONMENT = "DYNAMO_KEY"
 """The environment variable with the path of the clients' default key file."""

@@ -23,10 +23,9 @@ from dynamo.cli.options import (
 from dynamo.cli.store.s3 import first_gateway
 from dynamo.cli.ui import identity
 from dynamo.cli.views import gateway_view, servers_view, show
-from dynamo.config import ClusterConfig
+from dynamo.config import ClusterConfig, load
 from dynamo.config.from_key import addresses_of
 from dynamo.config.keys import name_of
-from dynamo.config.loading import load_before_keys
 from dynamo.errors import DynamoError, RequestError, Unreachable
 from dynamo.keyfiles import KeyFile, Role
 from dynamo.net.client import Client, inspect
@@ -87,20 +86,20 @@ def init(rolling: bool, config: str) -> None:
       mapreduce keys init
       mapreduce keys init --rolling
     """
-    _make_first_key(load_before_keys(config), rolling)
+    _make_first_key(load(config), rolling)
 
 
 def _make_first_key(config: ClusterConfig, rolling: bool) -> None:
-    folder = config.keys or config.path.parent / cluster_keys.FOLDER
+    folder = config.keys or config.path.parent / keyfiles.FOLDER
     if config.keys is not None and lookup.exists(folder / keyfiles.SERVER_KEY):
         raise RequestError(f"{config.path} has keys already, in {folder}")
     cluster_keys.create(folder, config.name, rolling)
-    if config.keys is None:
+    if "keys" not in config.given:
         cluster_keys.add_setting(config.path)
     if rolling:
         click.echo(
             f"{folder / keyfiles.SERVER_KEY} written; restart the servers one after the other, "
-            "then call `mapreduce keys require`"
+            "as `mapreduce restart` does, then call `mapreduce keys require`"
         )
         return
     ssh, copy = (" --ssh", " --copy") if len(config.hosts) > 1 else ("", "")

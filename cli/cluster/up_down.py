@@ -63,7 +63,8 @@ def up(
     """Start the store nodes, masters and workers of cluster.ini in the background.
 
     Returns when all of them answer. Servers that already run are not touched. Logs are in the
-    folder `log` in the cluster's data folder.
+    folder `log` in the cluster's data folder. If a cluster on one host has no key yet, the key is
+    written to the folder `keys`.
 
     Without a cluster.ini it offers to write one, as `mapreduce init` does; --init writes it without
     asking.
@@ -93,6 +94,8 @@ def up(
     if host is None and not over_ssh:
         init_command.write_if_missing(path, init)
     config = worker_counts.applied(load(path))
+    if config.keys is not None and not (over_ssh or with_caller):
+        _create_first_key(config, host)
     cluster_keys.check(config)
     use_key(click.get_current_context(), config)
     if config.keys is None:  # the servers will run without keys, so ignore DYNAMO_KEY
@@ -119,6 +122,14 @@ def up(
     known_folders.remember(config, here, warn)
     if workers is None:
         ui_command.announce(config, warn)
+
+
+def _create_first_key(config: ClusterConfig, host: str | None) -> None:
+    """Create the missing key of a cluster that runs only on this machine."""
+    this_host(config, host, "up")
+    # Running servers would refuse the new key.
+    if not ClusterProcesses(config).running() and (path := cluster_keys.create_if_missing(config)):
+        click.echo(f"{path} written: only clients with a key can use the cluster")
 
 
 def _check_engines(config: ClusterConfig, host: str) -> None:

@@ -11,7 +11,7 @@ from dynamo.cli.options import config_file_option, ready_option, say_ready
 from dynamo.cli.ui import identity
 from dynamo.config import ClusterConfig
 from dynamo.config.keys import address as checked
-from dynamo.config.keys import check_open, check_reach, public_url
+from dynamo.config.keys import check_dashboard, public_url
 from dynamo.errors import RequestError
 from dynamo.keyfiles import KeyFile
 from dynamo.system import atomic, shutdown
@@ -110,8 +110,7 @@ def _checked(text: str, url: str, config: ClusterConfig) -> tuple[str, str]:
     """Validate the address and URL, refusing to expose a dashboard that has no login."""
     try:
         address = checked(text)
-        check = check_open if url else check_reach
-        check(address, config.keys is not None)
+        check_dashboard(address, has_keys=config.keys is not None, has_proxy=bool(url))
         return address, url and public_url(url)
     except ValueError as error:
         raise RequestError(str(error)) from None

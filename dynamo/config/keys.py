@@ -157,22 +157,26 @@ def listen(text: str) -> tuple[str, int]:
     return addresses.split(address(text))
 
 
-def check_open(address: str, anywhere: bool) -> None:
-    """Raise ValueError if `address` is not a loopback address, unless `anywhere` is true."""
-    if not anywhere and not addresses.is_loopback(address):
+def check_dashboard(address: str, *, has_keys: bool, has_proxy: bool) -> None:
+    """Raise ValueError unless a dashboard may listen on `address`.
+
+    A wildcard such as 0.0.0.0 is accepted only behind a proxy, whose address browsers use.
+    """
+    if not has_keys and not addresses.is_loopback(address):
         raise ValueError(
             f"{addresses.host_of(address)} is not an IPv{6 if addresses.is_ipv6(address) else 4} "
             "loopback address, and this cluster has no keys: everyone who reaches a server could "
             "read and change everything; make keys with `mapreduce keys init`, or use 127.0.0.1"
         )
+    if not has_proxy:
+        check_reach(address)
 
 
-def check_reach(address: str, anywhere: bool, *, may_be_name: bool = False) -> None:
-    """Raise ValueError unless `address` identifies a single machine and passes `check_open`.
+def check_reach(address: str, *, may_be_name: bool = False) -> None:
+    """Raise ValueError unless `address` identifies a single machine.
 
     A host name is accepted instead of an IP address only with `may_be_name`.
     """
-    check_open(address, anywhere)
     host = addresses.host_of(address)
     ip = addresses.ip_of(host)
     if (ip.is_unspecified or ip.is_multicast) if ip else not may_be_name:
@@ -300,14 +304,15 @@ CLUSTER_KEYS = (
         "keys",
         folder,
         None,
-        "folder with the cluster's keys, relative to this file; without it, everyone who reaches a "
-        "server can read and change everything, and run programs",
+        "folder with the cluster's keys, relative to this file; default keys, or none with "
+        "trusted_network",
     ),
     Key(
         "trusted_network",
         yes_or_no,
         "no",
-        "yes: servers may listen on addresses that other machines reach, without keys",
+        "yes: without the setting `keys`, servers need no key, so every account and machine that "
+        "reaches them can read and change everything, and run programs",
     ),
     Key("ui", address, None, "host:port of the dashboard that `mapreduce up` starts"),
     Key("ui_key", file, None, "the dashboard's key file, relative to this file"),

@@ -5,8 +5,8 @@ from collections.abc import Hashable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from dynamo import addresses
-from dynamo.config.keys import CLUSTER_KEYS, check_open, check_reach
+from dynamo import addresses, keyfiles
+from dynamo.config.keys import CLUSTER_KEYS, check_dashboard, check_reach
 from dynamo.config.layout import hosts as hosts_of
 from dynamo.config.layout import workers as workers_of
 from dynamo.config.model import (
@@ -29,18 +29,7 @@ def load(path: str | os.PathLike[str], worker_counts: Mapping[str, int] = {}) ->
     `worker_counts` overrides the number of workers on each host that it names. The first workers
     are kept, and new workers are assigned to the nodes with the fewest workers.
     """
-    return _load(Path(path), worker_counts, gets_keys=False)
-
-
-def load_before_keys(path: str | os.PathLike[str]) -> ClusterConfig:
-    """Load a cluster.ini for which credentials are about to be created.
-
-    Unlike `load`, this accepts non-loopback addresses although the file has no `keys` yet.
-    """
-    return _load(Path(path), {}, gets_keys=True)
-
-
-def _load(path: Path, worker_counts: Mapping[str, int], *, gets_keys: bool) -> ClusterConfig:
+    path = Path(path)
     sections = read_sections(path)
     clusters = sections["cluster"] or [Section(path, "cluster", "", 1, {})]
     if not sections["node"]:
@@ -52,8 +41,7 @@ def _load(path: Path, worker_counts: Mapping[str, int], *, gets_keys: bool) -> C
     _check_workers(sections["worker"], nodes, masters)
     workers = workers_of(nodes, sections["worker"], worker_counts)
     listening = [*sections["node"], *sections["master"], *sections["s3"]]
-    has_keys = gets_keys or clusters[0].has("keys")
-    _check_addresses(listening, has_keys or clusters[0].get("trusted_network"))
+    _check_addresses(listening)
     _check_metrics([*listening, *sections["worker"]], {node.name: node.host for node in nodes})
     _check_master_folders(sections["master"], masters, nodes)
     gateways = tuple(_gateway(s, clusters[0].get("trusted_network")) for s in sections["s3"])
@@ -95,8 +83,10 @@ def _cluster_values(section: Section, node_count: int) -> dict[str, Any]:
             f"{values['timeout_s']:g}, or 0 for never: a request still in progress could restore a "
             "deleted value",
         )
+    if not values["trusted_network"]:
+        values["keys"] = values["keys"] or keyfiles.FOLDER
     if values["ui"]:
-        _check_reach(section, "ui", section.has("keys"))
+        _check_dashboard(section, has_keys=bool(values["keys"]))
     values["data"] = _path(section.path, values["data"])
     values["given"] = frozenset(row.name for row in CLUSTER_KEYS if section.has(row.name))
     values["engine"] = values["engine"] or ""
@@ -237,8 +227,8 @@ def _check_master_folders(
             )
 
 
-def _check_addresses(sections: Iterable[Section], anywhere: bool) -> None:
-    """Check that the servers' addresses are distinct, and loopback unless `anywhere` is true."""
+def _check_addresses(sections: Iterable[Section]) -> None:
+    """Check that the servers' addresses are distinct, and that each identifies one machine."""
     owners: dict[str, str] = {}
     for section in sections:
         for key in ("address", "election"):
@@ -246,26 +236,17 @@ def _check_addresses(sections: Iterable[Section], anywhere: bool) -> None:
                 owner = owners.setdefault(section.get(key), f"{key} of {section.title}")
                 if owner != f"{key} of {section.title}":
                     raise section.error(key, f"it is also the {owner}; each needs its own")
-                _check_reach(section, key, anywhere)
-        if section.has("listen"):
-            _check_reach(section, "listen", anywhere)
+                try:
+                    check_reach(section.get(key), may_be_name=section.has("listen"))
+                except ValueError as error:
+                    raise section.error(key, str(error)) from None
 
 
-def _check_reach(section: Section, key: str, anywhere: bool) -> None:
-    """Check that an address setting is a loopback address, or with `anywhere` any one machine.
-
-    A wildcard such as 0.0.0.0 is accepted only where callers use a different address: for
-    `listen`, and for `ui` together with `ui_url`.
-    """
+def _check_dashboard(section: Section, *, has_keys: bool) -> None:
     try:
-        if key == "listen":
-            check_open(_listen(section), anywhere)
-        elif key == "ui" and section.has("ui_url"):
-            check_open(section.get(key), anywhere)
-        else:
-            check_reach(section.get(key), anywhere, may_be_name=section.has("listen"))
+        check_dashboard(section.get("ui"), has_keys=has_keys, has_proxy=section.has("ui_url"))
     except ValueError as error:
-        raise section.error(key, str(error)) from None
+        raise section.error("ui", str(error)) from None
 
 
 def _check_metrics(sections: Iterable[Section], node_hosts: Mapping[str, str]) -> None:

@@ -1,7 +1,6 @@
 """The checked contents of a cluster.ini, as frozen dataclasses."""
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
@@ -219,16 +218,21 @@ class ClusterConfig:
     def client_key(self) -> str:
         """The path of the key file that clients should use, or "" for none.
 
-        A cluster.ini without `keys` may just list the addresses of a secured cluster, so
-        DYNAMO_KEY still applies. It is ignored if a node's data folder exists here, because
-        the nodes then run from this very file, without keys. Other users of the machine need
-        no access to those folders.
+        A cluster.ini without a `keys` setting may just list the addresses of a cluster, so
+        DYNAMO_KEY always applies, with one exception: if the cluster has no keys and a node's
+        data folder exists here, the nodes run from this very file. Other users of the machine
+        need no access to those folders.
+
+        Until the default key has been created, clients use no key, so that their errors say
+        whether the servers are down or need a key.
         """
-        for node in self.nodes if self.keys is None else ():
-            with suppress(PermissionError):
-                if lookup.exists(node.data):
-                    return ""
-        return keyfiles.of_cluster(self.keys)
+        folder = self.keys
+        if folder is None:
+            if any(lookup.is_visible(node.data) for node in self.nodes):
+                return ""
+        elif "keys" not in self.given and not lookup.is_visible(folder / keyfiles.SERVER_KEY):
+            folder = None
+        return keyfiles.of_cluster(folder)
 
     @property
     def required_name(self) -> str:

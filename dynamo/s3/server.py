@@ -38,7 +38,7 @@ def serve(config: ClusterConfig, me: GatewayConfig, ready: Callable[[], None]) -
     allow_many_files()
     callers = Callers(config.keys and config.keys / keyfiles.SERVER_KEY, connect)
     with contextlib.closing(callers), _listener(me) as listener:
-        is_local = config.keys is None and not config.trusted_network
+        is_local = config.keys is None and addresses.is_loopback(me.address)
         gateway = Gateway(
             callers, me.address, is_local=is_local, strict_listings=me.strict_listings
         )

@@ -67,7 +67,7 @@ def measured(folder: Path, count: int, rounds: int) -> dict[str, list[float]]:
     photos.write(folder, count)
     files = sorted(folder.glob("photo-*.jpg"))
     portrait = folder / "portrait.jpg"
-    config = write_config(folder, nodes=3, workers=2, slots=2)
+    config = write_config(folder, nodes=3, workers=2, slots=2, settings="keys = keys")
     with running(config), Cluster(config.path) as cluster:
         cluster.store.multi_put({file.name: file.read_bytes() for file in files})
         on_the_cluster(cluster, portrait, max(MAPPERS))  # a warm-up that loads OpenCV everywhere

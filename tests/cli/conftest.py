@@ -50,8 +50,12 @@ def config(
     return common_cluster
 
 
-def with_hamlet(folder: Path, nodes: int, patient: bool = True) -> Iterator[ClusterConfig]:
-    config = write_config(folder, nodes=nodes, workers=2, slots=1, settings="fsync = no")
+def with_hamlet(
+    folder: Path, nodes: int, patient: bool = True, settings: str = ""
+) -> Iterator[ClusterConfig]:
+    config = write_config(
+        folder, nodes=nodes, workers=2, slots=1, settings=f"fsync = no\n{settings}"
+    )
     with running(config, patient=patient):
         put_hamlet(config, folder)
         yield config

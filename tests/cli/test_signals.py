@@ -122,7 +122,7 @@ def test_sigterm_during_up_stops_the_starting_servers(tmp_path: Path, start) -> 
     one, other = free_ports(2)
     path = tmp_path / "cluster.ini"
     nodes = f"[node n1]\naddress = 127.0.0.2:{one}\n[node n2]\naddress = 127.0.0.3:{other}\n"
-    path.write_text(nodes)
+    path.write_text(f"[cluster]\ntrusted_network = yes\n{nodes}")
     starting = start("dynamo.cli.mapreduce", "up", "--host", "127.0.0.2")  # n1 waits for n2
     cluster = ClusterProcesses(load(path))
     wait_until(cluster.running, "a server")

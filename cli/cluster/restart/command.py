@@ -19,6 +19,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.options import config_file_option, open_master, open_store, ssh_option
 from dynamo.config import ClusterConfig
 from dynamo.errors import DynamoError, RequestError
+from mapreduce.cluster.launch import cluster_keys
 from mapreduce.cluster.launch.cluster_processes import Say
 from mapreduce.terminal import safe_text
 
@@ -99,6 +100,7 @@ def restart(
     names = (
         [entry.name for entry in config.hosts] if over_ssh else [this_host(config, host, "restart")]
     )
+    cluster_keys.check(config)
     if inventory:
         click.echo(msgspec.json.encode(hosts.inventory_here(config, names[0])))
         return

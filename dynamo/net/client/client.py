@@ -76,7 +76,7 @@ class Client(Store):
     """A connection to the store of a running cluster, with the methods of `dynamo.store.Store`.
 
     ```python
-    with Client("127.0.0.1:7401") as store:
+    with Client("127.0.0.1:7401", key="keys/server.key") as store:
         store.put("colour", b"green")
     ```
 

@@ -17,7 +17,7 @@ from dynamo import keyfiles
 from dynamo.config import ClusterConfig, load
 from dynamo.errors import DynamoError, RequestError
 from dynamo.system import lookup, shutdown
-from mapreduce.cluster.launch import new_config
+from mapreduce.cluster.launch import cluster_keys, new_config
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 
 
@@ -34,6 +34,7 @@ def main(nodes: int, workers: int, folder: str = "") -> None:
                 f"{len(running)} servers of {config.path} are running already; connect to them "
                 f"with Cluster({str(config.path)!r}), or stop them with `mapreduce down`"
             )
+        cluster_keys.create_if_missing(config)
         try:
             cluster.up(_ignore)
             print(config.path)

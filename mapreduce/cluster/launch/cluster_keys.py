@@ -20,8 +20,7 @@ from dynamo.errors import UNDECODABLE, ConfigError
 from dynamo.keyfiles import KeyFile
 from dynamo.system import atomic, lookup
 
-FOLDER = "keys"
-SETTING = f"keys = {FOLDER}"
+SETTING = f"keys = {keyfiles.FOLDER}"
 ROLLING_S = 30 * 86400.0
 """How long servers still accept unencrypted connections while a running cluster adopts keys."""
 
@@ -48,15 +47,33 @@ def create(folder: Path, cluster: str, rolling: bool = False) -> None:
         keyfiles.write(folder / keyfiles.SERVER_KEY, key)
 
 
+def create_if_missing(config: ClusterConfig) -> Path | None:
+    """Create the key of a stopped cluster on one host, and return the path of the new file.
+
+    A cluster on several hosts receives no key here, because another host may have one already.
+    """
+    if config.keys is None or len(config.hosts) > 1:
+        return None
+    path = config.keys / keyfiles.SERVER_KEY
+    if lookup.lexists(path):
+        return None
+    create(config.keys, config.name)
+    return path
+
+
 def check(config: ClusterConfig) -> None:
     """Raise `ConfigError` if the servers of this machine can't use their key."""
     if config.keys is None:
         return
     path = config.keys / keyfiles.SERVER_KEY
     if not lookup.exists(path):
+        removal = "remove the setting `keys`, and " if "keys" in config.given else ""
         raise ConfigError(
-            f"{path}: no such file; copy it from another host of this cluster, or make the key of "
-            "a new one with `mapreduce keys init`"
+            f"{path}: no such file, and the servers need this key. Copy it from another host of "
+            "this cluster, or make it with `mapreduce keys init`; add --rolling if the servers "
+            "are running without keys. To let every account and machine that reaches the servers "
+            f"use them without a key, {removal}write `trusted_network = yes` under [cluster] in "
+            f"{config.path}"
         )
     keyfiles.read(path)
 

@@ -21,10 +21,13 @@ def write_config(
 
     Nodes are named n1, n2, ..., and masters m1, m2, ...; worker w1 belongs to n1, and so on.
     `settings` are extra lines for the [cluster] section, and `worker_settings` for each worker's
-    section. If the settings include `keys = keys`, the servers' key is created too.
+    section. If the settings include `keys = keys`, the servers' key is created too. Otherwise the
+    cluster has no keys, so every account of this machine can use it.
     """
     ports = iter(free_ports(nodes + 2 * masters))
     lines = ["[cluster]", settings]
+    if cluster_keys.SETTING not in settings:
+        lines += ["trusted_network = yes"]
     for number in range(1, nodes + 1):
         lines += [f"[node n{number}]", f"address = 127.0.0.1:{next(ports)}"]
     for number in range(1, masters + 1):

@@ -41,11 +41,9 @@ KEYS = f"""
 TRUSTED = """
 [cluster]
 # These servers have no keys: everyone who reaches them can read and change all data, and run
-# programs. `yes` declares that only machines of yours reach them.
+# programs. `yes` declares that you trust every account and machine that reaches them.
 trusted_network = yes
 """
-OPEN = ""
-"""The `access` setting of a cluster without keys, which may use only loopback addresses."""
 NODES = "\n# Store nodes keep the data: up to three copies of each key.\n"
 MASTER = "\n# The master plans jobs and assigns their tasks to the workers.\n"
 SEVERAL_MASTERS = """
@@ -86,8 +84,7 @@ def write(
 def text(nodes: int, workers: int, hosts: Sequence[Host] = (), access: str = KEYS) -> str:
     """Return the text of a new cluster.ini.
 
-    `access` is `KEYS`, `TRUSTED` or `OPEN`. Without `hosts`, all servers use free ports of this
-    machine.
+    `access` is `KEYS` or `TRUSTED`. Without `hosts`, all servers use free ports of this machine.
     """
     if nodes > MAX_NODES:
         raise RequestError(
@@ -143,7 +140,7 @@ def is_loopback(host: Host) -> bool:
 def _ip_of(name: str) -> str:
     try:
         ip = name if addresses.ip_of(name) else socket.gethostbyname(name_of(name))
-        check_reach(addresses.join(ip, FIRST_PORT), anywhere=True)
+        check_reach(addresses.join(ip, FIRST_PORT))
     except OSError as error:
         raise RequestError(
             f"host {name!r} has no address here ({error.strerror}); write its IPv4 address"

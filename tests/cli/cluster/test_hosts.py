@@ -34,7 +34,8 @@ def two_hosts(folder: Path, sections: str = "") -> Path:
     folder.mkdir(exist_ok=True)
     one, other = free_ports(2)
     path = folder / "cluster.ini"
-    path.write_text(f"[node n1]\naddress = {A}:{one}\n[node n2]\naddress = {B}:{other}\n{sections}")
+    nodes = f"[node n1]\naddress = {A}:{one}\n[node n2]\naddress = {B}:{other}\n"
+    path.write_text(f"[cluster]\ntrusted_network = yes\n{nodes}{sections}")
     return path
 
 

@@ -75,14 +75,11 @@ def test_keys_init_changes_only_one_line_of_cluster_ini(
     assert (tmp_path / "keys" / "server.key").read_bytes() == secret
 
 
-def test_a_cluster_without_its_key_does_not_start(tmp_path: Path) -> None:
+def test_a_cluster_does_not_start_with_a_key_that_others_can_read(tmp_path: Path) -> None:
     config = write_config(tmp_path, settings=SETTING)
     key = tmp_path / "keys" / "server.key"
     key.chmod(0o644)
-    up = ("up", "--config", str(config.path))
-    failed(mapreduce(*up), 2, f"run `chmod 600 {key}`")
-    key.unlink()
-    failed(mapreduce(*up), 2, "copy it from another host of this cluster")
+    failed(mapreduce("up", "--config", str(config.path)), 2, f"run `chmod 600 {key}`")
     assert not (tmp_path / "var").exists()
 
 

@@ -20,6 +20,7 @@ from dynamo.cli.dynamo import main as dynamo_main
 from dynamo.cli.mapreduce import main as mapreduce_main
 from dynamo.config import ClusterConfig
 from mapreduce import LocalCluster
+from mapreduce.cluster.launch.cluster_keys import SETTING
 from tests.cli.conftest import Call, done, failed, with_hamlet
 from tests.cli.pages import assert_prints, blocks, commands
 from tests.support.paths import ROOT
@@ -35,7 +36,7 @@ PATIENT = re.search(r"# patient\.py\n.*?(?=```)", PAGE, re.DOTALL)[0]
 
 @pytest.fixture(scope="module")
 def config(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterConfig]:
-    yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3)
+    yield from with_hamlet(tmp_path_factory.mktemp("cluster"), nodes=3, settings=SETTING)
 
 
 @pytest.fixture

@@ -27,7 +27,7 @@ def ui(config: ClusterConfig, *arguments: str) -> Result:
 
 @pytest.mark.parametrize("address", ["10.0.0.5:7480", "0.0.0.0:7480", "127.0.0.1", "127.0.0.1:0"])
 def test_dashboard_refuses_an_unprotected_or_invalid_address(tmp_path: Path, address: str) -> None:
-    refused = ui(write_config(tmp_path, settings="trusted_network = yes"), address)
+    refused = ui(write_config(tmp_path), address)
     assert refused.exit_code == 2, refused.output
     assert address.partition(":")[0] in refused.stderr
 

@@ -251,10 +251,10 @@ MISTAKES = {
     "a folder twice": (TWO + "data = var/a\n", ":5: data = var/a in [node b]: [node a] has"),
     "an address without port": ("[node a]\naddress = 127.0.0.1\n", "expected host:port"),
     "a port out of range": ("[node a]\naddress = 127.0.0.1:70000\n", "from 1 to 65535"),
-    "every interface": ("[node a]\naddress = 0.0.0.0:7001\n", "0.0.0.0 is not an IPv4 loopback"),
-    "another machine": (
-        "[node a]\naddress = db1.example:7001\n",
-        "this cluster has no keys",
+    "every interface": ("[node a]\naddress = 0.0.0.0:7001\n", "not the address of one machine"),
+    "a dashboard without keys that other machines reach": (
+        "[cluster]\ntrusted_network = yes\nui = 192.0.2.1:7480\n" + NODE,
+        ":3: ui = 192.0.2.1:7480 in [cluster]: 192.0.2.1 is not an IPv4 loopback",
     ),
     "every interface of a trusted network": (
         "[cluster]\ntrusted_network = yes\n[node a]\naddress = 0.0.0.0:7001\n",
@@ -290,9 +290,9 @@ MISTAKES = {
         NODE + MASTER + "election = 127.0.0.1:7000\n",
         ":5: election = 127.0.0.1:7000 in [master m]: it is also the address of [master m]",
     ),
-    "an election that others can reach": (
+    "an election on every interface": (
         NODE + MASTER + "election = 0.0.0.0:7010\n",
-        "0.0.0.0 is not an IPv4 loopback",
+        "0.0.0.0 is not the address of one machine",
     ),
     "a master and a node in one folder": (
         NODE + MASTER.replace("master m", "master a"),
@@ -343,3 +343,23 @@ def test_the_reference_page_lists_all_keys_of_each_section() -> None:
         for section in page.split("\n## [")[1:]
     }
     assert listed == {kind: [key.name for key in keys] for kind, keys in KEYS.items()}
+
+
+@pytest.mark.parametrize(
+    ("settings", "folder"),
+    [
+        ("", "keys"),
+        ("trusted_network = no", "keys"),
+        ("trusted_network = yes", None),
+        ("trusted_network = yes\nkeys = secrets", "secrets"),
+    ],
+)
+def test_cluster_has_keys_unless_its_network_is_trusted(tmp_path, settings, folder) -> None:
+    config = load_text(tmp_path, f"[cluster]\n{settings}\n{NODE}")
+    assert config.keys == (folder and tmp_path / folder)
+
+
+def test_quorums_of_the_example_follow_its_replicas(tmp_path: Path) -> None:
+    example = (ROOT / "cluster.ini").read_text()
+    config = load_text(tmp_path, example.replace("\nreplicas = 3", "\nreplicas = 1"))
+    assert (config.read_quorum, config.write_quorum) == (1, 1)

@@ -84,7 +84,7 @@ def test_nodes_and_a_new_client_recover_from_swapped_addresses(tmp_path, monkeyp
         nodes = (
             f"[node {n}]\naddress = {p.address}\nlisten = {p.target}\n" for n, p in ports.items()
         )
-        (tmp_path / "cluster.ini").write_text("[cluster]\n" + "".join(nodes))
+        (tmp_path / "cluster.ini").write_text("[cluster]\ntrusted_network = yes\n" + "".join(nodes))
         stack.enter_context(running(load(tmp_path / "cluster.ini")))
         old = stack.enter_context(Client([a.target, b.target, c.target], timeout_s=DEADLINE_S))
         old.put("key", b"before", w=3)

@@ -263,7 +263,7 @@ def test_keyless_gateway_accepts_any_credentials_but_no_foreign_host_header(tmp_
     [
         ("keys = keys", "", "add certificate and private_key"),
         ("keys = keys", "certificate = a", "needs both keys"),
-        ("", "certificate = a\nprivate_key = b", "this cluster has no keys"),
+        ("", "certificate = a\nprivate_key = b", ""),
         ("keys = keys", "certificate = a\nprivate_key = b", ""),
         ("trusted_network = yes", "", ""),
     ],

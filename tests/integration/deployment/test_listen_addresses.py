@@ -110,12 +110,6 @@ def test_listen_setting_defaults_to_the_port_of_the_server_address(tmp_path, wri
     assert loaded(tmp_path, text).node("a").listen == meant
 
 
-@pytest.mark.parametrize(
-    ("written", "reason"),
-    [("0.0.0.0", "has no keys"), ("[::]", "has no keys"), ("eth0", "expected an IP address")],
-)
-def test_listen_setting_rejects_interface_names_and_wildcards_without_keys(
-    tmp_path, written, reason
-):
-    with pytest.raises(ConfigError, match=rf":3: listen = .*{reason}"):
-        loaded(tmp_path, f"[node a]\naddress = 127.0.0.1:7401\nlisten = {written}\n")
+def test_listen_setting_rejects_an_interface_name(tmp_path):
+    with pytest.raises(ConfigError, match=r":3: listen = .*expected an IP address"):
+        loaded(tmp_path, "[node a]\naddress = 127.0.0.1:7401\nlisten = eth0\n")

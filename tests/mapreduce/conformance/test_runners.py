@@ -57,6 +57,7 @@ def test_local_runner_output_matches_sequential_evaluation(case: Case, tmp_path:
 
 INI = """
 [cluster]
+trusted_network = yes
 name = battery
 fsync = no
 data = data

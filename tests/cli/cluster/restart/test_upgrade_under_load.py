@@ -69,7 +69,7 @@ def python(tmp_path: Path, hosts: tuple[str, ...]) -> Iterator[Path]:
     python = builds.install(tmp_path / "python", builds.build(tmp_path / "this"))
     ports = iter(free_ports(3 * len(hosts)))
     with ssh_server(tmp_path / "sshd") as sshd:
-        sections = ["[cluster]\npartitions = 16\ntimeout_s = 120\n"]
+        sections = ["[cluster]\ntrusted_network = yes\npartitions = 16\ntimeout_s = 120\n"]
         for number, host in enumerate(hosts, 1):
             sections += [
                 f"[node n{number}]\naddress = {host}:{next(ports)}\n",

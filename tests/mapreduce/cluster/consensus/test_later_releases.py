@@ -131,7 +131,9 @@ def test_master_exits_on_an_unknown_raft_command_and_mapreduce_up_says_why(maste
         for (name, election), port in zip(three.addresses.items(), ports)
     ]
     node = f"[node n1]\naddress = 127.0.0.2:{node_port}\nhost = here\n"
-    (tmp_path / "cluster.ini").write_text("".join(["[cluster]\nname = later\n", node, *sections]))
+    (tmp_path / "cluster.ini").write_text(
+        "".join(["[cluster]\ntrusted_network = yes\nname = later\n", node, *sections])
+    )
     mapreduce = [sys.executable, "-P", "-m", "dynamo.cli.mapreduce"]
     options = {"cwd": tmp_path, "stderr": subprocess.PIPE, "text": True}
     three.start("m1", "m2")
