@@ -3,7 +3,8 @@
 A field that some rows or files lack is null, so a single task can't tell that a name is
 misspelled. The run merges the records of all tasks and decides before it commits its output.
 
-The same mechanism detects an operation with `on_error="reject"` that rejected every item.
+The same mechanism checks `Dataset.read(columns=)`, and detects an operation with
+`on_error="reject"` that rejected every item.
 """
 
 from collections.abc import Iterable, Mapping

@@ -2,6 +2,7 @@
 
 -                             stdin, if the job runs on this machine
 /books, /books/*.txt, books   a plain path: in the store if the job runs on a cluster, else local
+~/books                       a local path in the home folder
 keys:PREFIX                   the plain keys of the store that begin with PREFIX
 scan:PREFIX                   the same keys while they change: see `mapreduce.data.inputs.scan`
 range:COUNT                   numbers: see `mapreduce.data.inputs.numbers`
@@ -81,6 +82,8 @@ def source_of(kind: Files, path: str) -> Source:
     ...     "store", "range:10")
     ('local', 'key', 'range')
     """
+    if not path:
+        raise JobError("an input is an empty path: to read the current folder, write '.'")
     if kind == "local" and os.path.lexists(path):
         return "local"
     if is_url(path):
@@ -176,6 +179,12 @@ def anchored(path: str, folder: str) -> str:
         return path
     scheme = outermost.removesuffix(local)
     return "::".join([*inner, scheme + str(Path(folder, local))])
+
+
+def with_home(path: str) -> str:
+    """Expand a leading ~ in a local path or a file:// URL. Return any other path unchanged."""
+    local = path.removeprefix("file://")
+    return path.removesuffix(local) + os.path.expanduser(local)  # noqa: PTH111 - it never raises
 
 
 def cache_home() -> Path:

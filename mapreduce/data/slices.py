@@ -41,6 +41,11 @@ class InputSpec(msgspec.Struct, frozen=True):
     partitions: Partitions = ()
     folder: str = ""
     """If set, `path` is local even on a cluster, and relative to this folder of a shared disk."""
+    has_old_rules: bool = False
+    """True if the job was stored before plan version 5, whose rules for inputs then don't apply.
+
+    `ExecutionPlan` sets this field.
+    """
 
 
 class Slice(msgspec.Struct, frozen=True, array_like=True):
@@ -81,11 +86,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """True if the source supports reading the file from any offset."""
     is_output: bool = False
     """True if the file is a job's CSV or TSV output; see `inputs.own_outputs`."""
-    table_format: str = ""
-    """"Iceberg" or "Hudi" if the file may belong to an old version of such a table.
-
-    See `mapreduce.data.inputs.lake_tables`.
-    """
+    unused: str = ""
+    """Keeps the later fields at the positions that they have in the splits of earlier releases."""
     widened_columns: tuple[str, ...] = ()
     """The `hive_columns` that are strings only because of the step's other inputs."""
     delta_columns: tuple[str, ...] | None = None
@@ -101,6 +103,8 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     It supplies the schema of a Delta table that has no data files. `path` is then the last
     file of the table's log.
     """
+    recorded_columns: tuple[str, ...] = ()
+    """The `hive_columns` whose types were recorded by the job that wrote them."""
 
     def shows(self, column: str) -> bool:
         """Return whether a column is visible to users, rather than internal to Delta."""

@@ -172,7 +172,8 @@ class Dataset(Computable[T_co]):
                 an unclosed quote still fails the job, and so do invalid bytes without
                 `errors=replace`.
             columns: The fields that the rows will have, after `types` is applied. A field that a
-                row lacks is None; if no row has it, there is a warning.
+                row lacks is None. A name that no file has, or that a file spells in another case,
+                is an error.
             partitions: Read only these partition folders, as in `{"year": [2024, 2025]}`. If no
                 folder matches, the dataset is empty. Dates and times match however a folder
                 spells them, and a date stands for its midnight. A time with a time zone is

@@ -1,18 +1,19 @@
 """Dispatch to the runners that treat plain paths as local files: all except "cluster"."""
 
 import contextlib
-import os
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
+from msgspec.structs import replace
+
+from mapreduce.data.locations import with_home
 from mapreduce.engine.plan.specs import Compared, JobSpec
 from mapreduce.engine.processes import inheritance
 from mapreduce.engine.usercode.shipping import recursion
 from mapreduce.engine.usercode.shipping.loading import Program
+from mapreduce.errors import JobError
 from mapreduce.runners import display
 from mapreduce.runners.local import pipes
 from mapreduce.runners.result import Progress, RunResult
-from mapreduce.runners.start_warnings import warn_once
 
 
 def run_with(
@@ -32,17 +33,10 @@ def run_with(
     A `runner` of None means "local". But under `mapreduce cluster`, and without `processes`, the
     job runs on that command's cluster if it can.
     """
-    if any(not source.path for source in spec.inputs):
-        warn_once(
-            "an input is an empty path, so the job reads all files in the current folder, "
-            f"{Path.cwd()}; if you mean that folder, write '.'"
-        )
-    if os.path.expanduser(spec.output) != spec.output:  # noqa: PTH111 - it never raises
-        warn_once(
-            f"the output {spec.output!r} is below the current folder, in a folder named "
-            f"{spec.output.partition('/')[0]!r}; if you mean a home folder, write its full path, "
-            "as os.path.expanduser returns it"
-        )
+    if not spec.output:
+        raise JobError("the output is an empty path: name a folder")
+    inputs = tuple(replace(source, path=with_home(source.path)) for source in spec.inputs)
+    spec = replace(spec, inputs=inputs, output=with_home(spec.output))
     if runner != "inline":
         spec = recursion.with_import_sites(spec)
     with (

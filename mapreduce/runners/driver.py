@@ -253,6 +253,7 @@ class Driver:
             sum(part.records for part in run.visible if outputs.is_main(part.name)),
             OutputDecoder(spec.output, spec.output_format, run.last.digests),
             None if spec.updates_table else own_files,
+            output,
         )
 
     def _answer(self, request: Request[Any]) -> lifecycle.Answer:

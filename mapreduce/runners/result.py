@@ -17,9 +17,10 @@ from typing import TYPE_CHECKING, Any, overload
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.data.formats import FILES, Batch, hive
+from mapreduce.data.formats import FILES, Batch, hive, partition_types
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE, is_uploaded
+from mapreduce.data.outputs import Output, snapshots
 from mapreduce.engine.plan.notes import DELETED, ONCE_PER_PROGRAM, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
@@ -79,6 +80,7 @@ class RunResult:
         records: int | None = None,
         decoder: OutputDecoder | None = None,
         files: ResultFiles | None = None,
+        folder: Output | None = None,
     ) -> None:
         """Internal: runners create results."""  # noqa: D401
         self.output = output
@@ -95,6 +97,7 @@ class RunResult:
         self._read_part = read_part
         self._files = files
         """The output's files, if another job could replace them."""
+        self._folder = folder
         self._decoder = decoder or OutputDecoder(output, output_format)
         self._records = records
         """The number of pairs, or None if they have to be counted."""
@@ -161,10 +164,17 @@ class RunResult:
 
     def _pairs(self) -> Iterator[Pair]:
         parts, read_part = self._snapshot()
-        partition_columns = hive.types_in(() if self.output_format == FILES else parts)
+        in_folders = [name for name in parts if "/" in name and self.output_format != FILES]
+        record = self._partition_record() if in_folders else ()
+        types = hive.Types(hive.PartitionedFile(name, record) for name in in_folders)
         for name in parts:
             pairs = self._decoder.pairs(name, read_part(name))
-            yield from hive.added(pairs, name, partition_columns) if partition_columns else pairs
+            yield from hive.added(pairs, name, types.of_file(name, record)) if in_folders else pairs
+
+    def _partition_record(self) -> partition_types.Record:
+        if self._folder is None:
+            return ()
+        return snapshots.committed(self._folder, partition_types.record_in)
 
     def _frames(self) -> Iterator[Batch]:
         """Yield each frame of a pickled output as a batch, whose pairs may be an `ItemTable`."""
@@ -331,7 +341,7 @@ def data_frame(rows: Sequence[Sequence[Any]], names: Sequence[str]) -> Any:
 
 
 def _absolute(output: str) -> str:
-    return os.path.abspath(output) if is_uploaded(output) else ""  # noqa: PTH100
+    return os.path.abspath(output) if output and is_uploaded(output) else ""  # noqa: PTH100
 
 
 def _shortened(row: str) -> str:

@@ -20,7 +20,7 @@ from pyarrow import types
 from mapreduce.data.columnar.tables import MARK, Column, ItemLayout, ItemTable, Made, NeedsRows
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
-from mapreduce.data.formats.arrow.column_types import canonical, family, type_name
+from mapreduce.data.formats.arrow.column_types import canonical, family, parse_type, type_name
 from mapreduce.data.formats.arrow.columns import values as values
 
 _REFUSED = (
@@ -137,7 +137,7 @@ def _exact_column(items: Sequence[Any]) -> Column:
 
 
 def repeat(value: Any, kind: str, size: int) -> Column:
-    return pyarrow.repeat(pyarrow.scalar(value, kind), size)
+    return pyarrow.repeat(pyarrow.scalar(value, parse_type(kind)), size)
 
 
 def check_keys(named: Mapping[str, Column], *, allows_nan: bool = False) -> None:

@@ -6,9 +6,7 @@ Any character may be percent-encoded. We encode only ASCII characters, because S
 each escaped byte as a character. Earlier releases also encoded other characters, so one value
 may have two folders.
 
-The value __HIVE_DEFAULT_PARTITION__ is null. A column is read as integers if its values in
-all input files are integers, and otherwise as strings. 007 is a string, because an integer
-would lose the zeros. In an integer column NULL is null too, as DuckDB 1.4 writes it.
+The value __HIVE_DEFAULT_PARTITION__ is null. `partition_types` decides the columns' types.
 """
 
 import contextlib
@@ -16,7 +14,8 @@ import datetime
 import functools
 import numbers
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from collections import defaultdict
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence, Set
 from decimal import Decimal
 from typing import Any, NamedTuple
 from urllib.parse import quote, unquote
@@ -26,7 +25,9 @@ import msgspec
 from mapreduce.api import Pair, exact_columns
 from mapreduce.api.known_types import ColumnTypes
 from mapreduce.data import columnar, formats
+from mapreduce.data.formats import partition_types
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown
+from mapreduce.data.formats.partition_types import SQL_NULL, STRING, Record
 from mapreduce.data.formats.tabular import is_missing
 from mapreduce.data.formats.wanted import ALL, ItemBatch, Wanted
 from mapreduce.data.locations import file_name
@@ -35,17 +36,21 @@ from mapreduce.errors import JobError
 from mapreduce.values.canonical import CANONICAL, canonical
 
 _NULL = "__HIVE_DEFAULT_PARTITION__"
-_SQL_NULL = "NULL"
 _ASCII = re.compile(r"[\x00-\x7f]+")
-_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")
-_ZEROS = re.compile(r"(?:(=-?\d+)\.0+|(=\d{4}-\d\d-\d\d)%2000%3A00%3A00)(?=/|\Z)")
 _NUMBER = re.compile(r"[-+]?(\d+\.?\d*|\.\d+)(e[-+]\d{1,3})?")
 _WORDS = {"true": True, "yes": True, "false": False, "no": False, "null": None}
 _TIME = re.compile(r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d:\d\d(?:\.\d{1,6}(\d*))?(?:Z|[-+][\d:]+)?)?")
-_TYPES = ("int32", "int64", "string")
-"""The possible types of a partition column, from narrowest to widest."""
+_OTHER_SPELLINGS = (None, SQL_NULL), ("true", "True"), ("false", "False")
+"""Our spelling of a value, and that of other programs, in a column that does not hold strings."""
 NAME_BYTES = 255
 """The longest name of a folder in common file systems."""
+
+
+class PartitionedFile(NamedTuple):
+    """A file's path, and the record of its table: see `InputFile.partition_types`."""
+
+    path: str
+    partition_types: Record | None
 
 
 def folder(name: str, value: Any) -> str:
@@ -54,15 +59,20 @@ def folder(name: str, value: Any) -> str:
     >>> folder("town", "São Paulo"), folder("year", None)
     ('town=São%20Paulo', 'year=__HIVE_DEFAULT_PARTITION__')
     """
-    if type(value) not in CANONICAL and is_missing(value):
-        value = None
-    if type(value).__module__ == "numpy" and value.shape == ():
-        value = _from_numpy(value)
+    value = plain(value)
     if isinstance(value, bool):
         value = str(value).lower()
     if not isinstance(value, str | numbers.Number | datetime.date | None) or value == _NULL:
         raise ValueError(f"{name} must be a string, a number, a date or None, not {shown(value)}")
     return _folder(name, _NULL if value is None else str(value))
+
+
+def plain(value: Any) -> Any:
+    """Convert the scalars and missing values of NumPy and pandas to those of Python."""
+    if type(value) not in CANONICAL and is_missing(value):
+        return None
+    is_numpy = type(value).__module__ == "numpy" and value.shape == ()
+    return _from_numpy(value) if is_numpy else value
 
 
 def _from_numpy(scalar: Any) -> Any:
@@ -81,28 +91,18 @@ def _folder(name: str, text: str) -> str:
     return quoted
 
 
-def shortest(folders: str) -> str:
-    """Shorten whole floats to integers and midnights to dates in a path of partition folders.
-
-    pandas often turns integers into floats, and dates into timestamps.
-
-    >>> shortest("shop=12.0/day=2024-05-01%2000%3A00%3A00"), shortest("price=12.05")
-    ('shop=12/day=2024-05-01', 'price=12.05')
-    """
-    return _ZEROS.sub(r"\1\2", folders)
-
-
-def likely_values(folders: str) -> tuple[object, ...]:
+def likely_values(folders: str, strings: Container[str] = ()) -> tuple[object, ...]:
     """Return the (column, value) pairs that a path of partition folders probably means.
 
-    Different spellings of a number, boolean, time or null give equal results. Use this only
-    for warnings, because spellings such as the codes 05 and 5 may be meant to differ.
+    Different spellings of a number, boolean, time or null give equal results, except in the
+    columns `strings`, where spellings such as the codes 05 and 5 differ.
 
     >>> likely_values("month=05/paid=True") == likely_values("month=5.0/paid=true")
     True
     """
     return tuple(
-        (name, _likely_value(text)) for name, text in _folder_values(f"{folders}/").items()
+        (name, text if name in strings else _likely_value(text))
+        for name, text in _folder_values(f"{folders}/").items()
     )
 
 
@@ -182,8 +182,8 @@ def _as_values(values: Any) -> Iterable[Any]:
     return values if isinstance(values, Iterable) and not isinstance(values, str) else [values]
 
 
-def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], bool]:
-    """Return a predicate that tests whether one of `paths` is in the selected partitions.
+def chooser(partitions: Partitions, files: Iterable[PartitionedFile]) -> Callable[[str], bool]:
+    """Return a predicate that tests whether a path among `files` is in the selected partitions.
 
     Raises `JobError` if the folders' timestamps can't be compared with the selected ones. The
     predicate raises `JobError` for a file that is not partitioned by the selected columns.
@@ -192,14 +192,14 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
         name: {_parse_if_time(_folder_values(f"{segment}/")[name]) for segment in folders}
         for name, folders in partitions
     }
-    paths = list(paths) if chosen else []
+    files = list(files) if chosen else []
+    paths = [file.path for file in files]
     for name, accepted in chosen.items():
         _check_zones(
             name, accepted, (_parse_if_time(_folder_values(path).get(name)) for path in paths)
         )
-    for name, kind in types_in(paths).items():
-        if kind != "string" and None in chosen.get(name, ()):
-            chosen[name].add(_SQL_NULL)
+    for name in Types(files).non_strings() & chosen.keys():
+        chosen[name] |= {other for text, other in _OTHER_SPELLINGS if text in chosen[name]}
 
     def is_chosen(path: str) -> bool:
         texts = _folder_values(path) if chosen else {}
@@ -214,13 +214,12 @@ def chooser(partitions: Partitions, paths: Iterable[str]) -> Callable[[str], boo
     return is_chosen
 
 
-def near_misses(partitions: Partitions, paths: Iterable[str]) -> Iterator[str]:
+def near_misses(partitions: Partitions, files: Sequence[PartitionedFile]) -> Iterator[str]:
     """Yield a warning for each column whose selected value a folder spells differently."""
-    paths = list(paths)
-    present = {segment for path in paths for segment in file_name(path).split("/")[:-1]}
+    present = {segment for path, _ in files for segment in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
         asked = {likely_values(segment): segment for segment in chosen}
-        is_read = chooser(((name, chosen),), paths)
+        is_read = chooser(((name, chosen),), files)
         others = (segment for segment in sorted(present) if likely_values(segment) in asked)
         if other := next((segment for segment in others if not is_read(f"{segment}/")), None):
             yield (
@@ -247,34 +246,25 @@ def _check_zones(name: str, chosen: Iterable[object], in_folders: Iterable[objec
 
 
 def with_columns(
-    slices: Iterable[Slice], inputs: Sequence[InputSpec], left_out: Mapping[int, Sequence[str]]
+    slices: Iterable[Slice], inputs: Sequence[InputSpec], files: Sequence[Sequence[PartitionedFile]]
 ) -> Iterable[Slice]:
     """Return the slices, with `hive_columns` set where the format reads partition columns.
 
-    `left_out` maps an input's index to its files in unselected partitions. Those files are
-    included when the column types are inferred.
+    `files` has the files of each input. The files in unselected partitions affect the types too.
     """
     reads = [getattr(formats.reading(spec.format), "hive", False) for spec in inputs]
     if not any(reads):
         return slices
-    slices = list(slices)
-    paths = {index: list(left_out.get(index, ())) for index in range(len(inputs))}
-    for part in slices:
-        if reads[part.input] and part.source != "scan":
-            paths[part.input].append(part.path)
-    types = types_in(path for input_paths in paths.values() for path in input_paths)
-    widened = {
-        index: tuple(
-            name for name, kind in types_in(input_paths).items() if kind != types[name] == "string"
-        )
-        for index, input_paths in paths.items()
-        if len(inputs) > 1
-    }
+    files = [of_input if is_read else () for of_input, is_read in zip(files, reads, strict=True)]
+    types = Types(file for of_input in files for file in of_input)
+    records = {file.path: file.partition_types for of_input in files for file in of_input}
+    widened = [types.widened(Types(of_input)) if len(files) > 1 else () for of_input in files]
     return [
         msgspec.structs.replace(
             part,
-            hive_columns=tuple((name, types[name]) for name in _folder_values(part.path)),
-            widened_columns=widened.get(part.input, ()),
+            hive_columns=tuple(types.of_file(part.path, records[part.path]).items()),
+            recorded_columns=types.recorded_in(records[part.path]),
+            widened_columns=widened[part.input],
         )
         if reads[part.input] and part.source != "scan"
         else part
@@ -282,22 +272,54 @@ def with_columns(
     ]
 
 
-def types_in(paths: Iterable[str]) -> dict[str, str]:
-    """Infer the type of each partition column from the paths of files."""
-    texts: dict[str, set[str | None]] = {}
-    for path in paths:
-        for name, text in _folder_values(path).items():
-            texts.setdefault(name, set()).add(text)
-    return {name: _column_type(spellings) for name, spellings in texts.items()}
+class Types:
+    """The Arrow types of the partition columns of some files.
 
-
-def _column_type(texts: Set[str | None]) -> str:
-    """Return the narrowest type that holds all values of a partition column.
-
-    >>> _column_type({"7", "NULL"}), _column_type({"a", "NULL"}), _column_type({None, "NULL"})
-    ('int32', 'string', 'string')
+    A column has one type in all files with the same recorded kind, and one guessed type in all
+    files without a record.
     """
-    return max(map(_type_of, texts - {None, _SQL_NULL} or texts), key=_TYPES.index)
+
+    def __init__(self, files: Iterable[PartitionedFile]) -> None:
+        texts: defaultdict[tuple[str, str], set[str | None]] = defaultdict(set)
+        in_our_files: set[str] = set()
+        for path, record in files:
+            kinds = dict(record or ())
+            for name, text in _folder_values(path).items():
+                texts[name, kinds.get(name, "")].add(text)
+                if record is not None and not kinds.get(name):
+                    in_our_files.add(name)
+        self._recorded: dict[tuple[str, str], str] = {}
+        unrecorded: defaultdict[str, set[str | None]] = defaultdict(set)
+        for (name, kind), spellings in texts.items():
+            if arrow_type := partition_types.recorded_type(kind, spellings):
+                self._recorded[name, kind] = arrow_type
+            else:
+                unrecorded[name] |= spellings
+        self._guessed = {
+            name: partition_types.guessed_type(spellings, is_foreign=name not in in_our_files)
+            for name, spellings in unrecorded.items()
+        }
+
+    def of_file(self, path: str, record: Record | None) -> dict[str, str]:
+        kinds = dict(record or ())
+        return {
+            name: self._recorded.get((name, kinds.get(name, ""))) or self._guessed[name]
+            for name in _folder_values(path)
+        }
+
+    def recorded_in(self, record: Record | None) -> tuple[str, ...]:
+        """Return the columns whose types a record decides."""
+        return tuple(name for name, kind in record or () if (name, kind) in self._recorded)
+
+    def widened(self, alone: "Types") -> tuple[str, ...]:
+        """Return the columns that are strings here, but not among the files of `alone`."""
+        guessed = alone._guessed.items()
+        return tuple(name for name, kind in guessed if kind != self._guessed.get(name) == STRING)
+
+    def non_strings(self) -> set[str]:
+        """Return the columns that no file reads as strings."""
+        types = [*self._guessed.items(), *((name, t) for (name, _), t in self._recorded.items())]
+        return {name for name, _ in types} - {name for name, kind in types if kind == STRING}
 
 
 def added(pairs: Iterable[Pair], path: str, types: Mapping[str, str]) -> Iterator[Pair]:
@@ -324,7 +346,9 @@ def _with_columns(batch: Batch, part: Slice) -> Batch:
         extended = Batch(list(added(batch.pairs, part.path, dict(part.hive_columns))))
     for file_types in batch.column_types.rows:
         in_path = {
-            name: exact_columns.UNTYPED if kind == "string" else kind
+            name: exact_columns.UNTYPED
+            if kind == STRING and name not in part.recorded_columns
+            else kind
             for name, (_, kind) in values(part).items()
             if name not in file_types
         }
@@ -360,7 +384,7 @@ class WithColumns(ReadFormat):
             yield whole
 
 
-def values(part: Slice) -> dict[str, tuple[int | str | None, str]]:
+def values(part: Slice) -> dict[str, tuple[Any, str]]:
     """Return a file's partition columns as {name: (value, type)}.
 
     Folders inside an archive are unknown when a job is planned, so their values are strings.
@@ -371,13 +395,9 @@ def values(part: Slice) -> dict[str, tuple[int | str | None, str]]:
     types = dict(part.hive_columns)
     columns = {}
     for name, text in _folder_values(part.path).items():
-        kind = types.get(name, "string")
-        columns[name] = (text if kind == "string" else _integer(text)), kind
+        kind = types.get(name, STRING)
+        columns[name] = partition_types.parse(text, kind), kind
     return columns
-
-
-def _integer(text: str | None) -> int | None:
-    return None if text is None or text == _SQL_NULL else int(text)
 
 
 def columns_in(path: str) -> list[str]:
@@ -393,10 +413,3 @@ def _folder_values(path: str) -> dict[str, str | None]:
         for name, equals, text in folders
         if name and equals
     }
-
-
-def _type_of(text: str | None) -> str:
-    if text is not None and not _INTEGER.fullmatch(text):
-        return "string"
-    bits = int(text or 0).bit_length()
-    return "int32" if bits < 32 else "int64" if bits < 64 else "string"

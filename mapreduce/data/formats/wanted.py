@@ -3,6 +3,7 @@
 This is only a hint. Formats that don't support it return whole rows.
 """
 
+import functools
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
@@ -13,6 +14,16 @@ from mapreduce.data.formats.contract import TableBatch
 
 def _ignore(reasons: Iterable[str]) -> None:
     """Do nothing. This is the default of `Wanted.note`, because a lambda has no name to pickle."""
+
+
+def squeezed(name: str) -> str:
+    """Return a field's name in lower case and without spaces."""
+    return "".join(name.casefold().split())
+
+
+@functools.lru_cache(maxsize=16)  # a wide file asks once for each column
+def _all_squeezed(names: tuple[str, ...]) -> frozenset[str]:
+    return frozenset(squeezed(name) for name in names if isinstance(name, str))
 
 
 class Wanted(NamedTuple):
@@ -38,6 +49,7 @@ class Wanted(NamedTuple):
     """True if a file may lack some of `names`.
 
     If False, such a file is read in full, so that the error can list the fields that it has.
+    If True, the fields that differ from `names` only in case or spaces are read too.
     """
     as_tables: bool = False
     """True if the mapper prefers an `ItemBatch` to rows."""
@@ -51,6 +63,8 @@ class Wanted(NamedTuple):
     def includes(self, name: str) -> bool:
         if self.names is None:
             return name not in self.unused
+        if self.may_lack and isinstance(name, str) and squeezed(name) in _all_squeezed(self.names):
+            return True
         return name in self.names or name.lower() in map(str.lower, self.any_case)
 
     def plus(self, other: "Wanted") -> "Wanted":

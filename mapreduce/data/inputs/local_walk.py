@@ -15,7 +15,14 @@ from typing import NamedTuple, TypeVar
 
 from dynamo.files.publishing import enclosing_outputs
 from dynamo.system import lookup
-from mapreduce.data.inputs.naming import WILDCARDS, Fits, fits_as_data, fits_unless_hidden, select
+from mapreduce.data.inputs.naming import (
+    WILDCARDS,
+    Fits,
+    fits_as_data,
+    fits_unless_hidden,
+    reads_folders,
+    select,
+)
 from mapreduce.data.inputs.publishing import between_commits, check_same, watching
 from mapreduce.data.outputs.appends import Appends
 from mapreduce.errors import JobError
@@ -23,6 +30,7 @@ from mapreduce.errors import JobError
 File = TypeVar("File")
 _Parts = tuple[str, ...]
 """The parts of a glob that have not been matched yet."""
+_ALL_FILES = "**", "*"
 
 
 class WalkedFile(NamedTuple):
@@ -146,20 +154,23 @@ class _Walk:
                 waiting.appendleft((prefix, rest))  # ** also matches zero folders
                 first = "*"
                 rest = parts
+            # Below **, a recursion that is already under way reaches the folders that * matches.
+            is_covered = not rest and first == "*" and (visit[0], _ALL_FILES) in seen
+            below = rest or (_ALL_FILES if reads_folders() and not is_covered else ())
             for name in _matching(folder, first):
                 if not fits(name, first):
                     if not rest and fits_as_data(name, first):
                         files.append(prefix + name)
                     continue
-                mode, is_link = self._mode(folder / name, is_recursive="**" in rest)
+                mode, is_link = self._mode(folder / name, is_recursive="**" in below)
                 if not rest and stat.S_ISREG(mode):
                     files.append(prefix + name)
-                elif rest and stat.S_ISDIR(mode) and is_link:
+                elif below and stat.S_ISDIR(mode) and is_link:
                     self._enter_outputs_around(f"{prefix}{name}/")
-                    waiting.append((f"{prefix}{name}/", rest))
-                elif rest and stat.S_ISDIR(mode):
-                    waiting.appendleft((f"{prefix}{name}/", rest))
-        return files
+                    waiting.append((f"{prefix}{name}/", below))
+                elif below and stat.S_ISDIR(mode):
+                    waiting.appendleft((f"{prefix}{name}/", below))
+        return list(dict.fromkeys(files))  # a glob may match both a file and its folder
 
     def _enter_outputs_around(self, prefix: str) -> None:
         """Watch the outputs of which a folder, or the target of a link, may be a partition."""

@@ -2,9 +2,10 @@
 
     a file      that file, whatever its name is
     a folder    all files below it that are not hidden
-    a glob      the files that match
+    a glob      the files that match, and the files of the folders that match
 
-An existing file or folder takes precedence over a glob, so names may contain any characters.
+An existing file or folder takes precedence over a glob, so names may contain any characters. A glob
+that ends with a slash matches only folders, as in a shell.
 
 Names that begin with . or _ are hidden, and so is everything in folders with such names: markers
 and unfinished output of jobs (`_SUCCESS`, `_temporary`), and files of editors and systems
@@ -15,8 +16,10 @@ character: `/out/_*`. Partition folders (`_year=2024`, as in Spark) and Python's
 Hadoop's placeholders for folders, which are named `NAME_$folder$`, are hidden too.
 """
 
+import contextlib
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from fnmatch import fnmatchcase
 
 import mapreduce.data.inputs.hidden_files as hidden_files
@@ -32,6 +35,22 @@ _MARKER = "_$folder$"
 
 Only files with this suffix are hidden, because a partition folder's name may end with it too.
 """
+_reads_folders = ContextVar("globs read folders", default=True)
+
+
+def reads_folders() -> bool:
+    """Return whether a glob selects the files in the folders that it matches."""
+    return _reads_folders.get()
+
+
+@contextlib.contextmanager
+def reading_folders(is_on: bool) -> Iterator[None]:
+    """Set `reads_folders` during the block. It is off for the jobs that 0.8.0 has stored."""
+    token = _reads_folders.set(is_on)
+    try:
+        yield
+    finally:
+        _reads_folders.reset(token)
 
 
 def is_hidden(path: str) -> bool:
@@ -52,12 +71,27 @@ def split_glob(path: str, exists: Callable[[str], bool]) -> tuple[str, str]:
     ('/logs/year [2024]', '*.txt')
     >>> split_glob("/logs/[ab].txt", {"/logs/[ab].txt"}.__contains__)
     ('/logs/[ab].txt', '')
+    >>> split_glob("/logs/*/", lambda path: False)
+    ('/logs', '*/**')
     """
     parts = path.split("/")
     for count, part in enumerate(parts):
         if set(part) & set(WILDCARDS) and not exists("/".join(parts[: count + 1])):
-            return "/".join(parts[:count]), "/".join(parts[count:])
+            pattern = "/".join(parts[count:])
+            if pattern.endswith("/"):
+                pattern = pattern.rstrip("/") + "/**" * reads_folders()
+            return "/".join(parts[:count]), pattern
     return path, ""
+
+
+def glob_in(path: str, folder: str) -> str:
+    """Return the glob in an input's path, given the folder in which its listing has begun.
+
+    >>> glob_in("./year [2024]/*.txt", "year [2024]/"), glob_in("year [2024]", "year [2024]/")
+    ('*.txt', '')
+    """
+    literal_names = folder.split("/")
+    return split_glob(path, lambda prefix: prefix.rpartition("/")[2] in literal_names)[1]
 
 
 def select(
@@ -76,7 +110,7 @@ def select(
 
     >>> names = ["a.txt", "b/_temporary/a.txt", "b/c.txt", "_SUCCESS"]
     >>> select("/out", names, ""), select("/out/*", names, "*"), select("/out/_*", names, "_*")
-    (['a.txt', 'b/c.txt'], ['a.txt'], ['_SUCCESS'])
+    (['a.txt', 'b/c.txt'], ['a.txt', 'b/c.txt'], ['_SUCCESS'])
     """
     names = sorted(names)
     parts = (pattern or "**").split("/")
@@ -87,7 +121,7 @@ def select(
     else:
         selected = [name for name in names if not is_hidden(name)]
     is_empty_output = SUCCESS in names and all(map(_is_metadata, names))
-    if selected or (is_empty_output and not pattern):
+    if selected or (is_empty_output and not pattern) or _matches_empty_output(pattern, names):
         left_out = sorted(set(names).difference(selected))
         data = [name for name in left_out if may_be_overlooked(name, parts)]
         read = map(hidden_files.extension, selected)
@@ -100,6 +134,12 @@ def select(
             "read only if the input names them, as in /out/_*",
         )
     raise InputMissing(path, remedy)
+
+
+def _matches_empty_output(pattern: str, names: Iterable[str]) -> bool:
+    markers = (name for name in names if name.endswith(f"/{SUCCESS}"))
+    outputs = (marker.removesuffix(f"/{SUCCESS}") for marker in markers)
+    return bool(pattern) and reads_folders() and any(matches(pattern, name) for name in outputs)
 
 
 def _is_metadata(name: str) -> bool:
@@ -120,25 +160,31 @@ def fits_as_data(name: str, part: str) -> bool:
 
 
 def matches(pattern: str, name: str) -> bool:
-    """Return whether a glob selects the file `name`."""
+    """Return whether a glob matches `name`, or a folder in which `name` is not hidden."""
     return _matches(name.split("/"), pattern.split("/"), fits_unless_hidden)
 
 
 def may_name(pattern: str, name: str) -> bool:
-    """Return whether a glob matches `name`, or could match a file below it.
+    """Return whether a glob matches `name`, or could select a file below it.
 
     >>> may_name("*/*.txt", "may"), may_name("*.txt", "may"), may_name("", "may")
     (True, False, True)
     """
     parts = (pattern or "**").split("/")
     prefixes = (parts[: count + 1] for count in range(len(parts)))
-    return any(_matches(name.split("/"), prefix, fits_unless_hidden) for prefix in prefixes)
+    with reading_folders(False):
+        is_on_way = any(
+            _matches(name.split("/"), prefix, fits_unless_hidden) for prefix in prefixes
+        )
+    return is_on_way or matches(pattern or "**", name)
 
 
 def _matches(names: Sequence[str], pattern: Sequence[str], fits: Fits) -> bool:
     """Return whether a path's components match a glob's; ** matches any number of folders."""
-    if not names or not pattern:
-        return not names and not pattern
+    if not names:
+        return not pattern
+    if not pattern:  # the glob has matched a folder
+        return reads_folders() and all(fits(name, "*") for name in names)
     first = pattern[0]
     rest = pattern[1:]
     if first != "**":

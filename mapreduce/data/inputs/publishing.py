@@ -26,7 +26,7 @@ from dynamo.files.publishing import (
     refusal,
 )
 from dynamo.system import lookup
-from mapreduce.data.inputs.naming import may_name
+from mapreduce.data.inputs.naming import may_name, reads_folders
 from mapreduce.data.outputs.appends import Appends
 from mapreduce.data.outputs.parts import is_part
 from mapreduce.errors import JobError
@@ -108,7 +108,7 @@ def check_listing(folder: str, names: Collection[str], pattern: str = "") -> Non
 
     `names` are all files in the listing, relative to `folder`.
     """
-    is_recursive = not pattern or "**" in pattern
+    is_recursive = not pattern or "**" in pattern or reads_folders()
     for below in (posixpath.dirname(name) for name in names if name.endswith(PUBLISHING)):
         is_reached = is_recursive or below.count("/") < pattern.count("/")
         if not below or (is_reached and may_name(pattern, below)):

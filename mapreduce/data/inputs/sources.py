@@ -7,7 +7,8 @@ from operator import attrgetter
 from typing import NamedTuple, Protocol
 
 from mapreduce.data.formats import hive
-from mapreduce.data.slices import COMPLETE, Missing, Slice
+from mapreduce.data.formats.partition_types import Record
+from mapreduce.data.slices import COMPLETE, InputSpec, Missing, Slice
 from mapreduce.errors import InputChanged
 
 BLOCK_BYTES = 1 << 20
@@ -39,12 +40,18 @@ class InputFile(NamedTuple):
     real_path: str = ""
     """The path with linked folders resolved, if the source has links."""
     missing: Missing = COMPLETE
-    table_format: str = ""
+    unused: str = ""
+    """Keeps the later fields at the positions that they have in earlier releases' listings."""
     delta_columns: tuple[str, ...] | None = None
     stand_in: bytes = b""
     """An empty Parquet file to read in place of a Delta table without data; see `Slice`."""
     aliases: tuple[str, ...] = ()
     """The file's other names, through links such as `day=latest -> day=2024-05-02`."""
+    partition_types: Record | None = None
+    """The record of the table that the file belongs to, or None if no job wrote the file.
+
+    It is set only for files in partition folders: see `partition_records`.
+    """
 
     @property
     def size_bytes(self) -> int:
@@ -68,6 +75,14 @@ class InputFile(NamedTuple):
             held.update(dict.fromkeys(nodes, size_bytes))
         replicas = max((len(nodes) for _, nodes in covered), default=0)
         return tuple(node for node, _ in held.most_common(replicas))
+
+
+def partitioned(spec: InputSpec, files: Iterable[InputFile]) -> list[hive.PartitionedFile]:
+    """Return what decides the types of the partition columns of an input's files."""
+    return [
+        hive.PartitionedFile(file.path, () if spec.has_old_rules else file.partition_types)
+        for file in files
+    ]
 
 
 class InputSource(Protocol):

@@ -13,13 +13,18 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 import mapreduce.data.inputs.lake_tables as lake_tables
+import mapreduce.data.inputs.naming as naming
+import mapreduce.data.inputs.uploads as uploads
 from dynamo.store import Store
 from mapreduce.data import formats
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import hive
+from mapreduce.data.inputs.mixed_formats import MixCheck
 from mapreduce.data.inputs.own_outputs import marked
+from mapreduce.data.inputs.partition_records import with_records
+from mapreduce.data.inputs.publishing import between_commits
 from mapreduce.data.inputs.reader import Sources
-from mapreduce.data.inputs.sources import SPLITS_LIMIT, InputFile
+from mapreduce.data.inputs.sources import SPLITS_LIMIT, InputFile, partitioned
 from mapreduce.data.inputs.split_sizes import (
     MAX_SPLIT_BYTES,
     SMALL_BYTES,
@@ -105,14 +110,15 @@ def plan(
         raise JobError("a job needs an input: name a file or a folder")
     known = listed or {}
     sources = _sources(store, inputs)
-    listings = (
+    listings = [
         known[spec.path]
         if spec.path in known
         else find(kind, spec, store, split_bytes, task_per_file)
         for spec in inputs
-    )
-    left_out: dict[int, list[str]] = {}
-    files = list(_choose_files(kind, inputs, listings, left_out))
+    ]
+    keeps_apart = task_per_file or not combine_files
+    in_partitions: list[list[hive.PartitionedFile]] = [[] for _ in inputs]
+    files = list(_choose_files(kind, inputs, listings, in_partitions, keeps_apart))
     if len(files) == 1 and not files[0].file.name:
         # Ignore a single file's name, so that a renamed copy or a pipe gets the same splits.
         files = [files[0]._replace(name="")]
@@ -123,7 +129,6 @@ def plan(
             if chosen.source not in NUMBERED and chosen.input not in stable_inputs
         )
         sizes = sizes._replace(input_bytes=sum(chosen.file.size_bytes for chosen in counted))
-    keeps_apart = task_per_file or not combine_files
 
     def divide(sizes: Sizes) -> list[Split]:
         named = [
@@ -137,7 +142,7 @@ def plan(
             )
         ]
         unmarked = (part for _, part in named)
-        slices = hive.with_columns(marked(unmarked, inputs, sources), inputs, left_out)
+        slices = hive.with_columns(marked(unmarked, inputs, sources), inputs, in_partitions)
         groups = itertools.groupby(
             zip((name for name, _ in named), slices, strict=True),
             lambda entry: (
@@ -170,9 +175,17 @@ def find(
     """List an input's files, before any partition filter. The options are as in `plan`."""
     uncut_bytes = 1 << 62 if task_per_file else split_bytes or SMALL_BYTES
     source = source_for(kind, spec)
-    is_parquet = spec.format.startswith("parquet")
     storage = Sources(store, spec.folder)[source]
-    files = lake_tables.find(storage, source, spec.path, uncut_bytes, is_parquet=is_parquet)
+
+    def list_once() -> list[InputFile]:
+        with naming.reading_folders(not spec.has_old_rules):
+            files = lake_tables.find(storage, source, spec, uncut_bytes)
+        has_folders = source in ("local", "store", "url") and not uploads.is_list(spec.path)
+        if spec.has_old_rules or not has_folders:
+            return files
+        return with_records(storage, source, spec.path, files)
+
+    files = between_commits(list_once)
     if invalid := next((file.path for file in files if _SURROGATE.search(file.path)), None):
         raise JobError(
             f"the name of the input {invalid!a} is not valid UTF-8, so it can't be sent to a task: "
@@ -190,7 +203,8 @@ def check(kind: Files, inputs: Sequence[InputSpec], store: Store) -> None:
         formats.reading(spec.format)
         source = source_for(kind, spec)
         try:
-            next(iter(sources[source].find(spec.path, 1)), None)
+            with naming.reading_folders(not spec.has_old_rules):
+                next(iter(sources[source].find(spec.path, 1)), None)
         except InputMissing:
             if lake_tables.empty_table(sources[source], source, spec.path) is None:
                 raise
@@ -230,11 +244,13 @@ def _choose_files(
     kind: Files,
     inputs: Sequence[InputSpec],
     listings: Iterable[Sequence[InputFile]],
-    left_out: dict[int, list[str]],
+    in_partitions: Sequence[list[hive.PartitionedFile]],
+    keeps_apart: bool,
 ) -> Iterator[_Found]:
     """Yield the files of all inputs, each once per format and mapper.
 
-    Paths that a partition filter excludes are added to `left_out`, by input index.
+    The files that decide the types of partition columns are added to `in_partitions`, by input
+    index. They include the files that a partition filter excludes.
     """
     seen: set[tuple[str, str, str, int]] = set()
     names: Counter[str] = Counter()
@@ -242,15 +258,18 @@ def _choose_files(
         source = source_for(kind, spec)
         input_format = formats.reading("text" if source == "scan" else spec.format)
         offset = 0
-        is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
+        mix = MixCheck(spec)
+        is_chosen = hive.chooser(spec.partitions, partitioned(spec, files))
         for number, file in enumerate(files):
             if file.stand_in and not spec.format.startswith(("parquet", "auto")):
                 continue
             if not (file.stand_in or is_chosen(file.path)):
                 if (alias := file.chosen_alias(is_chosen)) is None:
-                    left_out.setdefault(index, []).append(file.path)
+                    in_partitions[index].extend(partitioned(spec, [file]))
                     continue
                 file = alias
+            if file.name and file.size_bytes and not file.stand_in:
+                mix.add(file.path)
             read_format = input_format.of_file(file.path)
             is_divided = read_format.divides(file.size_bytes)
             place = (file.real_path, "local") if file.real_path else (file.path, source)
@@ -269,6 +288,8 @@ def _choose_files(
             )
             splittable = source in NUMBERED or (read_format.splittable and in_ranges)
             is_divided = is_divided and in_ranges
+            if source != "scan" and (file.size_bytes or keeps_apart or not splittable):
+                in_partitions[index].extend(partitioned(spec, [file]))
             yield _Found(file, name, source, index, splittable, is_divided, number, offset)
             offset += file.size_bytes
 
@@ -307,7 +328,6 @@ def _make_slice(chosen: _Found, start: int, stop: int, input_format: str) -> Sli
         file_bytes=file.size_bytes if chosen.is_divided else 0,
         missing=file.missing,
         in_ranges=file.in_ranges,
-        table_format=file.table_format,
         delta_columns=file.delta_columns,
         stand_in=file.stand_in,
         name=(file.name or file_name(file.path).rpartition("/")[2]) if is_named else "",

@@ -128,7 +128,11 @@ class StoreSource:
         path = entry.path
         (gap_start, gap_stop) = entry.missing
         file = self._input_file(name, path, manifest) if manifest else InputFile(path, name, "", ())
-        file = file._replace(delta_columns=entry.delta_columns, stand_in=entry.stand_in)
+        file = file._replace(
+            delta_columns=entry.delta_columns,
+            stand_in=entry.stand_in,
+            partition_types=entry.partition_types,
+        )
         if entry.missing == COMPLETE:
             return file
         rest = Extent(file.size_bytes, file.size_bytes + gap_stop - gap_start)
@@ -187,7 +191,8 @@ def _list_input(
     def exists(name: str) -> bool:
         return bool(store.get(name).values) or any(store.list(name + "/", limit=1))
 
-    folder, pattern = split_glob(path.rstrip("/"), exists)
+    folder, pattern = split_glob(path, exists)
+    folder = folder if pattern else folder.rstrip("/")
     exact: dict[str, Reading] = {}
     names: list[str] = []
 

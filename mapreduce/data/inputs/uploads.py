@@ -20,6 +20,7 @@ import msgspec
 from dynamo import files
 from dynamo.errors import UNDECODABLE, FileMissing
 from dynamo.store import Store
+from mapreduce.data.formats.partition_types import Record
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.errors import InputMissing
 
@@ -40,6 +41,8 @@ class ListedFile(msgspec.Struct, frozen=True, array_like=True):
 
     The cluster does not replay the log of an uploaded table.
     """
+    partition_types: Record | None = None
+    """As in `InputFile`, because `_SUCCESS` is not uploaded."""
 
 
 def is_stored(missing: Missing) -> bool:

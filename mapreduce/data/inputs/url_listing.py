@@ -3,7 +3,7 @@
 import contextlib
 import functools
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
@@ -12,7 +12,7 @@ import mapreduce.data.inputs.probes as probes
 from mapreduce.data import remote
 from mapreduce.data.inputs.delta_log import tables_among
 from mapreduce.data.inputs.local_walk import WalkedFile, files_below
-from mapreduce.data.inputs.naming import may_name, select, split_glob
+from mapreduce.data.inputs.naming import matches, may_name, reads_folders, select, split_glob
 from mapreduce.data.inputs.publishing import (
     between_commits,
     check_above,
@@ -86,8 +86,12 @@ def _listing(fs: FileSystem, inside: str, url: str, appends: Appends) -> Listing
     is_http = remote.is_http(fs)
     if is_http and "?" in inside:  # a query may have any characters, and end with a slash
         return Listing({"": (inside, fs.info(inside))})
-    folder, pattern = split_glob(inside, functools.partial(_is_literal, fs))
-    if not pattern and not links(url)[0].endswith("/"):
+    is_literal = functools.cache(functools.partial(_is_literal, fs))
+    folder, pattern = split_glob(inside, is_literal)
+    has_slash = links(url)[0].endswith("/")
+    if pattern and has_slash:  # fsspec may have removed the slash
+        folder, pattern = split_glob(f"{inside}/", is_literal)
+    if not pattern and not has_slash:
         info = fs.info(inside)
         if info["type"] != "directory" and not _marks_folder(fs, inside, info):
             return Listing({"": (inside, info)})
@@ -161,20 +165,27 @@ def _with_size(fs: FileSystem, path: str, info: Info) -> tuple[str, Info]:
 
 
 def _entries_below(fs: FileSystem, folder: str, pattern: str) -> dict[str, Info]:
-    """Return the info of each entry in a folder, down to the depth that the pattern can match."""
+    """Return the info of each entry in a folder, down to the depth that the pattern can select."""
     depth = pattern.count("/") + 1 if pattern and "**" not in pattern else None
     if depth is None and remote.has_buckets(fs):  # a single listing, however many folders there are
         return dict(fs.find(folder, detail=True))
     root = folder.rstrip("/") + "/" if remote.is_http(fs) else folder
+    unquoted = unquote(pattern) if remote.is_http(fs) else pattern
 
     def walk(path: str, level: int) -> Iterator[Info]:
         # Recurse by hand, because fsspec silently skips a subfolder that can't be listed.
-        is_named = level == 1 or may_name(pattern, _name_below(folder, path).rstrip("/"))
+        is_named = level == 1 or may_name(unquoted, _name_below(folder, path).rstrip("/"))
         on_error = "raise" if is_named else "omit"
         for _, folders, files in fs.walk(path, maxdepth=1, detail=True, on_error=on_error):
             yield from (*files.values(), *folders.values())
-            for info in folders.values() if level != depth else ():
-                yield from walk(info["name"].rstrip("/"), level + 1)
+            for subfolder in (info["name"].rstrip("/") for info in folders.values()):
+                if depth is None or level < depth:
+                    yield from walk(subfolder, level + 1)
+                elif reads_folders() and matches(unquoted, _name_below(folder, subfolder)):
+                    yield from walk_whole(subfolder, level + 1)
+
+    def walk_whole(path: str, level: int) -> Iterable[Info]:
+        return fs.find(path, detail=True).values() if remote.has_buckets(fs) else walk(path, level)
 
     # Folders get a final slash, because in a bucket a file may have the same name.
     entries = {

@@ -22,6 +22,7 @@ from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.contract import BLOCK_BYTES, shown
 from mapreduce.data.formats.options import Spelling
+from mapreduce.data.formats.partition_types import kind_of
 from mapreduce.errors import BadPair, JobError, NotAPair, is_pair
 
 FOLDERS_LIMIT = 10_000
@@ -31,6 +32,9 @@ TABLE_SHARE = 8
 _COLUMN = re.compile(r"[^\W_][\w -]*")
 """A valid partition column name. It can't begin with _ or a dot, as hidden folders do."""
 _FORMATS = ("parquet", "jsonlines", "csv", "tsv")
+
+Kinds = tuple[tuple[str, ...], ...]
+"""The type of `Part.partition_kinds`."""
 
 
 def check(partition_by: str, output_format: str) -> None:
@@ -59,8 +63,8 @@ def check(partition_by: str, output_format: str) -> None:
 
 def divided(
     pairs: Iterable[Pair], partition_by: str, written: formats.WriteFormat, scratch: Path | None
-) -> Iterator[tuple[str, Iterator[Pair]]]:
-    """Yield each partition folder, in sorted order, with the pairs to write to it.
+) -> Iterator[tuple[str, Kinds, Iterator[Pair]]]:
+    """Yield each partition folder, in sorted order, with the kinds of its values and its pairs.
 
     Consume a folder's pairs before the next folder. The temporary file is made in `scratch`.
     """
@@ -74,14 +78,15 @@ def divided(
             add = functools.partial(_add_table, waiting, columns)
             rest = pairs.gather(TABLE_SHARE).flat_map(add)
         for pair in rest:
-            folder, row = _placed(pair, columns)
+            folder, row = _placed(pair, columns, waiting)
             waiting.add(folder, _fields(row, header) if header else row)
         waiting.flush()
         for folder in sorted(waiting.offsets):
+            kinds = tuple(tuple(sorted(set(column))) for column in zip(*waiting.kinds[folder]))
             if isinstance(pairs, TableStream):
-                yield folder, TableStream(waiting.parts(folder), pairs.context)
+                yield folder, kinds, TableStream(waiting.parts(folder), pairs.context)
             else:
-                yield folder, itertools.chain.from_iterable(waiting.parts(folder))
+                yield folder, kinds, itertools.chain.from_iterable(waiting.parts(folder))
 
 
 def _add_table(waiting: "_Waiting", columns: Sequence[str], pairs: ItemTable) -> tuple[()]:
@@ -96,7 +101,7 @@ def _add_table(waiting: "_Waiting", columns: Sequence[str], pairs: ItemTable) ->
     )
     _check_count(groups.count)
     try:
-        folders = ["/".join(map(hive.folder, columns, key)) for key in keys.take(groups.firsts)]
+        folders = [waiting.folder_for(columns, key) for key in keys.take(groups.firsts)]
     except ValueError:
         raise NeedsRows from None
     records = pairs.with_layout((Same(None), row))
@@ -113,7 +118,7 @@ def _check_count(folders: int) -> None:
         )
 
 
-def _placed(pair: Any, columns: Sequence[str]) -> tuple[str, dict[str, Any]]:
+def _placed(pair: Any, columns: Sequence[str], waiting: "_Waiting") -> tuple[str, dict[str, Any]]:
     """Return a pair's partition folder, and its row without the partition columns."""
     if not is_pair(pair):
         raise NotAPair(pair)
@@ -121,7 +126,7 @@ def _placed(pair: Any, columns: Sequence[str]) -> tuple[str, dict[str, Any]]:
         raise BadPair(f"`partition_by` needs dicts as values, but the pair is {shown(pair)}")
     row = dict(pair[1])
     try:
-        return "/".join([hive.folder(name, row.pop(name)) for name in columns]), row
+        return waiting.folder_for(columns, [row.pop(name) for name in columns]), row
     except KeyError as missing:
         raise BadPair(f"the row {shown(pair[1])} lacks the partition column {missing}") from None
     except ValueError as error:
@@ -147,6 +152,17 @@ class _Waiting:
         self._size_bytes = 0
         self.offsets: defaultdict[str, list[int]] = defaultdict(list)
         """Folder -> where its tables and lists of rows begin in the file."""
+        self.kinds: defaultdict[str, set[tuple[str, ...]]] = defaultdict(set)
+        """Folder -> the kinds of the values that have named it."""
+        self._seen: set[tuple[object, ...]] = set()
+
+    def folder_for(self, columns: Sequence[str], values: Sequence[Any]) -> str:
+        """Return the folder for the values of the partition columns, and note their kinds."""
+        folder = "/".join(map(hive.folder, columns, values))
+        if (typed_folder := (folder, *map(type, values))) not in self._seen:
+            self._seen.add(typed_folder)
+            self.kinds[folder].add(tuple(kind_of(hive.plain(value)) for value in values))
+        return folder
 
     def add(self, folder: str, row: Any) -> None:
         try:

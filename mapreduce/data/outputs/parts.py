@@ -60,6 +60,8 @@ class Part(msgspec.Struct, frozen=True, array_like=True):
     """Digests that let readers verify a part made of pickles; see `mapreduce.data.digests`."""
     schema: str = ""
     """The names and types of the part's columns, if its format stores them."""
+    partition_kinds: tuple[tuple[str, ...], ...] = ()
+    """For each column of `partition_by`, the kinds of its values: see `partition_types`."""
 
 
 def part_name(index: int, extension: str = "") -> str:

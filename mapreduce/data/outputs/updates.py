@@ -14,8 +14,9 @@ import msgspec
 
 import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.commit_locking as commit_locking
+import mapreduce.data.outputs.partition_checks as partition_checks
 from dynamo.errors import DynamoError
-from mapreduce.data.formats import hive
+from mapreduce.data.formats import hive, partition_types
 from mapreduce.data.locations import PUBLISHING, SUCCESS, UPDATE
 from mapreduce.data.outputs.contract import Output
 from mapreduce.data.outputs.parts import (
@@ -44,6 +45,8 @@ class BegunUpdate(commit_locking.Begun, frozen=True):
 
     A repeated commit can't work this out again, because the old `_SUCCESS` may have been moved.
     """
+    partition_kinds: dict[str, str] = msgspec.field(default_factory=dict)
+    """The record of the partition columns' types after the update, if the table has one."""
 
 
 class KnownFiles:
@@ -105,6 +108,16 @@ class TableUpdate:
             if holds_output(name) and hive.partition_of(name) not in replaced
         }
 
+    def partition_kinds(self, parts: Sequence[Part], own: dict[str, str]) -> dict[str, str]:
+        """Return the table's record after the commit. `own` is the record for `parts` alone.
+
+        Raises `JobError` if the values of the new folders don't suit those of the kept folders.
+        """
+        if not (kept := self.kept(parts)):
+            return own
+        recorded = dict(partition_types.record_in(self.folder.summary()))
+        return partition_checks.after_update(str(self.folder), recorded, kept, parts)
+
     def known_schemas(self) -> Schemas:
         with contextlib.suppress(msgspec.ValidationError):
             return msgspec.convert((self.folder.summary() or {}).get("schemas", {}), Schemas)
@@ -129,11 +142,14 @@ class TableUpdate:
                 if folder.is_replaced_by(run) or (not parts and folder.exists(SUCCESS)):
                     return
                 self._check_complete()
-                self._check_spelling(parts)
                 folder.check_distinct((part.name for part in parts), self.files)
-                begun = BegunUpdate(run, check(), log=self._log(old))
+                kinds = self.partition_kinds(parts, dict(partition_types.record_in(summary)))
+                begun = BegunUpdate(run, check(), log=self._log(old), partition_kinds=kinds)
                 folder.mark(UPDATE, msgspec.json.encode(begun))
             complete = {**summary, "schemas": begun.schemas}
+            complete.pop(partition_types.FIELD, None)
+            if begun.partition_kinds:
+                complete[partition_types.FIELD] = begun.partition_kinds
             if begun.log:
                 complete[appends.FIELD] = msgspec.to_builtins(begun.log)
             folder.replace(run, parts, complete, of_any_job=True, old=old)
@@ -154,23 +170,6 @@ class TableUpdate:
                 "and files may be missing: wait for that job, or run it again; old files may be in "
                 f"{self.folder}/_backup-* (docs/guides/tables.md#after-a-killed-commit)"
             )
-
-    def _check_spelling(self, parts: Sequence[Part]) -> None:
-        """Refuse a partition that already exists with another spelling, such as x=1.0 and x=1.
-
-        The older rows would not be replaced, so the table would contain them twice.
-        """
-        if not (replaced := set(self._replaced_folders(parts))):
-            return
-        older = {hive.partition_of(name) for name in self.files if holds_output(name)}
-        staying = {hive.shortest(folder): folder for folder in older - replaced}
-        for folder in sorted(replaced - older):
-            if other := staying.get(hive.shortest(folder)):
-                raise JobError(
-                    f"the job has rows for {folder}, which would not replace {other} in "
-                    f"{self.folder}: convert the values to the type that the table has, as with "
-                    "int() or .date(); if the two are different partitions, use append=True"
-                )
 
     def _replaced_folders(self, parts: Iterable[Part]) -> Collection[str]:
         names = (part.name for part in parts if self._replaces_partitions)

@@ -10,7 +10,7 @@ from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemLayout, ItemTable
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.wanted import Wanted
+from mapreduce.data.formats.wanted import Wanted, squeezed
 from mapreduce.errors import JobError
 
 
@@ -61,7 +61,7 @@ def near_miss(name: object, present: Iterable[object]) -> str:
     if not isinstance(name, str):
         return ""
     for other in present:
-        if not isinstance(other, str) or _squeezed(other) != _squeezed(name):
+        if not isinstance(other, str) or squeezed(other) != squeezed(name):
             continue
         if other.strip() == name:
             return f"; {other!r} has spaces around it: use that name, or a format like csv:trim=yes"
@@ -87,10 +87,6 @@ def warn_of_near_misses(
             warning = f"{option} names the field {name!r}, which a row lacks{cause}"
             if warning not in context.warnings:
                 context.warnings.append(warning)
-
-
-def _squeezed(name: str) -> str:
-    return "".join(name.casefold().split())
 
 
 def function_of(key: Callable[[Any], Any] | Sequence[str] | None) -> Any:

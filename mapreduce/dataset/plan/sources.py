@@ -19,7 +19,7 @@ from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
 from mapreduce.data.inputs import Files, InputSpec, content_sizes
 from mapreduce.data.inputs.numbers import parsed
-from mapreduce.data.locations import RANGE, SCAN, is_open_file, is_scan, is_uploaded
+from mapreduce.data.locations import RANGE, SCAN, is_open_file, is_scan, is_uploaded, with_home
 from mapreduce.data.slices import Slice
 from mapreduce.dataset.base.operations import (
     Operation,
@@ -271,6 +271,7 @@ def locate(job_input: Input, store: Store | None) -> tuple[Files, InputSpec]:
         glob.escape(result_inputs.folder_of(origin)) if isinstance(origin, Result) else str(origin)
     )
     files: Files = "local" if store is None or is_uploaded(path) else "store"
+    path = with_home(path)
     return files, InputSpec(path, job_input.format or "auto", partitions=job_input._partitions)
 
 

@@ -15,7 +15,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base import remembered
-from mapreduce.dataset.base.fields import key_columns, near_miss, nested_advice, warn_of_near_misses
+from mapreduce.dataset.base.fields import key_columns, near_miss, nested_advice
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -25,7 +25,9 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
     label_of,
 )
+from mapreduce.dataset.verbs.column_names import ColumnCheck
 from mapreduce.dataset.verbs.groups import FirstValues
+from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.values.canonical import FROZEN_DICTS
 from mapreduce.values.portable_hash import order
@@ -93,11 +95,12 @@ class Select(Operation):
         return table.with_layout({name: row[name] for name in self.names})
 
 
+@dataclass(frozen=True)
 class SelectOrNone(Select):
-    """Selects the fields of `read(columns=)`, using None for those that a row lacks.
+    """Selects the fields of `read(columns=)`, using None for those that a row lacks."""
 
-    It warns about a field that no row has, because the name may be wrong.
-    """
+    is_checked: bool = False
+    """True to fail if a name is misspelled. Jobs stored before plan version 5 don't check."""
 
     @property
     def label(self) -> str:
@@ -107,54 +110,41 @@ class SelectOrNone(Select):
         return super().wanted(following)._replace(may_lack=True)
 
     def apply(self, items: Items, context: Context) -> Items:
-        unseen = set(self.names)
-        return itertools.chain(self._select(items, unseen, context), _warn_of(unseen, context))
+        check = ColumnCheck(self.names if self.is_checked else (), context)
+        return itertools.chain(self._select(items, check), check.finish())
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):
             return self.apply(items, context)
-        unseen = set(self.names)
+        check = ColumnCheck(self.names if self.is_checked else (), context)
 
         def select(table: ItemTable) -> ItemTable:
             row = table.row()
-            unseen.difference_update(row)
-            warn_of_near_misses("columns", self.names, row, context)
+            check.look_at(row)
             lacking = (name for name in self.names if name not in row)
             row = row | {name: columnar.arrays.nulls(table.size) for name in lacking}
             return self.of_table(table.with_layout(row))
 
-        parts = items.map(select, lambda rows: self._select(rows, unseen, context)).parts
-        return TableStream(itertools.chain(parts, _warn_of(unseen, context)), context)
+        parts = items.map(select, lambda rows: self._select(rows, check)).parts
+        return TableStream(itertools.chain(parts, check.finish()), context)
 
-    def _select(self, items: Items, unseen: set[str], context: Context) -> Items:
+    def _select(self, items: Items, check: ColumnCheck) -> Items:
         names = self.names
-        is_first = True
+        is_known = check.known.issuperset
+        required = frozenset(names)
         for item in items:
             row = item if type(item) is dict else as_row(item)
-            if unseen:
-                if is_first:
-                    warn_of_near_misses("columns", names, row, context)
-                    is_first = False
-                unseen.difference_update(row)
+            if not (row.keys() >= required and check.is_complete) and not is_known(row):
+                check.look_at(row)
             yield {name: row.get(name) for name in names}
-
-
-def _warn_of(unseen: set[str], context: Context) -> Items:
-    """Warn about fields still `unseen` when this empty generator is reached, after the rows."""
-    context.shared_warnings += (
-        f"no row has the field {name!r} that `columns` names, so it is always None"
-        for name in sorted(unseen)
-    )
-    yield from ()
 
 
 def of_columns(columns: Iterable[str] | None) -> list[SelectOrNone]:
     """Return the operations that implement the `columns` argument of `Dataset.read`."""
     if columns is None:
         return []
-    return [
-        SelectOrNone(checked_names("columns", [columns] if isinstance(columns, str) else columns))
-    ]
+    names = checked_names("columns", [columns] if isinstance(columns, str) else columns)
+    return [SelectOrNone(names, is_checked=plan_version.current() >= 5)]
 
 
 @dataclass(frozen=True)

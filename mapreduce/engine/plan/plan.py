@@ -5,6 +5,7 @@ from collections.abc import Callable
 import msgspec
 
 from mapreduce.data.inputs import InputSpec
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT, JobSpec, Read
 from mapreduce.errors import JobError
 
@@ -36,7 +37,7 @@ class ExecutionPlan(msgspec.Struct, frozen=True):
     def inputs(self, step: int, folder_of: Callable[[int], str]) -> tuple[InputSpec, ...]:
         """Return all inputs of `step`. `folder_of` maps a step to its output folder."""
         return tuple(
-            self.spec.inputs[read.input]
+            self._input(read)
             if read.step is None
             else InputSpec(folder_of(read.step), INTERMEDIATE_FORMAT, read.mapper)
             for read in self._reads(step)
@@ -48,7 +49,7 @@ class ExecutionPlan(msgspec.Struct, frozen=True):
 
     def files(self, step: int) -> list[InputSpec]:
         """Return the inputs of `step` that are the user's files, not outputs of steps."""
-        return [self.spec.inputs[read.input] for read in self._reads(step) if read.step is None]
+        return [self._input(read) for read in self._reads(step) if read.step is None]
 
     def output_format(self, step: int) -> str:
         """Return the format of the files that `step` writes."""
@@ -91,6 +92,11 @@ class ExecutionPlan(msgspec.Struct, frozen=True):
                 f"{self._label(step)} reads {self._label(read.step)} twice with the same mapper: "
                 "name it once, or give each Input its own mapper"
             )
+
+    def _input(self, read: Read) -> InputSpec:
+        source = self.spec.inputs[read.input]
+        is_old = plan_version.of(self.spec.code.pipeline) < 5
+        return msgspec.structs.replace(source, has_old_rules=True) if is_old else source
 
     def _reads(self, step: int) -> tuple[Read, ...]:
         if (reads := self.spec.steps[step].reads) is not None:

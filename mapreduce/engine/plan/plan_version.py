@@ -11,6 +11,8 @@ samples its input, and thereby which part file receives a row.
 4. The paths of one `Dataset.read` share a mapper, so a file that several match is read once.
    A sort of a large input begins with a sparse sample (`mapreduce.engine.shuffle.sampling`).
 5. CSV and TSV fields have inferred types by default.
+   A glob reads the folders that it matches. Iceberg and Hudi tables, mixed folders and misspelled
+   `columns` are refused. The types of partition columns are recorded, and are read from the record.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """

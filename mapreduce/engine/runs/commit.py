@@ -15,8 +15,10 @@ from typing import Any
 
 from dynamo.errors import DynamoError
 from mapreduce.api.sightings import merge_all
+from mapreduce.data.formats import partition_types
 from mapreduce.data.locations import KEYS
-from mapreduce.data.outputs import Part, is_main
+from mapreduce.data.outputs import Part, is_main, partition_checks
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.runs import requests, schemas
 from mapreduce.engine.runs.procedures import Procedure, Steps
@@ -100,14 +102,23 @@ class Committer:
         if subjob is run.last:
             self._check_sightings()
             parts = run.output_parts()
+            record = self._partition_record(parts)
             rewritten = b""
             if run.writes_files:
                 yield from requests.CheckNames([part.name for part in parts])
             yield from self._look_at_old_output(parts)
             if run.update or schemas.differing(parts):
                 rewritten = yield from self._unify_schemas(parts)
-            proposal = Commit(self._summarize(), entries, rewritten)
+            proposal = Commit({**self._summarize(), **record}, entries, rewritten)
         return (yield from requests.Decide(subjob, proposal))
+
+    def _partition_record(self, parts: Sequence[Part]) -> dict[str, Any]:
+        """Return the field of `_SUCCESS` that records the types of the partition columns."""
+        spec = self._run.spec
+        if not spec.partition_by or plan_version.of(spec.code.pipeline) < 5:
+            return {}
+        columns = spec.partition_by.split(",")
+        return {partition_types.FIELD: partition_checks.record_for(columns, parts)}
 
     def _check_sightings(self) -> None:
         """Fail or warn if no task saw a field or an operation's result that the job expects."""

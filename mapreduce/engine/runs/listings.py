@@ -11,16 +11,17 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from dynamo.store import Store
 from mapreduce.data import inputs
-from mapreduce.data.inputs import Files, InputSpec
+from mapreduce.data.inputs import Files, InputSpec, naming
 from mapreduce.data.inputs.sources import InputFile
-from mapreduce.data.locations import is_url, source_for
+from mapreduce.data.locations import file_name, is_url, source_for
+from mapreduce.data.outputs.file_list import folders_around
 from mapreduce.data.outputs.parts import Choice
 from mapreduce.engine.plan.plan import ExecutionPlan
 from mapreduce.engine.plan.specs import JobSpec
-from mapreduce.errors import InputChanged, InputMissing
+from mapreduce.errors import InputChanged, InputMissing, JobError
 
 Listed = dict[str, list[InputFile]]
-"""Maps an input's path, without a trailing slash, to its files."""
+"""Maps an input's path to its files. A trailing slash is kept only after a glob."""
 
 
 class Listings:
@@ -50,12 +51,14 @@ class Listings:
             for source in sources:
                 if _key(source) not in listed:
                     listed[_key(source)] = self._list(store, source)
+                    self._check_apart(source, listed[_key(source)])
             if ahead is None:
                 self.keep(step, listed)
-        files = {source.path: listed[_key(source)] for source in sources}
+        whole = {source.path: listed[_key(source)] for source in sources}
+        files = dict(whole)
         for index, parts in self._spec.results.items():
             if (path := self._spec.inputs[index].path) in files:
-                files[path] = parts.select(path, listed[path.rstrip("/")])
+                files[path] = parts.select(path, whole[path])
         return files
 
     def keep(self, step: int, listed: Listed) -> None:
@@ -88,7 +91,8 @@ class Listings:
 
         `is_replaced` tells, for a file name in the output folder, whether the commit replaces it.
         """
-        for path, source in {_key(spec): spec for spec in self._spec.inputs}.items():
+        sources = (spec for step in range(len(self._spec.steps)) for spec in self._plan.files(step))
+        for path, source in {_key(spec): spec for spec in sources}.items():
             if path not in self._kept or not self._may_be_replaced(self._kept[path]):
                 continue
             try:
@@ -118,6 +122,33 @@ class Listings:
         spec = self._spec
         return inputs.find(self._files, source, store, spec.split_bytes, spec.task_per_file)
 
+    def _check_apart(self, source: InputSpec, files: Sequence[InputFile]) -> None:
+        """Raise `JobError` if a glob matches a folder that is or contains the job's output."""
+        if source.has_old_rules or not files or not files[0].name:
+            return
+        root = files[0].path.removesuffix(files[0].name)
+        if not (pattern := naming.glob_in(file_name(source.path), root)):
+            return
+        output = self._spec.output
+        outputs = self._output_folders()
+        direct = {file.name.rpartition("/")[0] for file in files} - {""}
+        for name in sorted(direct.union(*map(folders_around, direct))):
+            if not naming.matches(pattern, name):
+                continue
+            folder = _without_scheme(root + name)
+            if files[0].real_path:
+                folder = os.path.realpath(os.path.join(source.folder, folder))  # noqa: PTH118
+            inside = (path for path in outputs if f"{path}/".startswith(f"{folder}/"))
+            if below := [path.removeprefix(folder) for path in inside]:
+                if naming.is_hidden(below[0]):
+                    continue
+                raise JobError(
+                    f"the glob {source.path!r} matches the folder {root + name!r}, which "
+                    f"{'contains' if below[0] else 'is'} the job's output, so the job would read "
+                    "its own results: narrow the glob, or write the output elsewhere. To rewrite "
+                    f"the output itself, read {output!r}"
+                )
+
     def _may_be_replaced(self, files: Sequence[InputFile]) -> bool:
         """Return whether the job's commit may overwrite this input."""
         # An empty listing has no paths to compare, so assume that it is in the output folder.
@@ -126,10 +157,7 @@ class Listings:
 
     def _in_output(self, files: Iterable[InputFile]) -> Mapping[str, str]:
         """Return the versions of the files inside the job's output folder, by relative name."""
-        output = self._spec.output
-        folders = {_without_scheme(output)}
-        if output.startswith("file://") or (self._files == "local" and not is_url(output)):
-            folders.add(os.path.realpath(_without_scheme(output)))
+        folders = self._output_folders()
         return {
             path.removeprefix(f"{folder}/"): file.version
             for file in files
@@ -138,9 +166,18 @@ class Listings:
             if path.startswith(f"{folder}/")
         }
 
+    def _output_folders(self) -> set[str]:
+        """Return the output's path without a scheme, and its real path if it is local."""
+        output = self._spec.output
+        folders = {_without_scheme(output)}
+        if output.startswith("file://") or (self._files == "local" and not is_url(output)):
+            folders.add(os.path.realpath(_without_scheme(output)))
+        return folders
+
 
 def _key(source: InputSpec) -> str:
-    return source.path.rstrip("/")
+    is_glob = not (source.has_old_rules or set(source.path).isdisjoint(naming.WILDCARDS))
+    return source.path if is_glob else source.path.rstrip("/")
 
 
 def _without_scheme(path: str) -> str:

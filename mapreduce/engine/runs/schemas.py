@@ -121,7 +121,7 @@ def rewrite(spec: JobSpec, folder: Output, task: RewriteTask) -> Part:
     else:
         content = form.with_header(json.loads(task.schema), blocks, part.name, part.schema)
         written = folder.write(part.name, "rewritten", content)
-    return replace(written, schema=task.schema)
+    return replace(written, schema=task.schema, partition_kinds=part.partition_kinds)
 
 
 def _as_parquet(

@@ -63,31 +63,6 @@ def _has_shrunk(old: Sequence[int], new: Sequence[int]) -> bool:
     return sum(old) - (len(old) - 1) * min(*old, *new) > SHRINKAGE * sum(new)
 
 
-def doubled(table: str, old: Sizes, new: Sizes) -> Iterator[str]:
-    """Yield a warning if a new partition folder seems to spell an existing value differently."""
-    present = {folder for partition in old for folder in _levels(partition)}
-    known = {hive.likely_values(folder): folder for folder in sorted(present)}
-    added = sorted({folder for partition in new for folder in _levels(partition)} - present)
-    twins = [
-        f"{folder} beside {other}"
-        for folder in added
-        if (other := known.get(hive.likely_values(folder)))
-    ]
-    if twins:
-        yield (
-            f"the job has written {_brief(twins)} in {table}, and both folders keep their rows: "
-            "if the names mean the same value, delete the new folder and write the value as the "
-            "table spells it; read(types={NAME: str}) keeps that spelling"
-        )
-
-
-def _levels(partition: str) -> Iterator[str]:
-    """Yield a partition folder and each of its parent folders."""
-    while partition:
-        yield partition
-        partition = partition.rpartition("/")[0]
-
-
 def lacking(table: str, old: Collection[str], new: Collection[str]) -> Iterator[str]:
     """Yield a warning if the `new` columns lack some of the table's `old` columns."""
     if new and (missing := [repr(name) for name in old if name not in new]):

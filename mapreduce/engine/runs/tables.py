@@ -45,6 +45,7 @@ def columns_to_fit(run: Run, folder: Output, parts: Sequence[Part], *, sandboxed
         return ""
     update = _update(run, folder)
     with update.alone():
+        update.partition_kinds(parts, {})  # fails before any part is rewritten
         columns = _union(run.spec, _kept_schemas(run.spec, update, parts, sandboxed))
         if not sandboxed:
             # This only produces warnings, so a damaged old file must not fail the job.
@@ -101,12 +102,11 @@ def _warnings(
     spec: JobSpec, update: TableUpdate, parts: Sequence[Part], columns: str
 ) -> Iterator[str]:
     table = str(update.folder)
-    old = table_warnings.by_partition(update.files.items())
-    new = table_warnings.by_partition((part.name, part.size_bytes) for part in parts)
     if spec.overwrite_partitions:
+        old = table_warnings.by_partition(update.files.items())
+        new = table_warnings.by_partition((part.name, part.size_bytes) for part in parts)
         yield from table_warnings.shrunk(table, old, new)
     yield from table_warnings.exports(table, update.files)
-    yield from table_warnings.doubled(table, old, new)
     new_schemas = dict.fromkeys(part.schema for part in parts if is_main(part.name))
     # Compare with the replaced files if possible, because a rewritten old partition need not
     # have columns that were added to the table later.

@@ -85,9 +85,9 @@ class AttemptOutput:
             self._write_each(pairs)
             return
         elif columns := self._subjob.spec.partition_by:
-            for folder, rows in partitions.divided(pairs, columns, written, self._scratch):
+            for folder, kinds, rows in partitions.divided(pairs, columns, written, self._scratch):
                 self._write_part(f"{folder}/{name}", rows, make_encoder)
-                self._close_part()
+                self._close_part(kinds)
             return
         elif isinstance(pairs, Files):
             self._write_files(pairs, make_encoder)
@@ -132,8 +132,9 @@ class AttemptOutput:
                 )
             raise
 
-    def _close_part(self) -> None:
-        self._closed.append(self._streams[""].close())
+    def _close_part(self, kinds: partitions.Kinds = ()) -> None:
+        part = self._streams[""].close()
+        self._closed.append(msgspec.structs.replace(part, partition_kinds=kinds))
         del self._streams[""]
 
     def _write_part(

@@ -108,7 +108,7 @@ def run_attempt(
     for name, count in task.context.counters.items():
         counters[rename(name)] += count
     _count_output(task.task_spec, counters, parts)
-    task.context.warnings += other_programs.warnings(task.task_spec, parts)
+    task.context.warnings += other_programs.warnings(parts)
     return TaskResult(
         pieces=pieces,
         parts=parts,

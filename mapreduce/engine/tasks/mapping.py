@@ -11,6 +11,7 @@ from mapreduce.data import formats, inputs
 from mapreduce.data.formats import Batch, ReadFormat, table_reader
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs import Reader, Slice, Split
+from mapreduce.data.inputs.mixed_formats import MixCheck
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.data.locations import ITEMS
 from mapreduce.engine.plan.notes import Note
@@ -103,6 +104,7 @@ def read_batches(
             read_file = (
                 table_reader(read_format) if as_tables else _choose_reader(read_format, wanted)
             )
+        mix = MixCheck(task.input, archive=part.path)
         for file, file_reader in inputs.files_of(part, reader, read_format, folder, warn):
             task.context.input = file.path
             for batch in read_file(file, file_reader):
@@ -110,6 +112,8 @@ def read_batches(
                     task.context.input_types.add(batch.column_types)
                     if not batch.size:
                         continue
+                if file is not part:
+                    mix.add(file.path)
                 progress.begin(batch)
                 yield batch
 

@@ -3,16 +3,12 @@
 from collections.abc import Iterable, Iterator
 
 from mapreduce.data.formats import hive
-from mapreduce.data.inputs import lake_tables
 from mapreduce.data.outputs import Part
 from mapreduce.data.slices import Slice
-from mapreduce.engine.plan.specs import MapTask, TaskSpec
 
 
-def warnings(task_spec: TaskSpec, parts: Iterable[Part]) -> Iterator[str]:
-    """Yield warnings about lakehouse table inputs, and output folders that Spark would reject."""
-    slices = task_spec.split.slices if isinstance(task_spec, MapTask) else ()
-    yield from map(lake_tables.warning, sorted({s.table_format for s in slices} - {""}))
+def warnings(parts: Iterable[Part]) -> Iterator[str]:
+    """Yield warnings about output folders that Spark would reject."""
     columns = (hive.values(Slice(part.name, 0, 0)) for part in parts)
     empty = {name for row in columns for name, (value, _) in row.items() if value == ""}
     for name in sorted(empty):

@@ -18,6 +18,7 @@ from pathlib import Path
 from urllib.parse import quote, unquote
 
 from dynamo.system import lookup
+from mapreduce.data.locations import with_home
 from mapreduce.engine.plan.specs import Task
 from mapreduce.errors import JobError
 
@@ -55,7 +56,7 @@ def read(declared: Declared) -> str:
     """
     try:
         if isinstance(declared, str | os.PathLike):
-            return "\n".join(_of_file(Path(declared), ()))
+            return "\n".join(_of_file(Path(with_home(os.fspath(declared))), ()))
         return "\n".join(_cleaned(declared, Path(), ()))
     except OSError as error:
         raise JobError(

@@ -273,6 +273,7 @@ class JobHandle:
             None if record.counters.get("named_output_records") else record.output_records,
             decoder,
             None if record.updates_table else own_files,
+            output,
         )
         result._loss = loss
         return result

@@ -117,7 +117,9 @@ def find(
                 copies[real] = replace(unnamed[real], path=path)
             copy = copies[real]
             own = listed[name]
-            entry = uploads.ListedFile(copy.path, copy.missing, own.delta_columns, own.stand_in)
+            entry = uploads.ListedFile(
+                copy.path, copy.missing, own.delta_columns, own.stand_in, own.partition_types
+            )
             entries["" if folder is None else name] = entry
         if folder is None and entry.missing == COMPLETE:
             paths[text] = entry.path

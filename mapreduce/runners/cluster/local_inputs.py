@@ -10,15 +10,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from dynamo.errors import RequestError
-from dynamo.store import Store
+from dynamo.store import MemoryStore, Store
 from dynamo.system import lookup
 from mapreduce.data.formats import hive
-from mapreduce.data.inputs import hidden_files, lake_tables
+from mapreduce.data.inputs import find, hidden_files, lake_tables
 from mapreduce.data.inputs.local_files import LocalSource
 from mapreduce.data.inputs.naming import split_glob
-from mapreduce.data.inputs.sources import InputFile
+from mapreduce.data.inputs.sources import InputFile, partitioned
 from mapreduce.data.inputs.store import StoreSource, paths_of
-from mapreduce.data.locations import KEYS, RANGE, is_open_file, is_scan, is_url
+from mapreduce.data.locations import is_open_file, is_scan, source_of, with_home
 from mapreduce.data.slices import InputSpec
 from mapreduce.errors import InputMissing, JobError
 
@@ -51,15 +51,16 @@ def select_local(store: Store, paths: Iterable[str]) -> list[str]:
 
 def _is_local(path: str, is_in_store: Callable[[str], bool]) -> bool:
     """Return True for local files, and False for store paths, keys, ranges and URLs."""
-    if is_url(path) or is_scan(path) or path.startswith((KEYS, RANGE)):
+    if source_of("store", path) in ("url", "key", "range") or is_scan(path):
         return False
     if is_open_file(path):
         raise RequestError(
             f"{path!r} can be read only once: store it first, as in `dynamo put - /input.txt`"
         )
     is_there = path.startswith("/") and is_in_store(path)
+    local = with_home(path)
     exists = lookup.is_visible if is_there else lookup.lexists
-    is_here = exists(path) or any(glob.iglob(path, recursive=True))  # noqa: PTH207
+    is_here = exists(local) or any(glob.iglob(local, recursive=True))  # noqa: PTH207
     if is_here and is_there:
         raise RequestError(
             f"{path!r} is on this machine and in the store: write {os.path.relpath(path)!r} for "
@@ -101,10 +102,9 @@ def groups(paths: Iterable[str]) -> dict[str, Group]:
 
 def group(path: str) -> Group:
     """Return the files that a job reads if its input is this file, folder or glob."""
-    inputs = lake_tables.find(LocalSource(), "local", path, 1, is_parquet=True)
-    # Warn here: tasks can't recognize a table format, because only its data files are uploaded.
-    if inputs and inputs[0].table_format:
-        log.warning("%s: %s", path, lake_tables.warning(inputs[0].table_format))
+    path = with_home(path)
+    # The format is unknown here, and "parquet" looks for a table around files with any name.
+    inputs = find("local", InputSpec(path, "parquet"), MemoryStore(), 1, task_per_file=False)
     listed = {file.name or Path(path).name: file for file in inputs}
     files = {name: Path(file.path) for name, file in listed.items()}
     if lookup.is_file(path):
@@ -120,10 +120,10 @@ def check_partition_links(spec: InputSpec) -> None:
     A file is uploaded under one name, so the cluster would find no such partition.
     """
     try:
-        files = list(LocalSource().find(spec.path, 1))
+        files = list(LocalSource().find(with_home(spec.path), 1))
     except InputMissing:  # the input is in the store, or is a table without data files
         return
-    is_chosen = hive.chooser(spec.partitions, (file.path for file in files))
+    is_chosen = hive.chooser(spec.partitions, partitioned(spec, files))
     for file in files:
         if (alias := file.chosen_alias(is_chosen)) and not is_chosen(file.path):
             raise JobError(

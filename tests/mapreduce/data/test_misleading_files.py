@@ -6,7 +6,7 @@ import tarfile
 
 import pytest
 
-from mapreduce import Dataset, Job
+from mapreduce import Job
 from mapreduce.data.codecs import packed_as
 
 
@@ -28,13 +28,3 @@ def test_compressed_file_without_bytes_causes_a_warning(tmp_path):
     result = Job("copy").run(tmp_path, runner="inline")
     assert list(result) == []
     assert "failed.txt.gz' has 0 bytes (2 compressed files" in str(*result.notes)
-
-
-def test_output_below_a_tilde_causes_a_warning(tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("HOME", str(tmp_path / "home"))
-    Dataset.range(2).write("./~/meant", runner="inline")
-    assert "warning" not in capsys.readouterr().err
-    Dataset.range(2).write("~/out", runner="inline")
-    assert "in a folder named '~'" in capsys.readouterr().err
-    assert (tmp_path / "~/out/_SUCCESS").exists()

@@ -1,6 +1,5 @@
 """`write` updates a table correctly with `append=True` and `overwrite="partitions"`."""
 
-import datetime
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -179,17 +178,6 @@ def test_partitioned_output_without_rows_reads_as_empty_dataset(table, how):
     assert read(load(table, [], **how)) == read(table) == []
     load(table, [{"sold": 1, "day": 1}], **PARTITIONS)
     assert Dataset.read(table).count(**INLINE) == 1
-
-
-@pytest.mark.parametrize(
-    ("old", "new"), [(12, 12.0), (datetime.date(2024, 5, 1), datetime.datetime(2024, 5, 1))]
-)
-def test_equal_partition_value_with_different_folder_name_is_refused(tmp_path, old, new):
-    options = {"partition_by": "key", "overwrite": "partitions", "runner": "inline"}
-    Dataset.from_items([{"key": old, "sold": 1}]).write(tmp_path, **options)
-    with pytest.raises(JobFailed, match=f"would not replace key={old} in"):
-        Dataset.from_items([{"key": new, "sold": 2}]).write(tmp_path, **options)
-    assert [row["sold"] for row in Dataset.read(tmp_path).collect(runner="inline")] == [1]
 
 
 @pytest.mark.max_cases(quick=1)

@@ -28,12 +28,12 @@ def test_each_file_is_read_in_the_format_of_its_extension(tmp_path: Path) -> Non
     (tmp_path / "b.tsv.gz").write_bytes(gzip.compress(b"id\tname\n2\tbo\n"))
     (tmp_path / "c.jsonl").write_text('{"id": 3}\n')
     pyarrow.parquet.write_table(pyarrow.table({"id": [4]}), tmp_path / "d.parquet")
-    (tmp_path / "e.log").write_text('{"id": 5}\n')
+    (tmp_path / "_e.log").write_text('{"id": 5}\n')
     with zipfile.ZipFile(tmp_path / "f.zip", "w") as archive:
         archive.writestr("g.csv", "id\n6\n")
-    assert Dataset.read(tmp_path).collect(**INLINE) == [
+    assert Dataset.read(tmp_path, tmp_path / "_e.log").collect(**INLINE) == [
         *({"id": "1", "name": "ann"}, {"id": "2", "name": "bo"}, {"id": 3}, {"id": 4}),
-        *('{"id": 5}', {"id": "6"}),
+        *({"id": "6"}, '{"id": 5}'),
     ]
 
 

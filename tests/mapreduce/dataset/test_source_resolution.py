@@ -167,15 +167,6 @@ def test_result_has_the_same_seeds_as_its_files(count):
 # The empty path ----------------------------------------------------------------------------------
 
 
-def test_empty_path_reads_the_current_folder_with_a_warning(tmp_path, capsys):
-    Path("diary.txt").write_text("private\n")
-    assert Dataset.read(".").collect(**INLINE) == ["private"]
-    assert capsys.readouterr().err == ""
-    assert Dataset.read("").collect(**INLINE) == ["private"]
-    warning = capsys.readouterr().err
-    assert "empty path" in warning and str(tmp_path) in warning
-
-
 def test_result_with_one_part_can_be_read_twice_in_one_job():
     result = Dataset.from_items([{"n": 1}]).write("out", format="jsonlines", **INLINE)
     rows = Dataset.read(result)

@@ -1,6 +1,7 @@
 """Reads and writes warn if table data may be changed or lost, and otherwise print nothing."""
 
 import datetime
+from pathlib import Path
 
 import pytest
 
@@ -27,8 +28,9 @@ def hours(*values):
 def test_types_are_applied_before_columns_are_selected(format):
     rows = [{"a": "1", "b": "2"}, {"a": "x", "b": "3"}]
     Dataset.from_items(rows).write("in", format=format, **INLINE)
+    Path("later.csv").write_text("a,b,c\n")
     types = dict.fromkeys("abc", int)
-    chosen = Dataset.read("in", columns=["a", "c"], types=types, on_error="reject")
+    chosen = Dataset.read("in", "later.csv", columns=["a", "c"], types=types, on_error="reject")
     assert list(chosen.write("out", format="jsonlines", rejects=True, **INLINE)) == [
         {"a": 1, "c": None}
     ]
@@ -39,6 +41,8 @@ def test_types_are_applied_before_columns_are_selected(format):
 def test_conflicting_partition_column_types_warn_unless_declared(types, capsys):
     load("early", hours("08"))
     load("late", hours("20"))
+    for table in "early", "late":
+        Path(table, "_SUCCESS").unlink()  # without its record, a table's types are guessed
     Dataset.read("early", "late", types=types).collect(**INLINE)
     assert ("types={'hour': str}" in capsys.readouterr().err) == (types is None)
 
@@ -70,11 +74,10 @@ MANY = [{"hour": "07", "n": number} for number in range(3000)]
         (MANY[:2000], ""),
         ([{"hour": "08", "n": 1, "more": 2}], ""),
         (MANY[:1], "shrunk partitions of t: hour=07 from"),
-        (hours(7), "hour=7 beside hour=07"),
         ([{"hour": "08", "N": 1}], "'n', and have 'N' instead"),
     ],
 )
-def test_partition_overwrite_warns_only_on_shrinkage_or_similar_names(
+def test_partition_overwrite_warns_only_on_shrinkage_or_lacking_columns(
     rows, warning, format, capsys
 ):
     for loaded in MANY, rows:

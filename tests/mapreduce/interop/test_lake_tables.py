@@ -1,5 +1,6 @@
 """Tests reading Delta tables, and the warnings for Iceberg and Hudi folders."""
 
+import contextlib
 import json
 import os
 import sys
@@ -340,23 +341,25 @@ def test_unknown_delta_reader_feature_is_refused(table, with_or_without_deltalak
 
 
 @pytest.mark.parametrize(
-    ("metadata", "named", "warning"),
+    ("metadata", "named", "refusal"),
     [
         ("metadata/00001-a.metadata.json", "data", "Apache Iceberg"),
         (".hoodie/hoodie.properties", "", "Apache Hudi"),
         ("data/day=1/.hoodie_partition_metadata", "data", "Apache Hudi"),
+        ("metadata/v1.metadata.json", "*", "Apache Iceberg"),
+        ("metadata/v1.metadata.json", "data/day=1", "Apache Iceberg"),
         ("metadata/notes.json", "data", ""),
     ],
 )
-def test_reading_iceberg_or_hudi_folders_warns(metadata, named, warning, tmp_path, capsys, caplog):
+def test_reading_iceberg_or_hudi_folders_is_refused(metadata, named, refusal, tmp_path):
     for name in metadata, "data/day=1/a.parquet":
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / metadata).write_text("{}")
     pq.write_table(pa.table({"id": [1]}), tmp_path / "data/day=1/a.parquet")
-    assert read(tmp_path / named) == [{"id": 1, "day": 1}]
-    local_inputs.group(str(tmp_path / named))
-    for text in capsys.readouterr().err, caplog.text:
-        assert warning in text if warning else "Apache" not in text
+    assert read(tmp_path / "data/day=1/a.parquet") == [{"id": 1, "day": 1}]
+    for reader in read, local_inputs.group:
+        with pytest.raises(JobError, match=refusal) if refusal else contextlib.nullcontext():
+            reader(str(tmp_path / named))
 
 
 @KNOWS_FEATURES

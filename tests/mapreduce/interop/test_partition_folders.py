@@ -68,18 +68,18 @@ MAY = "2024-05-01"
 
 
 @pytest.mark.parametrize(
-    ("value", "text"),
+    ("value", "read_back"),
     [
-        (numpy.datetime64(MAY, "ns"), f"{MAY} 00:00:00"),
-        (numpy.datetime64(MAY, "us"), f"{MAY} 00:00:00"),
-        (numpy.datetime64(MAY), MAY),
+        (numpy.datetime64(MAY, "ns"), datetime.datetime.fromisoformat(MAY)),
+        (numpy.datetime64(MAY, "us"), datetime.datetime.fromisoformat(MAY)),
+        (numpy.datetime64(MAY), datetime.date.fromisoformat(MAY)),
         (numpy.datetime64(f"{MAY}T00:00:00.000000001"), f"{MAY} 00:00:00.000000001"),
         (numpy.datetime64("12024-05-01"), "12024-05-01"),
     ],
 )
-def test_numpy_time_is_named_as_a_time(value, text, tmp_path):
+def test_numpy_time_is_named_as_a_time(value, read_back, tmp_path):
     write(tmp_path, [{"v": value, "n": 0}])
-    assert read(tmp_path) == read(tmp_path, partitions={"v": value}) == [{"n": 0, "v": text}]
+    assert read(tmp_path) == read(tmp_path, partitions={"v": value}) == [{"n": 0, "v": read_back}]
 
 
 @pytest.mark.parametrize("value", [pandas.NaT, pandas.NA, numpy.datetime64("NaT", "ns")])

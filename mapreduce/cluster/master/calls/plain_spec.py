@@ -7,6 +7,7 @@ from typing import Any
 import msgspec
 
 from dynamo.errors import RequestError
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, StepSpec
 
 _SHORT_FIELDS = (*StepSpec.__struct_fields__, "input_format")
@@ -39,7 +40,13 @@ def read(fields: dict[str, Any], owner: str) -> tuple[JobSpec, list[str]]:
         spec = msgspec.convert({**job, "owner": owner}, JobSpec)
     except msgspec.ValidationError as error:
         raise RequestError(f"the job's specification is wrong: {error}") from None
-    return spec, list(_unknown_fields(job, spec))
+    warnings = list(_unknown_fields(job, spec))
+    if spec.code.kind != "pickle":  # without a version, the job would pass for an old one
+        code = msgspec.structs.replace(
+            spec.code, pipeline=plan_version.record() | spec.code.pipeline
+        )
+        spec = msgspec.structs.replace(spec, code=code)
+    return spec, warnings
 
 
 def login(fields: dict[str, Any]) -> str:

@@ -10,6 +10,7 @@ import pyarrow.compute
 from mapreduce.api import Pair
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import assumed_types, columns, strings
+from mapreduce.data.formats.arrow.column_types import parse_type
 from mapreduce.data.formats.contract import TableBatch
 from mapreduce.data.formats.text.encodings import UTF8
 from mapreduce.data.formats.text.textfile import TextBlock, place
@@ -150,7 +151,7 @@ def with_constants(table: Any, columns: Mapping[str, tuple[Any, str]]) -> Any:
     """Append constant columns, given as {name: (value, type)}, that a table does not have."""
     for name, (value, kind) in columns.items():
         if name not in table.schema.names:
-            column = pyarrow.repeat(pyarrow.scalar(value, kind), table.num_rows)
+            column = pyarrow.repeat(pyarrow.scalar(value, parse_type(kind)), table.num_rows)
             table = table.append_column(name, column)
     return table
 

@@ -24,7 +24,7 @@ def read(form: Any, part: Slice, reader: Reader, wanted: Wanted) -> Iterator[Bat
     stored = file.schema_arrow.names
     named = wanted.names or ()
     present = [*stored, *(hive.columns_in(part.path) if form.hive else ())]
-    ordered = dict.fromkeys(present if wanted.any_case else named)
+    ordered = dict.fromkeys(present if wanted.any_case or wanted.may_lack else named)
     names = [name for name in ordered if name in present and wanted.includes(name)]
     has_all = set(named) <= set(names)
     can_be_named = len(set(stored)) == len(stored) and all(

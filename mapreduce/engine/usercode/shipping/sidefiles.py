@@ -24,7 +24,7 @@ from dynamo.errors import DynamoError, FileMissing
 from dynamo.store import Store
 from dynamo.system import atomic, lookup
 from mapreduce.data.inputs import Files
-from mapreduce.data.locations import JOBS
+from mapreduce.data.locations import JOBS, with_home
 from mapreduce.engine.plan.specs import JobSpec, SideFile
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.engine.usercode.shipping.partial_copies import PartialCopy
@@ -46,7 +46,7 @@ def from_paths(paths: Iterable[str | Path]) -> tuple[SideFile, ...]:
         JobError: Two files have the same name.
     """
     sides = []
-    for path in map(Path, paths):
+    for path in (Path(with_home(os.fspath(named))) for named in paths):
         if not lookup.exists(path):
             raise InputMissing(str(path), "it should be sent with the job as a side file or module")
         executable = os.access(path, os.X_OK)

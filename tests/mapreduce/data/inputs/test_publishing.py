@@ -95,7 +95,7 @@ def test_half_published_output_is_refused_through_any_folder_or_glob(half, path)
 def test_half_published_output_is_readable_by_file_or_without_its_marker(half):
     assert sizes(half, "out/part-00000") == [2]
     with pytest.raises(InputMissing):
-        sizes(half, "*")  # This glob matches no file of the output.
+        sizes(half, "*.txt")  # This glob matches no file of the output.
     half.output.remove("_PUBLISHING")
     assert sizes(half) == [2, 2]
 

@@ -112,7 +112,8 @@ def test_hidden_files_are_read_only_where_an_input_names_them(place: StorePlace)
         place.put(name, b"line\n")
     assert read_names(place, "") == ["a.txt", "c.txt"]
     assert read_names(place, "**/*") == ["a.txt", "c.txt"]
-    assert read_names(place, "_*") == read_names(place, "_SUCCESS") == ["_SUCCESS"]
+    assert read_names(place, "_S*") == read_names(place, "_SUCCESS") == ["_SUCCESS"]
+    assert read_names(place, "_*") == ["_SUCCESS", "a.txt"]  # it matches a hidden folder too
     assert read_names(place, "b/.*") == ["._c.txt"]
     assert read_names(place, ".ipynb_checkpoints/*") == ["a.txt"]
     with pytest.raises(InputMissing, match="everything there is hidden, such as '_SUCCESS'"):

@@ -70,8 +70,8 @@ def test_all_partition_folders_share_one_schema(tmp_path: Path) -> None:
 
 def test_partition_folder_names_follow_the_hive_convention(tmp_path: Path) -> None:
     values = [True, 1, 1.5, datetime.date(2024, 5, 1), ""]
-    result = write(tmp_path / "out", [{"v": value, "x": 0} for value in values], by="v")
-    folders = {name.partition("/")[0] for name in result.parts}
+    results = [write(tmp_path / repr(value), [{"v": value, "x": 0}], by="v") for value in values]
+    folders = {result.parts[0].partition("/")[0] for result in results}
     assert folders == {"v=true", "v=1", "v=1.5", "v=2024-05-01", "v="}
 
 

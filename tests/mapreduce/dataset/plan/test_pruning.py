@@ -17,7 +17,7 @@ from mapreduce import Dataset
 from mapreduce.data.formats.parquet.row_groups import RowGroups
 from mapreduce.dataset.base import operations
 from mapreduce.dataset.shuffles import aggregation
-from mapreduce.errors import BadRecord, JobError
+from mapreduce.errors import BadRecord, JobError, JobFailed
 
 INLINE = {"runner": "inline"}
 
@@ -58,7 +58,7 @@ def test_columns_that_no_operation_uses_are_not_read(tmp_path, format):
 def test_count_is_exact_for_split_parquet_file_and_text_file(tmp_path):
     stored(tmp_path / "a.parquet", {"n": range(1000)}, row_group_size=70)
     (tmp_path / "b.txt").write_text("one\ntwo\n")
-    assert Dataset.read(tmp_path).count(split_bytes=1000, **INLINE) == 1002
+    assert Dataset.read(*tmp_path.iterdir()).count(split_bytes=1000, **INLINE) == 1002
 
 
 def test_unknown_column_error_lists_all_columns(tmp_path):
@@ -68,7 +68,7 @@ def test_unknown_column_error_lists_all_columns(tmp_path):
             wrong.collect(**INLINE)
 
 
-def test_missing_column_is_none_and_warns_only_if_every_file_lacks_it(tmp_path, capsys):
+def test_missing_column_is_none_and_fails_only_if_every_file_lacks_it(tmp_path, capsys):
     stored(tmp_path / "1.parquet", {"a": [1]})
     stored(tmp_path / "2.parquet", {"new": ["x"], "a": [2], "b,c": [3]})
     (tmp_path / "3.jsonl").write_text('{"a": 3}\n')
@@ -76,10 +76,8 @@ def test_missing_column_is_none_and_warns_only_if_every_file_lacks_it(tmp_path, 
     rows = Dataset.read(tmp_path, columns=["a", "new", "b,c"]).collect(**how)
     assert [tuple(row.values()) for row in rows] == [(1, None, None), (2, "x", 3), (3, None, None)]
     assert capsys.readouterr().err == ""
-    assert Dataset.read(tmp_path, columns=["new", "nwe"]).count(**how) == 3
-    assert capsys.readouterr().err.splitlines() == [
-        "warning: no row has the field 'nwe' that `columns` names, so it is always None"
-    ]
+    with pytest.raises(JobFailed, match="no file has the field 'nwe'"):
+        Dataset.read(tmp_path, columns=["new", "nwe"]).count(**how)
 
 
 def test_only_the_chosen_partitions_are_opened(tmp_path):
@@ -102,17 +100,6 @@ def test_only_the_chosen_partitions_are_opened(tmp_path):
         shops(dya=1)
     with pytest.raises(JobError, match="a value or a list of values"):
         shops(day=len)
-
-
-@pytest.mark.parametrize("format", ["parquet", "jsonlines"])
-def test_false_in_a_folder_name_stays_a_string_with_a_warning(tmp_path, capsys, format):
-    rows = [{"n": 1, "is_bot": False}, {"n": 2, "is_bot": True}]
-    Dataset.from_items(rows).write(tmp_path, format=format, partition_by="is_bot", **INLINE)
-    assert Dataset.read(tmp_path, types={"is_bot": bool}).collect(**INLINE) == rows
-    assert Dataset.read(tmp_path).sum("n", **INLINE) == 3
-    assert capsys.readouterr().err == ""
-    assert Dataset.read(tmp_path).collect(**INLINE)[0] == {"n": 1, "is_bot": "false"}
-    assert "types={'is_bot': bool}" in capsys.readouterr().err
 
 
 # Aggregating Arrow columns without converting them to rows ---------------------------------------

@@ -6,7 +6,6 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats import hive
-from mapreduce.engine.runs import table_warnings
 
 
 @pytest.mark.parametrize(
@@ -31,10 +30,10 @@ def test_differently_spelled_partition_value_is_detected_on_write_and_read(
     text, value, is_same, is_read
 ):
     old, new = hive.folder("x", text), hive.folder("x", value)
-    assert any(table_warnings.doubled("t", {old: [1]}, {new: [1]})) == is_same
+    assert (hive.likely_values(old) == hive.likely_values(new)) == is_same
     for folders in [old], [old, new]:
-        paths = [f"t/{one}/part-00000" for one in folders]
-        missed = hive.near_misses(hive.partitions_of({"x": value}), paths)
+        files = [hive.PartitionedFile(f"t/{one}/part-00000", ()) for one in folders]
+        missed = hive.near_misses(hive.partitions_of({"x": value}), files)
         assert any(missed) == (is_same and not is_read)
 
 

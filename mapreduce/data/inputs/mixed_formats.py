@@ -1,0 +1,57 @@
+"""Refuses a folder or archive that has both tables and plain text, under the format "auto".
+
+The lines of a README would otherwise become items among the tables' rows.
+"""
+
+import posixpath
+from fnmatch import fnmatchcase
+
+from mapreduce.data.codecs import archive_of, codec_of
+from mapreduce.data.formats.by_ending import format_of
+from mapreduce.data.inputs.naming import WILDCARDS
+from mapreduce.data.locations import file_name, is_url, links
+from mapreduce.data.slices import InputSpec
+from mapreduce.errors import JobError
+
+
+class MixCheck:
+    """A check of the files of one input, or of the members of its `archive`."""
+
+    def __init__(self, spec: InputSpec, archive: str = "") -> None:
+        self._is_on = spec.format.partition(":")[0] == "auto" and not spec.has_old_rules
+        self._input = spec.path
+        self._archive = archive
+        self._table = ""
+        self._text = ""
+
+    def add(self, path: str) -> None:
+        """Note a file, and raise `JobError` if there are now files of both kinds."""
+        if not self._is_on or archive_of(file_name(path)):
+            return
+        if format_of(path) == "text":
+            self._text = self._text or path
+        else:
+            self._table = self._table or path
+        if self._table and self._text:
+            raise JobError(
+                f"{self._archive or self._input!r} has both tables, such as {self._table!r}, and "
+                f"plain text, such as {self._text!r}, whose lines would be mixed with the rows: "
+                f"read {self._tables_only()!r}, or give one format for all files, as in "
+                'format="text"'
+            )
+
+    def _tables_only(self) -> str:
+        """Return an input that selects only the files with the first table's extension."""
+        name = posixpath.basename(file_name(self._table))
+        extensions = name.split(".")[-2 if codec_of(name) else -1 :]
+        tables = ".".join(["**/*", *extensions])
+        if self._archive:
+            return f"{archive_of(file_name(self._archive))}://{tables}::{self._archive}"
+        path, *outer = links(self._input) if is_url(self._input) else [self._input]
+        folder, last = posixpath.split(path)
+        if last in ("*", "**"):
+            path = folder
+        elif set(last) & set(WILDCARDS) and fnmatchcase(name, last):
+            path = folder
+            tables = last.removesuffix(".*").rstrip("*") + tables.removeprefix("**/")
+        return "::".join([posixpath.join(path, tables), *outer])

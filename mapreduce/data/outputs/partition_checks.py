@@ -1,0 +1,99 @@
+"""Checks that a commit's partition values can be read back as they were written."""
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+
+from mapreduce.data.formats import hive
+from mapreduce.data.formats.partition_types import common_kind, holds
+from mapreduce.data.outputs.parts import Part
+from mapreduce.errors import JobError
+
+
+def record_for(columns: Sequence[str], parts: Iterable[Part]) -> dict[str, str]:
+    """Return the kind of each partition column, or raise `JobError` if its values have none."""
+    kinds = _kinds_in(parts)
+    record = {}
+    for name in columns:
+        if (kind := common_kind(kinds[name])) is None:
+            raise JobError(
+                f"the partition column {name!r} has values of the types "
+                f"{' and '.join(sorted(kinds[name]))}, and can be read back with only one: convert "
+                f"the values first, as with map(lambda row: row | {{{name!r}: str(row[{name!r}])}})"
+            )
+        record[name] = kind
+    return record
+
+
+def after_update(
+    table: str, recorded: Mapping[str, str], kept: Iterable[str], parts: Sequence[Part]
+) -> dict[str, str]:
+    """Return the record of a table to whose `kept` files the parts are added.
+
+    A table without a record receives none, because the types of its older values are unknown.
+    Raises `JobError` if a new value has another type, or another spelling than an equal value.
+    """
+    kinds = _kinds_in(parts)
+    # A column without values, or one from a task of an earlier release, has no kinds.
+    strings = {
+        name
+        for name in kinds
+        if "str" in kinds[name] or (not kinds[name] and recorded.get(name) == "str")
+    }
+    described = (part.name for part in parts if part.partition_kinds)
+    _check_spelling(table, _folders_of(kept), _folders_of(described), strings)
+    record = dict(recorded)
+    for name, kind in recorded.items():
+        if not kind:
+            record[name] = record_for([name], parts)[name]
+        elif others := sorted(other for other in kinds[name] if not holds(kind, other)):
+            raise JobError(
+                f"the partition column {name!r} of the table {table} has the type {kind}, and the "
+                f"job's values have the type {others[0]}: convert them, as with "
+                f"types={{{name!r}: {_python_name(kind)}}} in `read`, or name another output"
+            )
+    return record
+
+
+def _kinds_in(parts: Iterable[Part]) -> defaultdict[str, set[str]]:
+    kinds: defaultdict[str, set[str]] = defaultdict(set)
+    for part in parts:
+        if part.partition_kinds:
+            for name, of_part in zip(hive.columns_in(part.name), part.partition_kinds, strict=True):
+                kinds[name].update(filter(None, of_part))
+    return kinds
+
+
+def _python_name(kind: str) -> str:
+    modules = {
+        "date": "datetime.date",
+        "datetime": "datetime.datetime",
+        "decimal": "decimal.Decimal",
+    }
+    return modules.get(kind.partition("[")[0], kind)
+
+
+def _check_spelling(table: str, old: set[str], new: set[str], strings: Collection[str]) -> None:
+    """Refuse a new folder such as month=5 beside month=05, which would hold the month twice."""
+    if not (added := sorted(new - old)):
+        return
+    known = {hive.likely_values(folder, strings): folder for folder in sorted(old)}
+    for folder in added:
+        if other := known.get(hive.likely_values(folder, strings)):
+            name = hive.columns_in(f"{other}/")[-1]
+            raise JobError(
+                f"the job would put {folder} beside {other} in {table}, so the table would have "
+                f"that partition twice: write the value as the table does. For rows that you read "
+                f"from the table, leave {name!r} out of `types`"
+            )
+
+
+def _folders_of(names: Iterable[str]) -> set[str]:
+    """Return the partition folders that contain the files, on all levels."""
+    partitions = set(map(hive.partition_of, names))
+    return {folder for partition in partitions for folder in _levels(partition)}
+
+
+def _levels(partition: str) -> Iterator[str]:
+    while partition:
+        yield partition
+        partition = partition.rpartition("/")[0]
