@@ -40,6 +40,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
             store,
             ready,
             Policy(preempt_after_s=config.preempt_after_s, node_hosts=hosts),
+            trusted_network=config.trusted_network,
             sandboxed=description.sandboxed,
             description=description,
             cache_limits=Limits(config.cache_mb << 20, config.cache_days * DAY_S),

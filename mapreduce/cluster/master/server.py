@@ -17,7 +17,7 @@ import msgspec
 from gevent.event import Event
 from zmq.error import ZMQError
 
-from dynamo import release, users
+from dynamo import addresses, release, users
 from dynamo.config import MasterConfig
 from dynamo.errors import NodeFailed, RequestError
 from dynamo.keyfiles import Role
@@ -230,6 +230,7 @@ def serve(
     store: Store,
     ready: Callable[[], None],
     policy: Policy | None = None,
+    trusted_network: bool = False,
     cluster: str = "",
     sandboxed: bool = False,
     description: Description | None = None,
@@ -237,7 +238,8 @@ def serve(
 ) -> None:
     """Run the master `me`, one of `masters`, in this process until SIGTERM or SIGINT.
 
-    `ready` is called once it accepts calls; a leader may be elected only later.
+    `ready` is called once it accepts calls; a leader may be elected only later. With
+    `trusted_network`, or with keys, it may listen on addresses that other machines can reach.
     `cluster` is the cluster's name. `sandboxed` says that all workers run tasks in a sandbox.
     Workers can join if there is a `description`. Raises `NodeFailed` if it can't listen or use its
     folder.
@@ -247,6 +249,9 @@ def serve(
     context = shared()
     context.cluster = Identity(cluster)
     listen = me.listen or me.address
+    if not (trusted_network or context.key):
+        for address in filter(None, (listen, me.election_listen)):
+            check_loopback(me.name, address)
     reading = Threads(1)
     leadership = Leadership(
         me.name, masters, store, policy, lambda: context.key, cluster, sandboxed, cache_limits
@@ -282,6 +287,16 @@ def serve(
         departures.close()
         rpc.close()
         reading.close()
+
+
+def check_loopback(name: str, address: str) -> None:
+    """Raise unless only this machine can reach `address`."""
+    if not addresses.is_loopback(address):
+        raise NodeFailed(
+            f"master {name} does not listen on {addresses.host_of(address)}: servers don't "
+            "authenticate clients, so anyone who reaches the port could run code; use a loopback "
+            "address such as 127.0.0.1"
+        )
 
 
 def _listen(rpc: Server, name: str, address: str) -> None:
