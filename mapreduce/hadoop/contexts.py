@@ -19,7 +19,7 @@ from mapreduce.engine.shuffle.ordering import call_for
 from mapreduce.engine.usercode.executables.environment import properties
 from mapreduce.errors import JobError
 from mapreduce.hadoop.settings import Configuration, PairPartitioner, Settings
-from mapreduce.hadoop.writables import Writable, reader_of, text_output, wrapped
+from mapreduce.hadoop.writables import NullWritable, Writable, reader_of, text_output, wrapped
 from mapreduce.values.snapshots import snapshot
 
 BATCH_PAIRS = 1024
@@ -322,8 +322,15 @@ class MultipleOutputs:
 
     def write(self, name: str, key: Any, value: Any) -> None:
         """Write a pair of any Writables to the output `name`, in files such as `NAME-r-00000`."""
-        pair_of = _as_text if name in self._context.settings.text_outputs else _as_values
-        self._context.context.emit(*pair_of(key, value), to=name)
+        settings = self._context.settings
+        fields = [field for field in (key, value) if not isinstance(field, NullWritable)]
+        if len(fields) == 2 or name not in settings.line_outputs:
+            pair_of = _as_text if name in settings.text_outputs else _as_values
+            self._context.context.emit(*pair_of(key, value), to=name)
+        elif fields:  # the format `text` writes a bytes key without a value as a whole line
+            text = text_output(fields[0])
+            line = text if isinstance(text, bytes) else str(text).encode(errors="surrogateescape")
+            self._context.context.emit(line, None, to=name)
 
     def close(self) -> None:
         """Do nothing, because the outputs are closed at the end of the task."""

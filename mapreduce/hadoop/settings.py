@@ -144,6 +144,8 @@ class Settings:
     """Whether the text output contains only keys, because the value class is NullWritable."""
     text_outputs: frozenset[str] = frozenset()
     """The names of the outputs that have the format `text`. The main output's name is ""."""
+    line_outputs: frozenset[str] = frozenset()
+    """The named outputs that write a key and a value as text, and omit a NullWritable."""
 
     def sort_rank(self) -> Rank | None:
         """Return the sort key function for serialized keys, or None for their natural order."""

@@ -4,12 +4,14 @@ import functools
 import os
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, get_args
 
 import mapreduce.hadoop.properties as properties
 from mapreduce import job as engine
 from mapreduce.api import Input, Step
+from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.hadoop.checking import CLASSES, checked_class
 from mapreduce.hadoop.mapper_reducer import (
@@ -291,6 +293,9 @@ class JobSetup:
                 if spec.partition(":")[0] == "text"
             ),
         )
+        if plan_version.current() >= 5:
+            with_keys = (name for name, spec in outputs.items() if "keys=no" not in spec.split(":"))
+            settings = replace(settings, line_outputs=settings.text_outputs.intersection(with_keys))
         bare = ":keys=no" if without_key or without_value else ""
         return engine.Job(
             engine_name(self._job_name()),

@@ -474,7 +474,33 @@ def test_job_supports_multiple_inputs_and_named_outputs(book: Path) -> None:
     job.add_input_path(book.parent / "counts", "KeyValueTextInputFormat", Pairs)
     MultipleOutputs.add_named_output(job, "keys")
     assert dict(output(job))["to"] == "12"
-    assert (book.parent / "out" / "keys-r-00000").read_text().startswith("be\t")
+    assert (book.parent / "out" / "keys-r-00000").read_text().startswith("be\n")
+
+
+@pytest.mark.parametrize(
+    ("format", "content"),
+    [
+        ("text", "täg\n7\ntäg\t7\n"),
+        ("text:separator=comma", "täg\n7\ntäg,7\n"),
+        ("jsonlines", '["täg",null]\n[null,7]\n[null,null]\n["täg",7]\n'),
+    ],
+)
+def test_named_text_output_omits_a_null_writable(tmp_path: Path, format, content) -> None:
+    class Aside(Mapper):
+        def map(self, key, value, context):
+            null, seven = NullWritable.get(), IntWritable(7)
+            for pair in (value, null), (null, seven), (null, null), (value, seven):
+                MultipleOutputs(context).write("aside", *pair)
+
+    (tmp_path / "tags").write_text("täg\n")
+    job = Job(runner="inline")
+    job.set_mapper_class(Aside)
+    job.set_num_reduce_tasks(0)
+    MultipleOutputs.add_named_output(job, "aside", format)
+    job.add_input_path(tmp_path / "tags")
+    job.set_output_path(tmp_path / "out")
+    assert job.wait_for_completion()
+    assert next(tmp_path.glob("out/aside-*")).read_text() == content
 
 
 class ByCount(Mapper):
