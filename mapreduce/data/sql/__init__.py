@@ -39,17 +39,17 @@ def __getattr__(name: str) -> ModuleType:
 
 
 def check_libraries() -> None:
-    """Raise `JobError` unless pyarrow and DuckDB 2.0 or later are installed.
+    """Raise `JobError` unless pyarrow and DuckDB 2 are installed.
 
-    Earlier versions of DuckDB have a different parse tree, and different results for times.
+    DuckDB's parse tree is undocumented, and differs between major versions.
     """
     try:
         version = importlib.import_module("duckdb").__version__
     except ImportError:
         version = None
-    if version is None or int(version.partition(".")[0]) < 2:
+    if version is None or version.partition(".")[0] != "2":
         raise JobError(
-            f"SQL needs DuckDB 2.0 or later, and {version or 'none'} is installed here: "
-            'pip install "duckdb>=2" numpy pyarrow, which are the extra "sql"'
+            f"SQL needs DuckDB 2, and {version or 'none'} is installed here: "
+            'pip install "duckdb>=2,<3" numpy pyarrow, which are the extra "sql"'
         )
     check_pyarrow("SQL")

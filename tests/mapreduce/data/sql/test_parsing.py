@@ -4,12 +4,14 @@ import contextlib
 import random
 import re
 import sys
+from pathlib import Path
 
 import duckdb
 import numpy
 import pytest
 
 from mapreduce.data import sql
+from mapreduce.data.sql import database
 from mapreduce.data.sql.evaluation import evaluate
 from mapreduce.data.sql.parsing import parse
 from mapreduce.data.sql.paths import dotted
@@ -90,9 +92,21 @@ def test_random_sql_gives_a_value_for_each_row_or_a_job_error():
     assert accepted > 30
 
 
-def test_a_missing_or_old_duckdb_says_what_to_install(monkeypatch):
-    monkeypatch.setattr(duckdb, "__version__", "1.4.1")
-    with pytest.raises(JobError, match=r'1\.4\.1 is installed here: pip install "duckdb>=2"'):
+@pytest.mark.alone
+def test_connection_starts_no_thread():
+    def threads():
+        return len(list(Path("/proc/self/task").iterdir()))
+
+    before = threads()
+    with contextlib.closing(database._Database().connection) as connection:
+        assert connection.sql("select 1 + 1").fetchall() == [(2,)]
+        assert threads() == before
+
+
+@pytest.mark.parametrize("version", ["1.4.1", "3.0.0"])
+def test_a_missing_or_other_duckdb_says_what_to_install(monkeypatch, version):
+    monkeypatch.setattr(duckdb, "__version__", version)
+    with pytest.raises(JobError, match=f'{version} is installed here: pip install "duckdb>=2,<3"'):
         sql.check_libraries()
     monkeypatch.setitem(sys.modules, "duckdb", None)
     with pytest.raises(JobError, match="none is installed"):
