@@ -119,7 +119,7 @@ class Job:
         memory_limit_bytes: An attempt fails if it uses more memory than this. 0 means no limit.
         skip_bad_records: How many records each task may skip because the job's code fails on them.
         max_rejects: The job fails, and commits no output, if it rejects or skips more items than
-            this in all. None means no limit.
+            this in all. For the default, see docs/reference/dataset-methods.md#a-limit-on-rejects.
         reuse: Skip tasks that have finished before with the same input, code and options.
         reuse_despite_changes: Also skip the tasks that the last run finished with different code.
         reuse_check: Run a sample of the reused tasks again, and fail if a result differs.

@@ -92,10 +92,10 @@ class Context:
     """Internal: True once the engine has found the task's mapper to be async."""
     warnings: list[str] = field(default_factory=list, repr=False, kw_only=True)
     """Internal: warnings for the user, from the engine and from `Dataset` operations."""
-    shared_warnings: list[str] = field(default_factory=list, repr=False, kw_only=True)
-    """Internal: warnings shown only if every map task with records of an input reports them."""
     sightings: dict[str, Sighting] = field(default_factory=dict, repr=False, kw_only=True)
     """Internal: which of the fields that SQL expressions name the task has seen."""
+    reader_drops: int | None = field(default=None, repr=False, kw_only=True)
+    """Internal: how many bad records a `Dataset.read` has dropped, or None if it never does."""
     input_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
     """Internal: the column types of what the task has read so far."""
     returned_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)

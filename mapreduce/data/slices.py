@@ -131,6 +131,8 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
     """
     is_sparse: bool = False
     """For a sampled split, True if the task first tries a sample from fewer byte ranges."""
+    content: str = ""
+    """A digest of the files, if an earlier step wrote them. It seeds the random numbers too."""
 
     @property
     def size_bytes(self) -> int:

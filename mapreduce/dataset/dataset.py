@@ -720,7 +720,7 @@ class Dataset(Computable[T_co]):
         """Divide the items randomly among several datasets.
 
         Each item is in exactly one part, even if separate jobs compute the parts. If an earlier
-        function draws random numbers, call `persist` first, so that all jobs see the same items.
+        function draws random numbers, the job fails: call `persist` first.
 
         With a `key`, an item's part depends only on its key, the seed and the fractions, in every
         script and release. Keys that are equal in `group_by` are in the same part.

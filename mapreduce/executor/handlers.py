@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import asdict, replace
 
 from dynamo.store import Store
+from mapreduce.api.sightings import heavy_loss
 from mapreduce.data.inputs import Files
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import open_output
@@ -99,6 +100,8 @@ def _run_map_or_reduce(
         # Never reuse a task that rejected every item, because a service may have been down.
         if operations := task.context.rejecting_all:
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
+        elif subjob.spec.protects_output and (loss := heavy_loss(done.sightings.values())):
+            reads = replace(reads, never=masking.masked(loss, env))
         result = FullResult(
             **asdict(done), reads=reads, isolation=loaded.code.cost, reload_seconds=reload_seconds
         )

@@ -151,7 +151,7 @@ class CodeLoader:
             recorder = Recorder(spec, self._scratch)
             load = functools.partial(loading.load, spec, code, run)
             try:
-                task_code = TaskCode(spec, lambda: recorder.load(load), keep=self._keep)
+                task_code = TaskCode(spec, lambda: recorder.load(load), side_files, keep=self._keep)
             except Exception as error:
                 if run in self._loaded_before or self._has_earlier_runs:
                     raise LoadedOnce(str(error)) from error

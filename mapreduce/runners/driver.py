@@ -295,6 +295,8 @@ class Driver:
                 return ()
             case requests.Decide(_, proposal):
                 return proposal
+            case requests.WouldReplace(parts):
+                return effects.would_replace(self._store, self.run, parts)
             case requests.FindDropped(parts):
                 return tables.dropped_partitions(self._output, parts)
             case requests.CheckNames(names):

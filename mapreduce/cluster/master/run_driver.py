@@ -179,6 +179,8 @@ class RunDriver:
                 return leader.decisions.conclude(run.id, conclusion._replace(ended_at=time.time()))
             case requests.AwaitTurn():
                 return leader.table_turns.take(run)
+            case requests.WouldReplace(parts):
+                return self._call(effects.would_replace, parts)
             case requests.FindDropped(parts):
                 return self._call(runs.find_dropped, parts)
             case requests.CheckNames(names):

@@ -75,7 +75,7 @@ class RejectInvalid(KeepsRows):
         for item in items:
             if isinstance(item, bytes):
                 reason = "wrong number of fields" if type(item) is RaggedRow else "not valid JSON"
-                current.context().reject(item.decode(errors="backslashreplace"), reason)
+                current.reject_record(item.decode(errors="backslashreplace"), reason)
             else:
                 yield item
 

@@ -31,8 +31,8 @@ class Rejection(NamedTuple):
     error: Exception
 
 
-Outcome = Rejection | tuple[Any, Any]
-"""A rejection, or the argument and the result of a successful call."""
+Outcome = Rejection | tuple[Any, Any, int]
+"""A rejection, or the argument, the result and the number of items of a successful call."""
 
 
 def without_rejections(
@@ -41,20 +41,32 @@ def without_rejections(
     """Yield the successful calls of an operation, and record its rejections.
 
     `context.sightings` reports whether any call has succeeded in this task. The run fails if
-    the operation has received items, and no task has seen a success.
+    the operation has received items, and no task has seen a success. It also reports how many
+    items were dropped.
     """
     subject = f"a result of {operation}"
     context.sightings[subject] = Sighting()  # unknown if `take` cuts the input short
     has_succeeded = False
     complaint = ""
+    passed = 0
+    dropped = 0
+
+    def report_drops() -> None:
+        if passed or dropped:
+            counts = Sighting(items=passed + dropped, dropped=dropped, name=operation)
+            context.sightings[f"drops of {operation}"] = counts
+
+    context.ending.callback(report_drops)  # a later `limit` may not read to the end
     for outcome in outcomes:
         if not isinstance(outcome, Rejection):
+            passed += outcome[2]
             if not has_succeeded:
                 has_succeeded = True
                 context.sightings[subject] = Sighting(is_found=True)
                 context.rejecting_all.discard(operation)
-            yield outcome
+            yield outcome[:2]
             continue
+        dropped += 1
         reason = type(outcome.error).__name__
         message = context.hide_secrets(_message_of(outcome.error))[:MAX_MESSAGE_CHARACTERS]
         _print_first_traceback(outcome, operation)

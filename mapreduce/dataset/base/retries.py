@@ -129,7 +129,7 @@ class Retrier:
                 first = _Try(spare, self.policy.retries, shares_stream=shares_stream)
                 steps = self._next_steps(first, error)
             else:
-                yield argument, result
+                yield argument, result, self._size(spare)
                 continue
             yield from self._recover(call, steps)
 
@@ -148,7 +148,7 @@ class Retrier:
             except Exception as error:
                 steps[:0] = self._next_steps(step, error)
             else:
-                yield argument, result
+                yield argument, result, self._size(step.argument)
 
     async def await_call(
         self,
@@ -181,7 +181,7 @@ class Retrier:
                 # The task may have moved on to another input.
                 steps[:0] = replace(self, context=Context(input=path))._next_steps(step, error)
             else:
-                outcomes.append((argument, finish(argument, result)))
+                outcomes.append((argument, finish(argument, result), self._size(step.argument)))
         return outcomes
 
     def _next_steps(self, failed: _Try, error: Exception) -> list[_Try | Rejection]:
@@ -225,6 +225,9 @@ class Retrier:
             return argument, False
         items, shares_streams = zip(*map(spare_copy, argument))
         return list(items), any(shares_streams)
+
+    def _size(self, argument: Any) -> int:
+        return 1 if self.unit == "item" else len(argument)
 
     def _first_item(self, argument: Any) -> Any:
         if self.unit == "item":

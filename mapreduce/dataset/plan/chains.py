@@ -16,7 +16,7 @@ from mapreduce.dataset.base.operations import (
     Operation,
     TypesAround,
 )
-from mapreduce.dataset.base.records import Pairs, Values
+from mapreduce.dataset.base.records import Pairs, RejectInvalid, Values
 from mapreduce.dataset.plan import column_flow, gates, random_before_split, table_path
 from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.aggregation import PartialRows
@@ -127,6 +127,8 @@ class _Method(OwnMethod):
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
+        if any(map(_rejects_records, operations)):
+            context.reader_drops = 0
         split_at = 0
         if self.__self__.feeds_split:
             random_before_split.watch_task(operations, context)
@@ -247,6 +249,10 @@ def _checks_order_after(operations: Sequence[Operation]) -> bool:
     return _checks_strings(operations, with_types=True) and not any(
         isinstance(operation, LookupJoin) for operation in operations
     )
+
+
+def _rejects_records(operation: Operation) -> bool:
+    return operation.rejects if isinstance(operation, Typed) else type(operation) is RejectInvalid
 
 
 def _mixes_files(operation: Operation) -> bool:

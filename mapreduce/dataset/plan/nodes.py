@@ -46,6 +46,8 @@ class Source(Node):
     """The arguments of `Dataset.read`. None means that the user has left the argument out."""
     earlier_rejects: tuple[Mapping[str, int], ...] = ()
     """For a persisted dataset, the rejects by reason of each job that led to it and had any."""
+    earlier_loss: str = ""
+    """The `heavy_loss` of the job that persisted the items, or of a job before it."""
     earlier_key_inputs: tuple[str, ...] = ()
     """For a persisted dataset, the `keys:` and `scan:` inputs of the jobs that led to it."""
     earlier_split_salts: frozenset[str] = frozenset()

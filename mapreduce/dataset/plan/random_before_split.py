@@ -1,4 +1,4 @@
-"""Warns if a user's function draws random numbers before a `split`.
+"""Fails a job if a user's function draws random numbers before a `split`.
 
 Each part of a split is computed by its own job. The tasks of these jobs can have different seeds,
 so the parts would be chosen from different items.
@@ -17,13 +17,14 @@ from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.chance import SplitPart
 from mapreduce.dataset.verbs.keying import ExpectPairs
 from mapreduce.engine.usercode.isolation import randomness
+from mapreduce.errors import JobError
 
 FIRST_CHECKED = 10
 """The sample begins with this many items of a task. After them, the gaps between items double."""
 
-WARNING = (
+REFUSAL = (
     "a function before `split` draws random numbers, which can differ in the job of each part, so "
-    "the parts may overlap or miss items: call persist() before `split`, or draw the numbers after "
+    "the parts could overlap or miss items: write persist().split(...), or draw the numbers after "
     "`split`"
 )
 
@@ -34,20 +35,20 @@ def last_split_in(operations: Sequence[Operation]) -> int:
 
 
 def watch_task(before: Sequence[Operation], context: Context) -> None:
-    """Warn at a task's end if it has drawn numbers. `before` are its operations up to a split."""
+    """Fail at a task's end if it has drawn numbers. `before` are its operations up to a split."""
     if not any(map(_calls_function, before)):
         return
     has_drawn = randomness.watch()
 
-    def check() -> None:
-        if has_drawn():
-            context.warnings.append(WARNING)
+    def check(kind: object, error: BaseException | None, traceback: object) -> None:
+        if error is None and has_drawn():
+            raise JobError(REFUSAL)
 
-    context.ending.callback(check)
+    context.ending.push(check)
 
 
 def watch_split(operations: Sequence[Operation], at: int, items: Items, context: Context) -> Items:
-    """Return the input of the split `operations[at]`, and warn if computing it draws numbers.
+    """Return the input of the split `operations[at]`, and fail if computing it draws numbers.
 
     Call this function before the first item is computed.
     """
@@ -61,22 +62,21 @@ def watch_split(operations: Sequence[Operation], at: int, items: Items, context:
         return items
     if any(isinstance(operation, Awaited) for operation in after):
         # Async calls run in another thread, and may draw numbers while later items are computed.
-        return _checking(iter(items), [0], context)
+        return _checking(iter(items), [0])
     gaps = itertools.chain([0] * FIRST_CHECKED, (1 << n for n in itertools.count()))
-    return _checking(iter(items), gaps, context)
+    return _checking(iter(items), gaps)
 
 
-def _checking(items: Items, gaps: Iterable[int], context: Context) -> Items:
+def _checking(items: Items, gaps: Iterable[int]) -> Items:
     """Yield all items. For each gap, pass that many items unchecked and then check one item."""
     for gap in gaps:
         yield from itertools.islice(items, gap)
         has_drawn = randomness.watch()
         checked = list(itertools.islice(items, 1))
-        is_random = has_drawn()
-        if is_random:
-            context.warnings.append(WARNING)
+        if has_drawn():
+            raise JobError(REFUSAL)
         yield from checked
-        if is_random or not checked:
+        if not checked:
             break
     yield from items
 

@@ -29,6 +29,7 @@ from mapreduce.dataset.plan import (
 from mapreduce.dataset.plan.nodes import Node, Source, in_order, split_salts
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
+from mapreduce.engine.plan.notes import LOSS
 from mapreduce.engine.plan.options import suggestion
 from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.usercode.current import REJECTED
@@ -129,6 +130,8 @@ def job_of(
         None if has_objects else for_objects, steps=steps, output_format=written, **options
     )
     job.earlier_rejects = earlier_rejects(last)
+    persisted = (node for node in in_order(last) if isinstance(node, Source))
+    job.earlier_loss = next(filter(None, (node.earlier_loss for node in persisted)), "")
     job.earlier_key_inputs = _earlier_key_inputs(last)
     return job
 
@@ -185,6 +188,7 @@ def persisted(last: Node, options: Options) -> Source:
         modules=modules,
         earlier_depth=last.depth,
         earlier_rejects=(*job.earlier_rejects, rejects) if rejects else job.earlier_rejects,
+        earlier_loss=next((note.text for note in result.notes if note.topic == LOSS), ""),
         earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
         earlier_split_salts=split_salts(last),
     )

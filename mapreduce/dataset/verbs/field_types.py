@@ -175,7 +175,7 @@ class Typed(Operation):
             ) from None
         if is_first:
             warn_of_near_misses("types", [name], present, context)
-        current.context().reject(row, f"no field {name}")
+        current.reject_record(row, f"no field {name}")
 
     @property
     def on_tables(self) -> OnTables:
@@ -230,7 +230,7 @@ def typed(
 
 
 def _reject(row: Any, name: Any) -> None:
-    current.context().reject(row, f"{name} does not fit its type")
+    current.reject_record(row, f"{name} does not fit its type")
 
 
 def _remedy(text: str) -> str:

@@ -15,8 +15,6 @@ import msgspec
 
 NOTES_LIMIT = 100
 """The maximum number of notes per run. Clients poll the run's record, so it must be small."""
-SHARED = "shared:"
-"""The `Note.subject` prefix of the warnings from `Context.shared_warnings`."""
 ONCE_PER_PROGRAM = "once:"
 """The `Note.subject` prefix of warnings that a program prints only once per subject."""
 SEEN_IN = "; seen in "
@@ -27,6 +25,8 @@ IDLE = "idle"
 """The topic of the note about idle slots. The note's subject is "map" or "reduce"."""
 DELETED = "deleted"
 """The topic of the note that says how many keys `overwrite` has deleted."""
+LOSS = "dropped"
+"""The topic of the note that errors made a reader or an operation drop most of its items."""
 
 
 class Note(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,10 +45,9 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.topic}: {self.text}"
 
 
-def from_warnings(warnings: Iterable[str], shared: Iterable[str]) -> tuple[Note, ...]:
+def from_warnings(warnings: Iterable[str]) -> tuple[Note, ...]:
     """Convert the warnings in a task's `Context` into notes."""
-    own = (Note(topic="warning", text=text) for text in warnings)
-    return *own, *(Note(topic="warning", text=text, subject=SHARED + text) for text in shared)
+    return tuple(Note(topic="warning", text=text) for text in warnings)
 
 
 def for_row_fallbacks(reasons: Iterable[str]) -> tuple[Note, ...]:

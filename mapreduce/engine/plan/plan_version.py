@@ -13,6 +13,8 @@ samples its input, and thereby which part file receives a row.
 5. CSV and TSV fields have inferred types by default.
    A glob reads the folders that it matches. Iceberg and Hudi tables, mixed folders and misspelled
    `columns` are refused. The types of partition columns are recorded, and are read from the record.
+   Random seeds depend on a task's input, and a draw before a `split` is an error. Hadoop's named
+   text outputs omit a NullWritable.
 
 The version is a context variable because a job file may call `Dataset.to_job` itself.
 """

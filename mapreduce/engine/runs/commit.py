@@ -10,16 +10,18 @@ These are procedures of a run's `Lifecycle`, so each `yield from requests...` is
 `mapreduce.data.outputs` changes the files.
 """
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from dynamo.errors import DynamoError
-from mapreduce.api.sightings import merge_all
+from mapreduce.api.sightings import heavy_loss, merge_all
 from mapreduce.data.formats import partition_types
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part, is_main, partition_checks
 from mapreduce.engine.plan import plan_version
-from mapreduce.engine.plan.notes import Note
+from mapreduce.engine.plan.notes import LOSS, Note
+from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.runs import requests, schemas
 from mapreduce.engine.runs.procedures import Procedure, Steps
 from mapreduce.engine.runs.requests import Commit, Conclusion, Decision
@@ -102,6 +104,7 @@ class Committer:
         if subjob is run.last:
             self._check_sightings()
             parts = run.output_parts()
+            yield from self._check_losses(parts)
             record = self._partition_record(parts)
             rewritten = b""
             if run.writes_files:
@@ -128,6 +131,24 @@ class Committer:
                 raise JobError(sighting.complaint)
             if sighting.complaint:
                 self._run.driver_notes.append(Note(topic="warning", text=sighting.complaint))
+
+    def _check_losses(self, parts: Sequence[Part]) -> Procedure:
+        """Refuse to replace an output if errors have made the job drop most of some items."""
+        run = self._run
+        spec = run.spec
+        sightings = merge_all(subjob.sightings() for subjob in run.subjobs.values())
+        if not (loss := heavy_loss(sightings.values()) or spec.earlier_loss):
+            return
+        # A stored job that runs again replaces its own output, even without `overwrite`.
+        may_replace = spec.protects_output or (run.replaces_output and spec.max_rejects is None)
+        if may_replace and (yield from requests.WouldReplace(parts)):
+            rejects = Counter(rejects_in(run.counters())) + Counter(spec.earlier_rejects)
+            raise JobError(
+                f"{loss}, so {spec.output} keeps its old content. The commonest reason is "
+                f"{rejects.most_common(1)[0][0]!r}: fix its cause, or accept the loss with "
+                f"max_rejects={rejects.total()}"
+            )
+        run.driver_notes.append(Note(topic=LOSS, text=loss))
 
     def _has_read_all(self, subjob: Subjob) -> bool:
         """Return False if `max_splits` may have cut the subjob's input short, as for `take`."""

@@ -138,6 +138,13 @@ class AwaitTurn(Request[None]):
 
 
 @dataclass(eq=False)
+class WouldReplace(Request[bool]):
+    """Return whether committing `parts` would replace or delete existing files or keys."""
+
+    parts: Sequence[Part]
+
+
+@dataclass(eq=False)
 class FindDropped(Request[list[Note]]):
     """Return a warning if replacing the output by `parts` would delete partition folders."""
 

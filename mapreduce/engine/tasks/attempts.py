@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from mapreduce.api import Pair, Reducer, check_partition_reducer, is_partition_reducer
+from mapreduce.api.sightings import Sighting
 from mapreduce.data import outputs
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
@@ -108,6 +109,7 @@ def run_attempt(
     for name, count in task.context.counters.items():
         counters[rename(name)] += count
     _count_output(task.task_spec, counters, parts)
+    _report_drops(task)
     task.context.warnings += other_programs.warnings(parts)
     return TaskResult(
         pieces=pieces,
@@ -118,10 +120,18 @@ def run_attempt(
         notes=tuple(output_types.warnings(task, parts))
         + notes.distinct(task.notes)
         + notes.for_row_fallbacks(task.context.reasons_for_rows)
-        + notes.from_warnings(task.context.warnings, task.context.shared_warnings),
+        + notes.from_warnings(task.context.warnings),
         is_async=task.context.is_async,
         sightings=task.context.sightings,
     )
+
+
+def _report_drops(task: AttemptContext) -> None:
+    """Report how many records the task's reader has dropped. The inputs of a mapper share one."""
+    if (dropped := task.context.reader_drops) is not None:
+        name = f"the reader of {task.input.path!r}"
+        counts = Sighting(items=task.counters["map_input_records"], dropped=dropped, name=name)
+        task.context.sightings[f"drops of reader {task.subjob.step}.{task.input.mapper}"] = counts
 
 
 def make_context(

@@ -229,6 +229,13 @@ def reject_for_error(item: Any, reason: str, message: str) -> None:
     context()._reject(item, reason, message=message)
 
 
+def reject_record(record: Any, reason: str) -> None:
+    """Reject a bad record for the running task's reader."""
+    own = context()
+    own._task.reader_drops = (own._task.reader_drops or 0) + 1
+    own._reject(record, reason)
+
+
 def set_input_known(is_known: bool) -> None:
     """Set whether `context().input` is valid for the items that this thread processes."""
     context()._reader = threading.get_ident() if is_known else None

@@ -133,7 +133,9 @@ def result(done: FullResult, env: Mapping[str, str]) -> FullResult:
             _changed(record, position=users, item=users, error=ours) for record in done.skipped
         ),
         notes=tuple(_changed(note, text=ours, subject=ours) for note in done.notes),
-        sightings={key: _changed(seen, complaint=ours) for key, seen in done.sightings.items()},
+        sightings={
+            key: _changed(seen, complaint=ours, name=ours) for key, seen in done.sightings.items()
+        },
         profile=tuple(_changed(line, source=ours) for line in done.profile),
     )
 

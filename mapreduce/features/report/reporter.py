@@ -2,16 +2,14 @@
 
 import itertools
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
 from msgspec.structs import asdict, replace
 
-from mapreduce.data.outputs import is_main
 from mapreduce.engine.plan import notes
 from mapreduce.engine.plan.notes import Note
-from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.runs.hooks import Reporter
 from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import Subjob, SubjobResult
@@ -51,24 +49,7 @@ class FullReporter(Reporter):
         return replace(_share(run, subjob), **asdict(subjob.as_result()))
 
     def summary(self, run: Run, seconds: float) -> Any:
-        summary = summarise(run, seconds)
-        all_notes = [*_all_rejected(run, summary.counters), *summary.notes]
-        return msgspec.to_builtins(replace(summary, notes=all_notes))
-
-
-def _all_rejected(run: Run, counters: Mapping[str, int]) -> Iterator[Note]:
-    """Yield a warning if a job that adds or replaces rows wrote none, but rejected some."""
-    rejected = {name: n for name, n in counters.items() if name.startswith(REJECTED_COUNTER)}
-    parts = run.output_parts() if rejected else ()
-    has_rows = any(part.records for part in parts if is_main(part.name))
-    if rejected and run.spec.changes_output and not has_rows:
-        reason = max(rejected, key=rejected.__getitem__).removeprefix(REJECTED_COUNTER)
-        text = (
-            f"the job has written no row to {run.spec.output}, and has rejected "
-            f"{sum(rejected.values()):,}, mostly for {reason!r}: pass rejects=True to save the "
-            "rejected items"
-        )
-        yield Note(topic="warning", text=text)
+        return msgspec.to_builtins(summarise(run, seconds))
 
 
 def summarise(run: Run, seconds: float = 0.0) -> Summary:
@@ -158,11 +139,10 @@ def _notes(
     run: Run, subjob: Subjob, status: JobStatus, results: Sequence[FullResult]
 ) -> tuple[Note, ...]:
     """Return a subjob's notes: those of its attempts, and those derived from all results."""
-    all_notes = [note for result in results for note in result.notes if not _is_shared(note)]
+    all_notes = [note for result in results for note in result.notes]
     writers = results[len(subjob.layout.splits) :] if subjob.reducers else results
     if not all(map(_is_about_output, writers)):
         all_notes = [note for note in all_notes if note.subject != notes.OF_ALL_WRITERS]
-    all_notes += _shared_notes(subjob, results)
     all_notes += isolation_cost.notes(results)
     all_notes += reloads.notes(results)
     all_notes += library_versions.notes([result for result in results if not result.reused_as])
@@ -177,22 +157,6 @@ def _notes(
 
 def _is_about_output(result: FullResult) -> bool:
     return any(note.subject == notes.OF_ALL_WRITERS for note in result.notes)
-
-
-def _is_shared(note: Note) -> bool:
-    return note.subject.startswith(notes.SHARED)
-
-
-def _shared_notes(subjob: Subjob, results: Sequence[FullResult]) -> list[Note]:
-    """Return the `SHARED` notes that every non-empty map task of an input has reported."""
-    by_input: dict[int, list[Note]] = {}
-    is_complete = not subjob.sampling and len(results) >= len(subjob.layout.splits)
-    for split, result in zip(subjob.layout.splits if is_complete else (), results):
-        if result.counters.get("map_input_records"):
-            own = list(filter(_is_shared, result.notes))
-            index = split.slices[0].input if split.slices else 0  # a reused step has no slices
-            by_input[index] = [note for note in by_input.get(index, own) if note in own]
-    return [note for own in by_input.values() for note in own]
 
 
 def _seconds(status: JobStatus) -> float:

@@ -40,7 +40,7 @@ HARMLESS = {
     "call_site",
     "results",  # It only selects input files, and the selected files are fingerprinted.
     "skip_bad_records",  # See `Reads.max_skipped`.
-    *("max_rejects", "earlier_rejects"),  # See `Reads.has_rejects`.
+    *("max_rejects", "earlier_rejects", "earlier_loss"),  # See `Reads.has_rejects`.
 }
 """The job and step fields that cannot change a result. All other fields are fingerprinted."""
 IN_CODE = {"name", "code", "files", "modules", "python"}

@@ -68,7 +68,7 @@ def replay(store: Store, record: JobRecord, task: TaskName) -> Generator[Pair, N
         resources.enter_context(sidefiles.importable(side_files.modules()))
         resources.enter_context(pools.code_importable(spec, code, record.run, scratch))
         load = functools.partial(loading.load, spec, code, record.run)
-        task_code = resources.enter_context(contextlib.closing(TaskCode(spec, load)))
+        task_code = resources.enter_context(contextlib.closing(TaskCode(spec, load, side_files)))
         pieces = PackStore(scratch / "pieces")
         (scratch / "pieces").mkdir()
         key = store_keys.split_points(record.run, spec.first_pass(task.step))

@@ -93,7 +93,7 @@ def run(
                 contextlib.nullcontext() if is_running else for_pools,
                 randomness.kept(),
                 contextlib.closing(
-                    TaskCode(spec, recorded_load, is_running=is_running)
+                    TaskCode(spec, recorded_load, side_files, is_running=is_running)
                 ) as task_code,
                 driver.keep_work_on_error(),
             ):

@@ -86,12 +86,6 @@ def test_partition_overwrite_warns_only_on_shrinkage_or_lacking_columns(
     assert warning in said if warning else not said
 
 
-def test_append_warns_if_every_row_is_rejected(tmp_path, capsys):
-    (tmp_path / "in.csv").write_text("n\none\ntwo\n")
-    Dataset.read("in.csv", types={"n": int}, on_error="reject").write("t", append=True, **INLINE)
-    assert "no row to t, and has rejected 2, mostly for 'n does" in capsys.readouterr().err
-
-
 @pytest.mark.parametrize(("hour", "warns"), [(7, True), ("07", False), (8, False)])
 def test_partition_filter_warns_about_differently_spelled_folder(hour, warns, capsys):
     load("t", hours("07"))

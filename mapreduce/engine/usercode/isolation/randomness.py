@@ -7,7 +7,8 @@ new output must match.
 Each task computes its seed from the job file's name, the job's parameters, the step's number and
 the name of the step's mapper. The seed also includes something that differs between tasks. For a
 reduce task, this is the task's number. For a map task, it is the offset at which the task's input
-begins, plus the file's name if there are several input files.
+begins, plus the file's name if there are several input files. Lastly it includes a summary of the
+task's input, so that other items draw other numbers (`input_summary`).
 
 A function that a program imports with `from random import ...` or `from numpy.random import ...` is
 pickled with a copy of the program's generator. Calling `random.seed` in a task does not affect that
@@ -25,6 +26,7 @@ from importlib.machinery import ModuleSpec
 from types import ModuleType
 from typing import Any
 
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
 from mapreduce.engine.usercode.isolation.referents import levels_below
 
@@ -44,6 +46,8 @@ class Randomness:
 
     def __init__(self, spec: JobSpec) -> None:
         self._job = _described(spec)
+        self.is_watched = plan_version.of(spec.code.pipeline) >= 5
+        """False for a job that was stored when a draw before a `split` was no error."""
 
     def __enter__(self) -> "Randomness":
         sys.meta_path.insert(0, self)
@@ -60,9 +64,10 @@ class Randomness:
         for module in _imported():
             _seed(module, self._job)
 
-    def begin(self, subjob: SubjobSpec, task_spec: Task) -> None:
-        """Seed the generators for a task."""
-        self._task = f"{_described_step(subjob.spec, subjob.step)} {task_spec.share_name}"
+    def begin(self, subjob: SubjobSpec, task_spec: Task, of_input: str) -> None:
+        """Seed the generators for a task. `of_input` is the summary of its input."""
+        step = _described_step(subjob.spec, subjob.step)
+        self._task = f"{step} {task_spec.share_name}{of_input}"
         for module in _imported():
             self._seed_for_task(module)
 
@@ -195,6 +200,8 @@ def watch() -> Callable[[], bool]:
     It covers the global generators, and the generator objects that are reseeded for each task.
     """
     seeds, generators = _running[-1]
+    if not seeds.is_watched:
+        return lambda: False
 
     def own_states() -> list[bytes]:
         return [pickle.dumps(_own_state(generator)) for generator in generators]

@@ -18,12 +18,14 @@ from mapreduce.engine.plan.specs import (
 )
 from mapreduce.engine.usercode.isolation import per_process
 from mapreduce.engine.usercode.isolation.codestate import KEPT_BYTES, CodeState
+from mapreduce.engine.usercode.isolation.input_summary import summary_of
 from mapreduce.engine.usercode.isolation.processstate import ProcessState
 from mapreduce.engine.usercode.isolation.randomness import Randomness
 from mapreduce.engine.usercode.isolation.working_folder import current_folder, working_in
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.ownership import forget_modules
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobError
 
 FEW_PARTS = 16
@@ -46,6 +48,7 @@ class TaskCode:
         self,
         spec: JobSpec,
         load: Callable[[], Program],
+        side_files: SideFiles,
         *,
         is_running: bool = False,
         keep: per_process.Keep | None = None,
@@ -57,6 +60,7 @@ class TaskCode:
         that outlast a run.
         """
         self._load = load
+        self._side_files = side_files
         self._is_running = is_running
         self._is_used = False
         self.cost: IsolationCost | None = None
@@ -104,7 +108,7 @@ class TaskCode:
         self._is_used = True
         self._saving_s = 0.0
         self._watch_part(subjob, task_spec)
-        self._randomness.begin(subjob, task_spec)
+        self._randomness.begin(subjob, task_spec, summary_of(subjob, task_spec, self._side_files))
         try:
             with self._randomness.reseeded(self._code.generators), working_in(self._folder):
                 yield self._code.program

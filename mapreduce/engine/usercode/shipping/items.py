@@ -4,11 +4,14 @@ So they are uploaded, verified and deleted like other side files. Their paths ar
 `mapreduce.data.inputs.numbers`: a task gets a range of indexes.
 """
 
+import contextlib
 import functools
+import io
 import pickle
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
+from typing import BinaryIO
 
 from mapreduce.api import Input, Items, Step, inputs_in
 from mapreduce.api.items import seek_block
@@ -19,6 +22,8 @@ from mapreduce.engine.plan.specs import ITEMS_FILE, SideFile
 from mapreduce.engine.usercode.shipping import item_index
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
+
+_READ_BYTES = 1 << 20
 
 
 def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, str]:
@@ -51,22 +56,45 @@ class ReadItems(ReadFormat):
         self._side_files = side_files
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
-        items = self._load(ITEMS_FILE + part.version, part.start // numbers.parsed(part.path).each)
+        with self._block_of(part) as (file, _):
+            items = pickle.load(file)
         yield Batch(items, functools.partial(range, part.start, part.stop))
 
-    def _load(self, name: str, number: int) -> Any:
-        """Unpickle a block. If the side file has an index, only this block is fetched."""
+    def checksum(self, part: Slice) -> int:
+        """Return a checksum of a slice's pickled items."""
+        checksum = 0
+        with self._block_of(part) as (file, left):
+            while left and (data := file.read(min(left, _READ_BYTES))):
+                checksum = zlib.crc32(data, checksum)
+                left -= len(data)
+        return checksum
+
+    @contextlib.contextmanager
+    def _block_of(self, part: Slice) -> Iterator[tuple[BinaryIO, int]]:
+        """Yield a file that is positioned at a slice's block, and the block's size.
+
+        If the side file has an index, only this block is fetched.
+        """
         sent = self._side_files
+        name = ITEMS_FILE + part.version
+        count, each, _ = numbers.parsed(part.path)
+        number = part.start // each
         if name + item_index.SUFFIX not in sent:
             with sent.find(name).open("rb") as file:
+                if (number + 1) * each < count:
+                    seek_block(file, number + 1)
+                else:
+                    file.seek(0, io.SEEK_END)
+                stop = file.tell()
                 seek_block(file, number)
-                return pickle.load(file)
+                yield file, stop - file.tell()
+            return
         start, stop, digest = item_index.find_block(sent.find(name + item_index.SUFFIX), number)
         with sent.find_range(name, start, stop).open("rb") as file:
             if item_index.range_digest(file, start, stop) != digest:
                 raise sent.replaced_error(name)
             file.seek(start)
-            return pickle.load(file)
+            yield file, stop - start
 
     def read_tables(self, part: Slice, reader: Reader) -> Iterator[TableBatch]:
         """Yield the slice's records as tables with the columns `key` and `value`."""

@@ -1,5 +1,6 @@
-"""A test set contains no training rows: `split(key=...)`, and the warning about random numbers."""
+"""A test set contains no training rows: `split(key=...)`, and the refusal of random numbers."""
 
+import contextlib
 import datetime
 import hashlib
 import random
@@ -168,9 +169,10 @@ NO_DRAWS_BEFORE = {
 
 
 @pytest.mark.parametrize("name", [*DRAWS_BEFORE, *NO_DRAWS_BEFORE])
-def test_job_warns_only_of_numbers_that_are_drawn_before_a_split(name, capsys):
-    (DRAWS_BEFORE | NO_DRAWS_BEFORE)[name]().count(**INLINE)
-    assert capsys.readouterr().err.count("call persist() before") == (name in DRAWS_BEFORE)
+def test_only_numbers_that_are_drawn_before_a_split_fail_the_job(name):
+    refused = pytest.raises(JobError, match=r"persist\(\)\.split")
+    with refused if name in DRAWS_BEFORE else contextlib.nullcontext():
+        assert (DRAWS_BEFORE | NO_DRAWS_BEFORE)[name]().count(**INLINE)
 
 
 @pytest.mark.slow

@@ -1,14 +1,18 @@
 """Run functions of a job's source as consecutive tasks in this process."""
 
 import contextlib
+import functools
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
+from dynamo.store import MemoryStore
 from mapreduce.engine.plan.specs import SubjobSpec, Task
 from mapreduce.engine.scheduling.events import AttemptId, TaskId
 from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.taskcode import TaskCode
 from mapreduce.engine.usercode.shipping import loading
+from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from tests.mapreduce.specs import job_spec
 
 Run = Callable[..., Any]
@@ -18,9 +22,9 @@ Run = Callable[..., Any]
 def tasks(source: str, is_running: bool = False, /, **params: str) -> Iterator[Run]:
     """Yield a function that runs one task by calling the function `task` defined in `source`."""
     spec = job_spec(mapper="task", params=params)
-    code = TaskCode(
-        spec, lambda: loading.load(spec, source.encode(), "taskcode"), is_running=is_running
-    )
+    load = functools.partial(loading.load, spec, source.encode(), "taskcode")
+    side_files = SideFiles(spec, "taskcode", "local", MemoryStore(), Path())
+    code = TaskCode(spec, load, side_files, is_running=is_running)
 
     def run(index: int = 0, attempt: int = 1) -> Any:
         phase = SubjobSpec(name="job", spec=spec, run="taskcode")

@@ -39,7 +39,7 @@ def of_job(spec: JobSpec, code: bytes) -> tuple[StepPrints, ...]:
         stack.enter_context(sidefiles.importable(files.modules()))
         stack.enter_context(randomness.kept())
         stack.callback(forget_modules, set(sys.modules))
-        loaded = TaskCode(spec, lambda: loading.load(spec, code, run))
+        loaded = TaskCode(spec, lambda: loading.load(spec, code, run), files)
         stack.callback(loaded.close)
         return steps.of_program(spec, loaded.program, files.find)
 

@@ -1,0 +1,140 @@
+"""A job that has lost most of its items to errors does not replace an existing output."""
+
+import socket
+from pathlib import Path
+
+import pytest
+
+import mapreduce
+from mapreduce import Dataset
+from mapreduce.errors import JobFailed
+from mapreduce.runners.cluster.client import Cluster
+
+HERE = {"runner": "inline"}
+OLD = [{"day": 1, "n": -1}]
+
+
+@pytest.fixture(autouse=True)
+def with_old_output(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Dataset.from_items(OLD).write("out", partition_by="day", **HERE)
+
+
+def failing_below(limit):
+    def check(row):
+        if row["n"] < limit:
+            raise TimeoutError
+        return row
+
+    return check
+
+
+def numbers(day=1):
+    return Dataset.from_items([{"day": day, "n": n} for n in range(10)], per_task=4)
+
+
+def by_reader(bad):
+    lines = [f"1,{'many' if n < bad else n}" for n in range(10)]
+    for name, part in ("a.csv", lines[:3]), ("b.csv", lines[3:]):
+        Path(name).write_text("\n".join(["day,n", *part]))
+    return Dataset.read("a.csv", "b.csv", types={"day": int, "n": int}, on_error="reject")
+
+
+def by_invalid_lines(bad):
+    lines = ["{" if n < bad else f'{{"day": 1, "n": {n}}}' for n in range(10)]
+    Path("in.jsonl").write_text("\n".join(lines))
+    return Dataset.read("in.jsonl", on_error="reject")
+
+
+def by_function(bad):
+    return numbers().map(failing_below(bad), on_error="reject")
+
+
+def by_batches(bad):
+    check = failing_below(bad)
+    return numbers().map_batches(lambda rows: list(map(check, rows)), size=4, on_error="reject")
+
+
+def by_async_function(bad):
+    async def check(row):
+        return failing_below(bad)(row)
+
+    return numbers().map(check, on_error="reject")
+
+
+def before_persist(bad):
+    return by_function(bad).persist(**HERE).map(dict).persist(**HERE)
+
+
+def before_a_sort(bad):
+    return by_function(bad).sort("n", reducers=2)
+
+
+def write(rows, output="out", **options):
+    return len(rows.write(output, partition_by="day", **options, **HERE))
+
+
+@pytest.mark.parametrize("overwrite", [True, "partitions"])
+@pytest.mark.parametrize(
+    "losing",
+    [
+        *(by_reader, by_invalid_lines, by_function, by_batches, by_async_function),
+        *(before_persist, before_a_sort),
+    ],
+)
+def test_output_is_kept_if_more_than_half_is_dropped(losing, overwrite):
+    with pytest.raises(JobFailed, match=r"drop 6 of its 10 items.*max_rejects=6"):
+        write(losing(6), overwrite=overwrite)
+    assert Dataset.read("out").collect(**HERE) == OLD
+    assert write(losing(5), overwrite=overwrite) == 5
+    assert write(losing(6), overwrite=overwrite, max_rejects=6) == 4
+
+
+def test_each_operation_is_judged_by_its_own_items():
+    few = numbers().filter(lambda row: row["n"] > 6).map(failing_below(9), on_error="reject")
+    with pytest.raises(JobFailed, match="drop 2 of its 3 items"):
+        write(few.union(by_function(0)), overwrite=True)
+
+
+def test_job_that_replaces_nothing_may_drop_most_items():
+    assert write(by_function(9), "new", overwrite=True) == 1
+    assert write(by_function(9), append=True) == 1
+    other_day = numbers(day=2).map(failing_below(9), on_error="reject")
+    assert write(other_day, overwrite="partitions") == 1
+
+
+def test_own_calls_of_reject_are_no_errors():
+    def keep_last(row):
+        return row["n"] == 9 or mapreduce.context().reject(row, "too early")
+
+    assert write(numbers().filter(keep_last, on_error="reject"), overwrite=True) == 1
+
+
+def test_reuse_does_not_repeat_the_failure_of_a_bad_day(monkeypatch, tmp_path):
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+    def ask(row):
+        return row | {"host": socket.gethostname() if row["n"] % 4 else ""}
+
+    def down():
+        raise TimeoutError
+
+    rows = numbers().map(ask, on_error="reject")
+    with monkeypatch.context() as outage:
+        outage.setattr(socket, "gethostname", down)
+        with pytest.raises(JobFailed, match="drop 7 of its 10 items"):
+            write(rows, overwrite=True, reuse=True)
+    assert write(rows, overwrite=True, reuse=True) >= 9
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("output", ["/losses/out", "keys:losses:"])
+def test_cluster_keeps_files_and_keys(common_cluster, output):
+    def pairs(bad):
+        return by_function(bad).map(lambda row: (row["n"], bad))
+
+    with Cluster(common_cluster.path) as cluster:
+        pairs(9).write(output, overwrite=True, cluster=cluster)
+        with pytest.raises(JobFailed, match="drop 8 of its 10 items"):
+            pairs(8).write(output, overwrite=True, cluster=cluster)
+        assert Dataset.read(output, format="text").count(cluster=cluster) == 1

@@ -1,0 +1,70 @@
+"""Other items draw other random numbers, and the same items draw the same numbers."""
+
+import random
+from pathlib import Path
+
+import msgspec
+import numpy
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.engine.plan import plan_version
+from mapreduce.runners.local import inline
+
+
+def draw(item):
+    return random.random(), numpy.random.random()
+
+
+def rates(rate):
+    return Dataset.from_items([{"trial": trial, "rate": rate} for trial in range(4)])
+
+
+def from_file(rate):
+    Path("trials.txt").write_text(f"{rate / 3}\n")
+    return Dataset.read("trials.txt")
+
+
+PIPELINES = {
+    "map": lambda rate: rates(rate).map(draw),
+    "portions": lambda rate: rates(rate).map(draw, per_task=1),
+    "reducer": lambda rate: rates(rate).group_by("trial").map(draw),
+    "later reducer": lambda rate: rates(rate).shuffle().group_by("trial").map(draw),
+    "file": lambda rate: from_file(rate).map(draw),
+}
+
+
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize("name", PIPELINES)
+def test_numbers_depend_on_the_items(name):
+    low, again, high = (PIPELINES[name](r).collect(runner="inline") for r in (0.25, 0.25, 0.75))
+    assert low == again
+    assert set(numpy.ravel(low)).isdisjoint(numpy.ravel(high))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", PIPELINES)
+def test_runners_draw_the_same_numbers(name):
+    numbers = PIPELINES[name](0.25)
+    assert numbers.collect(processes=1) == numbers.collect(runner="inline")
+
+
+def test_task_keeps_its_numbers_if_only_other_items_change():
+    def first_of(items):
+        return Dataset.from_items(items, per_task=1).map(draw).collect(runner="inline")[0]
+
+    assert first_of(["a"]) == first_of(["a", "b"])
+
+
+def test_job_of_plan_version_4_keeps_its_seeds_and_may_draw_before_a_split():
+    def numbers(rate):
+        job = rates(rate).map(draw).split([1.0])[0].to_job()
+        spec, code = job.pickled(output=f"out-{rate}", as_objects=True)
+        old = msgspec.structs.replace(spec.code, pipeline={plan_version.KEY: "4"})
+        return list(inline.run(msgspec.structs.replace(spec, code=old), code))
+
+    assert numbers(0.25) == numbers(0.75)
