@@ -289,7 +289,8 @@ def read(job: Job, inputs: Sequence[Input], files: Mapping[str, Content]) -> lis
 
 
 def _selects(given: str, path: str) -> bool:
-    return path == given or path.startswith(f"{given}/") or PurePosixPath(path).match(given)
+    file = PurePosixPath(path)
+    return path == given or any(one.match(given) for one in (file, *file.parents[:-1]))
 
 
 def records(input_format: str, path: str, content: Content) -> list[Pair]:

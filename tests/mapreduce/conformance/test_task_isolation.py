@@ -11,9 +11,11 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from dynamo.cli.jobs.job_description import describe
 from mapreduce import Dataset, Job, Mapper
+from mapreduce.engine.plan import plan_version
 from mapreduce.job import Runner
 from mapreduce.runners.local import inline
 from mapreduce.runners.local import runner as local
@@ -36,6 +38,17 @@ def test_job_file_tasks_do_not_see_state_changed_by_earlier_tasks(run: Any, tmp_
         output_format="pickle", reducers=None,
     )  # fmt: skip
     traces.check(run(spec, code))
+
+
+def test_job_file_of_plan_version_4_draws_the_numbers_of_its_release(tmp_path: Path) -> None:
+    (tmp_path / "in").write_bytes(traces.TEXT)
+    spec, code = describe(
+        "job", Path(traces.__file__), (str(tmp_path / "in"),), str(tmp_path / "out"),
+        output_format="pickle", reducers=None,
+    )  # fmt: skip
+    stored = replace(spec, code=replace(spec.code, pipeline={plan_version.KEY: "4"}))
+    _, numbers = dict(inline.run(stored, code))["random_number"]
+    assert numbers[:2] == ["0.14967632628429106", "0.37640101414611826"]
 
 
 @pytest.mark.slow
