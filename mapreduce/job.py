@@ -3,6 +3,7 @@
 Task processes don't import this module, because it imports the runners.
 """
 
+import contextlib
 import copy
 import dataclasses
 import functools
@@ -347,17 +348,20 @@ class Job:
             )
         try:
             output_path = str(temp_folder or output)
-            spec, code = self.pickled(
-                *inputs,
-                output=output_path,
-                as_objects=output is None,
-                same_machine=runner != "spark",
-            )
-            streaming.check_installed(self.steps, spec.files)
-            program = self._program(inputs)
-            result = dispatch.run_with(
-                runner, spec, code, progress, processes=processes, program=program
-            )
+            imports_here = bool(self.modules) if runner == "inline" else runner != "spark"
+            with contextlib.ExitStack() as run_ends:
+                spec, code = self.pickled(
+                    *inputs,
+                    output=output_path,
+                    as_objects=output is None,
+                    same_machine=runner != "spark",
+                    _run_ends=run_ends if imports_here else None,
+                )
+                streaming.check_installed(self.steps, spec.files)
+                program = self._program(inputs)
+                result = dispatch.run_with(
+                    runner, spec, code, progress, processes=processes, program=program
+                )
         except BaseException as error:
             if isinstance(error, InputMissing) and any(error.path in paths for paths in lists):
                 error.add_note("strings in a list are paths; to map the strings, use Items([...])")
@@ -389,16 +393,23 @@ class Job:
         return self._with_files(self._build_spec(code, sources, output, *names), sources)
 
     def pickled(
-        self, *inputs: Given, output: str, as_objects: bool, same_machine: bool = False
+        self,
+        *inputs: Given,
+        output: str,
+        as_objects: bool,
+        same_machine: bool = False,
+        _run_ends: contextlib.ExitStack | None = None,
     ) -> tuple[JobSpec, bytes]:
         """Internal: return the job's `JobSpec` and its pickled code.
 
-        With `as_objects`, the job writes pickled pairs, whatever its own output format is.
+        With `as_objects`, the job writes pickled pairs, whatever its own output format is. With
+        `_run_ends`, tasks receive the variables of the modules that they import, through a file
+        that exists until that stack is closed.
         """  # noqa: D401
         sources = self._inputs(inputs)
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
-        code, data = self._pickle(sources, env, imports_all=imports_all)
+        code, data = self._pickle(sources, env, imports_all=imports_all, run_ends=_run_ends)
         code = msgspec.structs.replace(
             code, libraries=preloading.of_program(), pipeline=plan_version.record()
         )
@@ -416,7 +427,12 @@ class Job:
         return stored_code.stored(spec, data)
 
     def _pickle(
-        self, inputs: Iterable[Given], env: Mapping[str, str], *, imports_all: bool
+        self,
+        inputs: Iterable[Given],
+        env: Mapping[str, str],
+        *,
+        imports_all: bool,
+        run_ends: contextlib.ExitStack | None = None,
     ) -> tuple[Code, bytes]:
         """Pickle the job's code, and return its description and the pickle.
 
@@ -435,7 +451,7 @@ class Job:
                 for name in sent_items.names
             },
             is_strict=self.modules_by_value,
-            compare=functools.partial(_compared, sent=sent, env=env),
+            compare=functools.partial(_compared, sent=sent, env=env, run_ends=run_ends),
         )
 
     def _sent_modules(self) -> set[str]:

@@ -3,7 +3,7 @@
 import contextlib
 import functools
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -69,6 +69,29 @@ def comparison_for(spec: JobSpec) -> "Comparison | None":
     from mapreduce.features.own_modules.comparison import Comparison
 
     return Comparison(spec)
+
+
+@contextlib.contextmanager
+def loader_for(
+    spec: JobSpec, code: bytes, run: str, scratch: Path, *, beside_program: bool = False
+) -> Iterator[Callable[[], loading.Program]]:
+    """Yield the function that loads a job's code, with the program's module variables.
+
+    During the block, the process pools of tasks can load the code too.
+    """
+    load = functools.partial(loading.load, spec, code, run, beside_program=beside_program)
+    if not (path := spec.code.compared.values):
+        with pools.code_importable(spec, code, run, scratch):
+            yield load
+        return
+    from mapreduce.features.own_modules import task_values  # many jobs have no modules of their own
+
+    then = f"import {task_values.__name__}\n{task_values.__name__}.apply_in_pool({path!a})\n"
+    with (
+        pools.code_importable(spec, code, run, scratch, then),
+        contextlib.closing(task_values.ProgramValues(path)) as values,
+    ):
+        yield functools.partial(values.load, load)
 
 
 def with_requirements(
@@ -146,10 +169,9 @@ class CodeLoader:
             modules = side_files.modules()
             self._check_versions(modules)
             imports.enter_context(sidefiles.importable(modules))
-            imports.enter_context(pools.code_importable(spec, code, run, self._scratch))
+            load = imports.enter_context(loader_for(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
             recorder = Recorder(spec, self._scratch)
-            load = functools.partial(loading.load, spec, code, run)
             try:
                 task_code = TaskCode(spec, lambda: recorder.load(load), side_files, keep=self._keep)
             except Exception as error:

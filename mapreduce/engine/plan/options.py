@@ -169,7 +169,8 @@ class JobOptions(msgspec.Struct, frozen=True, kw_only=True):
         (0, 10**9), rounding=math.floor,
     )] = 0
     max_rejects: Annotated[int | None, Option(
-        FAILURES, "Fail the job if it rejects or skips more than this many items in total.",
+        FAILURES, "Fail the job if it rejects or skips more than this many items in total. "
+        "Without it, a job fails only if errors drop most items and it would replace an output.",
         (0, 10**18), default_text="no limit", check=_refuse_bool,
     )] = None
 

@@ -1,20 +1,23 @@
-"""Warnings for when tasks see different values in the user's modules than the user expects.
+"""Makes tasks see the program's values in the user's modules, or warns if they don't.
 
 A module reaches tasks in one of two ways (`mapreduce.engine.usercode.shipping.pickling`). If
-tasks import it, they miss the values that the submitting program has set in it. If it is pickled
-by value, it has read the program's environment instead of `env`. The check compares checksums,
-and neither sends nor shows values, because a value may be a password.
+tasks import it, they would miss the values that the submitting program has set in it. If it is
+pickled by value, it has read the program's environment instead of `env`.
 
-submitter_checksums  computes the checksums in the submitting program; read this first
-comparison           compares them with the values in a task process
+Tasks that share the program's disk receive its values. On a cluster, a module is imported only if
+the user has listed it in `modules=`. Its values are then not sent, because workers would receive
+the laptop's paths, devices and passwords. Tasks compare checksums instead, and warn.
+
+submitter_checksums  describes the variables in the submitting program; read this first
 search               finds the variables that the job's code names
+value_file           the private file with their values
+program_values       writes that file
+task_values          sets the variables in a task process
 checksums            computes a checksum that is the same in the program and in tasks
+comparison           compares the checksums with the values in a task process
 edits                detects files that have changed since the program imported them
 env_reads            finds the environment variables that a module reads at import
 second_import        lets the inline runner import modules that the program has already imported
-
-Differing values are not copied to tasks, because that could be wrong: workers would get the
-laptop's paths and devices, or an "already initialised" flag without the initialisation.
 """
 
 OWN_MODULES = "own modules:"

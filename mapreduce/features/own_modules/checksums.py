@@ -30,7 +30,8 @@ def checksum(
 ) -> int:
     """Return the checksum of a value.
 
-    `replaced` maps substrings, longest first, to their replacements in the value's strings.
+    `replaced` maps substrings, longest first, to their replacements in the value's strings, and
+    digits also in its integers.
     `meet` is called with each function, class and module in the value.
     """
     try:
@@ -64,6 +65,9 @@ class _Digests(Digests):
         super().__init__(self._name_of)
         self._replaced = replaced
         self._pattern = re.compile("|".join(map(re.escape, replaced)))
+        self._numbers = {
+            int(old): int(new) for old, new in replaced.items() if (old + new).isdecimal()
+        }
         self._meet = meet
         self._items = self._bytes = 0
 
@@ -89,10 +93,15 @@ class _Digests(Digests):
         self._count(size_bytes=len(text))
         return text
 
+    def _number(self, number: int) -> int:
+        return self._numbers.get(number, number)
+
     def _add(self, value: Any) -> None:
         kind = type(value)
         if kind is str:
             self._write("str", self._text(value).encode(errors="surrogatepass"))
+        elif kind is int:
+            super()._add(self._number(value))
         elif kind is FunctionType:
             self._add_function(value)
         else:
@@ -104,6 +113,8 @@ class _Digests(Digests):
             self._count(items=len(items))
         if _FLAT.issuperset(map(type, items)):
             flat = [self._text(item) if type(item) is str else item for item in items]
+            if self._numbers:
+                flat = [self._number(item) if type(item) is int else item for item in flat]
             self._write(f"flat {kind}", ascii(flat).encode())
         else:
             super()._add_items(kind, items)

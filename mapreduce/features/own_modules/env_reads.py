@@ -8,10 +8,14 @@ module that the top level calls.
 import ast
 import linecache
 import os
+import re
 import sys
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import ModuleType
+from typing import cast
 
+from mapreduce.engine.usercode.shipping.pickling import own_modules
 from mapreduce.engine.usercode.shipping.source_check import parsed
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -49,15 +53,80 @@ def _read_otherwise(module: ModuleType, env: Mapping[str, str]) -> Iterator[str]
                 break
 
 
-def derived(module: ModuleType, variables: Collection[str]) -> set[str]:
-    """Return the globals that the module computes at import from these environment variables."""
-    tree = _tree(module, variables)
-    reading = [stmt for name in variables for stmt in _reading(tree, name)]
-    names: set[str] = set()
-    while new := {name for stmt in reading for name in _defined(stmt)} - names:
-        names |= new
-        reading = [stmt for stmt in tree.body if not names.isdisjoint(_used(_at_import(stmt)))]
-    return names
+def derived(env: Mapping[str, str]) -> set[str]:
+    """Return the places that the user's modules compute from variables that `env` changes.
+
+    A place is a global, a class's attribute, or an entry of a dict literal: "cfg:URLS['api']".
+    """
+    variables = [name for name, value in env.items() if os.environ.get(name) != value]
+    modules = own_modules(False, ()) if variables else []
+    if not any(_tree(module, variables).body for module in modules):
+        return set()
+    trees = {module.__name__: _tree(module, [""]) for module in modules}
+    places: set[str] = set()
+    while True:
+        by_module = defaultdict(set)
+        for place in places:
+            module, _, path = place.partition(":")
+            by_module[module].add(re.split(r"[.\[]", path)[0])
+        exported = set[str]().union(*by_module.values())
+        found = {
+            f"{module}:{path}"
+            for module, tree in trees.items()
+            for path in _derived_in(tree, variables, by_module[module], exported, trees.keys())
+        }
+        if found <= places:
+            return places
+        places |= found
+
+
+def includes(places: Collection[str], place: str) -> bool:
+    """Return whether `place`, or the global that contains it, is among the `derived` places."""
+    module, _, path = place.partition(":")
+    return place in places or f"{module}:{path.partition('.')[0]}" in places
+
+
+def _derived_in(
+    tree: ast.Module,
+    variables: Collection[str],
+    own: Collection[str],
+    exported: Collection[str],
+    modules: Iterable[str],
+) -> Iterator[str]:
+    """Yield a module's derived paths, given those of its `own` globals, and of all modules."""
+    aliases = {name.rpartition(".")[2] for name in modules}
+    imports = [node for node in ast.walk(tree) if isinstance(node, ast.alias)]
+    aliases |= {
+        node.asname for node in imports if node.asname and node.name in {*modules, *aliases}
+    }
+
+    def is_derived(node: ast.AST) -> bool:
+        match node:
+            case ast.Name(name, ast.Load()):
+                return name in own
+            case ast.Attribute(ast.Name(owner) | ast.Attribute(attr=owner), name):
+                return owner in aliases and name in exported
+        return any(_is_read(node, variable) for variable in variables)
+
+    def paths(statement: ast.stmt) -> Iterable[str]:
+        match statement:
+            case ast.ImportFrom(module, names) if (module or "").rpartition(".")[2] in aliases:
+                if names[0].name == "*":
+                    return exported
+                return (name.asname or name.name for name in names if name.name in exported)
+            case ast.FunctionDef(name) | ast.AsyncFunctionDef(name):
+                return [name] if any(map(is_derived, ast.walk(statement))) else []
+            case ast.ClassDef(name, body=body):
+                return (f"{name}.{path}" for inner in body for path in paths(inner))
+            case ast.Assign([ast.Name(name)], ast.Dict(keys, values)) if all(
+                isinstance(key, ast.Constant) for key in keys
+            ):
+                entries = zip(cast("list[ast.Constant]", keys), values, strict=True)
+                reading = (key for key, value in entries if any(map(is_derived, ast.walk(value))))
+                return (f"{name}[{key.value!r}]" for key in reading)
+        return _defined(statement) if any(map(is_derived, _at_import(statement))) else []
+
+    return (path for statement in tree.body for path in paths(statement))
 
 
 def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:
@@ -102,10 +171,6 @@ def _at_import(node: ast.AST) -> Iterator[ast.AST]:
     is_function = isinstance(node, (*_FUNCTIONS, ast.Lambda))
     for child in [node.args] if is_function else ast.iter_child_nodes(node):  # type: ignore[attr-defined]
         yield from _at_import(child)
-
-
-def _used(nodes: Iterable[ast.AST]) -> Iterator[str]:
-    return (n.id for n in nodes if isinstance(n, ast.Name) and isinstance(n.ctx, ast.Load))
 
 
 def _defined(statement: ast.stmt) -> Iterator[str]:

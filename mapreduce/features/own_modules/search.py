@@ -17,6 +17,8 @@ from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules.checksums import attributes_of
 
 _CHANGING = {"add", "append", "extend", "setdefault", "update"}
+_CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", "reduce"}
+"""The methods that Python or the engine calls."""
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
 """Base classes whose instances hold data outside their attributes, and so are compared whole."""
 
@@ -29,7 +31,10 @@ class Search:
 
     def __init__(self, code: Iterable[Any], is_imported: Callable[[str], bool]) -> None:
         self._is_imported = functools.cache(is_imported)
-        self._names: set[str] = set()
+        self.names: set[str] = set()
+        """The names that the functions use."""
+        self.late_modules: set[str] = set()
+        """The modules that functions import when they are called, or that define a root's name."""
         self._functions: list[FunctionType] = []
         self._methods: set[FunctionType] = set()
         self._entered: dict[int, object] = {}
@@ -40,7 +45,9 @@ class Search:
             self.enter(root)
             if not isinstance(root, ModuleType) and self._has_imported(root.__module__):
                 self.enter(sys.modules[root.__module__])  # Tasks look it up there by name.
-                self._names.update(getattr(root, "__qualname__", "").split("."))
+                if "<" not in getattr(root, "__qualname__", "<"):
+                    self.late_modules.add(root.__module__)
+                self.names.update(getattr(root, "__qualname__", "").split("."))
 
     def _has_imported(self, module: object) -> bool:
         is_module = isinstance(module, str) and sys.modules.get(module) is not None
@@ -78,10 +85,12 @@ class Search:
         lazy_imports.resolve([function])
         self._functions.append(function)
         for code in codes_in(function.__code__):
-            self._names.update(code.co_names)
+            self.names.update(code.co_names)
             if "getattr" in code.co_names:
-                self._names.update(text for text in code.co_consts if isinstance(text, str))
-        for name in (module, *imported_by(function)):
+                self.names.update(text for text in code.co_consts if isinstance(text, str))
+        imported = list(imported_by(function))
+        self.late_modules.update(filter(self._has_imported, imported))
+        for name in (module, *imported):
             self.enter(sys.modules.get(name))
 
     def _enter_class(self, kind: type) -> None:
@@ -108,8 +117,8 @@ class Search:
     def _named(self) -> Iterator[tuple[str, Any]]:
         for prefix, owner in self._owners.items():
             attributes = attributes_of(owner)
-            for name in sorted(attributes.keys() & self._names):
-                if not (name.startswith("__") or _comes_with_use(owner, name, attributes[name])):
+            for name in sorted(attributes.keys() & self.names):
+                if not (name.startswith("__") or comes_with_use(owner, name, attributes[name])):
                     yield prefix + name, attributes[name]
 
     # Results, valid once `variables` is exhausted ------------------------------------------------
@@ -117,6 +126,10 @@ class Search:
     def modules(self) -> tuple[str, ...]:
         """Return the user modules that the code reaches and that tasks import."""
         return tuple(sorted(place[:-1] for place in self._owners if place.endswith(":")))
+
+    def is_namespace(self, prefix: str) -> bool:
+        """Return whether the places with this prefix are in a module or a class."""
+        return issubclass(type(self._owners[prefix]), ModuleType | type)
 
     def with_named_attributes(self) -> set[str]:
         """Return the places of the objects whose attributes were found individually."""
@@ -128,8 +141,18 @@ class Search:
         These need not match the program's values. Methods that no reached code names are
         ignored, because perhaps only the program calls them.
         """
-        called = (f for f in self._functions if f not in self._methods or f.__name__ in self._names)
-        return {name for f in called for name in _written_by(f.__code__)}
+        return {name for code in self._called() for name in _written_by(code)}
+
+    def rebound(self) -> set[str]:
+        """Return the `caches`, and the attributes that the same functions assign."""
+        return self.caches().union(*map(_attributes_set_by, self._called()))
+
+    def _called(self) -> Iterator[CodeType]:
+        for function in self._functions:
+            name = function.__name__
+            is_named = name in self.names or name in _CALLED_WITHOUT_NAME
+            if function not in self._methods or (is_named and name != "__init__"):
+                yield function.__code__
 
     def assigned(self) -> set[str]:
         """Return the names of all variables and attributes that the tasks' code visibly changes."""
@@ -144,7 +167,7 @@ def function_in(method: Any) -> Any:
     return getattr(method, inner) if is_wrapped else method
 
 
-def _comes_with_use(owner: Any, name: str, value: Any) -> bool:
+def comes_with_use(owner: Any, name: str, value: Any) -> bool:
     """Return whether an attribute is a submodule or a cached property, which appear on use."""
     if issubclass(type(owner), ModuleType):
         return sys.modules.get(f"{owner.__name__}.{name}", owner) is value

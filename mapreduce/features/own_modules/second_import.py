@@ -25,11 +25,10 @@ def has_mock(used: Compared) -> bool:
     """
     if "unittest.mock" not in sys.modules:
         return False
-    named = {place.partition(":")[0] for place in used.checksums}
     level = [
         module
         for name, module in _own_modules().items()
-        if name in named or name.partition(".")[0] in used.locations
+        if name in used.modules or name.partition(".")[0] in used.locations
     ]
     for _ in range(_MOCK_DEPTH):
         parts = {id(part): part for owner in level for part in _parts_of(owner)}

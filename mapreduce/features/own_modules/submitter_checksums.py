@@ -1,27 +1,38 @@
-"""Computing, in the submitting program, the checksums of variables in modules that tasks import."""
+"""Describes, in the submitting program, the variables of the modules that tasks import."""
 
-import os
 import sys
+import tempfile
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO, cast
 
 from mapreduce.engine.plan.specs import Compared
+from mapreduce.engine.processes.inheritance import allocation
 from mapreduce.engine.usercode.shipping.ownership import location_of
 from mapreduce.engine.usercode.shipping.stored_code import secrets_in
+from mapreduce.features.own_modules import env_reads
 from mapreduce.features.own_modules.checksums import checksum
 from mapreduce.features.own_modules.search import Search
 
 
 def compared(
-    code: Iterable[Any], by_value: Collection[str], *, sent: Collection[str], env: Mapping[str, str]
+    code: Iterable[Any],
+    by_value: Collection[str],
+    *,
+    sent: Collection[str],
+    env: Mapping[str, str],
+    run_ends: ExitStack | None = None,
 ) -> Compared:
     """Return the checksums of the module variables that are reachable from `code`.
 
     The modules in `by_value` are skipped, because tasks don't import them. `sent` names the
-    top-level modules that tasks import from a different folder.
+    top-level modules that tasks import from a different folder. If tasks share the program's disk,
+    pass `run_ends`: the values themselves are then written to a file, which that stack deletes.
     """
     search = Search(code, lambda module: module not in by_value)
+    if run_ends is not None and search.modules():
+        return _with_values(search, run_ends, sent, env)
     # Mask secrets, because any user can read a checksum and could use it to confirm a guess.
     secrets = secrets_in(env)
     sums = {place: checksum(value, secrets, search.enter) for place, value in search.variables()}
@@ -29,21 +40,37 @@ def compared(
     caches = search.caches()
     assigned = search.assigned()
     left_out = search.with_named_attributes()
-    from_env = _set_by(env, modules)
+    from_env = {place.partition("[")[0] for place in env_reads.derived(env)}
     places = [
         place
         for place in sums
         if place not in left_out
         and _path_of(place)[-1] not in caches
-        and (place.partition(":")[0], _path_of(place)[0]) not in from_env
+        and not env_reads.includes(from_env, place)
     ]
-    tops = {module.partition(".")[0] for module in modules}.intersection(sent)
     return Compared(
         checksums={place: sums[place] for place in places},
         assigned=tuple(place for place in places if _path_of(place)[-1] in assigned),
-        locations={top: _spellings(location_of(sys.modules[top]) or "") for top in sorted(tops)},
+        locations=_locations(modules, sent),
         modules=search.modules(),
     )
+
+
+def _with_values(
+    search: Search, run_ends: ExitStack, sent: Collection[str], env: Mapping[str, str]
+) -> Compared:
+    from mapreduce.features.own_modules import program_values  # many jobs have no such modules
+
+    private = tempfile.NamedTemporaryFile(prefix="mapreduce-values-", dir=allocation())  # noqa: SIM115
+    file = run_ends.enter_context(private)
+    modules = program_values.write(cast("BinaryIO", file), search, env)
+    file.flush()
+    return Compared(values=file.name, locations=_locations(modules, sent), modules=search.modules())
+
+
+def _locations(modules: Iterable[str], sent: Collection[str]) -> dict[str, tuple[str, ...]]:
+    tops = {module.partition(".")[0] for module in modules}.intersection(sent)
+    return {top: _spellings(location_of(sys.modules[top]) or "") for top in sorted(tops)}
 
 
 def _path_of(place: str) -> list[str]:
@@ -52,12 +79,3 @@ def _path_of(place: str) -> list[str]:
 
 def _spellings(path: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys([path, str(Path(path).resolve())]))
-
-
-def _set_by(env: Mapping[str, str], modules: Iterable[str]) -> set[tuple[str, str]]:
-    """Return (module, name) for each global that is expected to differ because of `env`."""
-    if not (others := [name for name, value in env.items() if os.environ.get(name) != value]):
-        return set()
-    from mapreduce.features.own_modules import env_reads  # Imported late, as few jobs need it.
-
-    return {(mod, name) for mod in modules for name in env_reads.derived(sys.modules[mod], others)}

@@ -8,7 +8,7 @@ import functools
 import tempfile
 import traceback
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from dynamo.store import MemoryStore
@@ -17,15 +17,15 @@ from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, Task
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.resources import Capacity
 from mapreduce.engine.usercode import turns
-from mapreduce.engine.usercode.isolation import pools, randomness
+from mapreduce.engine.usercode.isolation import randomness
 from mapreduce.engine.usercode.isolation.taskcode import TaskCode
-from mapreduce.engine.usercode.shipping import loading, sidefiles, stored_code
+from mapreduce.engine.usercode.shipping import sidefiles, stored_code
 from mapreduce.engine.usercode.shipping.loading import Program
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.child import describe
-from mapreduce.executor.loaded_code import Loaded, comparison_for, with_requirements
+from mapreduce.executor.loaded_code import Loaded, comparison_for, loader_for, with_requirements
 from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import variables
 from mapreduce.features.environments.masked_output import masked_output
@@ -77,20 +77,22 @@ def run(
                 stack.enter_context(imported_anew())
             stack.enter_context(sidefiles.importable(side_files.modules()))
             code = stored_code.fetched(spec, code, side_files.find)
+            loader: contextlib.AbstractContextManager[Callable[[], Program]] = (
+                loader_for(driver.spec, code, spec.name, work, beside_program=imports_anew)
+                if program is None
+                else contextlib.nullcontext(lambda: program)
+            )
 
             def load() -> Program:
                 with _mask_errors(spec):
-                    return program or loading.load(
-                        driver.spec, code, spec.name, beside_program=imports_anew
-                    )
+                    return load_code()
 
             recorder = Recorder(driver.spec, work)
             recorded_load = functools.partial(recorder.load, load)
             is_running = program is not None
-            for_pools = pools.code_importable(driver.spec, code, spec.name, work)
             with (
                 driver,
-                contextlib.nullcontext() if is_running else for_pools,
+                loader as load_code,
                 randomness.kept(),
                 contextlib.closing(
                     TaskCode(spec, recorded_load, side_files, is_running=is_running)

@@ -25,14 +25,19 @@ _JOB_FILE = "job.msgpack"
 
 
 @contextlib.contextmanager
-def code_importable(spec: JobSpec, code: bytes, run: str, scratch: Path) -> Iterator[None]:
-    """Make a job's code importable for new processes. Load it inside the `with` block."""
+def code_importable(
+    spec: JobSpec, code: bytes, run: str, scratch: Path, then: str = ""
+) -> Iterator[None]:
+    """Make a job's code importable for new processes. Load it inside the `with` block.
+
+    `then` is Python source that those processes run after they have loaded the code.
+    """
     with contextlib.ExitStack() as stack:
         temporary = tempfile.TemporaryDirectory(dir=scratch, ignore_cleanup_errors=True)
         folder = stack.enter_context(temporary)
         Path(folder, _JOB_FILE).write_bytes(msgspec.msgpack.encode((spec, code, run)))
         loader = Path(folder, f"{loading.MODULE}.py")
-        loader.write_text(_LOADER)
+        loader.write_text(_LOADER + then)
         sys.path.append(folder)
         stack.callback(sys.path_importer_cache.pop, folder, None)
         # Look up `sys.path` only at exit, because nltk replaces the list with a copy.

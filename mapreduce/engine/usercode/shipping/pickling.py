@@ -90,7 +90,7 @@ def pickle_program(
     run, so what it would need is left out if that can't be pickled, unless `is_strict`.
 
     If tasks may import modules of the program, `compare` gets all functions, classes and modules
-    in the pickle, and the names of the modules that tasks don't import.
+    in the pickle and in `needed`, and the names of the modules that tasks don't import.
     """
     module = next(filter(None, map(_module_of, _code_in(program))), None)
     filename = getattr(module, "__file__", None) or "<interactive>"
@@ -115,7 +115,9 @@ def pickle_program(
         late |= imported
     compared = Compared()
     if same_machine or sent_as_files or left_out:
-        compared = compare(pickler.code, {m.__name__ for m in own} - left_out | {"__main__"})
+        of_items = [vars(sys.modules[m]).get(name) for m, name in needed if m in sys.modules]
+        code = [*pickler.code, *(value for value in of_items if isinstance(value, _CODE))]
+        compared = compare(code, {m.__name__ for m in own} - left_out | {"__main__"})
     levels = log_levels.of_program()
     return Code(kind="pickle", filename=filename, compared=compared, log_levels=levels), data
 
@@ -296,6 +298,29 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
                 names["__path__"] = list(names["__path__"])
             self.modules[name] = _Call(loading.make_module, names)
         return self.modules[name]
+
+
+def dump_value(value: Any, file: Any, reduce: Callable[[Any], Any], module: str) -> None:
+    """Pickle the value of a variable of `module`, which tasks import.
+
+    `reduce` is asked first about each object, like `reducer_override`.
+    """
+
+    class Pickler(_Pickler):
+        def reducer_override(self, value: Any) -> Any:
+            reduced = reduce(value)
+            return super().reducer_override(value) if reduced is NotImplemented else reduced
+
+        def _sent_function(self, function: FunctionType, reduced: tuple[Any, ...]) -> Any:
+            if function.__globals__ is not vars(sys.modules[module]):
+                return reduced
+            # The module's own lambdas and closures use its globals in the task, and not copies.
+            make, (code, _, *others), (state, slots), *rest = reduced
+            slots = slots | {"__globals__": {}, "_cloudpickle_submodules": []}
+            return make, (code, _Call(vars, sys.modules[module]), *others), (state, slots), *rest
+
+    with _registering:
+        Pickler(file).dump(value)
 
 
 class _Tracer(_Pickler):

@@ -16,6 +16,7 @@ from typing import NamedTuple, TypeVar
 from dynamo.system import lookup
 from mapreduce.api import Context
 from mapreduce.data.inputs import naming
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.specs import JobSpec, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.usercode import frames
 from mapreduce.engine.usercode.isolation.per_process import current_scope
@@ -191,11 +192,12 @@ class Recorder:
         file = Path(path)
         exact, patterns = self._inputs
         folders = (folder for folder in file.parents if str(folder) in exact)
-        return (
-            path in exact
-            or any(not naming.is_hidden(str(file.relative_to(folder))) for folder in folders)
-            or any(naming.matches(pattern, path) for pattern in patterns)
-        )
+        with naming.reading_folders(plan_version.of(self._spec.code.pipeline) >= 5):
+            return (
+                path in exact
+                or any(not naming.is_hidden(str(file.relative_to(folder))) for folder in folders)
+                or any(naming.matches(pattern, path) for pattern in patterns)
+            )
 
     @functools.cached_property
     def _inputs(self) -> tuple[set[str], list[str]]:

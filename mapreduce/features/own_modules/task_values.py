@@ -1,0 +1,247 @@
+"""Gives the modules that a task's process has imported the values that they have in the program.
+
+These variables keep the task's own value:
+
+- what the module has computed from `env`;
+- a value that differs from the program's only by the process id;
+- a lazy client or a ready flag, which the tasks' code sets when it needs to.
+
+Locks, connections and other values that can't be pickled are compared only by their outline.
+"""
+
+import contextlib
+import importlib
+import io
+import mmap
+import os
+import pickle
+import sys
+from collections.abc import Callable
+from pathlib import Path, PurePath
+from types import ModuleType
+from typing import Any, TypeVar
+
+from mapreduce.engine.usercode.shipping.loading import SentModule
+from mapreduce.errors import JobError
+from mapreduce.features.own_modules import value_file
+from mapreduce.features.own_modules.checksums import attributes_of, checksum
+from mapreduce.features.own_modules.value_file import ATOMS, OFFSET_BYTES, Contents, Slot, Value
+
+Loaded = TypeVar("Loaded")
+_MISSING = object()
+
+
+class ProgramValues:
+    """An open `value_file`, which remains readable if the code must be loaded again."""
+
+    def __init__(self, path: str) -> None:
+        with Path(path).open("rb") as file:
+            self._content = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+
+    def close(self) -> None:
+        self._content.close()
+
+    def load(self, load_code: Callable[[], Loaded]) -> Loaded:
+        """Load the job's code, and set the variables of the modules that this has imported.
+
+        Raises `JobError` if the program has changed a value that can't be sent.
+        """
+        loaded = load_code()
+        # The job's pickle may name a function that has now been replaced.
+        return load_code() if self.apply() else loaded
+
+    def apply(self) -> bool:
+        """Set the variables, and return whether a function's definition was replaced."""
+        setter = _Setter(self._content)
+        setter.set_all()
+        return setter.has_replaced_definition
+
+
+def apply_in_pool(path: str) -> None:
+    """Set the variables in a process that a task's pool has started."""
+    with contextlib.closing(ProgramValues(path)) as values:
+        values.apply()
+
+
+class _Setter:
+    """One pass over all variables."""
+
+    def __init__(self, content: mmap.mmap) -> None:
+        self.has_replaced_definition = False
+        self._content = content
+        offset = int.from_bytes(content[-OFFSET_BYTES:])
+        self._contents: Contents = pickle.loads(content[offset:-OFFSET_BYTES])
+        self._env_values = {os.environ.get(name) for name in self._contents.env_names} - {""}
+        self._settled: dict[int, Any] = {}
+        """The task's object for each index into `Contents.values`."""
+        self._shared: dict[int, int] = {}
+        """The index of each settled object to which pickles refer, by the object's id."""
+        self._waiting: list[tuple[Any, Slot]] = []
+        """The slots of the kind "data", which are set last because they refer to the others."""
+
+    def set_all(self) -> None:
+        for name in self._contents.late_modules:
+            with contextlib.suppress(Exception):  # a task that needs the module reports the error
+                importlib.import_module(name)
+        left = dict(self._contents.variables)
+        # Unpickling a value may import further modules.
+        while imported := [prefix for prefix in left if _namespace(prefix) is not None]:
+            for prefix, owner in zip(imported, list(map(_namespace, imported)), strict=True):
+                for slot in left.pop(prefix):
+                    self._visit(owner, slot)
+            while self._waiting:
+                self._set(*self._waiting.pop())
+
+    def _visit(self, owner: Any, slot: Slot) -> None:
+        if self._contents.values[slot.value].kind == "data":
+            self._waiting.append((owner, slot))
+        else:
+            self._set(owner, slot)
+
+    def _set(self, owner: Any, slot: Slot) -> None:
+        own = _entries(owner).get(slot.key, _MISSING)
+        value = self._contents.values[slot.value]
+        if self._is_left_alone(slot, value, own):
+            return
+        if slot.value in self._settled:
+            new = self._settled[slot.value]
+            if value.kind == "opaque" and own is not new and not _is_unset(own):
+                new = self._unsendable(slot, own)
+        else:
+            new = self._settled[slot.value] = self._like(slot, value, own)
+        if new is own:
+            return
+        if issubclass(type(owner), type):
+            type.__setattr__(owner, slot.key, new)
+        else:
+            _entries(owner)[slot.key] = new
+
+    def _is_left_alone(self, slot: Slot, value: Value, own: Any) -> bool:
+        if issubclass(type(own), str | PurePath) and str(own) in self._env_values:
+            return True
+        if not slot.is_rebound:
+            return False
+        if value.is_flag:
+            return _is_unset(own) or (type(own) in (bool, int) and not own)
+        return _is_unset(own) and not value.is_setting
+
+    def _like(self, slot: Slot, value: Value, own: Any) -> Any:
+        """Return the task's `own` object, changed if necessary, or a copy of the program's."""
+        if value.kind == "data":
+            return own if self._is_equal(value, own) else self._copy(slot, value, own)
+        is_alike = own is not _MISSING and value_file.outline(own) == value.outline
+        # Two slots that have one object here, but two in the program, must be separated.
+        is_taken = id(own) in self._shared
+        if value.kind in ("object", "dict"):
+            return self._with_slots(slot, value, own if is_alike else _MISSING, is_taken=is_taken)
+        if is_alike and not is_taken:
+            new = own
+        elif value.kind == "definition" and type(value.outline) is str and not value.stop:
+            new = own  # the file has been edited
+        else:
+            new = self._copy(slot, value, own)
+            self.has_replaced_definition |= value.kind == "definition"
+        if value.kind != "definition" and type(new) not in ATOMS:
+            self._shared[id(new)] = slot.value
+        return new
+
+    def _is_equal(self, value: Value, own: Any) -> bool:
+        if own is _MISSING:
+            return False
+        sink = value_file.Sink()
+        with contextlib.suppress(Exception):  # an object's own methods may raise anything
+            value_file.dump(own, sink, value.module, self._shared)
+            if sink.digest == value.digest:
+                return True
+        pids = {str(os.getpid()): str(self._contents.pid)}
+        return checksum(own, pids) == value.checksum != checksum(own, {})
+
+    def _with_slots(self, slot: Slot, value: Value, own: Any, *, is_taken: bool) -> Any:
+        if own is not _MISSING and not is_taken:
+            new = own
+        elif value.keys is None or (value.kind == "object" and not value.stop):
+            return self._unsendable(slot, own)
+        else:
+            kind = dict if value.kind == "dict" else self._copy(slot, value, _MISSING)
+            new = kind.__new__(kind)
+            _entries(new).update({} if own is _MISSING else _entries(own))
+        self._settled[slot.value] = new  # the slots may refer to their owner
+        self._shared[id(new)] = slot.value
+        entries = _entries(new)
+        for key in entries.keys() - value.keys if value.keys is not None else ():
+            del entries[key]
+        values = self._contents.values
+        is_client = value.kind == "object" and any(
+            values[part.value].kind == "opaque" for part in value.slots
+        )
+        for part in value.slots:
+            # What a client's methods assign describes the connection, and the task has its own.
+            if not (is_client and part.is_rebound and part.key in entries):
+                self._visit(new, part)
+        return new
+
+    def _copy(self, slot: Slot, value: Value, own: Any) -> Any:
+        if not value.stop:
+            return self._unsendable(slot, own)
+        try:
+            pickled = io.BytesIO(self._content[value.start : value.stop])
+            return _Unpickler(pickled, lambda index: self._shared_object(slot, index)).load()
+        except JobError:
+            raise
+        except Exception as error:  # an object's own methods may raise anything
+            if own is not _MISSING and value_file.outline(own) == value.outline:
+                return own
+            raise _refusal(slot) from error
+
+    def _shared_object(self, referrer: Slot, index: int) -> Any:
+        if index not in self._settled:  # the task has not imported the object's module
+            slot = Slot(referrer.key, referrer.label, index)
+            self._settled[index] = self._like(slot, self._contents.values[index], _MISSING)
+        return self._settled[index]
+
+    def _unsendable(self, slot: Slot, own: Any) -> Any:
+        """Return the task's own object if the program's isn't needed, or raise `JobError`."""
+        if slot.is_changed or (not slot.is_named and own is not _MISSING):
+            return own
+        raise _refusal(slot)
+
+
+class _Unpickler(pickle.Unpickler):
+    def __init__(self, file: io.BytesIO, shared: Callable[[int], Any]) -> None:
+        super().__init__(file)
+        self._shared = shared
+
+    def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == (value_file.__name__, value_file.shared.__name__):
+            return self._shared
+        return super().find_class(module, name)
+
+
+def _namespace(prefix: str) -> Any:
+    """Return the module or class that a prefix such as "cfg:Base." names, or None."""
+    name, _, path = prefix.partition(":")
+    owner: Any = sys.modules.get(name)
+    if not isinstance(owner, ModuleType) or isinstance(owner, SentModule):
+        return None
+    for step in filter(None, path.split(".")):
+        if not issubclass(type(owner := attributes_of(owner).get(step)), type):
+            return None
+    return owner
+
+
+def _entries(owner: Any) -> Any:
+    if issubclass(type(owner), type):
+        return vars(owner)
+    return owner if issubclass(type(owner), dict) else object.__getattribute__(owner, "__dict__")
+
+
+def _is_unset(own: Any) -> bool:
+    return own is None or own is _MISSING
+
+
+def _refusal(slot: Slot) -> JobError:
+    return JobError(
+        f"the program has changed {slot.label}, but tasks import that module anew, and its value "
+        "can't be pickled for them: create the object in a function with @mapreduce.per_process, "
+        'from settings that can be pickled, or pass runner="inline"'
+    )

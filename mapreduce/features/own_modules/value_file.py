@@ -1,0 +1,177 @@
+"""The private file that brings the program's module variables to the tasks on its machine.
+
+    file = *pickle contents offset     `offset` (8 bytes) is where the pickled `Contents` begin
+
+The values may be secrets, so they are not in the job's spec or code, and the file is deleted when
+the run ends. The program can't know which values a fresh import would give, so it writes them all.
+"""
+
+import collections
+import functools
+import importlib
+import io
+import sys
+import zlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from types import FunctionType, ModuleType
+from typing import Any, BinaryIO, Literal, NamedTuple
+
+from mapreduce.engine.usercode.shipping import pickling
+from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.features.own_modules.checksums import attributes_of
+from mapreduce.features.own_modules.search import function_in
+
+OFFSET_BYTES = 8
+MAX_PARTS = 1000
+"""How many attributes or entries of a value are treated separately."""
+ATOMS = frozenset([type(None), bool, int, float, complex, str, bytes])
+
+Kind = Literal["data", "singleton", "definition", "object", "dict", "opaque"]
+"""How a task makes its own value equal to the program's.
+
+data        replace the value if its pickle differs
+singleton   keep the value if its outline is the same: classes and sentinels have an identity
+definition  the same, for a function that is pickled as the name of the variable itself
+object      set the attributes, so that the task keeps the object's own locks and connections
+dict        set the entries of a dict that can't be pickled as a whole
+opaque      fail if the outline differs, because the value can't be pickled
+"""
+
+
+class Slot(NamedTuple):
+    """A variable, attribute or dict entry."""
+
+    key: Any
+    label: str
+    """The slot's name in messages, such as "settings.client.timeout"."""
+    value: int
+    """An index into `Contents.values`. Slots that hold the same object have the same index."""
+    is_rebound: bool = False
+    """True if a function that tasks call assigns to the slot."""
+    is_changed: bool = False
+    """True if any function of the job's code assigns to the slot, or modifies its value."""
+    is_named: bool = True
+    """False for an attribute that the job's code does not mention."""
+
+
+@dataclass
+class Value:
+    """A description of one of the program's objects."""
+
+    kind: Kind
+    module: str
+    """The module in which the object was found."""
+    outline: object
+    start: int = 0
+    stop: int = 0
+    """The range of the object's pickle in the file. For the kind "object", that of its class."""
+    digest: object = None
+    checksum: int = 0
+    """The result of `checksums.checksum`, which shows whether only a process id differs."""
+    is_setting: bool = False
+    """True for a number or a string."""
+    is_flag: bool = False
+    """True for True and 1."""
+    slots: list[Slot] = field(default_factory=list)
+    keys: list[Any] | None = None
+    """All attribute names or keys, or None if `slots` is not enough to rebuild the object."""
+
+
+class Contents(NamedTuple):
+    """The description of all variables."""
+
+    variables: dict[str, list[Slot]]
+    """The slots of each module or class, by the prefix of their places, such as "cfg:Base."."""
+    values: list[Value]
+    late_modules: list[str]
+    """The modules that tasks would import only while they run."""
+    env_names: list[str]
+    pid: int
+
+
+class Sink:
+    """A file that computes a digest of what is written, and passes it on to `file`, if given."""
+
+    def __init__(self, file: BinaryIO | None = None) -> None:
+        self.digest = 0, 0
+        self.error: OSError | None = None
+        """An error of the `file`, which says nothing about the value that is being pickled."""
+        self._file = file
+
+    def write(self, data: Any) -> None:
+        view = data.raw() if hasattr(data, "raw") else data
+        self.digest = zlib.crc32(view, self.digest[0]), self.digest[1] + len(view)
+        try:
+            if self._file:
+                self._file.write(view)
+        except OSError as error:
+            self.error = error
+            raise
+
+
+def shared(index: int) -> Any:
+    """Stand in for `Contents.values[index]` in a pickle. The task replaces this function."""
+    raise LookupError(index)
+
+
+def dump(value: Any, sink: Sink, module: str, indexes: Mapping[int, int]) -> None:
+    """Pickle a value of `module`.
+
+    `indexes` maps the ids of the objects that are sent separately to their indexes.
+    """
+
+    def reduce(part: Any) -> Any:
+        if part is not value and id(part) in indexes:
+            return shared, (indexes[id(part)],)
+        for name in "random", "numpy.random":  # a copy of a global generator would not be seeded
+            if name in sys.modules and part is _global_generator(name):
+                return _global_generator, (name,)
+        if _holds_resource(part):
+            raise TypeError(f"{type(part).__name__} objects belong to one process")
+        return NotImplemented
+
+    pickling.dump_value(value, sink, reduce, module)
+
+
+def _global_generator(module: str) -> Any:
+    return (sys.modules.get(module) or importlib.import_module(module)).choice.__self__
+
+
+def _holds_resource(value: Any) -> bool:
+    """Return whether an object that may be picklable owns a file or a connection."""
+    kind = type(value)
+    if kind in (io.StringIO, io.BytesIO):
+        return False
+    return hasattr(kind, "__del__") or kind.__qualname__ == "memmap"
+
+
+def is_of_library(name: str, value: Any) -> bool:
+    """Return whether a variable is that of an installed module, as after `from sys import path`."""
+    if type(value) in ATOMS or issubclass(type(value), type | FunctionType | ModuleType):
+        return False
+    modules = (item for item in sys.modules.copy().items() if type(item[1]) is ModuleType)
+    return any(vars(module).get(name) is value and not is_own(own) for own, module in modules)
+
+
+def outline(value: Any) -> object:
+    """Return what can be compared of a value without pickling it, and does not change with use."""
+    kind = type(value)
+    if kind in ATOMS:
+        return repr(value)[:100] if kind is not int else value
+    if issubclass(kind, type):
+        return "class", value.__module__, value.__qualname__
+    if kind in (list, tuple, collections.deque):
+        parts = (part if type(part) in ATOMS else type(part) for part in list(value)[:MAX_PARTS])
+        return kind.__name__, *map(outline, parts)
+    if kind is functools.partial:
+        return "partial", outline(value.func), outline(value.args)
+    if issubclass(kind, io.IOBase):  # notebooks and test runners replace the standard streams
+        return "file"
+    if kind.__qualname__ == "memmap":
+        return "memmap", str(value.filename)
+    if (function := function_in(value)) is not value:
+        return kind.__name__, outline(function)
+    name = value.__code__.co_qualname if kind is FunctionType else kind.__qualname__
+    wrapped = attributes_of(value).get("__wrapped__")
+    return name if wrapped is None else (name, outline(wrapped))

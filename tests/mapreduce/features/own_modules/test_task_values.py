@@ -1,0 +1,194 @@
+"""Tasks on the program's machine see the values that the program has set in its modules."""
+
+import os
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.errors import JobError, JobFailed
+from tests.mapreduce.features.own_modules.settings_module import CHANGES, ORDINARY, set_up
+
+LOCAL = {"processes": 1, "max_attempts": 1}
+IMPORTING = {"runner": "inline", "modules": ["cfg.py", "shop.py"]}
+"""Options that make inline tasks import the modules afresh, which is faster than a process."""
+SHOP = """
+    import concurrent.futures, dataclasses, logging, multiprocessing, os, pathlib, random
+    import sqlite3, sys, threading, time
+    import numpy
+    from random import choice
+    from sys import path
+    STARTED, PID, WORKER = time.time(), os.getpid(), {"log": pathlib.Path(f"{os.getpid()}.log")}
+    STATE = {"lock": threading.Lock(), "started": time.time(), "tries": 1}
+    ARRAY, UNSET, OTHER = numpy.zeros(3_000_000), object(), object()
+    DEFAULTS = {"size": UNSET, "tries": 1}
+    log, OUT, dice = logging.getLogger(__name__), sys.stderr, random.Random(1)
+    connection = handle = DISCOUNT = None
+    is_ready, pool, HOOKS, margin = False, {}, [], 1
+    ZONE = os.environ.get("SHOP_ZONE", "test")
+    SERVICE = {"url": f"https://{ZONE}", "tries": 1}
+    INDIRECT = os.environ.get("SHOP" + "_ZONE".upper(), "test")
+    class Limits:
+        host = f"{ZONE}.example"
+        size = 1
+    @dataclasses.dataclass(frozen=True)
+    class Stage:
+        name: str
+    TEST, LIVE = Stage("test"), Stage("live")
+    CURRENT, MODE, backend = TEST, UNSET, None
+    class Client:
+        def __init__(self):
+            self.lock, self.db, self.is_open, self.calls = threading.Lock(), None, False, 0
+            self.timeout = 1
+        def ask(self):
+            with self.lock:
+                if not self.is_open:
+                    self.db, self.is_open = sqlite3.connect(":memory:"), True
+                self.calls += 1
+                return self.db.execute("select 7").fetchone()[0], self.timeout
+    client = Client()
+    def query():
+        global connection, is_ready
+        if not is_ready:
+            connection, is_ready = sqlite3.connect(":memory:"), True
+        if "a" not in pool:
+            pool["a"] = sqlite3.connect(":memory:")
+        return [db.execute("select 7").fetchone() for db in (connection, pool["a"])]
+    def hook(function):
+        HOOKS.append(function)
+    def discount():
+        global DISCOUNT, margin
+        DISCOUNT, margin = DISCOUNT or 0.1, margin or 9
+        return DISCOUNT, margin
+    def tries(): return STATE["tries"]
+    def tries_in_pool():
+        spawn = multiprocessing.get_context("spawn")
+        with concurrent.futures.ProcessPoolExecutor(1, spawn) as executor:
+            return executor.submit(tries).result()
+    class Order:
+        def __repr__(self): return f"order {Limits.size}"
+"""
+
+
+@pytest.fixture
+def in_task(notebook, capsys):
+    """Return a function that runs a cell, and then evaluates an expression in two tasks."""
+    set_up(notebook)
+    notebook.write(notebook.home / "shop.py", SHOP)
+    notebook.write(notebook.home / "front.py", "import shop\nURL = f'https://{shop.ZONE}/'")
+    notebook.cell("import front, shop")
+
+    def run(cell, expression, how=IMPORTING, **options):
+        notebook.cell(f"{cell}\nfunction = lambda _: ({expression})")
+        values = Dataset.range(2, per_task=1).map(notebook.names["function"])
+        first, second = values.collect(**how, **options)
+        assert first == second
+        assert "value of" not in capsys.readouterr().err
+        return first
+
+    return run
+
+
+MORE_CHANGES = [
+    ("cfg.LARGE[5] = -1", "cfg.LARGE[5]"),
+    ("shop.ARRAY[-1] = 3", "shop.ARRAY[-1]"),
+    ("cfg.WEIGHTS['a'] = cfg.WEIGHTS.pop('a')", "list(cfg.WEIGHTS)"),
+    ("cfg.remembering('a')", "cfg.remembering('b'), sorted(cfg.CACHE)"),
+    ("shop.hook(len)", "shop.hook and len(shop.HOOKS)"),
+    ("", "shop.STARTED, shop.STATE['started']"),
+    ("shop.STATE['tries'] = 2; del shop.STATE['started']", "shop.tries(), list(shop.STATE)"),
+    ("shop.DEFAULTS['tries'] = 2", "shop.DEFAULTS['size'] is shop.UNSET, shop.DEFAULTS['tries']"),
+    ("shop.CURRENT = shop.LIVE", "shop.CURRENT.name, shop.TEST.name, shop.CURRENT is shop.LIVE"),
+    ("shop.MODE = shop.OTHER", "shop.MODE is shop.OTHER, shop.MODE is shop.UNSET"),
+    ("shop.backend = shop.Stage('new')", "str(shop.backend)"),
+    ("shop.DISCOUNT, shop.margin = 0.5, 2", "shop.discount()"),
+    ("cfg.options.verbose = True", "cfg.options.size, str(cfg.options)"),
+    ("cfg.LIMIT = 2; cfg.KEYS = [lambda: cfg.LIMIT]", "cfg.KEYS[0]()"),
+    ("shop.client.ask(); shop.client.timeout = 5", "shop.client.ask()"),
+    ("shop.query(); shop.log.info('used')", "shop.query(), shop.log.name, bool(shop.OUT)"),
+    (ORDINARY, f"len([{ORDINARY}])"),
+]
+
+
+@pytest.mark.max_cases(quick=3)
+@pytest.mark.parametrize(("cell", "expression"), [*(one[:2] for one in CHANGES), *MORE_CHANGES])
+def test_task_computes_what_the_program_computes(in_task, notebook, cell, expression):
+    expression = expression.replace("cfg.SERVICE", "cfg.SERVICE['tries']")
+    expression = expression.replace("[].append(", "(")
+    seen = in_task(cell, expression)
+    notebook.cell(f"expected = ({expression})")
+    assert seen == notebook.names["expected"]
+    for database in (sys.modules["shop"].connection, sys.modules["shop"].client.db):
+        if database:
+            database.close()
+
+
+@pytest.mark.slow
+def test_local_runner_sets_values_and_keeps_those_of_each_process(in_task, notebook):
+    cell = "cfg.LIMIT = 2; shop.query(); shop.client.ask(); shop.client.timeout = 5"
+    own = "shop.PID == os.getpid(), shop.WORKER['log'].stem == str(os.getpid())"
+    seen = in_task(cell, f"ask(), late()[0], len(shop.query()), shop.client.ask(), {own}", LOCAL)
+    assert seen == (2, 2, 2, (7, 5), True, True)
+
+
+@pytest.mark.slow
+def test_pool_of_a_task_sees_the_values(in_task):
+    assert in_task("shop.STATE['tries'] = 3", "shop.tries_in_pool()", LOCAL) == 3
+
+
+@pytest.mark.slow
+def test_methods_of_items_and_a_wrapped_function_see_the_values(in_task, notebook):
+    notebook.cell("shop.Limits.size = 4; cfg.limit = wrapped(cfg.limit)")
+    assert Dataset.from_items([sys.modules["shop"].Order()]).map(repr).collect(**LOCAL) == [
+        "order 4"
+    ]
+    assert Dataset.range(1).map(sys.modules["cfg"].limit).collect(**LOCAL) == [5]
+
+
+def test_values_from_env_are_left_alone_but_not_their_neighbours(in_task):
+    cell = "shop.SERVICE['tries'] = shop.Limits.size = 2"
+    expression = "shop.SERVICE, shop.Limits.host, shop.Limits.size, shop.INDIRECT, front.URL"
+    assert in_task(cell, expression, env={"SHOP_ZONE": "north"}) == (
+        {"url": "https://north", "tries": 2},
+        *("north.example", 2, "north", "https://north/"),
+    )
+
+
+def test_objects_of_libraries_are_not_replaced_by_copies(in_task):
+    expression = "shop.choice.__self__ is shop.random.choice.__self__, shop.path is sys.path"
+    assert in_task("shop.choice([1, 2])", expression) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("cell", "expression", "name"),
+    [
+        ("shop.handle = (n for n in [1])", "shop.handle", "shop.handle"),
+        ("shop.STATE['more'] = shop.threading.RLock()", "shop.tries()", r"shop.STATE\['more'\]"),
+        ("shop.backend = shop.Client()", "shop.backend.lock", "shop.backend.lock"),
+        ("cfg.limit = functools.cache(cfg.limit)", "ask()", "cfg.limit"),
+    ],
+)
+def test_changed_value_that_cannot_be_sent_is_named(in_task, cell, expression, name):
+    with pytest.raises((JobError, JobFailed), match=f"has changed {name}, .*per_process"):
+        in_task(cell, f"bool([{expression}])")
+
+
+@pytest.mark.slow
+def test_reuse_counts_the_values_and_stores_none(notebook, tmp_path, monkeypatch):
+    for name in "cache", "temp":
+        (tmp_path / name).mkdir()
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temp"))
+    notebook.write(notebook.home / "vault.py", "TOKEN = ''\ndef length(_): return len(TOKEN)")
+    notebook.cell("import vault")
+    seen = []
+    for number, token in enumerate(["sesame", "open sesame", "open sesame"]):
+        sys.modules["vault"].TOKEN = token
+        lengths = Dataset.range(1).map(sys.modules["vault"].length)
+        result = lengths.write(f"out-{number}", reuse=True, **LOCAL)
+        seen.append((*result, result.summary["steps"][0]["map"].get("reused", 0)))
+    assert seen == [("6", 0), ("11", 0), ("11", 1)]
+    files = (Path(folder, name) for folder, _, names in os.walk(tmp_path) for name in names)
+    assert not [file for file in files if file.is_file() and b"sesame" in file.read_bytes()]
