@@ -7,6 +7,7 @@ from dynamo.cli.health.observation import Observation, member_addresses
 from dynamo.cli.health.problem import Problem, start
 from dynamo.cli.views import node_view
 from dynamo.config import ClusterConfig
+from dynamo.disk import outdated
 
 
 def problems(observation: Observation, config: ClusterConfig) -> list[Problem]:
@@ -96,7 +97,17 @@ def _store_problems(
         }
         answers = {name: answer for name, answer in answers.items() if name not in hidden}
         yield from availability.problems(ring, statuses, hidden, config.timeout_s)
-    yield from node_problems.problems(answers, observation.refusals_of(config.node_addresses))
+    for problem in node_problems.problems(answers, observation.refusals_of(config.node_addresses)):
+        yield _with_cause(problem, config) if problem.name == "node_down" else problem
+
+
+def _with_cause(down: Problem, config: ClusterConfig) -> Problem:
+    """Replace `node_down` by `node_outdated` if the node's folder is here and says so."""
+    for node in config.nodes:
+        if node.name == down.server and outdated.has_refused(node.name, node.data):
+            refusal = outdated.refusal(node.name, node.data)
+            return Problem.from_error("node_outdated", refusal, "", node.name)
+    return down
 
 
 def _layout_problems(observation: Observation) -> Iterator[Problem]:

@@ -13,7 +13,7 @@ from dynamo import foreign
 from dynamo.backup import format
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey
 from dynamo.errors import CorruptData, DynamoError, RequestError
-from dynamo.system import atomic
+from dynamo.system import atomic, private
 
 LOCKS = "locks"
 PARTIAL = ".partial"
@@ -63,6 +63,8 @@ class Folder:
                 Path(self._root).mkdir(mode=0o700, parents=True, exist_ok=True)
             for folder in (BACKUPS, SEGMENTS, EXTENTS, LOCKS) if self._kind != "bucket" else ():
                 self._fs.makedirs(self._path(folder), exist_ok=True)
+                if self._kind == "local":  # the root may be a mount point that others use too
+                    private.restrict(Path(self._path(folder)))
 
     # Backups and their objects -------------------------------------------------------------------
 

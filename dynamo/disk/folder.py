@@ -7,6 +7,8 @@ The folder may be a mount point, so it is never renamed, and nothing is created 
     LOCK                       locked by the process that has the database open
     damaged-TIME/              a database that could not be opened
     RECORDS-LOST               a marker: see `dynamo.disk.losses`
+    OUTDATED                   a marker: see `dynamo.disk.outdated`
+    CORRUPT-BLOCK              a marker: the database has a block that can't be read
     orphaned-TIME/             value files whose records were lost
 
 A conversion (`dynamo.disk.conversion`) writes a second database into a subfolder, whose name
@@ -37,6 +39,7 @@ log = logging.getLogger("dynamo.disk")
 
 CURRENT = "CURRENT"
 LOCK = "LOCK"
+CORRUPT_BLOCK = "CORRUPT-BLOCK"
 CONVERTING = "converting"
 CONVERTED = "converted"
 ARRIVING = "arriving"
@@ -44,7 +47,7 @@ DATA_SUFFIXES = (".ldb", ".sst", ".log")
 """Suffixes of an engine's sorted files and logs."""
 _DATABASE_NAMES = re.compile(
     rf"{value_files.FOLDER}|CURRENT|IDENTITY|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?"
-    r"|\d+\.(ldb|sst|log|dbtmp)|rocksdict-config\.json"
+    rf"|\d+\.(ldb|sst|log|dbtmp)|rocksdict-config\.json|{CORRUPT_BLOCK}"
 )
 
 

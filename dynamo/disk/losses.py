@@ -4,10 +4,9 @@ Opening a database destroys the evidence, because the engine replaces a corrupt 
 a new one. So a marker file is synced first. The marker is deleted when the node has committed the
 start of its bootstrap (`dynamo.protocol.replica.bootstrap`).
 
-A truncated log is not detected, because a power failure leaves the same traces.
+A truncated log is not detected here, because a power failure leaves the same traces.
 
-The remaining records are kept and spread like any others, because one of them may be the only copy
-of a write. So a value comes back if its delete is among the lost records and was already reaped.
+The records that remain after a loss are outdated: see `dynamo.disk.outdated`.
 """
 
 import logging

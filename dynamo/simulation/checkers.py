@@ -41,9 +41,8 @@ def check(
         violations += invented_values(key, writes, gets, copies[key])
         current_gets = [get for get in gets if not history.may_be_stale(get)]
         violations += lost_writes(key, writes, current_gets, owners[key], w)
-        if key not in history.may_return:
-            violations += resurrected(key, writes, current_gets, owners[key], w)
-            violations += read_again(key, writes, current_gets, owners[key], w)
+        violations += resurrected(key, writes, current_gets, owners[key], w)
+        violations += read_again(key, writes, current_gets, owners[key], w)
         violations += written_twice(key, writes, gets)
         violations += reordered_puts(key, writes)
         violations += false_siblings(key, writes, gets)

@@ -1,7 +1,9 @@
 """Schedules and injects the simulation's faults. Each kind has its own random generator."""
 
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
 from itertools import count
 from random import Random
 
@@ -21,10 +23,13 @@ from dynamo.simulation.network import Way, both_ways
 from dynamo.simulation.plan import MAX_PARTITIONS, stream
 from dynamo.simulation.slow_links import SlowLink
 from dynamo.simulation.world import Machine, World, siblings_in
-from dynamo.values.versions import Siblings, is_ephemeral, knows, reconcile
+from dynamo.values.versions import Siblings, is_ephemeral, reconcile
 
 CLOCK_JUMPS_S = (-7200.0, -60.0, -5.0, 5.0, 60.0, 7200.0)
 """The offsets by which a `clock_jumps` fault may put a machine's wall clock wrong."""
+
+OPERATOR_S = 0.2
+"""How long the operator takes to act on a node that refuses its outdated disk."""
 
 TOMBSTONES = (tombstone_key(0, ""), tombstone_key(MAX_PARTITIONS, ""))
 """Start and stop of a scan over the tombstone index."""
@@ -75,6 +80,8 @@ class Faults:
         self._handoff_random = stream(world.plan.seed, "cut_handoffs")
         if world.plan.cut_handoffs:
             world.network.before_request = self._cut_handoff
+        for machine in world.machines.values():
+            machine.on_refused = partial(self._clock.after, OPERATOR_S, self._recover, machine)
         self._early_disks: dict[str, Snapshot] = {}
         """The disks' contents halfway through the faults, for `lose_records`."""
         if world.plan.late_losses:
@@ -90,6 +97,14 @@ class Faults:
         self._ended = True
         for id in list(self._active):
             self._end(id)
+
+    @contextmanager
+    def without_cut_handoffs(self) -> Iterator[None]:
+        """Cut no further handoff during the block."""
+        uncut = self._uncut
+        self._uncut = set()
+        yield
+        self._uncut = uncut
 
     def _after(self, delay_s: float, inject: Callable[..., None], *arguments: object) -> None:
         self._clock.after(delay_s, self._inject, inject, *arguments)
@@ -304,34 +319,34 @@ class Faults:
 
     def _keep_early_disks(self) -> None:
         self._early_disks = {name: m.disk.snapshot() for name, m in self._world.machines.items()}
-        for machine in self._world.machines.values():  # a later start makes an old disk detectable
-            self._stop(machine, 0.01)
 
     def lose_records(self) -> None:
-        """Erase a member's disk, flip bits on it, or set it back, in a cluster that has settled.
+        """Erase, corrupt or set back a member's disk, in a cluster that has settled.
 
-        An old disk may bring back the values whose tombstones have been reaped. The other losses
-        must bring back nothing.
+        No deleted value may come back, although its tombstone has been reaped. In half of the
+        runs all machines restart together, and the victim may be the first by some seconds.
         """
         world = self._world
         random = stream(world.plan.seed, "late_losses")
         machine = world.machines[random.choice(world.cluster.ring_state.live)]
-        disk = random.choice((None, {}, self._early_disks[machine.name]))
+        loss = random.choice(("bits", "disk", "log", "old disk", "old disk"))
         if self._losses.unsound() or len(world.cluster.ring_state.live) < 3:
             return
-        if disk is None or not world.would_detect_old_disk(machine, disk):
+        if loss == "bits":
             for disk_key, stored in list(stored_copies(machine.disk).items())[::3]:
                 machine.disk.flip_bit(disk_key, random.randrange(8 * len(stored)))
             machine.note("has corrupt records")
             return
-        old_disk = MemoryDisk()
-        old_disk.restore(disk)
-        for disk_key, stored in stored_copies(old_disk).items():
-            key = key_of(disk_key)
-            context = reconcile(world.stored_copies(key).values()).context
-            if not all(knows(context, version) for version in siblings_in(stored).versions):
-                world.history.may_return.add(key)
-        self._swap_disk(machine, disk, 0.1, "gets an old disk" if disk else "loses its disk")
+        if loss == "disk":
+            self._swap_disk(machine, {}, 0.1, "loses its disk")
+            return
+        note = "loses its log" if loss == "log" else "gets an old disk"
+        self._swap_disk(machine, self._early_disks[machine.name], 0.1, note)
+        machine.disk.is_outdated = machine.disk.needs_rebuild = loss == "log"
+        if random.random() < 0.5:
+            for other in world.machines.values():
+                if other is not machine:
+                    self._stop(other, random.uniform(0.0, 4.0))
 
     def _swap_disk(self, machine: Machine, disk: Snapshot, for_s: float, note: str) -> Snapshot:
         """Stop a machine for `for_s`, replace its disk's contents, and return the old contents."""
@@ -339,9 +354,33 @@ class Faults:
         self._stop(machine, for_s)
         before = machine.disk.snapshot()
         machine.disk.restore(disk)
-        machine.has_old_disk = bool(disk)
+        machine.disk.confirm_rebuild()
+        machine.disk.accepts_outdated = False
+        machine.has_old_disk = machine.may_refuse = bool(disk)
         machine.note(note)
         return before
+
+    def _recover(self, machine: Machine) -> None:
+        """Follow the manual for a node that has refused its disk, even after the faults have ended.
+
+        The operator moves the files aside if the other replicas are intact, and otherwise accepts
+        the old records.
+        """
+        if (
+            machine.node is not None
+            or not machine.disk.is_outdated
+            or machine.disk.accepts_outdated
+        ):
+            return
+        name = machine.name
+        stored = stored_copies(machine.disk)
+        if self._losses.may_lose(name, stored) and self._losses.unsound() <= {name}:
+            self._losses.lose(name, stored)
+            self._swap_disk(machine, {}, 0.0, "has its files moved aside")
+        else:
+            machine.disk.accepts_outdated = True
+            machine.note("has its old records accepted")
+            machine.start()
 
     def _unmount(self, random: Random) -> None:
         """Restart several members with empty disks, and schedule the return of their real disks."""

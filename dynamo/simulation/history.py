@@ -165,8 +165,6 @@ class History:
     A context remembers only the latest `MARKS` writes. These writes arrived after at least
     that many newer writes, or arrived again after more than that many others.
     """
-    may_return: set[str] = field(default_factory=set)
-    """The keys whose deleted values may come back, because an old disk outlived the tombstones."""
     old_disk_served_at: list[float] = field(default_factory=list)
     """The times at which a node served from an old disk, because no member had answered it."""
     crashed_at: list[float] = field(default_factory=list)

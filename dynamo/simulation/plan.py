@@ -35,7 +35,7 @@ FAULTS = {
     "bad_blocks": "a range of one machine's copies, hints or indexes can't be read or scanned",
     "tiny_limits": "limits on hints, requests, queues, siblings and slices are soon reached",
     "old_disks": "a machine restarts with an old copy of its disk",
-    "late_losses": "after tombstones are reaped, a disk is erased, damaged or set back",
+    "late_losses": "after reaping, a disk is erased, damaged or set back, or loses its log",
     "absent_disks": "several machines start with empty folders, and later get their disks back",
     "changes": "machines join, leave, are replaced or destroyed, or the layout changes",
     "lost_domains": "all machines of a host or zone lose their disks, or are destroyed",

@@ -151,7 +151,7 @@ def work(world: World) -> None:
         clock.run(until=client.has_ended)
     faults.end()
     if world.plan.endless_full or world.plan.endless_slow:
-        _outlast(world, endless, lambda: operator.working or bool(losses.absent))
+        _outlast(world, endless, faults, lambda: operator.working or bool(losses.absent))
     clock.run(until=lambda: not operator.working and not losses.absent, for_s=CHANGES_S)
     clock.run(for_s=REST_S)
     if world.plan.late_losses:
@@ -171,7 +171,9 @@ def _read_during_stream(watcher: VirtualClient, put: Operation) -> None:
         watcher.follow(iter([Operation("get", put.key)]))
 
 
-def _outlast(world: World, faults: EndlessFaults, is_changing: Callable[[], bool]) -> None:
+def _outlast(
+    world: World, faults: EndlessFaults, brief: Faults, is_changing: Callable[[], bool]
+) -> None:
     """Check that the cluster settles while disks stay full or slow, and only then repair them."""
     faults.renew()
     deadline = world.clock.now + CHANGES_S
@@ -181,7 +183,9 @@ def _outlast(world: World, faults: EndlessFaults, is_changing: Callable[[], bool
             break
     world.violations += faults.missing_progress()
     if not is_changing():
-        world.violations += faults.refused_puts()
+        with brief.without_cut_handoffs():  # the puts expect that all members can be reached
+            world.clock.run(for_s=REPAIR_S)  # an earlier cut ends, and is noticed
+            world.violations += faults.refused_puts()
     faults.end()
 
 

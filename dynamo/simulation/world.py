@@ -90,6 +90,10 @@ class Machine:
         """Whether the machine has failed permanently."""
         self.has_old_disk = False
         """True from the restore of a snapshot until the node has heard from another member."""
+        self.may_refuse = False
+        """True while the disk is a restored snapshot, so that the node has reason to refuse."""
+        self.on_refused: Callable[[], None] = lambda: None
+        """Called when the node has stopped because its disk is outdated."""
 
     @property
     def view(self) -> View | None:
@@ -145,6 +149,9 @@ class Machine:
             self.note("crashes in a commit" if committing else "crashes")
         if self._random.random() < 0.5:
             self.disk.crash()
+        self._end_process()
+
+    def _end_process(self) -> None:
         self.node = None
         self._inbox = []
         self._unanswered = {}
@@ -344,6 +351,9 @@ class Machine:
         envelopes = self._inbox
         self._inbox = []
         step = self.node.step(envelopes, self._now, self._world.wall + self.wall_error_s)
+        if self.node.gossip.has_refused:
+            self._refuse()
+            return
         if self._watch:
             step = self._watch.with_probe(step, self._now)
         self._note_members_down(self.node)
@@ -354,6 +364,16 @@ class Machine:
         else:
             self.send(step.envelopes)
             self._plan_wake()
+
+    def _refuse(self) -> None:
+        """Stop and mark the disk, as the real server does if the node finds the disk outdated."""
+        if not self.may_refuse:
+            text = f"{self.name} refuses its disk, which has lost nothing"
+            self._world.violations.append(Violation("needless refusal", "", text))
+        self.note("refuses its outdated disk")
+        self._end_process()
+        self.disk.is_outdated = self.disk.needs_rebuild = True
+        self.on_refused()
 
     def _note_old_disk(self, node: Node) -> None:
         """Record the time if `node` serves from an old disk, having given up on the members."""
@@ -407,6 +427,8 @@ class Machine:
         self.commits += 1
         if self.node is not None:
             self.node.on_committed()
+            if step.writes:
+                self.disk.confirm_rebuild()
             self._world.wrong_trees.update(
                 tree_checks.check_commit(self.node, self.disk, step.writes)
             )

@@ -6,6 +6,7 @@ finalizers  runs blocking cleanup code from a finalizer
 resources   finds how many CPUs and how much memory this process may use
 open_files  reads and raises the limit on open files
 malloc      tunes the C library's allocator
+private     keeps other accounts out of local folders and files
 atomic      writes local files atomically
 lookup      looks up local paths, and never mistakes an error for a missing file
 """

@@ -2,9 +2,8 @@
 
     python -m tests.integration.serve_on_host NAME ADDRESS... --config FILE --ready-fd NUMBER
 
-By default, a cluster.ini without access keys allows only loopback addresses. A test's namespaces
-are private, so this program replaces the addresses after that check. Pass one HOST:PORT for each
-node, in the file's order.
+It replaces the loopback addresses of cluster.ini. Pass one HOST:PORT for each node, in the file's
+order.
 """
 
 from dataclasses import replace

@@ -43,7 +43,7 @@ from dynamo.net.server.busy_period import BusyPeriod
 from dynamo.net.server.folder_guard import FolderGuard, needs_check
 from dynamo.net.server.inbox import Inbox
 from dynamo.net.server.metrics import Metrics
-from dynamo.net.server.permissions import OPERATORS, filter_frame, refusal_for
+from dynamo.net.server.permissions import filter_frame, refusal_for
 from dynamo.net.server.resources import Resources
 from dynamo.net.server.session import Session
 from dynamo.net.server.state_log import StateLog
@@ -55,6 +55,7 @@ from dynamo.net.transport.sockets import shared
 from dynamo.net.transport.waiting import wait_for
 from dynamo.protocol.cluster.disk_watch import DiskWatch
 from dynamo.protocol.messages import (
+    OPERATORS,
     Envelope,
     ErrorReason,
     ErrorReply,
@@ -122,6 +123,7 @@ class NodeLoop:
         self._state_log = StateLog(node.name, time.monotonic())
         self._resources = Resources(disk)
         self._disk = disk
+        self._has_unused_acceptance = disk.accepts_outdated
         self._watch = DiskWatch()
         self._inbox = Inbox()
         self._busy = BusyPeriod()
@@ -250,13 +252,13 @@ class NodeLoop:
         return [reply.message for reply in replies]
 
     def run(self) -> None:
-        """Serve until `stop` is called.
+        """Serve until `stop` is called, or the node refuses its outdated disk.
 
         Raises `NodeFailed` if the disk is gone, or if the cluster is not the configured one.
         """
         tidying = gevent.spawn(self._tidy_disk)
         try:
-            while not self._stopping:
+            while not (self._stopping or self.node.gossip.has_refused):
                 try:
                     self._step()
                 except Unreadable as error:
@@ -279,6 +281,9 @@ class NodeLoop:
         self._send(step.before_commit)
         if self._committed(self._watch.with_probe(step, time.monotonic())):
             self._send(step.after_commit)
+            if self._has_unused_acceptance and self.node.gossip.knows_its_disk:
+                self._has_unused_acceptance = False
+                _in_thread(self._disk.end_acceptance)
         if self.node.gossip.incompatible:
             raise NodeFailed(self.node.gossip.incompatible)
         if not self._settled.ready() and self.node.gossip.settled:

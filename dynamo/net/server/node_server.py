@@ -16,6 +16,7 @@ from zmq.error import ZMQError
 
 import dynamo.users as users
 from dynamo.config import ClusterConfig
+from dynamo.disk import outdated
 from dynamo.disk.engines import check_installed, open_disk
 from dynamo.disk.local import LocalDisk
 from dynamo.errors import NodeFailed, NotPermitted, OutcomeUnknown
@@ -182,8 +183,8 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     """Run the node `name` of `config` in this process until SIGTERM or SIGINT.
 
     Calls `ready` when the node serves requests. Raises `NodeFailed` if it can't start, because its
-    port is in use or its disk can't be opened. Raises `ConfigError` if the disk belongs to
-    another node, or was copied from a cluster at other addresses.
+    port is in use, or its disk is outdated or can't be opened. Raises `ConfigError` if the disk
+    belongs to another node, or was copied from a cluster at other addresses.
     """
     logging.getLogger("zerorpc").setLevel(logging.CRITICAL)  # it logs every error it returns
     allow_many_files()
@@ -224,6 +225,9 @@ def serve(config: ClusterConfig, name: str, ready: Callable[[], None]) -> None:
     try:
         with collecting(config, lambda: loop.node):
             loop.run()
+        if loop.node.gossip.has_refused:
+            outdated.note_refusal(name, node.data)
+            raise NodeFailed(outdated.refusal(name, node.data))
     finally:
         _exit_if_gone(name, disk)
         announcement.kill()

@@ -15,6 +15,7 @@ from dynamo.net.transport.access import Caller
 from dynamo.net.wire import Frame
 from dynamo.own_keys import OF_ADMINS, OF_SERVERS
 from dynamo.protocol.messages import (
+    OPERATORS,
     ClearPlan,
     CommitPlan,
     DropCorrupt,
@@ -37,8 +38,6 @@ from dynamo.protocol.messages import (
 
 log = logging.getLogger("dynamo.access")
 
-OPERATORS = "asking-"
-"""The sender prefix of one-off requests, such as those of `dynamo.net.client.admin`."""
 CLIENTS = ("client-", OPERATORS)
 """The prefixes of clients' sender names (`dynamo.net.client`, `dynamo.net.transport.probe`)."""
 READS = (Get, GetRing, ListKeys)

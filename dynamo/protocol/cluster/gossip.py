@@ -11,10 +11,15 @@ serves no reads until it has *settled*: it has heard from another member, or has
 waiting. The nodes of a new cluster serve nothing until all of them have connected.
 
 A starting node does not announce its new incarnation until it has heard from a member. If that
-member knows a later incarnation than the one on the node's disk, the node last ran on another
-disk, so it bootstraps all its partitions from the other replicas. Meanwhile its member entry
-records which disk it *stands in for*. If that disk was merely unmounted and returns, this
-distinguishes it from an old backup, so its data is trusted to lack only recent writes.
+member knows a later entry than the one on the node's disk, the node last ran on another disk. A
+node with an empty folder then bootstraps all its partitions from the other replicas. Meanwhile its
+member entry records which disk it *stands in for*. If that disk was merely unmounted and returns,
+it is trusted to lack only recent writes.
+
+Any other disk with records is *outdated*: it may contain values whose tombstones are reaped, so the
+node refuses to serve. A node renews its entry whenever it agrees to reap, which reveals every copy
+of its disk from before the delete. Until the node has heard from a member, its disk is *in doubt*.
+It then exchanges no copies, even if it has given up waiting and serves clients alone.
 
 If all nodes start with empty folders, they form a new cluster. One node that starts with its data
 prevents that, unless it stopped while the old cluster was first being created.
@@ -84,6 +89,8 @@ class Gossiper(Requester):
         lacks_any: Returns whether any partition is `Completeness.LACKING`.
         has_old_copies: Returns whether this node was removed and still stores its old copies.
             It must then not rejoin, because deleted keys would come back.
+        endangers_replicas: Returns whether this node's disk must not be used if it is outdated,
+            in a cluster with the given ring state.
         silent: Whether the node must report nothing about itself, because its disk can't store
             the reports. Membership changes then wait for this node.
     """
@@ -98,6 +105,7 @@ class Gossiper(Requester):
         filling: Callable[[], Collection[int]],
         lacks_any: Callable[[], bool],
         has_old_copies: Callable[[], bool],
+        endangers_replicas: Callable[[RingState], bool],
         silent: bool = False,
     ) -> None:
         super().__init__(node)
@@ -109,7 +117,13 @@ class Gossiper(Requester):
         self._lacks_any = lacks_any
         self._bootstrapping = filling
         self._has_old_copies = has_old_copies
+        self._endangers_replicas = endangers_replicas
         self._silent = silent
+        self.has_refused = False
+        """True once this node has refused to serve from its outdated disk. It then must stop."""
+        self._renews_at = -math.inf
+        self._up = node.members.up
+        """The members that were up when this node last looked for one to ask."""
         self._bootstrapped_for: object = None
         """The ring version for which this node has bootstrapped after all members had seen it."""
         self.settled = False
@@ -161,6 +175,26 @@ class Gossiper(Requester):
         """Whether this node has had the chance to find out if its disk is an outdated copy."""
         return self._has_heard_peer or self._has_other_disk or not self._members.others
 
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the disk is from an earlier incarnation, and may yet turn out to be outdated."""
+        return not self.knows_its_disk and self._disk_version > 0
+
+    def refuse(self) -> None:
+        """Refuse to serve, because the disk is outdated."""
+        self.has_refused = True
+        self.settled = False
+
+    def renew_entry(self, now: float) -> None:
+        """Announce a later version of this node's entry, because it has agreed to reap tombstones.
+
+        The two checks of a tombstone are `reap_after_s` apart. So with at most half of that between
+        renewals, one falls after the delete, and long enough before the tombstone is dropped.
+        """
+        if now >= self._renews_at and self.knows_its_disk:
+            self._renews_at = now + self._settings.reap_after_s / 2
+            self._announce_next(self._own_entry, now)
+
     def obstacle(self) -> str:
         """Return a message that says why this starting node can't serve yet, or "" if it can."""
         if self.settled:
@@ -177,6 +211,8 @@ class Gossiper(Requester):
     def idle_until(self) -> float:
         if self._awaits_bootstrap or self._own_entry.stands_in_for or not self.settled:
             return -math.inf
+        if not self._has_heard_peer and self._up is not self._members.up:
+            return -math.inf
         return self._next_round if self._next_round < self._rumours_at else self._rumours_at
 
     def next_wake(self) -> float:
@@ -188,6 +224,8 @@ class Gossiper(Requester):
     def tick(self, now: float) -> Iterable[Envelope]:
         if not self.settled:
             self._wait_for_others(now)
+        if not self._has_heard_peer:
+            self._ask_returned_members(now)
         if self._awaits_bootstrap and not self._bootstrapping():
             self._update(self._view.cluster)
             self._schedule_rumours(now)
@@ -212,6 +250,12 @@ class Gossiper(Requester):
             self._asked = range(self._asked.start if self._asked else id, id + 1)
             sent.append(Envelope(self._view.me, peer, Gossip(id, digest)))
         return sent
+
+    def _ask_returned_members(self, now: float) -> None:
+        """Begin a round at once if a member is up again, because its requests are waiting."""
+        if self._members.up - self._up:
+            self._schedule_round(now)
+        self._up = self._members.up
 
     def _schedule_round(self, at: float) -> None:
         if self._members.others:
@@ -258,6 +302,8 @@ class Gossiper(Requester):
             if not self._accepts(message.cluster.ring_state, envelope.sender):
                 return []
             self._merge_received(message.cluster, now)
+            if self.has_refused:
+                return []
             delta = states.delta(self._view.cluster, message.cluster)
             if delta and envelope.sender in self._view.members:
                 sent.append(self._rumour(envelope.sender, delta))
@@ -310,12 +356,22 @@ class Gossiper(Requester):
             and mine.incarnation != self._own_entry.incarnation
             and mine.version >= self._own_entry.version
         ):
+            if self._is_outdated(mine) and self._endangers_replicas(merged.ring_state):
+                self.refuse()  # without the merge, which would hide the finding from the next start
+                return
             self._on_other_disk(mine, _owned(merged.ring_state.writing, me))
         elif not self._has_heard_peer and self._lacks_any():
             self._rebuild_forgotten(merged.ring_state)
         self._update(merged)
         if self._view.cluster != before:
             self._schedule_rumours(now)
+
+    def _is_outdated(self, last: Member) -> bool:
+        """Return whether the disk is an old copy, given this node's entry from another disk."""
+        return self._disk_version > 0 and not self._has_returned(last)
+
+    def _has_returned(self, last: Member) -> bool:
+        return 0 < last.stands_in_for <= self._disk_version
 
     def _rebuild_forgotten(self, ring_state: RingState) -> None:
         """Bootstrap the partitions that this node gained in a change that its disk has lost."""
@@ -331,7 +387,7 @@ class Gossiper(Requester):
         `last` is the member entry that the node announced from the other disk.
         """
         self._has_other_disk = True
-        has_returned = 0 < last.stands_in_for <= self._disk_version
+        has_returned = self._has_returned(last)
         # Skip a version: a restart on the other disk would use `last.version + 1`, and must still
         # see this entry as newer.
         self._own_entry = self._own_entry._replace(
@@ -347,8 +403,10 @@ class Gossiper(Requester):
 
     def _end_stand_in(self, now: float) -> None:
         """Announce that the rebuild is done, so the missing disk now counts as an old copy."""
-        entry = self._own_entry
-        self._own_entry = entry._replace(version=entry.version + 1, stands_in_for=0)
+        self._announce_next(self._own_entry._replace(stands_in_for=0), now)
+
+    def _announce_next(self, entry: Member, now: float) -> None:
+        self._own_entry = entry._replace(version=entry.version + 1)
         self._update(self._view.cluster)
         self._schedule_rumours(now)
 

@@ -19,8 +19,8 @@ hint, or its delivery is in flight. That delivery arrives before the tombstone i
 changes nothing.
 
 If an owner misses the request to drop a tombstone, anti-entropy restores it on the others, which is
-harmless. The ring state must not change between the checks and the drop. A disk that is restored
-from a copy older than the delete brings the deleted value back.
+harmless. The ring state must not change between the checks and the drop. A node refuses to serve
+from a copy of its disk that is older than the delete: see `dynamo.protocol.cluster.gossip`.
 
 A full owner refuses large expired values. So it may agree without having a copy of such a value,
 like a node that is no owner. It still objects if it stores an older value. Because a full first
@@ -105,6 +105,8 @@ class Reaper(Requester):
         self._incarnation = node.incarnation
         self.refuses_copies: Callable[[str], bool] = lambda peer: False
         """Returns whether a peer seems to be full, and so may lack keys that are to be reaped."""
+        self.on_agreed: Callable[[float], None] = lambda now: None
+        """Called with the time whenever this node agrees to reap a tombstone."""
         self.reaped = 0
         """Number of copies that this node has reaped since it started."""
         self._waiting: dict[int, int] = {}
@@ -228,7 +230,7 @@ class Reaper(Requester):
         check = _Check(partition, items, set(self._participants()), now + self._settings.timeout_s)
         self._checks[id] = check
         others = [Envelope(me, member, request) for member in self._participants() if member != me]
-        self._on_answer(id, me, self._reapable(request), now)
+        self._on_answer(id, me, self._agree(request, now), now)
         return others
 
     def on_reply(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
@@ -276,7 +278,12 @@ class Reaper(Requester):
 
     def _on_check(self, envelope: Envelope, now: float) -> Iterable[Envelope]:
         request: CheckTombstones = envelope.message  # type: ignore[assignment]
-        return [envelope.reply(CheckTombstonesReply(request.id, self._reapable(request)))]
+        return [envelope.reply(CheckTombstonesReply(request.id, self._agree(request, now)))]
+
+    def _agree(self, request: CheckTombstones, now: float) -> tuple[str, ...]:
+        if keys := self._reapable(request):
+            self.on_agreed(now)
+        return keys
 
     def _reapable(self, request: CheckTombstones) -> tuple[str, ...]:
         """Return the keys that this node agrees to reap.

@@ -26,6 +26,7 @@ from pysyncobj.config import FAIL_REASON
 from pysyncobj.transport import TransportNotReadyError
 
 from dynamo.errors import DynamoError, NodeFailed
+from dynamo.system import private
 from mapreduce.cluster.consensus.raft import MAJORITY_LOST_S, Replicated, join
 from mapreduce.cluster.consensus.raft_transport import ReadKey
 from mapreduce.cluster.consensus.raftfile import UnknownFormat
@@ -98,9 +99,7 @@ class Election:
         # Silence pysyncobj, because `_on_error` logs its errors without repeating them.
         logging.getLogger("pysyncobj").setLevel(logging.CRITICAL)
         try:
-            folder.mkdir(parents=True, exist_ok=True)
-            with contextlib.suppress(PermissionError):  # another user may own a mounted folder
-                folder.chmod(0o700)  # decisions include the secrets of jobs
+            private.make_folder(folder)  # decisions include the secrets of jobs
             self._log = RaftLog(folder, self._on_log_trouble)
             with contextlib.ExitStack() as unless_joined:
                 unless_joined.callback(self._log._destroy)

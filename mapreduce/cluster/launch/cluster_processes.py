@@ -11,6 +11,7 @@ server may have to wait for servers on other hosts, in which case `up` waits onl
 
 import contextlib
 import fcntl
+import itertools
 import os
 import selectors
 import sys
@@ -21,6 +22,7 @@ import msgspec
 
 from dynamo import addresses, foreign
 from dynamo.config import ClusterConfig
+from dynamo.disk import outdated
 from dynamo.errors import UNDECODABLE, DynamoError
 from dynamo.system import atomic, lookup, shutdown
 from mapreduce.cluster.launch import log_files, processes
@@ -43,6 +45,10 @@ Say = Callable[[str], None]
 
 class ServerFailed(DynamoError):
     """A starting server has exited, or has not become ready in time."""
+
+
+class NodesOutdated(ServerFailed):
+    """Nodes have refused their outdated disks. Their remedy needs the other servers."""
 
 
 class Server(msgspec.Struct, frozen=True):
@@ -112,12 +118,15 @@ class ClusterProcesses:
 
         `host` limits this to the servers of one host. If a server fails, all servers that this
         call started are stopped again, and `ServerFailed` shows the end of that server's log.
-        If only the dashboard fails, the other servers keep running.
+        If only the dashboard fails, or a node refuses its outdated disk, the other servers keep
+        running.
         """
         with self._locked():
             started: list[Server] = []
             try:
                 self._start_missing(host, started, say)
+            except NodesOutdated:
+                raise
             except BaseException:
                 self._stop(started)
                 raise
@@ -221,9 +230,27 @@ class ClusterProcesses:
             self._record(server).unlink(missing_ok=True)
 
     def _start_missing(self, host: str | None, started: list[Server], say: Say) -> None:
-        for kind in ("node", "master", "worker", "s3"):
-            self._start_kind(kind, host, started, say)
-        self._start_dashboard(host, started, say)
+        try:
+            for kind in ("node", "master", "worker", "s3"):
+                self._start_kind(kind, host, started, say)
+            self._start_dashboard(host, started, say)
+        except ServerFailed as failed:
+            self._raise_refusals(started, str(failed))  # the store may lack a quorum
+            raise
+        self._raise_refusals(started)
+
+    def _raise_refusals(self, started: Sequence[Server], *other_failures: str) -> None:
+        """Raise `NodesOutdated` if nodes among `started` have refused their disks."""
+        if refused := list(filter(self._has_refused, started)):
+            self._stop(refused)  # they may still be exiting
+            nodes = [self._config.node(server.name) for server in refused]
+            refusals = [outdated.refusal(node.name, node.data) for node in nodes]
+            raise NodesOutdated("\n".join([*other_failures, *refusals]))
+
+    def _has_refused(self, server: Server) -> bool:
+        if server.kind != "node":
+            return False
+        return outdated.has_refused(server.name, self._config.node(server.name).data)
 
     def _start_kind(self, kind: str, host: str | None, started: list[Server], say: Say) -> None:
         """Start all servers of one kind in parallel, then wait for them."""
@@ -251,7 +278,7 @@ class ClusterProcesses:
             for server in self._as_they_answer(pipes, deadline, log_starts, may_wait):
                 del waiting[server]
                 say(f"{server} answers" + (f" on {server.address}" if server.address else ""))
-            for server in waiting:
+            for server in itertools.filterfalse(self._has_refused, waiting):
                 say(f"{server} is running, waiting for servers on other hosts")
         finally:
             for pipe in pipes.values():
@@ -291,8 +318,8 @@ class ClusterProcesses:
     ) -> Iterator[Server]:
         """Yield each server as soon as it reports that it is ready.
 
-        Raise `ServerFailed` if a server exits. At the deadline, return if `may_wait` is true,
-        and otherwise raise too.
+        Raise `ServerFailed` if a server exits, unless it is a node that refuses its disk. At the
+        deadline, return if `may_wait` is true, and otherwise raise too.
         """
         waiting = {pipe: server for server, pipe in pipes.items()}
         while waiting:
@@ -304,13 +331,15 @@ class ClusterProcesses:
             if may_wait and not readable:
                 return
             ended = [waiting[pipe] for pipe in readable if not os.read(pipe, 16)]
-            if ended or not readable:
-                server = ended[0] if ended else next(iter(waiting.values()))
-                what = "has ended" if ended else f"does not answer after {START_S:.0f} s"
+            failed = [server for server in ended if not self._has_refused(server)]
+            if failed or not readable:
+                server = failed[0] if failed else next(iter(waiting.values()))
+                what = "has ended" if failed else f"does not answer after {START_S:.0f} s"
                 end = _log_tail(self.log(server), log_starts[server])
                 raise ServerFailed(f"{server} {what}; its log {self.log(server)} ends with:\n{end}")
             for pipe in readable:
-                yield waiting.pop(pipe)
+                if (server := waiting.pop(pipe)) not in ended:
+                    yield server
 
     def _stop_and_say(self, running: Sequence[Server], say: Say) -> None:
         killed = self._stop(running)

@@ -1,4 +1,4 @@
-"""Limits the size of the log files of the servers that `up` starts.
+"""Keeps the log files of the servers that `up` starts private, and limits their size.
 
 A server's log file is its stdout and stderr, so that the file also receives the messages of
 libraries and of a crash. No other process remains after `up`, so the server rotates the file
@@ -10,8 +10,9 @@ import os
 import threading
 import time
 from pathlib import Path
+from typing import BinaryIO
 
-from dynamo.system import lookup
+from dynamo.system import lookup, private
 
 ENVIRONMENT = "DYNAMO_LOG_FILE"
 """The variable in which `up` tells a server the path of its log file."""
@@ -40,17 +41,28 @@ def _continue_in_new_file_if_full(path: Path) -> None:
     if os.fstat(_STDERR).st_size < MAX_BYTES:
         return
     rotate_if_full(path)
-    with path.open("ab") as log:
+    with open_private(path) as log:
         os.dup2(log.fileno(), _STDOUT)
         os.dup2(log.fileno(), _STDERR)
+
+
+def open_private(path: Path) -> BinaryIO:
+    """Open a log file for appending, and keep other accounts from reading it or its older files."""
+    for name in _with_older_files(path):
+        private.restrict(name)
+    return os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "ab")
+
+
+def _with_older_files(path: Path) -> list[Path]:
+    path = Path(lookup.real_path(path))  # the log may be a symbolic link to another disk
+    return [path, *(Path(f"{path}.{number}") for number in range(1, OLDER_FILES + 1))]
 
 
 def rotate_if_full(path: Path) -> None:
     """If a log file has reached `MAX_BYTES`, rename it to PATH.1, PATH.1 to PATH.2, and so on."""
     if size_bytes(path) < MAX_BYTES:
         return
-    path = Path(lookup.real_path(path))  # the log may be a symbolic link to another disk
-    names = [path, *(Path(f"{path}.{number}") for number in range(1, OLDER_FILES + 1))]
+    names = _with_older_files(path)
     for number in reversed(range(OLDER_FILES)):
         with contextlib.suppress(FileNotFoundError):
             names[number].replace(names[number + 1])

@@ -61,7 +61,7 @@ def _reap_children() -> None:
 def start(command: list[str], log: Path, pass_fds: Iterable[int] = ()) -> Process:
     """Start a process in its own session, so that it survives Ctrl-C and a closed terminal."""
     _reap_children()
-    with log.open("ab") as output:
+    with log_files.open_private(log) as output:
         child = subprocess.Popen(
             command,
             env={**os.environ, log_files.ENVIRONMENT: str(log.absolute())},

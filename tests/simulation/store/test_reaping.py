@@ -44,9 +44,22 @@ class QuorumReaper(Reaper):
 
 
 class NeverReaps(Node):
-    def __init__(self, *arguments: Any, **extra: Any) -> None:
-        super().__init__(*arguments, **extra)
-        self._ticking = tuple(c for c in self._ticking if c is not self.reaper)
+    def _tickers(self) -> tuple[Any, ...]:
+        return tuple(ticker for ticker in super()._tickers() if ticker is not self.reaper)
+
+
+class ServesOutdatedDisks(Node):
+    def _endangers_replicas(self, ring_state: Any) -> bool:
+        return False
+
+
+@pytest.mark.slow
+def test_checkers_catch_a_node_that_serves_from_an_outdated_disk() -> None:
+    plans = (replace(soon_reaped(seed), late_losses=1) for seed in range(1, 30))
+    runs = (simulate(plan, ServesOutdatedDisks) for plan in plans)
+    caught = next(run for run in runs if run.violations)
+    assert "resurrected" in caught.violations[0].rule
+    assert not simulate(caught.plan).violations
 
 
 def has_reaped(run: Run) -> bool:

@@ -87,6 +87,7 @@ class GossipBench:
             lacks_any=lambda: bool(self.fills),
             catch_up=self.fills.extend,
             filling=lambda: self.fills,
+            endangers_replicas=lambda ring_state: False,
             has_old_copies=lambda: has_old_copies,
             silent=silent,
         )

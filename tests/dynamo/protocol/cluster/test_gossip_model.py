@@ -75,6 +75,7 @@ class Node:
             lacks_any=lambda: bool(self.filling),
             catch_up=self.catching_up.update,
             filling=lambda: self.filling | self.catching_up,
+            endangers_replicas=lambda ring_state: False,
             has_old_copies=lambda: False,
         )
         self.step([], now)

@@ -118,10 +118,12 @@ def test_one_lost_disk_among_intact_replicas_repairs_itself(w):
     assert cluster.get() == (b"kept",)
 
 
-def test_remounting_two_outdated_disks_marks_their_partitions_unknown():
+def test_accepting_two_outdated_disks_marks_their_partitions_unknown():
     cluster = Cluster()
     disks = cluster.unmount("n1") | cluster.unmount("n2")
     assert not cluster.unknown()
+    for disk in disks.values():
+        disk.accepts_outdated = True
     cluster.mount(disks)
     assert set(cluster.unknown().values()) == {("n1", "n2")}
 
