@@ -2,9 +2,12 @@
 
 Control characters can rewrite a terminal's screen, set its title or fill the clipboard. Names,
 counters, errors and logs may contain such characters, so they are printed as escape sequences.
+The passwords of URLs are hidden too.
 """
 
 import re
+
+from dynamo import passwords
 
 # C0 without tab and newline, DEL, C1, overrides of the writing direction, and surrogates, which
 # stand for any undecodable byte.
@@ -20,7 +23,7 @@ def safe_text(text: str) -> str:
     one\x1b[2J
     two
     """
-    return _IN_TEXT.sub(_escape, text.replace("\r\n", "\n"))
+    return _IN_TEXT.sub(_escape, passwords.hidden(text).replace("\r\n", "\n"))
 
 
 def safe_name(name: str) -> str:
@@ -29,7 +32,7 @@ def safe_name(name: str) -> str:
     >>> print(safe_name("née\nx"))
     née\nx
     """
-    return _IN_NAME.sub(_escape, name)
+    return _IN_NAME.sub(_escape, passwords.hidden(name))
 
 
 def _escape(match: re.Match[str]) -> str:

@@ -28,6 +28,7 @@ from fsspec.asyn import sync
 from fsspec.implementations.http import HTTPFileSystem
 from yarl import URL
 
+from dynamo import passwords
 from mapreduce.data.codecs import SHORT_TARS, SUFFIXES, Codec, codec_of, decompress
 from mapreduce.data.locations import file_name
 from mapreduce.data.remote.listings import linked_below
@@ -149,7 +150,7 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
             response = await self._response("GET", url)
         except ClientResponseError as error:
             if error.status in (404, 410):
-                raise FileNotFoundError(url) from None
+                raise FileNotFoundError(passwords.hidden(url)) from None
             raise
         async with response:
             if response.content_type != "text/html" and "Content-Type" in response.headers:
@@ -167,7 +168,7 @@ class WebFileSystem(HTTPFileSystem):  # type: ignore[misc]
             # Confirm a missing size with GET: for generated pages, HEAD often reports 0.
             return info if info.get("size") else await self._ask("GET", url)
         except (ClientError, OSError) as error:
-            raise FileNotFoundError(url) from error
+            raise FileNotFoundError(passwords.hidden(url)) from error
 
     async def _ask(self, method: str, url: str) -> dict[str, Any]:
         async with await self._response(method, url) as response:

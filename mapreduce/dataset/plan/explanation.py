@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from typing import Any
 
+from dynamo import passwords
 from mapreduce.api import JOB_INPUTS, Input, Items, Result, Step, inputs_in
 from mapreduce.data.columnar.stream import has_kernels
 from mapreduce.dataset.plan import table_path
@@ -41,7 +42,7 @@ def explain(job: Job, has_tables: Callable[[Input], bool] = lambda src: False) -
             text, are_tables = _path(step.reducer, are_tables, small_sides)
             lines += f"  shuffle {', '.join(how)}", f"  reduce  {text}"
         writes_tables[id(step)] = are_tables
-    return "\n".join(lines)
+    return passwords.hidden("\n".join(lines))
 
 
 def _path(chain: Any, has_tables: bool, small_sides: list[bool]) -> tuple[str, bool]:

@@ -15,7 +15,7 @@ import msgspec
 from dynamo import users
 from dynamo.errors import DynamoError, RequestError, Unreachable
 from dynamo.files.catalog import folders
-from mapreduce.cluster import records
+from mapreduce.cluster import records, url_passwords
 from mapreduce.cluster.connection import Record, Unanswered
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.data.locations import paths_in_store
@@ -45,6 +45,7 @@ class Submission:
         shown: bool = True,
         first_bytes: int = 0,
     ) -> None:
+        url_passwords.check(spec)
         self._store = to.store
         self._master = to.master
         self._code = code

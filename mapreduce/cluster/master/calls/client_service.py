@@ -16,7 +16,7 @@ import msgspec
 
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.net.transport.access import caller
-from mapreduce.cluster import records
+from mapreduce.cluster import records, url_passwords
 from mapreduce.cluster.master.calls import replacement
 from mapreduce.cluster.master.calls.control import Control
 from mapreduce.cluster.master.calls.queries import WORKERS_WAIT_S
@@ -114,6 +114,7 @@ class ClientService(Control):
         return False
 
     def _create(self, spec: JobSpec, code: bytes) -> JobRecord:
+        url_passwords.check(spec)
         self._check_paths(records.new(spec))
         self._check_rules(spec.owner, spec.output)
         with self._new(spec.name), self._dispatcher.vault.sealed(spec) as spec:
@@ -125,6 +126,7 @@ class ClientService(Control):
         return record
 
     def _replace(self, spec: JobSpec, code: bytes) -> JobRecord:
+        url_passwords.check(spec)
         self._check_paths(records.new(spec))
         self._check_rules(spec.owner, spec.output)
         name = spec.name
@@ -174,6 +176,7 @@ class ClientService(Control):
         return self._blocking(replacement.new_record, self._store, *arguments)
 
     def _check_submission(self, spec: JobSpec) -> None:
+        url_passwords.check(spec)
         self._check_paths(records.new(spec))
         self._check_rules(spec.owner, spec.output)
         self.await_workers([])
@@ -288,6 +291,7 @@ class ClientService(Control):
 
     def preview_job(self, spec: JobSpec, code: bytes) -> dict[str, list[str]]:
         """Describe what a job would reuse and run, as {"lines": [...]}. A worker loads its code."""
+        url_passwords.check(spec)
         self._check_paths(records.new(spec))
         with self._dispatcher.vault.sealed(spec, replaces=False) as spec:
             return self._preview(self._blocking(records.complete, spec, code), code)

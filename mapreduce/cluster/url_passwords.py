@@ -1,0 +1,36 @@
+"""Keeps URLs with passwords out of a cluster's jobs, which every user of the cluster can read."""
+
+from dynamo import passwords
+from mapreduce.engine.plan.specs import JobSpec
+from mapreduce.errors import JobError
+
+_EXPOSED = "has a password, and every user of the cluster can read a stored job"
+
+
+def check(spec: JobSpec) -> None:
+    """Raise `JobError` if a path or a parameter of the job is a URL with a password."""
+    paths = [source.path for source in spec.inputs]
+    paths += [spec.output, *(dependency.name for dependency in spec.depends_on)]
+    for path in filter(passwords.is_in, paths):
+        raise JobError(
+            f"{path!r} {_EXPOSED}. Remove it from the URL. On this machine and those of the "
+            f"masters and workers, {_remedy(path)}"
+        )
+    for name, value in spec.params.items():
+        is_template = "{" in value or "$" in value
+        if passwords.is_in(value) and not is_template:
+            raise JobError(
+                f"the URL in the parameter {name!r} {_EXPOSED}. Pass it in an environment "
+                "variable, with `--env NAME` or Job(env={NAME: ...}), and read it from os.environ"
+            )
+
+
+def _remedy(url: str) -> str:
+    link = next((link for link in url.split("::") if passwords.is_in(link)), url)
+    scheme = link.partition("://")[0]
+    if scheme in ("http", "https"):
+        return "add `machine HOST login USER password PASSWORD` to ~/.netrc, and remove USER@ too"
+    return (
+        f'write {{"{scheme}": {{"password": "PASSWORD"}}}} into ~/.config/fsspec/{scheme}.json, '
+        "and restart those servers"
+    )
