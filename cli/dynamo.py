@@ -3,6 +3,7 @@
 import contextlib
 import logging
 import os
+import re
 import shlex
 import shutil
 import sys
@@ -326,36 +327,44 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
             f"{key!r} begins with /, so it names a file: dynamo put PATH {key}, or for standard "
             f"input dynamo put - {key}"
         )
+    is_literal = text != "-" and not text.startswith("@")
+    if is_literal and _looks_like_upload(key, text):
+        raise _slashless_upload(key, text)
     value = value_of(text)
     with open_store(config) as store:
         store.put(key, value, **request)
-    if text == "-" or text.startswith("@"):
-        return
-    if os.path.lexists(key) and ("/" in text or text in (Path(key).name, ".")):
-        _explain_upload(key, text)
-    elif os.path.isfile(text):  # noqa: PTH113 - Path.is_file raises for a long value
+    if is_literal and os.path.isfile(text):  # noqa: PTH113 - Path.is_file raises for a long value
         command = shlex.join(["dynamo", "put", key, f"@{text}"])
         click.echo(
             f"hint: stored the name {text!r}. To store the file's contents: `{command}`", err=True
         )
 
 
-def _explain_upload(local_path: str, value: str) -> None:
-    """Say how to upload a local file or folder whose name was just used as a key."""
-    name = Path(local_path).name
+def _looks_like_upload(key: str, value: str) -> bool:
+    """Return whether `key` names a local file or folder, and `value` could name its copy."""
+    if not os.path.lexists(key) or re.search(r'://|[\n"<{]', value):  # a URL, JSON or HTML
+        return False
+    suffix = Path(key).suffix
+    has_same_suffix = bool(suffix) and value.endswith(suffix)
+    return "/" in value or value in (Path(key).name, ".") or has_same_suffix
+
+
+def _slashless_upload(local_path: str, value: str) -> RequestError:
     flags = ["-r"] if lookup.is_dir(Path(local_path)) else []
-    target = "/" + (name if value == "." else value.removeprefix("./"))
-    command = shlex.join(["dynamo", "put", *flags, local_path, target])
-    click.echo(
-        f"hint: stored the string {value!r} under the key {local_path!r}. "
-        f"To upload files, begin the target with /: `{command}`",
-        err=True,
+    target = "/" + (Path(local_path).name if value == "." else value.removeprefix("./"))
+    upload = shlex.join(["dynamo", "put", *flags, local_path, target])
+    pipe = f"printf %s {shlex.quote(value)} | {shlex.join(['dynamo', 'put', local_path, '-'])}"
+    return RequestError(
+        f"nothing was stored: {local_path!r} exists here, but {value!r} can't name files in the "
+        f"store. To upload, begin the target with /: `{upload}`. To store that string under the "
+        f"key {local_path!r}: `{pipe}`"
     )
 
 
 def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive: bool) -> None:
     from dynamo import files
     from dynamo.cli.store import file_transfer
+    from dynamo.files import mixing
     from mapreduce.runners.cluster import transfers
 
     if sources == ["-"]:
@@ -373,6 +382,8 @@ def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive
         )
     uploads = file_transfer.plan_uploads(sources, target, recursive=recursive)
     with open_store(config) as store:
+        if recursive or len(uploads) > 1:
+            mixing.check_in_store(store, (upload.path for upload in uploads))
         try:
             transfers.upload(store, uploads)
         except BatchFailed as error:
@@ -451,10 +462,12 @@ def _get_file(store: Store, path: str, output: Path | None) -> None:
 
 def _get_folder(store: Store, folder: str, target: Path, hide_s3: bool) -> None:
     from dynamo.cli.store import file_transfer
+    from dynamo.files import mixing
     from dynamo.files.catalog.parts import is_of_gateway
 
     downloads = file_transfer.plan_downloads(store, folder, target)
     downloads = [file for file in downloads if not (hide_s3 and is_of_gateway(file.path))]
+    mixing.check_local(file.target for file in downloads)
     file_transfer.download(store, downloads)
     click.echo(f"downloaded {show.number_of(len(downloads), 'file')} into {target}", err=True)
 

@@ -147,7 +147,7 @@ def warn_of_unfinished(folder: Folder) -> None:
         warn(f"a later backup at {folder.url} is unfinished, and is ignored")
 
 
-def warn_of_earlier_cluster(folder: Folder) -> None:
+def _warn_of_earlier_cluster(folder: Folder) -> None:
     """Warn if earlier backups come from a different cluster than the latest backup.
 
     After a cluster is lost, the latest backup may be of its new, empty replacement.
@@ -277,7 +277,7 @@ def _dropped(numbers: Sequence[int]) -> list[str]:
 def _list(folder: Folder, as_json: bool) -> None:
     folder.chosen()
     warn_of_unfinished(folder)
-    warn_of_earlier_cluster(folder)
+    _warn_of_earlier_cluster(folder)
     entries = [described(backup) for backup in maintenance.readable(folder)][::-1]
     damaged = set(folder.numbers()) - {entry["backup"] for entry in entries}
     warn(*(f"backup {number} is damaged" for number in sorted(damaged)))

@@ -10,8 +10,9 @@ import click
 import msgspec
 
 from dynamo import keyfiles
-from dynamo.backup import space
+from dynamo.backup import maintenance, space
 from dynamo.backup.comparing import Found
+from dynamo.backup.folder import Folder
 from dynamo.backup.format import Backup, SavedKey, Value
 from dynamo.backup.restoring import Restore, RestorePlan
 from dynamo.backup.saving import SUCCESS
@@ -43,7 +44,7 @@ MAX_LISTED = 5
     "number",
     metavar="NUMBER",
     type=click.IntRange(1),
-    help="The backup to restore; default: the latest.",
+    help="The backup to restore; default: the latest, if all backups are of one cluster.",
 )
 @click.option(
     "--prefix",
@@ -97,8 +98,8 @@ def restore(
     folder = backups.open_folder(url)
     backup = folder.backup(folder.chosen(number))
     if number is None:
+        _check_one_cluster(folder)
         backups.warn_of_unfinished(folder)
-        backups.warn_of_earlier_cluster(folder)
     warn(*backup.warnings)
     with open_store(config) as store:
         count_as_task(store)
@@ -133,6 +134,25 @@ def restore(
             _answer(as_json, backup, plan, figures, f"{state}: {_written(counts)}{deletions}")
     if plan.damage:
         raise CommandError("the backup is damaged, so only its intact parts are restored")
+
+
+def _check_one_cluster(folder: Folder) -> None:
+    """Raise if the folder has backups of several clusters.
+
+    After a cluster is lost, the latest backup may be of its new, empty replacement.
+    """
+    latest = []
+    remaining = list(maintenance.readable(folder))
+    while remaining:
+        own, remaining = maintenance.by_cluster(remaining)
+        latest.append(own[0])
+    if len(latest) > 1:
+        lines = [f"{folder.url} has backups of {len(latest)} clusters; choose one of their latest:"]
+        for backup in latest:
+            entry = backups.described(backup)
+            contents = backups.counted(entry["files"], entry["keys"])
+            lines.append(f"  --at {backup.number}: {show.minute(backup.began_at)}, {contents}")
+        raise RequestError("\n".join(lines))
 
 
 def _answer(

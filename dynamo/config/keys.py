@@ -383,7 +383,7 @@ GATEWAY_KEYS = (
     Key(
         "strict_listings",
         yes_or_no,
-        "no",
+        "yes",
         "yes: listing a folder fails while a job is publishing its output there",
     ),
     METRICS,

@@ -105,7 +105,7 @@ class GatewayConfig:
     metrics: str = ""
     certificate: Path | None = None
     private_key: Path | None = None
-    strict_listings: bool = False
+    strict_listings: bool = True
     """True if a listing fails while a job is publishing its output in the folder."""
 
     @property

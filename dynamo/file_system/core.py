@@ -28,7 +28,7 @@ from dynamo.file_system.clients import (
 from dynamo.file_system.downloads import download, manifests_of
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.file_system.tree import FileTree
-from dynamo.files import outputs, paths
+from dynamo.files import mixing, outputs, paths
 from dynamo.files.catalog import calls, moves
 from dynamo.files.catalog.folders import check as check_rules
 from dynamo.files.catalog.folders import rules_left_behind
@@ -59,6 +59,8 @@ class DynamoFileSystem(FileTree):
 
     - All paths are checked first, so a refused call changes nothing. No two files may have the
       same target, and no target may also be a source.
+    - A job's output can't be copied to a folder with parts that the source lacks. This also
+      applies to `get`.
     - A name that exists is never a pattern: `rm("/page[2].txt")` removes this file. If it does not
       exist, the call removes /page2.txt.
     - If the target is a folder or ends with /, the source is placed inside it. A source that
@@ -75,7 +77,7 @@ class DynamoFileSystem(FileTree):
             read from the store, and only the size and time of each listed file are cached, for
             a second or until this program writes or removes a file.
         strict_listings: Raise `BeingPublished` if a job is still publishing its output in a
-            listed folder after a wait of two seconds. By default the listing then returns the
+            listed folder after a wait of two seconds. With False, the listing then returns the
             files that are there.
         **options: The options of `fsspec.AbstractFileSystem`. Its other methods work too, as do
             fsspec's caches, such as `blockcache::dynamo:///a.parquet`.
@@ -91,7 +93,7 @@ class DynamoFileSystem(FileTree):
         config: str | os.PathLike[str] | None = None,
         key: str | os.PathLike[str] | None = None,
         listings_expiry_time: float = 0,
-        strict_listings: bool = False,
+        strict_listings: bool = True,
         **options: Any,
     ) -> None:
         super().__init__(
@@ -294,6 +296,7 @@ class DynamoFileSystem(FileTree):
         with self._whole_outputs(selector, rpath) as planned:
             planned += selector.plan(rpath, lpath, LocalFileSystem())
             manifests = manifests_of(self.store, planned)
+        mixing.check_local(_targets_if_several(planned))
         download(self.store, planned, manifests, callback)
 
     def put(
@@ -449,6 +452,7 @@ class DynamoFileSystem(FileTree):
         folders = {pair.target for pair in pairs if pair.is_folder} - {"/"}
         check_rules(self.store, targets)
         paths.check_writable(self.store, targets, folders)
+        mixing.check_in_store(self.store, _targets_if_several(pairs))
 
     def _copy_made_folders(self, pairs: Sequence[Pair]) -> None:
         for source, target, is_folder in pairs:
@@ -469,7 +473,8 @@ class DynamoFileSystem(FileTree):
         `dynamo undelete` can restore deleted and replaced files. With `purge`, the files are
         deleted permanently, to free their space at once.
         """
-        selected = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
+        with self._listing_to_delete():
+            selected = Selector(self, recursive, maxdepth, missing_ok=recursive).select(path)
         if not recursive:
             _refuse_folders(selected)
         # A recursive delete skips keys that look like paths but whose values are not files.
@@ -529,6 +534,11 @@ class _BlockReader(AbstractBufferedFile):  # type: ignore[misc]
 
 def _source_files(pairs: Iterable[Pair]) -> list[str]:
     return [pair.source for pair in pairs if not pair.is_folder]
+
+
+def _targets_if_several(pairs: Sequence[Pair]) -> list[str]:
+    """Return the target files, or none for a single file: a lone `_SUCCESS` is not an output."""
+    return [pair.target for pair in pairs if not pair.is_folder] if len(pairs) > 1 else []
 
 
 def _sources_by_target(pairs: Iterable[Pair]) -> dict[str, str]:

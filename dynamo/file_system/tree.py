@@ -6,7 +6,9 @@ list it, or move files into it. So each process remembers the folders that it ha
 
 import errno
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -28,13 +30,14 @@ Libraries often list a folder and then call `info` up to four times for each fil
 """
 
 _made_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()
+_is_deleting = ContextVar("is_deleting", default=False)
 
 
 class FileTree(AbstractFileSystem):  # type: ignore[misc]
     """The methods of a file system that don't touch the contents of files."""
 
     root_marker = "/"
-    _is_strict = False
+    _is_strict = True
     _listed: tuple[float, Mapping[str, Info]] = 0.0, {}
     """The start time of the latest listing, and the metadata of its files by path."""
 
@@ -192,8 +195,18 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
             lambda: self._listing(prefix, delimiter),
             lambda result: result[0],
             publishing.enclosing_outputs(prefix[:-1]),
-            is_strict=self._is_strict,
+            is_strict=self._is_strict and not _is_deleting.get(),
         )
+
+    @contextmanager
+    def _listing_to_delete(self) -> Iterator[None]:
+        """Let this thread list partly published outputs, so that a dead commit can be deleted."""
+        token = _is_deleting.set(True)
+        try:
+            yield
+        finally:
+            _is_deleting.reset(token)
+            self.dircache.clear()  # readers must not find these listings
 
     def _listing(self, prefix: str, delimiter: str = "") -> tuple[dict[str, Info], list[str]]:
         """List `prefix`, and return the files' metadata by path and the subfolders' names."""

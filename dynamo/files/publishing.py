@@ -10,12 +10,14 @@ unfinished neither before nor after the read, and contained the same `_SUCCESS` 
 
 import functools
 import posixpath
+import re
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TypeVar
 
 from dynamo.errors import BeingPublished
 from dynamo.files.catalog import calls
+from dynamo.files.manifest import manifests_among
 from dynamo.files.paths import is_path
 from dynamo.store import KEY_LIMIT_BYTES, Store
 
@@ -27,6 +29,11 @@ WAIT_S = 2.0
 The wait is limited because the commit may have died, or may be the caller's own.
 """
 POLL_S = 0.05
+_PART = re.compile(
+    r"([^/=]+=[^/]*/)*"
+    r"((part|\w+(-\d+)?-[mr])-\d{5,}[^/]*|merged(\.(csv|tsv|jsonl))?(\.(gz|bz2|xz|zst|lz4))?)"
+)
+"""The names of our jobs' parts (`mapreduce.data.outputs.parts`), and of Hadoop's and Spark's."""
 
 Item = TypeVar("Item")
 Listing = TypeVar("Listing")
@@ -63,6 +70,15 @@ def outdated_successes(targets: Iterable[str]) -> list[str]:
     others, successes = successes_last(targets)
     changed = outputs_of(others) if successes else set()
     return [path for path in successes if posixpath.dirname(path) in changed]
+
+
+def is_part(name: str) -> bool:
+    """Return whether a path, relative to an output folder, is named like a part of that output.
+
+    >>> [is_part(name) for name in ("y=1/part-00003.csv", "old/part-00003.csv", "notes.txt")]
+    [True, False, False]
+    """
+    return _PART.fullmatch(name) is not None
 
 
 def is_unfinished(folder: str, exists: Callable[[str], bool]) -> bool:
@@ -130,6 +146,11 @@ class Markers:
     def unfinished(self) -> set[str]:
         return {path for path in self.folders if is_unfinished(path, self.values.__contains__)}
 
+    def is_of_s3_client(self, folder: str) -> bool:
+        """Return whether the folder's `_PUBLISHING` was written through an S3 gateway."""
+        marker = self.values.get(f"{folder}/{PUBLISHING}")
+        return marker is not None and any(file.etag for file in manifests_among([marker]))
+
     def changed_since(self, earlier: "Markers") -> set[str]:
         """Return the folders whose `_SUCCESS` was added, replaced or removed since `earlier`."""
         differing = (path for path, _ in self.values.items() ^ earlier.values.items())
@@ -182,29 +203,34 @@ def listed(
     outside: Iterable[str] = (),
     *,
     is_strict: bool = False,
+    spares_s3_clients: bool = False,
 ) -> Listing:
     """Call `list_once`, and repeat it after a brief wait if a job's commit is in progress.
 
     `outside` names the output folders whose files may be listed without their markers. With
-    `is_strict`, raise `BeingPublished` instead of returning a partial output.
+    `is_strict`, raise `BeingPublished` instead of returning a partial output. With
+    `spares_s3_clients`, don't raise for a commit that goes through an S3 gateway, because the
+    gateway can't tell that commit's own listings from a reader's.
     """
     outside = set(outside)
+
+    def markers_after(paths: Collection[str]) -> Markers:
+        # A listing is not atomic, so it may pass the marker's place just before a commit begins.
+        parts = (path for path in paths if is_strict and is_part(posixpath.basename(path)))
+        return Markers(store, marked(paths, PUBLISHING) | outputs_of(parts) | outside)
+
     listing = list_once()
-    marked_folders = marked(paths_in(listing), PUBLISHING)
-    markers = Markers(store, marked_folders | outside)
-    if marked_folders or markers.unfinished:
-        await_commits(store, markers)
-        listing = list_once()
-        if is_strict:
-            _check_listing(store, paths_in(listing), outside)
+    markers = markers_after(paths_in(listing))
+    if not (marked(paths_in(listing), PUBLISHING) or markers.unfinished):
+        return listing
+    await_commits(store, markers)
+    listing = list_once()
+    if is_strict:
+        paths = paths_in(listing)
+        now = markers_after(paths)
+        # A listing with `_PUBLISHING` but no `_SUCCESS` is refused even if the commit has ended.
+        for folder in sorted(now.unfinished | (marked(paths, PUBLISHING) - marked(paths, SUCCESS))):
+            is_of_s3_client = now.is_of_s3_client(folder) or markers.is_of_s3_client(folder)
+            if not (spares_s3_clients and is_of_s3_client):
+                raise BeingPublished(refusal(folder))
     return listing
-
-
-def _check_listing(store: Store, paths: Collection[str], outside: set[str]) -> None:
-    """Raise `BeingPublished` if the listing may contain a partial output.
-
-    A listing with `_PUBLISHING` but no `_SUCCESS` is refused even if the commit has just ended.
-    """
-    if unfinished := marked(paths, PUBLISHING) - marked(paths, SUCCESS):
-        raise BeingPublished(refusal(min(unfinished)))
-    Markers(store, outside).check()

@@ -19,7 +19,7 @@ class Call(NamedTuple):
     request: Request
     body: Body
     store: Store
-    strict_listings: bool = False
+    strict_listings: bool = True
     """Whether a listing fails while a job is publishing output there (see `GatewayConfig`)."""
     buckets: tuple[str, ...] = ()
     """The only buckets that the caller may use, or empty if there is no such restriction.

@@ -23,7 +23,7 @@ class Gateway:
     """
 
     def __init__(
-        self, callers: Callers, address: str, *, is_local: bool, strict_listings: bool = False
+        self, callers: Callers, address: str, *, is_local: bool, strict_listings: bool = True
     ) -> None:
         self._callers = callers
         self._host = addresses.host_of(address)

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import cast
 from urllib.parse import quote
 
+from dynamo.errors import BeingPublished
 from dynamo.files import publishing
 from dynamo.files.listing import summaries
 from dynamo.files.manifest import Manifest, manifests_among
@@ -147,7 +148,18 @@ def _entries(
     outside = publishing.outputs_of([root + prefix, root + (after or prefix)])
     if not after and (root + prefix).endswith("/"):
         outside.discard((root + prefix).removesuffix("/"))
-    return publishing.listed(store, list_once, paths_in, outside, is_strict=call.strict_listings)
+    try:
+        return publishing.listed(
+            store,
+            list_once,
+            paths_in,
+            outside,
+            is_strict=call.strict_listings,
+            spares_s3_clients=True,
+        )
+    except BeingPublished as error:  # an S3 client must list a folder in order to delete it
+        remedy = f"To delete the folder, first delete the object {publishing.PUBLISHING} in it"
+        raise BeingPublished(f"{error}. {remedy}") from None
 
 
 def _contents(call: Call, listed: Sequence[keys.ListedKey], with_owners: bool) -> list[Xml]:

@@ -256,6 +256,35 @@ def test_folder_round_trips_through_recursive_put_and_get(
     assert list(store.list("")) == []
 
 
+@pytest.mark.parametrize(
+    ("source", "target", "upload"),
+    [
+        ("my data.csv", "2024/my data.csv", "put 'my data.csv' '/2024/my data.csv'"),
+        ("my data.csv", "copy.csv", "put 'my data.csv' /copy.csv"),
+        ("photos", ".", "put -r photos /photos"),
+    ],
+)
+def test_put_of_a_local_path_to_a_target_without_a_slash_stores_nothing(
+    dynamo: Dynamo, store: MemoryStore, source: str, target: str, upload: str
+) -> None:
+    Path("my data.csv").write_text("a\n")
+    Path("photos").mkdir()
+    result = dynamo("put", source, target)
+    assert result.exit_code == 2 and f"`dynamo {upload}`" in result.stderr
+    assert not list(store.list(""))
+    assert dynamo("put", source, "-", stdin=target.encode()).exit_code == 0
+    assert store.get(source).value == target.encode()
+
+
+@pytest.mark.parametrize("value", ["https://example.org/a", '{"at": "a/b"}', "public"])
+def test_put_stores_a_value_under_a_key_that_is_also_a_local_name(
+    dynamo: Dynamo, store: MemoryStore, value: str
+) -> None:
+    Path("photos").mkdir()
+    assert dynamo("put", "photos", value).exit_code == 0
+    assert store.get("photos").value == value.encode()
+
+
 def test_put_stores_a_file_from_standard_input(dynamo: Dynamo, store: MemoryStore) -> None:
     done(dynamo("put", "-", "/log", stdin=b"one\ntwo\n"))
     assert contents(store, "/log") == b"one\ntwo\n"
@@ -438,7 +467,7 @@ def test_ls_without_files_says_how_to_list_keys(dynamo: Dynamo) -> None:
 
 
 def follow_advice(dynamo, result):
-    done(dynamo(*shlex.split(re.search("`dynamo (.*)`", result.stderr)[1])))
+    done(dynamo(*shlex.split(re.search("`dynamo (.*?)`", result.stderr)[1])))
 
 
 @pytest.mark.parametrize(
@@ -459,8 +488,11 @@ def test_a_put_of_two_paths_says_how_to_upload(
     Path("books/a b.txt").write_text("to be")
     for intended in "done", "@books/a b.txt":
         assert done(dynamo("put", key, intended)).stderr == ""
-    follow_advice(dynamo, done(dynamo("put", key, value)))
-    assert store.get(key).value == value.encode()
+    before = store.get(key).value
+    result = dynamo("put", key, value)
+    assert_usage_error(result, "nothing was stored")
+    follow_advice(dynamo, result)
+    assert store.get(key).value == before
     assert contents(store, path) == b"to be"
 
 

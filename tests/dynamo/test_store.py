@@ -1,7 +1,6 @@
 """Tests for `MemoryStore`, including the contract that all stores share."""
 
 import itertools
-import warnings
 
 import pytest
 
@@ -18,25 +17,23 @@ class TestMemoryStore(StoreBattery):
 
 
 @pytest.mark.parametrize("call", ["get", "get_current"])
-@pytest.mark.parametrize("key", ["there", "missing"])
-def test_truth_testing_a_get_result_returns_true_and_warns_once(call: str, key: str) -> None:
+def test_result_of_a_get_is_true_only_if_the_key_has_a_value(call: str) -> None:
     store = MemoryStore()
-    store.put("there", b"")
-    with warnings.catch_warnings(record=True, action="default") as shown:
-        assert [bool(getattr(store, call)(key)) for _ in range(3)] == [True] * 3
-    [warning] = shown
-    assert (warning.category, warning.filename) == (RuntimeWarning, __file__)
-    assert f"`if store.{call}(key).values:`" in str(warning.message)
+    store.multi_put({"empty": b"", "deleted": b"1"})
+    store.delete("deleted")
+    assert [key for key in ("empty", "deleted", "missing") if getattr(store, call)(key)] == [
+        "empty"
+    ]
 
 
 @pytest.mark.parametrize("call", ["multi_get", "multi_get_versions", "multi_delete"])
-def test_string_passed_as_key_list_is_iterated_and_warns_once(call: str) -> None:
-    with warnings.catch_warnings(record=True, action="default") as shown:
-        results = [list(getattr(MemoryStore(), call)(key)) for key in ("42", "43")]
-    [warning] = shown
-    assert results == [["4", "2"], ["4", "3"]]
-    assert (warning.category, warning.filename) == (RuntimeWarning, __file__)
-    assert f"`{call}([key])`" in str(warning.message)
+@pytest.mark.parametrize("keys", ["ab", "a", ""])
+def test_one_string_is_refused_as_a_list_of_keys(call: str, keys: str) -> None:
+    store = MemoryStore()
+    store.put("a", b"1")
+    with pytest.raises(RequestError, match=rf"{call}\(\['{keys}'\]\)"):
+        getattr(store, call)(keys)
+    assert store.get("a")
 
 
 def test_list_accepts_a_tuple_of_prefixes() -> None:

@@ -3,9 +3,6 @@
 This applies the rule in `dynamo.files.publishing` to inputs on any file system. A listing
 is not atomic, so it may miss both the `_PUBLISHING` marker and some parts. Readers therefore
 check afterwards whether a commit happened meanwhile, and list again if so.
-
-Other programs have no such check. Their listing through `dynamo://` or the S3 gateway may be
-incomplete if it began just before the commit, even with `strict_listings`.
 """
 
 import contextlib

@@ -29,6 +29,7 @@ from fsspec.archive import AbstractArchiveFileSystem
 from fsspec.core import url_to_fs
 from fsspec.implementations.local import LocalFileSystem
 
+from dynamo import passwords
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import links
 from mapreduce.data.remote.buckets import has_buckets as has_buckets
@@ -44,6 +45,8 @@ FileSystem = Any
 Opened = tuple[FileSystem, str]
 
 _LOGINS: dict[str, type[Login]] = {"sftp": SftpLogin, "ssh": SftpLogin, "ftp": FtpLogin}
+_OWN_OPTIONS = {"dynamo": {"strict_listings": False}}
+"""A job must list its output during its own commit, and checks its inputs for commits itself."""
 _LIBRARIES = {
     **dict.fromkeys(("s3", "s3a"), "s3fs"),
     **dict.fromkeys(WEB, "aiohttp"),
@@ -89,11 +92,12 @@ def _open(url: str) -> Opened:
     if scheme in _LOGINS:
         server, _, path = location.partition("/")  # ? and # are ordinary characters in the path
         return _login(scheme, server, os.getpid()), "/" + path.strip("/")
+    own_options = _OWN_OPTIONS.get(scheme, {})
     if "::" not in url:
-        return cast(Opened, url_to_fs(url))
+        return cast(Opened, url_to_fs(url, **own_options))
     # `url_to_fs` would take this path for a chained URL.
     kind: Any = get_filesystem_class(scheme)
-    return kind(**kind._get_kwargs_from_urls(url)), kind._strip_protocol(url)
+    return kind(**kind._get_kwargs_from_urls(url), **own_options), kind._strip_protocol(url)
 
 
 def _options_in_chain(link: str) -> dict[str, Any]:
@@ -103,7 +107,7 @@ def _options_in_chain(link: str) -> dict[str, Any]:
         from mapreduce.data.remote import web
 
         return dict(web.OPTIONS)
-    return _LOGINS[scheme].own_options(link) if scheme in _LOGINS else {}
+    return _LOGINS[scheme].own_options(link) if scheme in _LOGINS else _OWN_OPTIONS.get(scheme, {})
 
 
 @functools.cache
@@ -173,4 +177,5 @@ def job_errors(url: str, participle: str, subject: str | None = None) -> Iterato
             raise
         hint = "" if is_clear else ", its protocol does not support that"
         reason = str(error) or f"{type(error).__name__}{hint}"
-        raise JobError(f"{subject or ''}{url!r} can't be {participle}: {reason}") from error
+        cause = None if passwords.is_in(url) else error  # a traceback would show the cause's URL
+        raise JobError(f"{subject or ''}{url!r} can't be {participle}: {reason}") from cause

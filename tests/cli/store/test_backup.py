@@ -3,6 +3,8 @@
 import itertools
 import json
 import os
+import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -107,6 +109,23 @@ class Load:
             key, data = f"{name}{number % 3}", b"%07d\n" % number * (size // 8)
             write(self.store, key, data) if key.startswith("/") else self.store.put(key, data)
             self.acknowledged[key] = number
+
+
+def test_restore_needs_a_number_if_the_folder_has_backups_of_several_clusters(tmp_path):
+    config = write_config(tmp_path, nodes=1, workers=0)
+    backups = tmp_path / "backups"
+    for keys in ["lost", "also lost"], ["probe"]:
+        shutil.rmtree(config.data, ignore_errors=True)
+        with running(config), closing(Site(config)) as site:
+            for key in keys:
+                site.store.put(key, b"1")
+                done(site.dynamo("backup", backups))
+    with running(config), closing(Site(config)) as site:
+        result = site.dynamo("restore", backups)
+        failed(result, 2, "backups of 2 clusters")
+        assert re.findall(r"--at (\d)", result.stderr) == ["3", "2"]
+        done(site.dynamo("restore", backups, "--at", 2))
+        assert site.store.get("also lost")
 
 
 @pytest.mark.guarantee("the whole cluster is lost")

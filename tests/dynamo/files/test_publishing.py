@@ -122,10 +122,8 @@ def test_partly_published_output_is_neither_copied_nor_moved(
     assert not list(tmp_path.iterdir())
 
 
-def test_partly_published_output_allows_ls_single_file_copy_and_delete(half_published):
+def test_partly_published_output_allows_single_file_copy_and_delete(half_published):
     fs = in_memory(half_published)
-    names = ["Year=1", "_PUBLISHING", "part-00000"]
-    assert fs.ls("/data/out", detail=False) == [f"/data/out/{name}" for name in names]
     fs.copy("/data/out/part-00000", "/saved", recursive=True)
     fs.rm("/data/out", recursive=True)
     assert contents(half_published) == {"/data/other": b"other", "/saved": b"new"}
@@ -319,13 +317,33 @@ def test_listing_of_a_stalled_commit_shows_existing_files_unless_strict(half_pub
     assert translated(raised.value).status == 503
 
 
+@pytest.mark.parametrize("path", ["/data/out", "/data", "/data/o*", "/data/out/*"])
+def test_stalled_commit_can_be_deleted_but_not_listed_by_default(half_published, path):
+    fs = in_memory(half_published, listings_expiry_time=60)
+    with pytest.raises(BeingPublished):
+        fs.ls("/data/out")
+    fs.rm(path, recursive=True)
+    assert not files_under(half_published, "/data/out")
+
+
+def test_listing_that_has_missed_the_marker_is_refused(half_published):
+    paths = ["/data/out/part-00000"]
+    with pytest.raises(BeingPublished):
+        publishing.listed(half_published, lambda: paths, list, is_strict=True)
+
+
+def test_jobs_open_the_store_without_strict_listings():
+    for url in "dynamo:///data/out", "dynamo:///a::b":
+        assert not remote.opened(url)[0]._is_strict
+
+
 def test_repeated_listings_wait_for_the_same_commit_only_once(half_published, monkeypatch):
     slept = []
     clock = SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append)
     monkeypatch.setattr(publishing, "WAIT_S", 2.0)
     monkeypatch.setattr(publishing, "time", clock)
     for _ in range(3):
-        in_memory(half_published).ls("/data/out")
+        in_memory(half_published, strict_listings=False).ls("/data/out")
     assert sum(slept) == pytest.approx(2.0, abs=0.1)
 
 

@@ -31,7 +31,7 @@ metrics = 127.0.0.1:{}
 address = 127.0.0.1:{}
 certificate = tls.crt
 private_key = tls.key
-strict_listings = yes
+strict_listings = no
 """
 CERTIFY = (
     "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN=tests "

@@ -7,6 +7,7 @@ import zlib
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 
+import fsspec.config
 import pytest
 import urllib3
 from botocore.exceptions import ClientError
@@ -17,6 +18,7 @@ from dynamo.cli.dynamo import main
 from dynamo.files.catalog import moves, trash
 from dynamo.s3 import buckets, checksums
 from dynamo.store import MemoryStore
+from mapreduce import Dataset
 from mapreduce.data.outputs import open_output
 from tests.dynamo.s3.gateways import MIB, keys_in, read, refused
 
@@ -315,11 +317,30 @@ def test_form_uploads_and_cors_preflights_are_not_implemented(s3, bucket):
         assert urllib3.request(method, url, headers=headers, body=b"").status == 501
 
 
-def test_only_a_strict_gateway_refuses_to_list_partly_published_output(cluster, s3, store, bucket):
+def test_job_can_replace_its_output_through_the_gateway(cluster, s3, bucket, monkeypatch):
+    options = {"key": cluster.ann[0], "secret": cluster.ann[1], "endpoint_url": cluster.url()}
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setitem(fsspec.config.conf, "s3", options | {"config_kwargs": {"proxies": {}}})
+    for word in "old", "new":
+        Dataset.from_items([word]).write(f"s3://{bucket}/out", overwrite=True, runner="inline")
+    assert keys_in(s3, bucket) == ["out/_SUCCESS", "out/part-00000"]
+    assert read(s3, bucket, "out/part-00000") == b"new\n"
+
+
+def test_folder_of_a_dead_commit_can_be_listed_once_its_marker_is_deleted(s3, store, bucket):
     for name in ("_PUBLISHING", "part-00000"):
         files.write(store, f"/{bucket}/out/{name}", io.BytesIO())
-    with cluster.client("tls") as strict, ThreadPoolExecutor(1) as thread:
-        listed = thread.submit(keys_in, s3, bucket)
+    with pytest.raises(ClientError, match="first delete the object _PUBLISHING"):
+        keys_in(s3, bucket)
+    s3.delete_object(Bucket=bucket, Key="out/_PUBLISHING")
+    assert keys_in(s3, bucket) == ["out/part-00000"]
+
+
+def test_gateway_refuses_to_list_partly_published_output_by_default(cluster, s3, store, bucket):
+    for name in ("_PUBLISHING", "part-00000"):
+        files.write(store, f"/{bucket}/out/{name}", io.BytesIO())
+    with cluster.client("tls") as lenient, ThreadPoolExecutor(1) as thread:
+        listed = thread.submit(keys_in, lenient, bucket)
         with pytest.raises(ClientError, match=r"ServiceUnavailable.* is publishing its output"):
-            strict.list_objects_v2(Bucket=bucket, Prefix="out/")
+            s3.list_objects_v2(Bucket=bucket, Prefix="out/")
         assert listed.result() == ["out/_PUBLISHING", "out/part-00000"]

@@ -73,7 +73,6 @@ def assert_get_succeeds(client):
     assert client.get("plain key", timeout_s=DEADLINE_S).value == b"value"
 
 
-@pytest.mark.filterwarnings("ignore:.*got one string")
 def test_get_succeeds_after_calls_with_arbitrary_arguments(client, caplog, monkeypatch):
     link_failures = []
     fail = Link._fail
