@@ -112,7 +112,8 @@ def test_a_refused_key_is_reported_once_and_no_server_counts_as_down(config, use
 
 
 @pytest.mark.parametrize(
-    ("setting", "remedy"), [(f"{SETTING}\nname = other", "the `name`"), ("", "`keys`")]
+    ("setting", "remedy"),
+    [(f"{SETTING}\nname = other", "the `name`"), ("trusted_network = yes", "`keys`")],
 )
 def test_a_wrong_setting_is_reported_once(config, setting, remedy):
     wrong = config.path.with_name("wrong.ini")

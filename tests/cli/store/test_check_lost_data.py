@@ -98,9 +98,11 @@ def test_rebuilt_cluster_drops_no_backup_of_the_lost_cluster(tmp_path):
     def back_up(key):
         with running(config), client(config) as store:
             store.put(key, b"1")
-            results = [done(dynamo(config, "backup", backups, "--keep", 1, "--json"))]
-            results += [done(dynamo(config, "restore", backups, "--dry-run"))]
-        return json.loads(results[0].stdout)["dropped"], "--at 2" in results[1].stderr
+            saved = done(dynamo(config, "backup", backups, "--keep", 1, "--json"))
+            restored = dynamo(config, "restore", backups, "--dry-run")
+        needs_number = "--at 2" in restored.stderr
+        assert restored.exit_code == (2 if needs_number else 0)
+        return json.loads(saved.stdout)["dropped"], needs_number
 
     assert [back_up("first"), back_up("after a restart")] == [([], False), ([1], False)]
     shutil.rmtree(config.nodes[0].data)
