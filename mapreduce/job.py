@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Literal, Never, NewType, get_args
 
 import msgspec
 
+from dynamo.store import Store
 from dynamo.system import lookup
 from mapreduce.api import (
     Given,
@@ -425,6 +426,17 @@ class Job:
                 spec, partition_by="", overwrite_partitions=False, append=False
             )
         return stored_code.stored(spec, data)
+
+    def _inference_options(self, store: Store | None, inputs: Sequence[Given]) -> dict[str, str]:
+        """Sample the inputs, and return the options for `_compiled_with`.
+
+        Only the job of a dataset has any. `store` is None unless the job is for a cluster.
+        """
+        return {}
+
+    def _compiled_with(self, options: Mapping[str, Any]) -> "Job":
+        """Return the job with the CSV types among `options`, if it needs any."""
+        return self
 
     def _pickle(
         self,

@@ -8,6 +8,7 @@ returns one. In the second case the file is run, on the user's own machine.
 import os
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -32,6 +33,7 @@ from mapreduce.engine.usercode.shipping.modules import importable_here, with_sib
 from mapreduce.errors import NO_MODULE, SourceError
 from mapreduce.features.environments import masking, requirements, variables
 from mapreduce.features.environments.masked_output import masked_output
+from mapreduce.runners.local import pipes
 
 
 def describe(
@@ -49,6 +51,8 @@ def describe(
     `options` are those of a `JobCommand`; the paths of side files and modules are still local.
     `store` is that of the cluster, if the job is for one, and `local` are the inputs to upload.
     `folder` is the current folder if the tasks share it; see `Code.folder`.
+
+    Call this within `pipes.sharing_copies`, because a pipe that is sampled can't be read again.
     """
     flags = in_bytes({key: value for key, value in options.items() if value not in (None, (), {})})
     if source is None:
@@ -73,19 +77,22 @@ def describe(
         env = variables.resolved(flags.get("env", ()))
         with variables.applied(env), masked_output(env):
             job = _complete_job(code, code_spec, flags, env)
+            # Make uploaded inputs relative, or they would be looked up in the store.
+            measured = [os.path.relpath(path) if path in local else path for path in inputs]
             if loading.is_pipeline(job):
                 pipeline = pipeline | _for_pipeline(flags, output)
-                # Make uploaded inputs relative, or they would be looked up in the store.
-                measured = [os.path.relpath(path) if path in local else path for path in inputs]
                 # Choose the methods of joins once and record them, because files may grow.
                 pipeline |= job._join_options(store, measured, flags)
-                input_format = pipeline.get("input_format", "auto")
-                pipeline |= job._inference_options(store, measured, input_format)
                 if scan := next(filter(is_scan, inputs), None):
                     pipeline["_scan"] = scan
-                code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
-                job = loading.compiled(job, code_spec)
+                job = loading.compiled(job, msgspec.structs.replace(code_spec, pipeline=pipeline))
             spec = job.spec(code_spec, inputs, output, flags.get("input_format"))
+            with _copying_pipes(spec, name, flags) if store is None else nullcontext():
+                pipeline = pipeline | job._inference_options(store, measured)
+            code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
+            if (typed := job._compiled_with(pipeline)) is not job:
+                spec = typed.spec(code_spec, inputs, output, flags.get("input_format"))
+            spec = msgspec.structs.replace(spec, code=code_spec)
         flags["modules"] = absolute_modules
     else:
         spec = _one_step(code, source, inputs, output, flags, folder)
@@ -95,6 +102,13 @@ def describe(
     )
     source_check.check_classes(code, spec)
     return spec, code
+
+
+def _copying_pipes(spec: JobSpec, name: str, flags: dict[str, Any]) -> AbstractContextManager[Any]:
+    """Return a context in which a local job's pipes have copies that can be sampled."""
+    if not any(pipes.is_pipe(source.path) for source in spec.inputs):
+        return nullcontext()
+    return pipes.copied(_with_job_options(spec, name, flags), progress=True)
 
 
 def source_in(words: Sequence[str], options: Mapping[str, Any]) -> Path | None:

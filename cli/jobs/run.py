@@ -96,6 +96,7 @@ def run(
     if source is not None:
         inputs = inputs[1:]
     name = job_description.default_name(source, options)
+    click.get_current_context().with_resource(pipes.sharing_copies())
     spec, code = job_description.describe(
         name, source, inputs, output, folder=current_folder(), **options
     )

@@ -168,17 +168,9 @@ class ColumnTypes:
     @functools.cached_property
     def unread(self) -> tuple[str, ...]:
         """The columns that the reader left blank because nothing uses them."""
-        return self._of_type(UNREAD)
-
-    @functools.cached_property
-    def untyped(self) -> tuple[str, ...]:
-        """The CSV fields that are strings only because the user gave them no type."""
-        return self._of_type(UNTYPED)
-
-    def _of_type(self, kind: str) -> tuple[str, ...]:
-        if not any(kind in columns.values() for columns in self.rows):
+        if not any(UNREAD in columns.values() for columns in self.rows):
             return ()
-        return tuple(name for name, common in unite(self.rows).items() if common == kind)
+        return tuple(name for name, common in unite(self.rows).items() if common == UNREAD)
 
     # The stored form
 

@@ -105,6 +105,11 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     """
     recorded_columns: tuple[str, ...] = ()
     """The `hive_columns` whose types were recorded by the job that wrote them."""
+    is_literal: bool = False
+    """True for a job stored with a plan version below 5, which takes a CSV or TSV file literally.
+
+    Such a job keeps empty rows, trusts the header, and decodes escapes without being told to.
+    """
 
     def shows(self, column: str) -> bool:
         """Return whether a column is visible to users, rather than internal to Delta."""

@@ -15,7 +15,7 @@ from mapreduce.dataset.base import batch_formats, operations
 from mapreduce.dataset.base.arguments import checked_shard
 from mapreduce.dataset.base.fields import function_of
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
-from mapreduce.dataset.plan import explanation, filtered_joins, inference, sizes, sources
+from mapreduce.dataset.plan import explanation, filtered_joins, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
 from mapreduce.dataset.running import actions, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
@@ -661,8 +661,8 @@ class Computable(Generic[T_co]):
         This method opens no files, so it does not know their sizes. A side of a join that comes
         from files is therefore broadcast only with `broadcast=True` or with `small_sides`. If a
         job file defines the dataset itself, the command chooses the small sides when it creates
-        the job, and treats a pipe as large. For the same reason, only the command and the
-        actions support `infer_types=True`.
+        the job, and treats a pipe as large. CSV types are inferred when the job is run or
+        submitted.
 
         Args:
             name: The name of the job.
@@ -711,14 +711,6 @@ class Computable(Generic[T_co]):
         filters = filtered_joins.as_options(self._node, small_sides, job_options, store, inputs)
         return {"small_sides": small_sides, **filters}
 
-    def _inference_options(
-        self, store: Store | None, inputs: Sequence[str], input_format: str
-    ) -> dict[str, str]:
-        """Infer the CSV types for a job file, and return them as options for `to_job`."""
-        types = inference.infer(self._node, lambda: store, input_format, inputs)
-        return {inference.OPTION: types} if types else {}
-
     def __repr__(self) -> str:
-        no_inference: dict[str, Any] = {inference.OPTION: inference.NO_TYPES}
-        job = self.to_job(format=actions.WITH_TABLES, **no_inference)
+        job = self.to_job(format=actions.WITH_TABLES)
         return f"<Dataset>\n{explanation.explain(job)}"

@@ -60,6 +60,7 @@ from mapreduce.dataset.verbs import (
     groups,
     instances,
     keying,
+    missing_values,
     rows,
     sql_verbs,
     summaries,
@@ -133,7 +134,7 @@ class Dataset(Computable[T_co]):
         format: str | None = None,
         types: field_types.Types | Schema | None = None,
         infer_types: bool | None = None,
-        nulls: Collection[str] | None = None,
+        nulls: Collection[str] | Mapping[Any, Collection[str]] | None = None,
         on_error: Literal["fail", "reject"] = "fail",
         columns: Iterable[str] | None = None,
         partitions: Mapping[str, Any] | None = None,
@@ -153,18 +154,17 @@ class Dataset(Computable[T_co]):
                 default follows each file's extension. Items are pairs for the formats whose keys
                 are data: `pairs`, `pickle`, `whole`, and any format with `pairs=yes`.
             types: Converts fields from strings, as in `{"price": float}`. A type is `int`,
-                `float`, `bool`, `Decimal`, `date`, `datetime`, `time` (in ISO 8601), `str`, or
-                any function of the string. Without a header, name the fields by their index. An
-                empty field becomes None, except for `str`. `int` also reads "3.0". A string that
-                can't be converted is an error. You can also pass the result of `schema`; missing
-                values then follow the rules of `infer_types=True`.
-            infer_types: True infers the types of the other CSV and TSV fields from a sample of
-                the files: see docs/reference/dataset-methods.md#csv-types. By default these
-                fields are strings, with a warning if they contain numbers. False keeps the
-                strings without a warning.
-            nulls: The strings that become None besides the empty one, as in `["NA", "-"]`. Applies
-                to the fields in `types`. With `infer_types=True` it applies to all fields, and
-                replaces the default list.
+                `float`, `bool`, `Decimal`, `date`, `datetime`, `time`, `str`, or any function of
+                the string. Without a header, name the fields by their index. An empty field
+                becomes None, except for `str`. `int` also reads "3.0". A string that can't be
+                converted is an error. You can also pass the result of `schema`; missing values
+                then follow the rules of `infer_types=True`.
+            infer_types: By default, the types of the other CSV and TSV fields are inferred from a
+                sample: see docs/reference/dataset-methods.md#csv-types. False keeps the strings.
+                True also turns empty strings into None, and skips some precautions.
+            nulls: The strings that become None besides the empty one. A dict such as
+                `{"price": ["-"]}` adds to the usual ones, such as NA, in single fields. A list
+                replaces the usual ones in all declared and converted fields.
             on_error: "reject" rejects bad records, as `FunctionContext.reject` does, instead of
                 failing the job. These are rows in which a field of `types` is missing or can't
                 be converted, rows with more or fewer fields than their header, and lines that
@@ -185,7 +185,7 @@ class Dataset(Computable[T_co]):
         Examples:
             >>> from pathlib import Path
             >>> _ = Path("sales.csv").write_text("town,price\\nOslo,8\\nRome,3\\n")
-            >>> Dataset.read("sales.csv", types={"price": int}).collect()
+            >>> Dataset.read("sales.csv").collect()
             [{'town': 'Oslo', 'price': 8}, {'town': 'Rome', 'price': 3}]
         """
         check_read_options(paths, format, infer_types, unknown)
@@ -200,8 +200,10 @@ class Dataset(Computable[T_co]):
         rejects = on_error == "reject"
         selected = rows.of_columns(columns)
         names = selected[0].names if selected else ()
-        nulls = field_types.checked_nulls(nulls, has_types=types is not None or bool(infer_types))
-        typed = [] if types is None else [field_types.typed(types, nulls, rejects, names)]
+        missing = missing_values.checked(nulls)
+        typed = [] if types is None else [field_types.typed(types, missing, rejects, names)]
+        if infer_types is False:
+            missing.check_applies_to(typed[0].types if typed else ())
         chosen = () if partitions is None else hive.partitions_of(partitions)
         return Dataset(
             Source(
@@ -212,7 +214,7 @@ class Dataset(Computable[T_co]):
                 rejects_invalid=rejects,
                 partitions=chosen,
                 infer_types=infer_types,
-                nulls=nulls,
+                nulls=missing,
             )
         )
 

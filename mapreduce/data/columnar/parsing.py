@@ -19,6 +19,7 @@ import pyarrow.compute
 
 from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.columnar.vectors import column_of, vector_of
+from mapreduce.data.fields.notations import PLAIN, Notation
 from mapreduce.data.formats.arrow import columns, strings
 from mapreduce.data.formats.arrow.column_casts import UNFIT
 from mapreduce.data.formats.arrow.column_types import DECIMAL_DIGITS
@@ -69,6 +70,29 @@ def with_nulls(texts: Column, nulls: Sequence[str]) -> Column:
 def present_values(chunks: Sequence[Column], nulls: Sequence[str]) -> Column:
     """Concatenate string columns, and leave out the missing values."""
     return with_nulls(pyarrow.concat_arrays(chunks), nulls).drop_null()
+
+
+def among(texts: Column, wanted: Sequence[str]) -> list[str]:
+    """Return those of the strings `wanted` that a column contains."""
+    is_wanted = pyarrow.compute.is_in(texts, strings.of_texts(wanted))
+    return list(map(str, texts.filter(is_wanted).unique()))
+
+
+def has_signs(texts: Column, signs: str) -> bool:
+    """Return whether a column without nulls contains any of the characters `signs`."""
+    content = strings.content(texts)
+    return any(sign.encode() in content for sign in signs)
+
+
+def in_plain_notation(texts: Column, notation: Notation) -> Column:
+    """Rewrite a string column. Raises `NeedsRows` if a string has another notation."""
+    if notation is PLAIN or (notation.signs and not has_signs(texts, notation.signs)):
+        return texts
+    encoded = texts.dictionary_encode()
+    plain = list(map(notation.to_plain, encoded.dictionary.to_pylist()))
+    if None in plain:
+        raise NeedsRows("a value differs in its notation from the other values of its field")
+    return strings.of_texts(plain).take(encoded.indices)
 
 
 def to_check(texts: Column, parser: Parser, grammar: str = "") -> Iterator[str]:

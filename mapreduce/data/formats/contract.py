@@ -165,6 +165,9 @@ def _items_at(places: Sequence[int], items: Iterable[Any]) -> Iterator[Any]:
 class ReadFormat(ABC):
     """An input format with its options."""
 
+    has_untyped_fields: ClassVar[bool] = False
+    """True if records have fields, but the file does not say their types."""
+
     @property
     def splittable(self) -> bool:
         """False if a file can only be read from its beginning."""

@@ -4,6 +4,7 @@ The sample consists of the rows that begin in the first bytes of some files. It 
 files' order and contents, so it is the same for every runner, with or without pyarrow.
 """
 
+import itertools
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
@@ -18,6 +19,7 @@ from mapreduce.data.formats.wanted import Wanted
 from mapreduce.data.inputs.reader import files_of, open_reader
 from mapreduce.data.locations import file_name
 from mapreduce.data.slices import Reader, Slice
+from mapreduce.errors import BadRecord
 
 SAMPLE_BYTES = 16 << 20
 """The size of the sample, after decompression."""
@@ -25,6 +27,9 @@ MAX_FILES = 100
 """The number of files in the sample of an input that is larger than `SAMPLE_BYTES`."""
 MIN_TABLE_BYTES = 256 << 10
 """Python parses a smaller input in less time than it takes to import pyarrow."""
+MAX_OTHER_MEMBERS = 8
+MAX_OTHER_BYTES = 256 << 10
+"""The sample of an archive ends after this many members in other formats, or at one this large."""
 EXTRA_BYTES = 4 << 10
 """The size of the blocks in which the last sampled row of a file is completed."""
 
@@ -44,42 +49,67 @@ class SampledRows(NamedTuple):
     separator: str
     columns: dict[FieldName, Any]
     """The values of each field, as a tuple or an Arrow array."""
-    is_partial: bool
-    """True if the sample omits the rest of this file, or omits other files."""
 
 
 def sample(files: Sequence[ListedFile], store: Store) -> Iterator[SampledRows]:
-    """Read the sample. Files in other formats are ignored."""
-    candidates = [file for file in files if _may_contain_csv(file)]
-    chosen = _spread(candidates)
-    omits_files = len(chosen) < len(candidates)
+    """Read the sample. Files in other formats are ignored.
+
+    A file's sample ends at a bad record, which is left to the task that reads it. `BadRecord` is
+    raised only if the sample is empty as a result.
+    """
+    filled = (file for file in files if file.part.size_bytes)
+    chosen = _spread([f for f in filled if may_contain_csv(f.part.path, f.input_format)])
     # Small files come first, so that larger files can use what they leave of their shares.
     chosen.sort(key=lambda file: file.part.size_bytes)
     is_large = sum(file.part.size_bytes for file in chosen) >= MIN_TABLE_BYTES
-    as_tables = is_large and item_tables.has_libraries()
     reader = open_reader(store)
     reader.prepare([file.part for file in chosen])
     remaining_bytes = SAMPLE_BYTES
-    for number, (part, input_format) in enumerate(chosen):
+    errors = []
+    has_rows = False
+    for number, file in enumerate(chosen):
         share_bytes = max(1, remaining_bytes // (len(chosen) - number))
-        for member, member_reader in files_of(part, reader, input_format):
-            file_format = input_format.of_file(member.path)
-            if not isinstance(file_format, ReadRows):
-                continue
-            metered = _MeteredReader(member_reader, share_bytes)
-            for rows in _first_rows(member, file_format, metered, as_tables=as_tables):
-                yield rows._replace(is_partial=rows.is_partial or omits_files)
-            used_bytes = min(metered.position, share_bytes)
-            remaining_bytes -= used_bytes
-            share_bytes -= used_bytes
-            if not share_bytes:
-                break
+        try:
+            for member, file_format, member_reader in _csv_files(file, reader):
+                metered = _MeteredReader(member_reader, share_bytes)
+                as_tables = is_large and item_tables.has_libraries()
+                for rows in _first_rows(member, file_format, metered, as_tables=as_tables):
+                    has_rows = has_rows or bool(rows.columns)
+                    yield rows
+                used_bytes = min(metered.position, share_bytes)
+                remaining_bytes -= used_bytes
+                share_bytes -= used_bytes
+                if not share_bytes:
+                    break
+        except BadRecord as error:
+            errors.append(error)
+    if errors and not has_rows:
+        raise errors[0]
 
 
-def _may_contain_csv(file: ListedFile) -> bool:
-    path = file.part.path
-    is_csv = isinstance(file.input_format.of_file(path), ReadRows)
-    return file.part.size_bytes > 0 and (is_csv or archive_of(file_name(path)) is not None)
+def _csv_files(file: ListedFile, reader: Reader) -> Iterator[tuple[Slice, ReadRows, Reader]]:
+    """Yield a CSV file, or the CSV files in an archive that does not begin with many others."""
+    others = 0
+    for member, member_reader in files_of(file.part, reader, file.input_format):
+        file_format = file.input_format.of_file(member.path)
+        if isinstance(file_format, ReadRows):
+            yield member, file_format, member_reader
+            continue
+        others += 1
+        if others == MAX_OTHER_MEMBERS or _is_large(member, member_reader):
+            return
+
+
+def _is_large(member: Slice, reader: Reader) -> bool:
+    """Return whether an archive's member is data in another format, rather than a description."""
+    sizes = itertools.accumulate(map(len, reader.read(member, 0, MAX_OTHER_BYTES + 1)))
+    return any(size_bytes > MAX_OTHER_BYTES for size_bytes in sizes)
+
+
+def may_contain_csv(path: str, input_format: ReadFormat) -> bool:
+    """Return whether a file is read as CSV or TSV, or is an archive."""
+    is_csv = isinstance(input_format.of_file(path), ReadRows)
+    return is_csv or archive_of(file_name(path)) is not None
 
 
 def _spread(files: list[ListedFile]) -> list[ListedFile]:
@@ -125,8 +155,6 @@ def _first_rows(
             positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
             count = sum(position < reader.limit_bytes for position in positions)
         columns = first_values(batch, min(count + 1, batch.size))
-        yield SampledRows(
-            part.path, file_format, separator, columns, reader.position > reader.limit_bytes
-        )
+        yield SampledRows(part.path, file_format, separator, columns)
         if count < batch.size:
             return

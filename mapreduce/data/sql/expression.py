@@ -23,8 +23,10 @@ class Expression:
     """The operands of each comparison: a field's path, "text" or "number", or "" for others."""
     duckdb_version: str
     """Included for the fingerprint, because another DuckDB version may give other results."""
-    orderings: tuple[tuple[Path | str, ...], ...] = ()
-    """The operands of comparisons such as < between fields and numeric strings like '10'."""
+    ordered: tuple[str, ...] = ()
+    """The fields that the expression orders or adds without converting them, as in `price > 5`."""
+    copied: str = ""
+    """The field whose values the expression returns without converting them, if any."""
     null_rules: tuple[tuple[Path, str], ...] = ()
     """Pairs of a field path and the rule from `nulls` for the type its nulls may be given."""
 

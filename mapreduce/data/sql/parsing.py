@@ -43,8 +43,7 @@ _BARE_SELECT = {
     "aggregate_handling": "STANDARD_HANDLING",
 }
 _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
-_ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest")
-_NUMBER = re.compile(r"\s*[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?\s*")
+_ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest|[-+*/]")
 _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
 """Functions that only tidy a string, so that a numeric string is still a numeric string."""
 
@@ -78,9 +77,8 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
     comparisons = tuple(
         tuple(_plain_operand(node, parameters) for node in sides) for sides in operands
     )
-    orderings = (
-        _ordered_operands(node, parameters) for node in all_nodes if _ORDERS.fullmatch(_name(node))
-    )
+    ordering = (node for node in all_nodes if _ORDERS.fullmatch(_name(node)))
+    ordered = (_bare_field(operand) for node in ordering for operand in _operands(node))
     return Expression(
         text,
         paths,
@@ -89,7 +87,8 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         is_cast=tree["class"] == "CAST",
         comparisons=comparisons,
         duckdb_version=VERSION,
-        orderings=tuple(dict.fromkeys(filter(None, orderings))),
+        ordered=tuple(dict.fromkeys(filter(None, ordered))),
+        copied=_bare_field(tree),
         null_rules=tuple(nulls.rules_of_fields(uses).items()),
     )
 
@@ -179,30 +178,12 @@ def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
     return "number" if isinstance(value, int | float | Decimal) else ""
 
 
-def _ordered_operands(comparison: Node, values: Mapping[str, Any]) -> tuple[Path | str, ...]:
-    """Return an entry of `Expression.orderings`, or () if the comparison has other operands."""
-    paths = []
-    constants = []
-    for node in _operands(comparison):
-        while _name(node) in _CLEANINGS and _operands(node):
-            node = _operands(node)[0]
-        if path := _path(node, {}):
-            paths.append(path)
-        elif _NUMBER.fullmatch(text := _constant_text(node, values)):
-            constants.append(text)
-        else:
-            return ()
-    return (*paths, *constants) if paths else ()
-
-
-def _constant_text(node: Node, values: Mapping[str, Any]) -> str:
-    """Return the value of a string literal or string parameter, or "" for any other node."""
-    match node:
-        case {"literal": {"kind": "STRING", "text": str(text)}}:
-            return text
-        case {"identifier": name} if isinstance(value := values[lower(name)], str):
-            return value
-    return ""
+def _bare_field(node: Node) -> str:
+    """Return the top-level field that a node is, at most tidied, or "" for any other node."""
+    while _name(node) in _CLEANINGS and _operands(node):
+        node = _operands(node)[0]
+    path = _path(node, {}) or ()
+    return path[0] if len(path) == 1 else ""
 
 
 def _type_of(value: Any) -> Any:

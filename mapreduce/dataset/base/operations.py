@@ -7,7 +7,7 @@ Stored jobs contain pickled operations, so their classes and fields can't be ren
 """
 
 import enum
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
@@ -69,13 +69,6 @@ class TypesAround(NamedTuple):
     after: KnownTypes
 
 
-class Ordering(NamedTuple):
-    """Fields and string constants that an operation compares by their order."""
-
-    fields: tuple[str, ...]
-    constants: tuple[str, ...] = ()
-
-
 class Operation:
     """One stateless transformation in the sequence (the *chain*) that a task runs.
 
@@ -94,8 +87,8 @@ class Operation:
     """True if the operation may stop before it has read all of its input."""
     completes_join: ClassVar[bool] = False
     """True if the operation turns a join's internal pairs into the items that the user sees."""
-    checks_strings: bool = False
-    """True for a reading operation whose task should warn if CSV numbers are used as strings."""
+    csv_refusal: str = ""
+    """For a reading operation, why no types were inferred. Its task must not read a CSV file."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -120,15 +113,6 @@ class Operation:
     def reads_ahead(self) -> int:
         """How many items the operation may read before it yields the first item's result."""
         return 0
-
-    @property
-    def orders(self) -> tuple[str, ...]:
-        """The named fields whose values the operation sorts or ranks."""
-        return ()
-
-    def orderings(self, names: Collection[str]) -> list[Ordering]:
-        """Return the comparisons by order that involve no other fields than `names`."""
-        return [Ordering((name,)) for name in self.orders if name in names]
 
     def wanted(self, following: Wanted) -> Wanted:
         """Return the input fields needed, given the output fields that later operations need."""

@@ -44,7 +44,7 @@ class Values(KeepsRows):
 
     table_format: str = ""
     """The format of the input, if it can be read as tables too."""
-    checks_strings: bool = field(default=False, kw_only=True)
+    csv_refusal: str = field(default="", kw_only=True)
     reads_files = True
 
     def apply(self, items: Items, context: Context) -> Items:

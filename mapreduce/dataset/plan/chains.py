@@ -8,7 +8,6 @@ from typing import cast
 from mapreduce.api import Context, Step, TaskObject, inputs_in
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.formats.wanted import ALL, ONLY_NAMES, Wanted
-from mapreduce.dataset.base import string_order
 from mapreduce.dataset.base.fields import names_in
 from mapreduce.dataset.base.operations import (
     Aliasing,
@@ -29,6 +28,7 @@ from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.groups import AllValues
 from mapreduce.dataset.verbs.inferred_types import Inferred
 from mapreduce.dataset.verbs.keying import KeyBy
+from mapreduce.dataset.verbs.spellings import Respell, Spellings
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
 from mapreduce.dataset.verbs.summaries import First
 from mapreduce.engine.usercode import current
@@ -97,7 +97,7 @@ class _Method(OwnMethod):
             for name in operation.types
             if isinstance(name, str)
         }
-        self.checks_csv_numbers = _checks_strings(chain.operations, with_types=False)
+        self.csv_refusal = next((first.csv_refusal for first in chain.operations), "")
         self.wanted = _wanted(
             chain.operations, chain.wanted_after, table_path.gains_from_tables(chain.operations)
         )
@@ -120,10 +120,7 @@ class _Method(OwnMethod):
         context = self._task.context
         types = key_kinds.checking_columns(context.input_types, self.__self__.key_fields, context)
         aliasing = Aliasing.NONE
-        operations = [
-            replace(operation, used=self.wanted) if isinstance(operation, Inferred) else operation
-            for operation in self.__self__.operations
-        ]
+        operations = _for_task(self.__self__.operations, self.wanted)
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
@@ -228,27 +225,21 @@ def _run(
         items = iter(items)
     if isinstance(operation, ToRows) and table_path.begins_tables(operations, at):
         return operation.in_tables(items, context)
-    if operation.orders and _checks_order_after(operations[:at]):
-        items = string_order.watch(operation, items, types.before, context)
     return operation.run(items, types, context)
 
 
-def _checks_strings(operations: Sequence[Operation], *, with_types: bool) -> bool:
-    """Return whether a chain's `read` warns about CSV numbers that are used as strings.
-
-    Only a `read` with a `types` argument qualifies if `with_types`, and else only one without.
-    """
-    if not (operations and operations[0].checks_strings):
-        return False
-    return any(isinstance(operation, Typed) for operation in operations) == with_types
-
-
-def _checks_order_after(operations: Sequence[Operation]) -> bool:
-    """Return whether the next operation should warn if it orders undeclared CSV fields."""
-    # After a join, a field may come from another read, which has asked for strings.
-    return _checks_strings(operations, with_types=True) and not any(
-        isinstance(operation, LookupJoin) for operation in operations
-    )
+def _for_task(operations: Sequence[Operation], used: Wanted) -> list[Operation]:
+    """Tell a task's `Inferred` operation the `used` fields, and connect it with its `Respell`."""
+    connected = list(operations)
+    spellings = None
+    for at, operation in enumerate(operations):
+        if isinstance(operation, Inferred):
+            reads_ahead = any(later.holds or later.reads_ahead for later in operations[at:])
+            spellings = Spellings(len(operation.remembered), reads_ahead=reads_ahead)
+            connected[at] = replace(operation, used=used, spellings=spellings)
+        elif isinstance(operation, Respell):
+            connected[at] = replace(operation, spellings=spellings)
+    return connected
 
 
 def _rejects_records(operation: Operation) -> bool:

@@ -1,280 +1,197 @@
-"""Type inference for `Dataset.read(infer_types=True)`.
+"""Samples the CSV and TSV files of a pipeline, and infers the types of their fields.
 
-The client infers the types before it compiles a pipeline, and the job stores them. So all tasks use
-the same types, whatever rows they read. The types travel as JSON, because the tasks of a job file
-compile the pipeline again.
+The client infers the types when it submits a job, and the job stores them. So all tasks use the
+same types, whatever rows they read.
+
+If an input can't be sampled, the job is submitted all the same, because the input may contain no
+CSV file, and the job reports a missing input best. A task that does meet such a file fails.
 
 With `reuse`, cached results remain valid when a file is added, unless that file changes the types.
 """
 
-import itertools
-import json
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Sized
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple
 
 import msgspec
 
+from dynamo.errors import DynamoError
 from dynamo.store import MemoryStore, Store
-from dynamo.system import lookup
-from mapreduce.api import JOB_INPUTS, Input, Result
-from mapreduce.data import columnar, formats, inputs
-from mapreduce.data.formats import hive
-from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.delimited import nearly_numeric, strict_types
+from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
+from mapreduce.data import formats, inputs
+from mapreduce.data.fields.sampled import FieldValues
+from mapreduce.data.formats import by_ending, hive
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS, FLOAT, StrictType
 from mapreduce.data.inputs import Slice, csv_sample
-from mapreduce.data.locations import is_open_file, is_scan
-from mapreduce.dataset.plan import sources
+from mapreduce.data.locations import is_scan
+from mapreduce.dataset.base.fields import near_miss
+from mapreduce.dataset.plan import field_choices, source_types, sources
 from mapreduce.dataset.plan.nodes import Node, Source, in_order
-from mapreduce.dataset.verbs.inferred_types import DECLARED, InferredTypes
+from mapreduce.dataset.plan.source_types import PARTITION, FieldType, SourceTypes
+from mapreduce.dataset.verbs.field_types import Typed
 from mapreduce.dataset.verbs.rows import SelectOrNone
+from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 from mapreduce.runners import result_inputs
-from mapreduce.runners.start_warnings import warn_once
+from mapreduce.runners.local import pipes
 
 OPTION = "_inferred_types"
 """The internal option of `to_job` that contains the result of `infer`."""
-NO_TYPES = "{}"
-"""A value for the `_inferred_types` option that leaves all fields as strings."""
-SHOWN_FIELDS = 8
 
-_USE_TYPES = "take the schema() of a dataset that reads sample files, and pass it as types="
+_NO_ROWS = "the sample had no CSV or TSV rows; if an archive has other files too, unpack it"
+_NOT_SUBMITTED = "the job was made from the steps of a dataset, instead of by its `to_job`"
 
 
 def infer(
-    last: Node, store: Callable[[], Store | None], input_format: str, job_inputs: Sequence[str] = ()
+    last: Node,
+    store: Callable[[], Store | None],
+    input_format: str,
+    job_inputs: Sequence[Origin] = (),
 ) -> str:
-    """Infer the types for all sources of a pipeline that ask for it.
+    """Infer the types for all sources of a pipeline, and return them in their stored form.
 
-    `store` returns the cluster's store, or None if the job runs on this machine. The result is
-    JSON, or "" if no source asks for inference.
+    `store` returns the cluster's store, or None if the job runs on this machine. The result is ""
+    if no source has types to infer.
     """
     by_number = {
-        number: _infer_source(source, store(), input_format, job_inputs)
+        number: _infer_source(source, _csv_inputs(source, input_format, job_inputs), store())
         for number, source in enumerate(_inferring_sources(last, input_format))
     }
-    return json.dumps(by_number) if by_number else ""
+    return source_types.encode(by_number) if by_number else ""
 
 
-def decode(last: Node, input_format: str, encoded: str) -> dict[Source, InferredTypes]:
-    """Return the types of each source that has CSV files, from the result of `infer`."""
+def decode(last: Node, input_format: str, encoded: str) -> dict[Source, SourceTypes]:
+    """Return the types of each source from the result of `infer`, or from "" before that."""
     inferring = _inferring_sources(last, input_format)
-    if inferring and not encoded:
-        raise JobError(
-            f"to_job looks at no file, so it can't infer types: {_USE_TYPES} instead of "
-            "infer_types=True; a job file may also define the dataset itself, without to_job"
-        )
-    return {
-        inferring[int(number)]: dict(fields)
-        for number, fields in json.loads(encoded or NO_TYPES).items()
-        if fields is not None
-    }
+    if not encoded:
+        return dict.fromkeys(inferring, SourceTypes(refusal=_NOT_SUBMITTED))
+    return {inferring[number]: types for number, types in source_types.decode(encoded).items()}
+
+
+def reads_pipes(last: Node) -> bool:
+    """Return whether a pipeline has an input that must be copied before it can be sampled."""
+    origins = (path for node in in_order(last) if isinstance(node, Source) for path in node.origins)
+    return any(isinstance(origin, str) and pipes.is_pipe(origin) for origin in origins)
 
 
 def _inferring_sources(last: Node, input_format: str) -> list[Source]:
-    nodes = (node for node in in_order(last) if isinstance(node, Source) and node.infer_types)
-    return [source for source in nodes if any(_csv_inputs(source, input_format))]
+    modes = (True, None) if plan_version.current() >= 5 else (True,)
+    nodes = (node for node in in_order(last) if isinstance(node, Source))
+    return [
+        source
+        for source in nodes
+        if source.infer_types in modes and any(_csv_inputs(source, input_format, [JOB_INPUTS]))
+    ]
 
 
-def _csv_inputs(source: Source, input_format: str) -> Iterator[Input]:
-    """Yield the inputs whose format allows CSV or TSV files."""
+def _csv_inputs(source: Source, input_format: str, job_inputs: Sequence[Origin]) -> Iterator[Input]:
+    """Yield the inputs whose format allows CSV or TSV rows."""
     for job_input, _ in sources.inputs_of(source, input_format):
-        if (job_input.format or "").startswith(sources.MAY_BE_CSV):
+        name = job_input.format or ""
+        if not name.startswith(sources.MAY_BE_CSV):
+            continue
+        if getattr(formats.reading(name), "pairs", False):
+            if source.infer_types:
+                raise JobError("infer_types=True needs rows, not pairs: read without pairs=yes")
+        elif job_input.path is JOB_INPUTS:
+            paths = (path for path in job_inputs if not isinstance(path, Items))
+            yield from (replace(job_input, path=path) for path in paths)
+        else:
             yield job_input
 
 
-def _infer_source(
-    source: Source, store: Store | None, input_format: str, job_inputs: Sequence[str]
-) -> list[tuple[FieldName, str]] | None:
-    """Return the entries of the source's `InferredTypes`, or None without CSV files."""
-    if JOB_INPUTS in source.origins:
-        source = replace(source, origins=tuple(job_inputs))
-    samples, is_partial = _sample_fields(_csv_inputs(source, input_format), store)
-    if not samples:
-        return None
-    nulls = ("", *(DEFAULT_NULLS if source.nulls is None else source.nulls))
-    names = samples.keys() - sources.declared_fields(source)
+def _infer_source(source: Source, job_inputs: Iterator[Input], store: Store | None) -> SourceTypes:
+    sample = _Sample()
+    try:
+        sample.read(job_inputs, store)
+    except (DynamoError, OSError) as error:
+        return SourceTypes(refusal=f"the program could not sample the input: {error}")
+    if not sample.in_files:
+        return SourceTypes(refusal=_NO_ROWS)
+    values = sample.in_files
+    for name in sample.in_paths.keys() - sample.recorded if source.infer_types else ():
+        values[name].add(tuple(sample.in_paths[name]))
+    _check_named(source, [*values, *sample.in_paths])
+    # The order is fixed, so that a new file changes the job's fingerprint only by its types.
+    names = sorted(values.keys() | sample.in_paths.keys(), key=str)
     for operation in source.conversions:
         if isinstance(operation, SelectOrNone):
-            names &= set(operation.names)
-    # The order is fixed, so that a new file changes the job's fingerprint only by its types.
-    fields = {name: samples[name].without(nulls) for name in sorted(names, key=str)}
-    types = {name: values.infer() for name, values in fields.items()}
-    strings = {name: fields[name] for name, kind in types.items() if kind is None}
-    regional = {name: text for name, f in strings.items() if (text := f.regional_number())}
-    _warn_of_regional_numbers(strings, regional)
-    _warn_of_odd_values({name: strings[name] for name in strings if name not in regional}, nulls)
-    if is_partial:
-        _warn_of_empty_fields(strings)
-    declared = [(name, DECLARED) for name in sources.declared_fields(source) if name in samples]
-    return [(name, kind.name) for name, kind in types.items() if kind is not None] + declared
+            kept = {*operation.names, *source_types.declared_fields(source)}
+            names = [name for name in names if name in kept]
+    return SourceTypes(tuple(_field_types(source, names, values)), sample.has_other_formats)
 
 
-def _warn_of_regional_numbers(
-    fields: Mapping[FieldName, "_FieldValues"], examples: Mapping[FieldName, str]
-) -> None:
-    """Warn about the string fields that contain numbers such as 1,005.00 or 3,5."""
-    if names := list(examples)[:SHOWN_FIELDS]:
-        listed = ", ".join(f"{name!r} contains {shown(examples[name])}" for name in names)
-        warn_once(
-            f"numbers in {fields[names[0]].path!r} stay strings, so '9' is above '10', because "
-            f"{listed}{_others(examples)}: convert them in `with_columns`, or declare str in "
-            "types=; see docs/reference/dataset-methods.md#spreadsheet-exports"
-        )
+def _field_types(
+    source: Source, names: Sequence[FieldName], values: dict[FieldName, FieldValues]
+) -> Iterator[FieldType]:
+    typed = next((op for op in source.conversions if isinstance(op, Typed)), Typed({}))
+    typed = typed.with_inferred_nulls(source.nulls, in_strings=False)
+    for name in names:
+        # In rows without a header, `types` may count from the end.
+        key = name - len(values) if isinstance(name, int) and name not in typed.types else name
+        if key in typed.types:
+            sampled = values.get(name, FieldValues())
+            yield field_choices.declared(key, sampled, typed.types[key], typed.nulls_of(key))
+        elif name in values:
+            yield field_choices.inferred(name, values[name], source.nulls)
+        else:
+            yield FieldType(name, PARTITION)
 
 
-def _warn_of_odd_values(fields: Mapping[FieldName, "_FieldValues"], nulls: Sequence[str]) -> None:
-    """Warn about the string fields that would be numeric without a few of their values."""
-    odd = {name: values for name, sample in fields.items() if (values := sample.odd_values())}
-    if not odd:
-        return
-    names = list(odd)[:SHOWN_FIELDS]
-    listed = ", ".join(f"{name!r} contains {' and '.join(map(shown, odd[name]))}" for name in names)
-    advised = dict.fromkeys(itertools.chain(filter(None, nulls), *(odd[name] for name in names)))
-    warn_once(
-        f"numbers in {fields[names[0]].path!r} stay strings, so '9' is above '10', because "
-        f"{listed}{_others(odd)}: give read nulls=[{', '.join(map(shown, advised))}] if these "
-        "stand for a missing value in every field, or declare a type such as float or str in types="
-    )
-
-
-def _warn_of_empty_fields(fields: Mapping[FieldName, "_FieldValues"]) -> None:
-    if names := [name for name, sample in fields.items() if sample.is_empty]:
-        warn_once(
-            f"the sample of {fields[names[0]].path!r} has no value for "
-            f"{', '.join(map(repr, names[:SHOWN_FIELDS]))}{_others(names)}, so any later values "
-            f"are strings: declare the type, as in types={{{names[0]!r}: float}}"
-        )
-
-
-def _others(names: Sized) -> str:
-    return f" (and {len(names) - SHOWN_FIELDS:,} more fields)" if len(names) > SHOWN_FIELDS else ""
+def _check_named(source: Source, names: Sequence[FieldName]) -> None:
+    """Raise `JobError` if `nulls` misspells a field, because the entry would have no effect."""
+    for name, _ in source.nulls.by_field:
+        if name not in names and (cause := near_miss(name, names)):
+            raise JobError(f"nulls names the field {name!r}, which the files lack{cause}")
 
 
 @dataclass
-class _FieldSample:
-    """The sampled values of one field, in all files."""
+class _Sample:
+    """The sampled values of all fields of a source."""
 
-    strings: set[Any] = field(default_factory=set)
-    arrays: list[Any] = field(default_factory=list)
-    """The values that pyarrow has parsed."""
-    has_semicolons: bool = False
-    path: str = ""
-    """The first sampled file that has the field."""
+    in_files: dict[FieldName, FieldValues] = field(default_factory=lambda: defaultdict(FieldValues))
+    in_paths: dict[FieldName, set[object]] = field(default_factory=lambda: defaultdict(set))
+    """The values of the partition columns."""
+    recorded: set[str] = field(default_factory=set)
+    """The partition columns whose types were recorded by the job that wrote them."""
+    has_other_formats: bool = False
 
-    def add(self, path: str, values: Any, separator: str = "") -> None:
-        self.path = self.path or path
-        if isinstance(values, tuple):
-            self.strings.update(values)
-        else:
-            self.arrays.append(values)
-        self.has_semicolons |= separator == ";"
+    def read(self, job_inputs: Iterator[Input], store: Store | None) -> None:
+        files: list[csv_sample.ListedFile] = []
+        for job_input in job_inputs:
+            input_format = formats.reading(job_input.format or "")
+            all_paths, chosen = _list_files(job_input, store)
+            files += (csv_sample.ListedFile(part, input_format) for part in chosen)
+            self.has_other_formats |= not chosen
+            self.recorded.update(*(part.recorded_columns for part in chosen))
+            for path in all_paths:
+                self._add_path(path, input_format.of_file(path))
+        for rows in csv_sample.sample(files, MemoryStore() if store is None else store):
+            self._add_path(rows.path, rows.file_format)  # an archive has folders too
+            for name, values in rows.columns.items():
+                self.in_files[name].add(values, rows.separator)
 
-    def without(self, nulls: Sequence[str]) -> "_FieldValues":
-        array = columnar.parsing.present_values(self.arrays, nulls) if self.arrays else ()
-        return _FieldValues(self.strings - {None, *nulls}, array, self.has_semicolons, self.path)
-
-
-class _FieldValues(NamedTuple):
-    """A complete `_FieldSample` without its missing values."""
-
-    strings: set[str]
-    array: Any
-    has_semicolons: bool
-    path: str
-
-    @property
-    def is_empty(self) -> bool:
-        return not self.strings and not len(self.array)
-
-    def infer(self) -> StrictType | None:
-        """Return the narrowest type that accepts all values, or None for a string field."""
-        if self.is_empty:
-            return None
-        array = self.array
-        for kind in strict_types.candidates(has_semicolons=self.has_semicolons):
-            unchecked = columnar.parsing.to_check(array, kind.parse, kind.grammar) if array else ()
-            if all(map(kind.accepts, itertools.chain(self.strings, unchecked))):
-                return kind
-        return None
-
-    def odd_values(self) -> list[str]:
-        """Return the values that are not numbers if the field is nearly numeric, otherwise []."""
-        odd = nearly_numeric.odd_values(self._candidates())
-        return sorted(odd) if self._tolerates(odd) else []
-
-    def regional_number(self) -> str:
-        """Return a value such as 1,005.00 if the field is nearly numeric with such values."""
-        regional = []
-
-        def others() -> Iterator[str]:
-            for text in self._candidates():
-                if nearly_numeric.REGIONAL_NUMBER.fullmatch(text):
-                    regional.append(text)
-                else:
-                    yield text
-
-        odd = nearly_numeric.odd_values(others())
-        return min(regional) if regional and self._tolerates(odd) else ""
-
-    def _candidates(self) -> Iterator[str]:
-        """Yield at least the values that are not numbers."""
-        yield from self.strings
-        # The first values rule out most string fields, which saves a pass over the whole array.
-        yield from map(str, self.array[: nearly_numeric.ENOUGH_VALUES])
-        if self.array:
-            yield from columnar.parsing.to_check(self.array.unique(), FLOAT.parse, FLOAT.grammar)
-
-    def _tolerates(self, odd: Sized) -> bool:
-        if len(odd) > nearly_numeric.MAX_ODD_VALUES:
-            return False
-        distinct = self.array.unique()[: nearly_numeric.ENOUGH_VALUES] if self.array else ()
-        return nearly_numeric.is_tolerated(len(odd), len(self.strings.union(map(str, distinct))))
-
-
-def _sample_fields(
-    job_inputs: Iterable[Input], store: Store | None
-) -> tuple[dict[FieldName, _FieldSample], bool]:
-    """Return the sample of each field, and whether the sample omits a part of the input."""
-    is_partial = False
-    samples: dict[FieldName, _FieldSample] = defaultdict(_FieldSample)
-
-    def add_partition_columns(path: str, file_format: formats.ReadFormat) -> None:
-        if isinstance(file_format, ReadRows) and file_format.hive:
+    def _add_path(self, path: str, file_format: formats.ReadFormat) -> None:
+        if not isinstance(file_format, ReadRows):
+            self.has_other_formats = True
+        elif file_format.hive:
             for name, (value, _) in hive.values(Slice(path, 0, 0)).items():
-                samples[name].add(path, (value,))
-
-    files: list[csv_sample.ListedFile] = []
-    for job_input in job_inputs:
-        input_format = formats.reading(job_input.format or "")
-        if getattr(input_format, "pairs", False):
-            raise JobError("infer_types=True needs rows, not pairs: read without pairs=yes")
-        all_paths, chosen = _list_files(job_input, store)
-        files += (csv_sample.ListedFile(part, input_format) for part in chosen)
-        for path in all_paths:
-            add_partition_columns(path, input_format.of_file(path))
-    for rows in csv_sample.sample(files, MemoryStore() if store is None else store):
-        add_partition_columns(rows.path, rows.file_format)  # an archive has folders too
-        for name, values in rows.columns.items():
-            samples[name].add(rows.path, values, rows.separator)
-        is_partial |= rows.is_partial
-    return samples, is_partial
+                self.in_paths[name].add(value)
 
 
 def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[Slice]]:
-    """Return the paths in all partitions of an input, and the files that the job will read."""
+    """Return the paths in all partitions of an input, and the files that the job will read.
+
+    Both are empty if the input has no CSV or TSV file.
+    """
     kind, spec = sources.locate(job_input, store)
-    if is_scan(spec.path):
+    # A large table is not listed twice only to find that it has the format that its name says.
+    by_name = by_ending.format_of(spec.path.rstrip("/")) if spec.format.startswith("auto") else ""
+    if is_scan(spec.path) or by_name.startswith(("parquet", "json")):
         return [], []
-    if is_open_file(spec.path) or (kind == "local" and lookup.is_fifo(spec.path)):
-        raise JobError(
-            f"infer_types=True can't sample {spec.path!r}, because a pipe can be read only once: "
-            f"save its data as a file, or {_USE_TYPES}"
-        )
+    if kind == "local" and pipes.is_pipe(spec.path):
+        spec = msgspec.structs.replace(spec, path=pipes.copy_of(spec.path))
     parts = None
     if isinstance(job_input.path, Result) and job_input.path.parts:
         path, parts = result_inputs.resolve(job_input.path)
@@ -283,5 +200,8 @@ def _list_files(job_input: Input, store: Store | None) -> tuple[list[str], list[
     listing = inputs.find(kind, spec, store, None, task_per_file=True)
     if parts:
         listing = parts.select(spec.path, listing)
+    input_format = formats.reading(spec.format)
+    if not any(csv_sample.may_contain_csv(file.path, input_format) for file in listing):
+        return [], []
     splits = inputs.plan(kind, [spec], store, split_bytes=1 << 60, listed={spec.path: listing})
     return [file.path for file in listing], [part for split in splits for part in split.slices]

@@ -12,6 +12,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.shuffles.joins import How
 from mapreduce.dataset.shuffles.positions import Measure, Place
 from mapreduce.dataset.verbs.chance import KeyedPart
+from mapreduce.dataset.verbs.missing_values import MissingValues
 
 
 @dataclass(frozen=True, eq=False, repr=False)
@@ -42,8 +43,8 @@ class Source(Node):
     """True if bad records are rejected, instead of an error. Such a source is read only once."""
     partitions: Partitions = ()
     infer_types: bool | None = None
-    nulls: tuple[str, ...] | None = None
-    """The arguments of `Dataset.read`. None means that the user has left the argument out."""
+    """The argument of `Dataset.read`. None means that the user has left the argument out."""
+    nulls: MissingValues = field(default_factory=MissingValues)
     earlier_rejects: tuple[Mapping[str, int], ...] = ()
     """For a persisted dataset, the rejects by reason of each job that led to it and had any."""
     earlier_loss: str = ""
@@ -52,6 +53,8 @@ class Source(Node):
     """For a persisted dataset, the `keys:` and `scan:` inputs of the jobs that led to it."""
     earlier_split_salts: frozenset[str] = frozenset()
     """For a persisted dataset, the `split_salts` of the node that was persisted."""
+    earlier_lineage: Any = None
+    """For a persisted dataset that stems from CSV files, the `Lineage` of its fields."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "depth", self.earlier_depth)

@@ -11,11 +11,12 @@ failed run is continued with `reuse`, such a step runs again, along with the ste
 it.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from mapreduce.api import Step, inputs_in
 from mapreduce.data.formats.wanted import ALL, Wanted
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.dataset.plan.chains import Chain, chains_of
 from mapreduce.dataset.shuffles.joins import UsesSmallSide
 from mapreduce.dataset.verbs.sql_verbs import UsesSql
@@ -28,7 +29,7 @@ def prune(steps: Sequence[Step]) -> None:
     Other steps stay exactly as in a run with reuse, which does not prune. So if this run is
     interrupted, a rerun with reuse can pick up their finished tasks.
     """
-    wanted = _wanted_after(steps)
+    wanted = wanted_after(steps, lambda operation, following: operation.wanted(following))
     with_blanks: set[int] = set()  # the ids of steps whose output may have unread fields
     for step in steps:
         origins = (*step.broadcast, *(source.path for source in inputs_in(step.inputs)))
@@ -72,7 +73,13 @@ def _wanted_after_sql(chain: Chain, wanted: Wanted) -> dict[int, Wanted]:
     return by_position
 
 
-def _wanted_after(steps: Sequence[Step]) -> dict[Chain, Wanted]:
+def wanted_after(
+    steps: Sequence[Step], wanted_before: Callable[[Operation, Wanted], Wanted]
+) -> dict[Chain, Wanted]:
+    """Return the fields that are needed after each chain.
+
+    `wanted_before` returns the fields needed before an operation, given those needed after it.
+    """
     of_chain: dict[Chain, Wanted] = {}
     of_output: dict[int, Wanted] = {}  # a step's id -> the fields needed from its output
 
@@ -85,7 +92,7 @@ def _wanted_after(steps: Sequence[Step]) -> dict[Chain, Wanted]:
         for operation in reversed(chain.operations):
             if isinstance(operation, UsesSmallSide):
                 ask(step.broadcast[operation.index], wanted)
-            wanted = operation.wanted(wanted)
+            wanted = wanted_before(operation, wanted)
         return wanted
 
     for step in reversed(steps):

@@ -13,7 +13,6 @@ from mapreduce.api import JOB_INPUTS, Input, Items, Origin, Result
 from mapreduce.data import formats, inputs
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.delimited import item_tables
-from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.row_borders import FIELD_CHARACTERS
 from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.options import Spelling
@@ -32,9 +31,9 @@ from mapreduce.dataset.base.records import (
     UnpackStored,
     Values,
 )
+from mapreduce.dataset.plan import source_types
 from mapreduce.dataset.plan.nodes import Node, Source
-from mapreduce.dataset.verbs.field_types import Typed
-from mapreduce.dataset.verbs.inferred_types import DECLARED, Inferred, InferredTypes
+from mapreduce.dataset.plan.source_types import SourceTypes
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
 from mapreduce.runners import result_inputs
 from mapreduce.runners.result import RunResult
@@ -106,46 +105,22 @@ def _input(origin: Origin, source: Source, job_format: str) -> tuple[Input, Oper
     if source.rejects_invalid and hasattr(read_format, "invalid"):
         form = form.with_defaults(invalid="bytes")
     has_tables = hasattr(read_format, "read_tables") and getattr(read_format, "header", True)
-    checks_strings = source.infer_types is None and form.name in MAY_BE_CSV
-    reader = Values(str(form) if has_tables else "", checks_strings=checks_strings)
-    return Input(origin, str(form)), reader
+    return Input(origin, str(form)), Values(str(form) if has_tables else "")
 
 
 def conversions_of(
-    input_: Input, source: Source, inferred: InferredTypes | None
+    input_: Input, source: Source, types: SourceTypes | None
 ) -> tuple[Operation, ...]:
     """Return the operations that follow the reader of an input."""
     conversions = source.conversions
-    if inferred is not None and input_.format:
-        conversions = _with_inferred(source, inferred, input_.format)
+    if types is not None and not types.refusal and input_.format:
+        conversions = source_types.conversions(source, types, input_.format)
     if (
         source.rejects_invalid
         and Spelling.of(input_.format or "").options.get("invalid") == "bytes"
     ):
         return RejectInvalid(), *conversions
     return conversions
-
-
-def _with_inferred(
-    source: Source, types: InferredTypes, input_format: str
-) -> tuple[Operation, ...]:
-    sampled = tuple(name for name, kind in types.items() if kind == DECLARED)
-    types = {name: kind for name, kind in types.items() if kind != DECLARED}
-    inferred = Inferred(types, declared_fields(source), source.nulls, input_format)
-    match source.conversions:
-        case [Typed() as typed, *rest]:
-            # Declared fields have the same missing values as inferred fields. They are converted
-            # first, so that a rejected row is kept as it was read.
-            typed = typed.with_inferred_nulls(source.nulls)
-            typed = replace(typed, optional=() if typed.rejects else sampled)
-            return typed, inferred, *rest
-    return inferred, *source.conversions
-
-
-def declared_fields(source: Source) -> tuple[FieldName, ...]:
-    """Return the fields that the `types` of a source names."""
-    typed = (operation for operation in source.conversions if isinstance(operation, Typed))
-    return tuple(name for operation in typed for name in operation.types)
 
 
 def with_header(input_format: str) -> str:

@@ -2,7 +2,7 @@
 
 import importlib.util
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from mapreduce.dataset.base.operations import (
 from mapreduce.dataset.plan import (
     chains,
     compiler,
+    copied_text,
     explanation,
     filtered_joins,
     inference,
@@ -25,7 +26,9 @@ from mapreduce.dataset.plan import (
     sizes,
     sources,
     time_forms,
+    type_guards,
 )
+from mapreduce.dataset.plan.lineage import Lineage
 from mapreduce.dataset.plan.nodes import Node, Source, in_order, split_salts
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
@@ -66,6 +69,7 @@ def job_of(
 ) -> results.PipelineJob:
     """Build the job that writes the items of `last`. For `makes_files` see `compiler.steps_of`."""
     options = {"name": "pipeline", "input_format": "auto", **options}
+    untyped_options = None if inference.OPTION in options else dict(options)
     files = layout.taken_from(options, output)
     times = time_forms.checked(options.pop("times", time_forms.DEFAULT))
     job_has_scan = bool(options.pop("_scan", ""))  # from the command that runs a job file
@@ -82,7 +86,11 @@ def job_of(
             f"operation, and format to write; its options are {', '.join(sorted(_OF_JOB))}, "
             f"times, {', '.join(_OF_RUN)}"
         )
-    is_partitioned = bool(options.get("partition_by"))
+    partition_by = _names_in(options.get("partition_by") or ())
+    if partition_by:
+        options["partition_by"] = partition_by
+    is_partitioned = bool(partition_by)
+    guarded = type_guards.guarded(last, inferred, partition_by)
     if output_format is None:
         output_format = "text" if output.startswith(KEYS) else by_ending.format_for(output)
         if is_partitioned and output_format == "text":
@@ -108,12 +116,14 @@ def job_of(
             name,
             small_sides,
             times,
-            inferred_types=inferred,
+            inferred_types=guarded.types,
             makes_files=makes_files,
             takes_paths=takes_paths,
             job_has_scan=job_has_scan,
             key_sides=key_sides,
         )
+        if delimiter := not isinstance(end, records.Pack) and writers.delimiter_of(written):
+            copied_text.keep(steps, last, inferred.values(), delimiter, partition_by)
         # Don't prune columns with reuse: editing a late operation would invalidate earlier tasks.
         if not any(map(options.get, _OF_REUSE)):
             pruning.prune(steps)
@@ -122,9 +132,9 @@ def job_of(
         return rewrite(steps)
 
     def for_objects() -> list[Step]:
-        return steps_to(last, records.Pack(), makes_files=False)
+        return steps_to(guarded.last, records.Pack(), makes_files=False)
 
-    steps = steps_to(*files.applied(last, writer, written), makes_files)
+    steps = steps_to(*files.applied(guarded.last, writer, written), makes_files)
     has_objects = isinstance(writer, records.Pack)
     job = results.PipelineJob(
         None if has_objects else for_objects, steps=steps, output_format=written, **options
@@ -133,7 +143,20 @@ def job_of(
     persisted = (node for node in in_order(last) if isinstance(node, Source))
     job.earlier_loss = next(filter(None, (node.earlier_loss for node in persisted)), "")
     job.earlier_key_inputs = _earlier_key_inputs(last)
+    job.lineage = guarded.lineage
+    if inferred and untyped_options is not None:
+
+        def with_types(encoded: str) -> results.PipelineJob:
+            typed_options = {**untyped_options, inference.OPTION: encoded}
+            arguments = output, output_format, small_sides, typed_options, rewrite
+            return job_of(last, *arguments, makes_files=makes_files)
+
+        job.untyped = results.Untyped(last, options["input_format"], with_types)
     return job
+
+
+def _names_in(partition_by: str | Iterable[str]) -> list[str]:
+    return partition_by.split(",") if isinstance(partition_by, str) else list(partition_by)
 
 
 def earlier_rejects(last: Node) -> tuple[Mapping[str, int], ...]:
@@ -173,7 +196,8 @@ def persisted(last: Node, options: Options) -> Source:
     job, how = prepared(last, options, "", WITH_TABLES)
     check_has_inputs(last)
     job.needs_folder = True
-    result = job.run(**how)
+    with job.with_types((), None, how) as job:
+        result = job.run(**how)
     report(result)
     modules: tuple[str, ...] = ()
     # Modules need recording only if they are shipped by value. Otherwise later tasks can
@@ -191,6 +215,7 @@ def persisted(last: Node, options: Options) -> Source:
         earlier_loss=next((note.text for note in result.notes if note.topic == LOSS), ""),
         earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
         earlier_split_salts=split_salts(last),
+        earlier_lineage=job.lineage if job.lineage != Lineage() else None,
     )
 
 
@@ -226,8 +251,11 @@ def prepared(
 
 
 def with_inferred_types(last: Node, options: Options) -> Options:
-    """Add the inferred CSV types to an action's options, unless they are there already."""
-    if inference.OPTION in options:
+    """Add the inferred CSV types to an action's options, unless they are there already.
+
+    A pipeline that reads a pipe receives its types later, when its job has copied the pipe.
+    """
+    if inference.OPTION in options or inference.reads_pipes(last):
         return options
     input_format = options.get("input_format", "auto")
     types = inference.infer(last, lambda: _store(run_options(last, options)), input_format)

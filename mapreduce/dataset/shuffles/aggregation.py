@@ -226,10 +226,6 @@ class PartialRows(MakesKeys):
         """The key's columns among those that `columns_after` returns."""
         return tuple(key.name for key in self.keys if type(key) is Field)
 
-    @property
-    def orders(self) -> tuple[str, ...]:
-        return tuple(field for field, fold in self._fields()[1] if field and fold in ("min", "max"))
-
     def columns_after(self, columns: Columns) -> Columns:
         """Return the columns that the final rows will have after the shuffle."""
         keys = {

@@ -181,7 +181,7 @@ class FromFile(Operation):
     """Passes on tables read directly from files, with the columns `ToTables` would give them."""
 
     input_format: str
-    checks_strings: bool = False
+    csv_refusal: str = ""
 
     def apply(self, items: Items, context: Context) -> Items:
         for table in items:

@@ -17,8 +17,9 @@ from mapreduce.api import Context
 from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, OTHERS, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
+from mapreduce.data.fields import notations, remedies
+from mapreduce.data.fields.strict_types import FLOAT
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.delimited.strict_types import DEFAULT_NULLS
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.fields import near_miss, warn_of_near_misses
@@ -29,6 +30,7 @@ from mapreduce.dataset.base.operations import (
     label_of,
     shown_as_read,
 )
+from mapreduce.dataset.verbs.missing_values import ByField, MissingValues
 from mapreduce.dataset.verbs.schema_types import is_schema, python_type
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
@@ -44,8 +46,6 @@ Arrow costs 0.2 ms per column of each table, and wide tables have few rows.
 
 _TRUTH = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
 _WHOLE = re.compile(r"\s*([+-]?\d+)\.0*\s*")
-_REGIONAL = re.compile(r"[+-]?[\d. ]*\d,\d[\d.,]*|\d\d?[./]\d\d?[./]\d{2,4}\b.*")
-"""Matches numbers and dates in regional formats, such as 19,99 and 01.03.2024."""
 
 
 def _truth(text: str) -> bool:
@@ -64,12 +64,15 @@ def _integer(text: str) -> int:
         return int(whole[1])
 
 
-_PARSERS: dict[Any, Callable[[str], Any]] = {
+PARSERS: dict[Any, Callable[[str], Any]] = {
     int: _integer,
     bool: _truth,
     **{kind: kind.fromisoformat for kind in (date, datetime, time)},
 }
 """String parsers for the types whose constructors don't parse all the forms that we accept."""
+NUMBER_TYPES: dict[Any, str] = {int: "int", float: "float", Decimal: "decimal.Decimal"}
+"""The types that may have a regional notation of numbers, each as a program spells it."""
+DATE_TYPES = date, datetime
 COLUMN_TYPES: dict[Any, str] = {
     int: "int64",
     float: "double",
@@ -95,6 +98,10 @@ class Typed(Operation):
     """Further strings that stand for None, unless the type is `str` or a user's function."""
     optional: tuple[Any, ...] = ()
     """Further fields that a row may lack, because type inference has found them in some file."""
+    field_nulls: ByField = ()
+    """Further strings that stand for None in single fields."""
+    notations: tuple[tuple[Any, str], ...] = ()
+    """The fields that are not in plain notation, each with the name of its notation."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -107,10 +114,13 @@ class Typed(Operation):
     def label(self) -> str:
         return label_of("types", *self.types)
 
-    def with_inferred_nulls(self, nulls: tuple[str, ...] | None) -> "Typed":
-        """Return a copy with the missing values of `read(infer_types=True, nulls=nulls)`."""
-        defaults = DEFAULT_NULLS if nulls is None else ()
-        return replace(self, nulls=("", *(nulls or ())), non_string_nulls=defaults)
+    def with_inferred_nulls(self, missing: MissingValues, *, in_strings: bool) -> "Typed":
+        """Return a copy with the missing values of inferred fields.
+
+        With `in_strings`, an empty field that is declared as `str` is None too.
+        """
+        nulls = ("", *(missing.listed or ())) if in_strings else self.nulls
+        return replace(self, nulls=nulls, non_string_nulls=missing.defaults)
 
     def wanted(self, following: Wanted) -> Wanted:
         # Typed fields are validated even if unused later, and a rejected row is saved whole.
@@ -124,10 +134,7 @@ class Typed(Operation):
         return {**columns, **{name: COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
 
     def apply(self, items: Items, context: Context) -> Items:
-        parsers = [
-            (name, _PARSERS.get(kind, kind), self._nulls_for(kind))
-            for name, kind in self.types.items()
-        ]
+        parsers = [(name, self._parser(name), self.nulls_of(name)) for name in self.types]
         rejects = self.rejects
         lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
@@ -153,7 +160,7 @@ class Typed(Operation):
                     raise JobError(
                         f"the field {name!r} is {shown(value)} in the row "
                         f"{shown_as_read(row, context)} of {context.input!r}: {cause}; "
-                        + _remedy(str(value))
+                        + _remedy(name, self.types[name], str(value))
                     ) from error
             else:
                 yield row
@@ -161,9 +168,15 @@ class Typed(Operation):
     def _may_lack(self, name: Any) -> bool:
         return name in self.columns or name in self.optional
 
-    def _nulls_for(self, kind: Callable[[str], Any]) -> tuple[str, ...]:
-        is_non_string = kind is not str and kind in COLUMN_TYPES
-        return self.nulls + self.non_string_nulls if is_non_string else self.nulls
+    def _parser(self, name: Any) -> Callable[[str], Any]:
+        kind = self.types[name]
+        return notations.parser(dict(self.notations).get(name, ""), PARSERS.get(kind, kind))
+
+    def nulls_of(self, name: Any) -> frozenset[str]:
+        """Return the strings that stand for None in a field, besides the empty one."""
+        is_non_string = self.types[name] is not str and self.types[name] in COLUMN_TYPES
+        defaults = self.non_string_nulls if is_non_string else ()
+        return frozenset([*self.nulls, *defaults, *dict(self.field_nulls).get(name, ())])
 
     def _refuse_lacking(self, row: Any, name: Any, context: Context, *, is_first: bool) -> None:
         """Reject a row that lacks a field, or raise `JobError`."""
@@ -181,7 +194,7 @@ class Typed(Operation):
     def on_tables(self) -> OnTables:
         return OnTables.PASSES.only_if(
             len(self.types) <= MAX_COLUMNS
-            and all(kind in (*_PARSERS, str, float, Decimal) for kind in self.types.values())
+            and all(kind in (*PARSERS, str, float, Decimal) for kind in self.types.values())
         )
 
     def of_table(self, table: ItemTable) -> ItemTable:
@@ -201,14 +214,16 @@ class Typed(Operation):
 
     def _convert_column(self, name: str, column: Column) -> tuple[Column, list[int]]:
         """Return the converted column, and the indexes of the values that could not be parsed."""
-        parse = _PARSERS.get(kind := self.types[name], kind)
-        nulls = self._nulls_for(kind)
+        parse = PARSERS.get(kind := self.types[name], kind)
+        nulls = sorted(self.nulls_of(name))
         if not columnar.parsing.is_text(column):
             convert = functools.partial(self._convert, parse, nulls)
             return columnar.arrays.convert(name, column, convert), []
         if kind is str:
             return columnar.parsing.with_nulls(column, nulls), []
         strings = columnar.parsing.with_nulls(column, ("", *nulls))
+        notation = notations.BY_NAME[dict(self.notations).get(name, "")]
+        strings = columnar.parsing.in_plain_notation(strings, notation)
         return columnar.parsing.parse(name, strings, parse)
 
     def _convert(self, parse: Callable[[str], Any], nulls: Collection[str], value: Any) -> Any:
@@ -217,45 +232,34 @@ class Typed(Operation):
         return None if is_empty or (text := str(value)) in nulls else parse(text)
 
 
-def typed(
-    types: Any, nulls: tuple[str, ...] | None, rejects: bool, columns: tuple[str, ...]
-) -> Typed:
+def typed(types: Any, missing: MissingValues, rejects: bool, columns: tuple[str, ...]) -> Typed:
     """Return the operation for the arguments of `Dataset.read`, or raise `JobError`."""
     if is_schema(types):
         known = {name: kind for name, kind in zip(types.names, types.types) if str(kind) != NO_TYPE}
-        return typed(known, nulls, rejects, columns).with_inferred_nulls(nulls)
+        return typed(known, missing, rejects, columns).with_inferred_nulls(missing, in_strings=True)
     if isinstance(types, Mapping):
         types = {name: python_type(name, kind) for name, kind in types.items()}
-    return Typed(types, nulls or (), rejects, columns)
+    return Typed(types, missing.listed or (), rejects, columns, field_nulls=missing.by_field)
+
+
+def regional_conversions(kind: Any, texts: Collection[str]) -> list[remedies.Conversion]:
+    """Return the ways in which a user's function could convert regional strings to a type."""
+    if kind in DATE_TYPES and all(map(notations.ANY_DATE.fullmatch, texts)):
+        return remedies.of_dates(texts, keeps_time=kind is datetime)
+    if kind in NUMBER_TYPES and all(map(notations.ANY_NUMBER.fullmatch, texts)):
+        return remedies.of_numbers(texts, NUMBER_TYPES[kind])
+    return []
 
 
 def _reject(row: Any, name: Any) -> None:
     current.reject_record(row, f"{name} does not fit its type")
 
 
-def _remedy(text: str) -> str:
-    if _REGIONAL.fullmatch(text.strip()):
-        return (
-            "`types` reads only numbers like 1234.5 and dates like 2024-03-01: remove this field "
-            "from `types`, and convert it in `with_columns`; see "
-            "docs/reference/dataset-methods.md#spreadsheet-exports"
-        )
+def _remedy(name: Any, kind: Any, text: str) -> str:
+    is_fraction = kind is int and FLOAT.accepts(text) and not notations.THOUSANDS.fullmatch(text)
+    if not is_fraction and (conversions := regional_conversions(kind, [text])):
+        return f"if all its values are written like that, pass {remedies.advice(name, conversions)}"
     return (
         "pass a function in `types` that reads such strings, list them in `nulls`, or drop these "
         'rows with on_error="reject"'
     )
-
-
-def checked_nulls(nulls: Collection[str] | None, *, has_types: bool) -> tuple[str, ...] | None:
-    """Return the `nulls` argument of `Dataset.read` in sorted order, or raise `JobError`."""
-    if nulls is None:
-        return None
-    is_list = isinstance(nulls, Collection) and not isinstance(nulls, str)
-    if not is_list or not all(isinstance(text, str) for text in nulls):
-        raise JobError(f'`nulls` must be a list of strings, as in ["NA", "-"], not {shown(nulls)}')
-    if nulls and not has_types:
-        raise JobError(
-            "`nulls` applies only to fields whose types are declared or inferred: list the fields "
-            'in `types`, as in types={"name": str}, or pass `infer_types=True`'
-        )
-    return tuple(sorted(nulls))

@@ -1,5 +1,6 @@
 """The operation that converts CSV fields to the types that the client has inferred."""
 
+import functools
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -9,52 +10,67 @@ from mapreduce.api.exact_columns import TEXT, UNTYPED, Columns
 from mapreduce.data import columnar, formats
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
+from mapreduce.data.fields import notations, remedies
+from mapreduce.data.fields.strict_types import BY_NAME, DATE, FIRST_NULLS, FLOAT, INT, NAIVE
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.delimited.rows import ReadRows
-from mapreduce.data.formats.delimited.strict_types import (
-    BY_NAME,
-    DATE,
-    DEFAULT_NULLS,
-    FLOAT,
-    INT,
-    NAIVE,
-    UNAMBIGUOUS_FLOAT,
-)
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
 from mapreduce.dataset.verbs.field_types import MAX_COLUMNS
+from mapreduce.dataset.verbs.missing_values import ByField, MissingValues
+from mapreduce.dataset.verbs.spellings import Spellings
 from mapreduce.errors import JobError
 
-InferredTypes = Mapping[FieldName, str]
-"""The name of the `StrictType` for each field that is not a string, or `DECLARED`."""
-DECLARED = "declared"
-"""Marks a field that `types=` names and the sample contains, so its name is not misspelled."""
+MAX_CACHED = 1 << 17
+MAX_CACHED_PER_FIELD = 1 << 12
+"""How many converted values a task keeps, because most fields repeat their values."""
+
+Converter = Callable[[Any], Any]
+"""A function that converts one value of a field."""
 
 
 class _Conversion(NamedTuple):
     name: Any
     nulls: frozenset[str]
-    parse: Callable[[str], Any] | None
-    """The parser for the field's type, or None if the field remains a string."""
+    parse: Callable[[str], Any]
 
 
 @dataclass(frozen=True)
 class Inferred(Operation):
     """Convert the fields that `types=` does not name. Rows of other formats pass unchanged."""
 
-    types: InferredTypes
+    types: Mapping[FieldName, str]
+    """The name of the `StrictType` for each field that is not a string."""
     declared: tuple[FieldName, ...]
-    """The fields that `Typed` has converted already."""
+    """The fields that `Typed` or the reader has converted already."""
     nulls: tuple[str, ...] | None
     input_format: str
     used: Wanted = ALL
     """The fields that the task needs. Others are neither converted nor checked."""
-    on_tables = OnTables.PASSES
+    default_nulls: tuple[str, ...] = FIRST_NULLS
+    """The strings that stand for None outside of string fields, unless there are `nulls`."""
+    field_nulls: ByField = ()
+    notations: tuple[tuple[FieldName, str], ...] = ()
+    """The fields that are not in plain notation, each with the name of its notation."""
+    is_default: bool = False
+    """True unless the user has passed `infer_types=True`. String fields are then left alone."""
+    in_folders: tuple[FieldName, ...] = ()
+    """The fields whose values name partition folders, and so must not change their spelling."""
+    remembered: tuple[FieldName, ...] = ()
+    """The fields whose text a later `Respell` of the task restores."""
+    spellings: Spellings | None = None
+    """The task's record of the text of the `remembered` fields."""
+
+    @property
+    def on_tables(self) -> OnTables:
+        # Even if rows follow, pyarrow converts a large file faster than Python does.
+        benefit = OnTables.GAINS if self.types else OnTables.PASSES
+        return benefit.only_if(not self.remembered and not self.in_folders)
 
     @property
     def label(self) -> str:
-        return "infer_types()"
+        return "" if self.is_default else "infer_types()"
 
     def wanted(self, following: Wanted) -> Wanted:
         return following
@@ -79,26 +95,30 @@ class Inferred(Operation):
         path = None
         is_csv = False
         width = 0
-        conversions: list[_Conversion] = []
+        converters: dict[FieldName, Converter] = {}
+        of_file: list[tuple[Any, Converter]] = []
+        remembered = set(self.remembered)
+        recorded: list[Any] = []
         for row in items:
             if context.input != path:
                 path = context.input
                 is_csv = isinstance(row, dict | list) and self._is_csv(path)
                 width = 0
-                conversions = []
+                of_file = []
+                recorded = []
             if is_csv and len(row) != width:  # without a header, rows may differ in length
                 width = len(row)
                 conversions = self._conversions(row)
-            for name, nulls, parse in conversions:
-                if (value := row[name]) is None:
-                    continue
-                if (text := str(value)) in nulls:  # a partition column may contain integers
-                    row[name] = None
-                    continue
-                try:
-                    row[name] = text if parse is None else parse(text)
-                except ValueError:
-                    raise self._contradiction(name, text, context.input) from None
+                for conversion in conversions:
+                    if conversion.name not in converters:
+                        converters[conversion.name] = self._converter(conversion, context)
+                of_file = [(name, converters[name]) for name, _, _ in conversions]
+                recorded = [name for name, _ in of_file if name in remembered]
+            texts = recorded and [row[name] for name in recorded]
+            for name, convert in of_file:
+                row[name] = convert(row[name])
+            if texts and self.spellings is not None:
+                self.spellings.record(recorded, [row[name] for name in recorded], texts)
             yield row
 
     def of_table(self, table: ItemTable) -> ItemTable:
@@ -106,11 +126,14 @@ class Inferred(Operation):
         conversions = self._conversions(row)
         if len(conversions) > MAX_COLUMNS:
             raise NeedsRows
-        for name, nulls, parse in conversions:
+        notation_names = dict(self.notations)
+        for name, nulls, _ in conversions:
             row[name] = columnar.parsing.with_nulls(row[name].cast(TEXT), list(nulls))
-            if parse is not None:
-                grammar = BY_NAME[self.types[name]].grammar
-                row[name], refused = columnar.parsing.parse(name, row[name], parse, grammar)
+            if name in self.types:
+                kind = BY_NAME[self.types[name]]
+                notation = notations.BY_NAME[notation_names.get(name, "")]
+                plain = columnar.parsing.in_plain_notation(row[name], notation)
+                row[name], refused = columnar.parsing.parse(name, plain, kind.parse, kind.grammar)
                 if refused:
                     raise NeedsRows  # `apply` reports the value
         return table.with_layout(row)
@@ -126,29 +149,78 @@ class Inferred(Operation):
             names = (name for name in row if name not in declared and self.used.includes(name))
         else:
             names = (at for at in range(len(row)) if declared.isdisjoint([at, at - len(row)]))
-        string_nulls = frozenset(["", *(self.nulls or ())])
-        other_nulls = string_nulls.union(DEFAULT_NULLS) if self.nulls is None else string_nulls
-        return [
-            _Conversion(name, other_nulls, BY_NAME[self.types[name]].parse)
-            if name in self.types
-            else _Conversion(name, string_nulls, None)
-            for name in names
-        ]
+        listed = frozenset(["", *(self.nulls or ())])
+        other_nulls = listed.union(self.default_nulls) if self.nulls is None else listed
+        string_nulls = frozenset[str]() if self.is_default else listed
+        field_nulls = dict(self.field_nulls)
+        notation_names = dict(self.notations)
+        conversions = []
+        for name in names:
+            nulls = other_nulls if name in self.types else string_nulls
+            nulls = nulls.union(field_nulls[name]) if name in field_nulls else nulls
+            if name in self.types:
+                parse = BY_NAME[self.types[name]].parse
+                parse = notations.parser(notation_names.get(name, ""), parse)
+                conversions.append(_Conversion(name, nulls, parse))
+            elif nulls:
+                conversions.append(_Conversion(name, nulls, str))
+        return conversions
+
+    def _converter(self, conversion: _Conversion, context: Context) -> Converter:
+        """Return the function that converts a field's values in rows."""
+        name, nulls, parse = conversion
+
+        def convert(value: object) -> Any:
+            # A partition column may contain integers, and a TSV file None.
+            if value is None or (text := str(value)) in nulls:
+                return None
+            try:
+                converted = parse(text)
+            except ValueError:
+                raise self._contradiction(name, text, context.input) from None
+            if name in self.in_folders:
+                self._check_spelling(name, text, converted)
+            return converted
+
+        cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // (len(self.types) + 1))
+        return functools.lru_cache(cache_size)(convert) if name in self.types else convert
+
+    def _check_spelling(self, name: FieldName, text: str, value: Any) -> None:
+        """Raise `JobError` if a value's partition folder would not be named like its text."""
+        spelled = str(value).lower() if isinstance(value, bool) else str(value)
+        if spelled != text:
+            raise respelled_folder(name, self.types[name], f"{text} would become {spelled}")
 
     def _contradiction(self, name: FieldName, text: str, path: str) -> JobError:
         kind = BY_NAME[self.types[name]]
-        remedy = f"types={{{name!r}: str}} to keep the strings"
-        if kind in (INT, UNAMBIGUOUS_FLOAT) and FLOAT.accepts(text):
-            remedy = f"types={{{name!r}: float}} if it means {float(text)}, or {remedy}"
-        elif kind is DATE and NAIVE.accepts(text):
-            remedy = f"types={{{name!r}: datetime.datetime}}, or {remedy}"
+        notation = notations.BY_NAME[dict(self.notations).get(name, "")]
+        plain = notation.to_plain(text) or ""
+        is_number = kind.source in (INT.source, FLOAT.source)
+        may_be_grouped = notation is notations.PLAIN and notations.THOUSANDS.fullmatch(text)
+        if is_number and FLOAT.accepts(plain) and not may_be_grouped:
+            remedy = f"types={{{name!r}: float}}, or "
+        elif kind is DATE and NAIVE.accepts(plain):
+            remedy = f"types={{{name!r}: datetime.datetime}}, or "
+        elif is_number and notation is notations.PLAIN and notations.ANY_NUMBER.fullmatch(text):
+            remedy = f"{remedies.advice(name, remedies.of_numbers([text], 'float'))}, or "
+        elif any(map(str.isdigit, text)):
+            remedy = ""
+        elif self.nulls is None:
+            nulls = MissingValues(None, self.field_nulls).advice(name, [text])
+            remedy = f"{nulls} if that is a missing value, or "
         else:
-            nulls = [*(DEFAULT_NULLS if self.nulls is None else self.nulls), text]
-            remedy += (
-                f", or nulls=[{', '.join(map(shown, nulls))}] if these stand for a missing value "
-                "in every field"
-            )
+            remedy = f"nulls={[*self.nulls, text]} if that is a missing value in any field, or "
         return JobError(
             f"the field {name!r} is {shown(text)} in {path!r}, but its type was inferred as "
-            f"{kind.name} from a sample: give read {remedy}"
+            f"{kind.name} from a sample: give read {remedy}types={{{name!r}: str}} to keep the "
+            "strings"
         )
+
+
+def respelled_folder(name: FieldName, type_name: str, change: str) -> JobError:
+    """Return the error for a `partition_by` field whose spelling default inference changes."""
+    return JobError(
+        f"the field {name!r} names partition folders, but its type was inferred as {type_name}, "
+        f"so {change}: give read types={{{name!r}: str}} to keep the spelling, or "
+        f"types={{{name!r}: {BY_NAME[type_name].source}}} to change it"
+    )

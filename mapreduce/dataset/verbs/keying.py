@@ -62,10 +62,6 @@ class KeyBy(KeepsRows, MakesKeys):
         """The key's columns among those that `columns_after` returns."""
         return tuple(names_in(self.key))
 
-    @property
-    def orders(self) -> tuple[str, ...]:
-        return names_in(self.key if self.method == "sort" else self.sorted_by)
-
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
         function = self.key
         for item in items:

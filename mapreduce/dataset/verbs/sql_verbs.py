@@ -1,7 +1,7 @@
 """`filter` and `with_columns` with expressions in SQL (`mapreduce.data.sql`)."""
 
 import itertools
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -15,13 +15,11 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.sql.expression import Expression
-from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
     OnTables,
-    Ordering,
     TypesAround,
     label_of,
 )
@@ -110,29 +108,6 @@ class UsesSql(batches.MakesTimes):
         if type(row := table.layout) is not dict or not (unused := self._unused(row)):
             return table
         return table.with_layout(row | {name: columnar.arrays.nulls(table.size) for name in unused})
-
-    @property
-    def orders(self) -> tuple[str, ...]:
-        """The lower-case names of fields that the expressions compare by order, as with <."""
-        return tuple(name for ordering in self._all_orderings() for name in ordering.fields)
-
-    def orderings(self, names: Collection[str]) -> list[Ordering]:
-        spellings = {lower(name): name for name in names}
-        return [
-            Ordering(tuple(spellings[name] for name in fields), constants)
-            for fields, constants in self._all_orderings()
-            if all(name in spellings for name in fields)
-        ]
-
-    def _all_orderings(self) -> list[Ordering]:
-        return [
-            Ordering(
-                fields=tuple(".".join(path) for path in operands if isinstance(path, tuple)),
-                constants=tuple(text for text in operands if isinstance(text, str)),
-            )
-            for expression in self.expressions
-            for operands in expression.orderings
-        ]
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
         """Return a batch's output items, given a list of per-item values for each expression."""

@@ -12,7 +12,7 @@ from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats.wanted import Wanted
-from mapreduce.dataset.base.fields import Field, key_in, names_in, used_by
+from mapreduce.dataset.base.fields import Field, key_in, used_by
 from mapreduce.dataset.base.operations import (
     FOLD_SHARE,
     Call,
@@ -53,10 +53,6 @@ class Top(KeepsRows):
     @property
     def looks_at(self) -> Wanted:
         return used_by(self.key)
-
-    @property
-    def orders(self) -> tuple[str, ...]:
-        return names_in(self.key)
 
     def apply(self, items: Items, context: Context) -> Items:
         ranked = KeyBy("top", self.key).apply(items, context)

@@ -12,7 +12,7 @@ from mapreduce.data.batching import batches
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same
 from mapreduce.data.formats import arrays
 from mapreduce.data.formats.contract import BLOCK_BYTES, BLOCK_PAIRS, shown
-from mapreduce.data.formats.separators import separator
+from mapreduce.data.formats.separators import NAMES, separator
 from mapreduce.data.formats.tabular import as_row, fields_of, flat, plain
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.data.locations import KEYS
@@ -131,6 +131,15 @@ def writer_for(output_format: str, output: str, is_partitioned: bool) -> tuple[O
         options.append("dicts=yes")
     options += ["keys=no"] if getattr(form, "keys", False) else []
     return Rows(as_row) if is_partitioned else _writer(name, form), ":".join([name, *options])
+
+
+def delimiter_of(output_format: str) -> str:
+    """Return the delimiter of a CSV or TSV output, and "" for any other format."""
+    name = output_format.partition(":")[0]
+    if name != "csv":
+        return "\t" if name == "tsv" else ""
+    form: Any = formats.writing(output_format)
+    return NAMES.get(form.delimiter, str(form.delimiter))
 
 
 def _writer(name: str, form: Any) -> Operation:

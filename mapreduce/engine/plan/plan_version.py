@@ -10,7 +10,8 @@ samples its input, and thereby which part file receives a row.
 3. SQL operations blank the columns that nothing uses after them.
 4. The paths of one `Dataset.read` share a mapper, so a file that several match is read once.
    A sort of a large input begins with a sparse sample (`mapreduce.engine.shuffle.sampling`).
-5. CSV and TSV fields have inferred types by default.
+5. CSV and TSV fields have inferred types by default, and their files are not taken literally
+   (`Slice.is_literal`).
    A glob reads the folders that it matches. Iceberg and Hudi tables, mixed folders and misspelled
    `columns` are refused. The types of partition columns are recorded, and are read from the record.
    Random seeds depend on a task's input, and a draw before a `split` is an error. Hadoop's named

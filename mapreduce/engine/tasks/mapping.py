@@ -14,6 +14,7 @@ from mapreduce.data.inputs import Reader, Slice, Split
 from mapreduce.data.inputs.mixed_formats import MixCheck
 from mapreduce.data.inputs.reader import AnyReader, Fetched, Sources
 from mapreduce.data.locations import ITEMS
+from mapreduce.engine.plan import plan_version
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import INTERMEDIATE_FORMAT
 from mapreduce.engine.shuffle import sampling
@@ -22,6 +23,7 @@ from mapreduce.engine.tasks.attempt_context import AttemptContext
 from mapreduce.engine.tasks.progress import ProgressReader
 from mapreduce.engine.usercode import async_mappers, calling, functions
 from mapreduce.engine.usercode.executables.running import ExecutableTask
+from mapreduce.errors import BadRecord
 
 
 def map_split(task: AttemptContext) -> Iterator[Pair]:
@@ -35,11 +37,22 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
     wanted = None if own is None or needs_rows else own.wanted
     records = _read_selected(task, wanted, as_tables=calling.maps_tables(mapper))
-    if own is not None and own.checks_csv_numbers:
-        from mapreduce.engine.tasks import csv_numbers  # only datasets need it
-
-        records = csv_numbers.watch(task, records, own.wanted)
+    if own is not None and own.csv_refusal:
+        records = _without_csv(task, records, own.csv_refusal)
     return call_mapper(task, mapper, records, task.map_task.split)
+
+
+def _without_csv(task: AttemptContext, batches: Iterator[Batch], reason: str) -> Iterator[Batch]:
+    """Yield the batches, or raise `BadRecord` at CSV rows, whose fields would all be strings."""
+    input_format = formats.reading(task.input.format)
+    for batch in batches:
+        path = task.context.input
+        if batch.size and input_format.of_file(path).has_untyped_fields:
+            raise BadRecord(
+                f"no types were inferred for {path!r}: give read infer_types=False to read its "
+                f"fields as strings, or submit the job again. The cause: {reason}"
+            )
+        yield batch
 
 
 def make_mapper(task: AttemptContext) -> Any:
@@ -96,7 +109,10 @@ def read_batches(
         # The shared subject makes a run show this warning once, however many archives it reads.
         task.notes.append(Note(topic="warning", text=text, subject="hidden members"))
 
-    for part in split.slices:
+    slices = split.slices
+    if plan_version.of(task.subjob.spec.code.pipeline) < 5:
+        slices = tuple(replace(part, is_literal=True) for part in slices)
+    for part in slices:
         name = pickled_input.UNTRUSTED_FORMAT if part.path in untrusted else input_format
         if name != last_name:  # reuse the reader, as a split may have thousands of small files
             read_format = _choose_format(task, part, name)

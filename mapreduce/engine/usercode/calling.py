@@ -82,8 +82,8 @@ class OwnMethod:
     """The parts of the input that the method needs if only its output keys are used."""
     converted: Collection[str] = ()
     """The fields whose types are declared or inferred."""
-    checks_csv_numbers = False
-    """True if the task should warn of CSV fields that hold numbers."""
+    csv_refusal = ""
+    """If set, why no CSV types were inferred. The task then fails if it reads a CSV row."""
 
 
 def instantiate(make: Callable[[], Any], context: Context) -> Any:

@@ -5,13 +5,14 @@
 
 import contextlib
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
 import msgspec
 
 from dynamo.errors import DynamoError
+from dynamo.store import Store
 from dynamo.system import lookup
 from dynamo.system.interrupts import OneLineInterrupt
 from mapreduce.cluster import unnamed
@@ -36,6 +37,10 @@ class Submittable(Protocol):
 
     def pickled(self, *inputs: Any, output: str, as_objects: bool) -> tuple[JobSpec, bytes]:
         """Return the job's spec and its pickled code."""
+
+    def _inference_options(self, store: Store, inputs: Sequence[Any]) -> dict[str, str]: ...
+
+    def _compiled_with(self, options: Mapping[str, Any]) -> "Submittable": ...
 
 
 class Cluster:
@@ -158,6 +163,7 @@ class Cluster:
         series = "" if name else job.name
         name = name or unnamed.new_name(job.name)
         folder = unnamed.folder_of(name) if output is None else str(output)
+        job = job._compiled_with(job._inference_options(self.store, inputs))
         spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
         spec = recursion.with_import_sites(spec)
         edits.warn(spec.code.compared.modules)

@@ -42,16 +42,16 @@ class _Copies:
 
     def __init__(self, stack: contextlib.ExitStack) -> None:
         self._stack = stack
-        self._files: dict[str, str] = {}
+        self.files: dict[str, str] = {}
 
     def file_for(self, pipe: str, progress: bool) -> str:
         """Return the path of a pipe's copy, which the first call makes."""
-        if pipe not in self._files:
+        if pipe not in self.files:
             temporary = tempfile.TemporaryDirectory(prefix="mapreduce-input-", dir=allocation())
             folder = Path(self._stack.enter_context(temporary))
             with copy_bar(f"reading {pipe}", shown=progress) as moved:
-                self._files[pipe] = str(_copy(pipe, folder, moved))
-        return self._files[pipe]
+                self.files[pipe] = str(_copy(pipe, folder, moved))
+        return self.files[pipe]
 
 
 _copies: ContextVar[_Copies] = ContextVar("copies")
@@ -69,13 +69,14 @@ def sharing_copies() -> Iterator[_Copies]:
 @contextlib.contextmanager
 def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
     """Copy the job's pipe inputs to temporary files, and yield a spec that reads the copies."""
-    pipes = [path for path in dict.fromkeys(item.path for item in spec.inputs) if _is_pipe(path)]
+    pipes = [path for path in dict.fromkeys(item.path for item in spec.inputs) if is_pipe(path)]
     if not pipes:
         yield spec
         return
-    update = uuid.uuid4().hex if spec.updates_table else ""
-    output = outputs.open_output("local", spec.output, MemoryStore(), update=update)
-    output.check_free(spec.changes_output)  # Fail now rather than after a long copy.
+    if spec.output:  # fail now rather than after a long copy
+        update = uuid.uuid4().hex if spec.updates_table else ""
+        output = outputs.open_output("local", spec.output, MemoryStore(), update=update)
+        output.check_free(spec.changes_output)
     with sharing_copies() as copies:
         files = {path: copies.file_for(path, progress) for path in pipes}
         inputs = tuple(
@@ -87,7 +88,14 @@ def copied(spec: JobSpec, *, progress: bool) -> Iterator[JobSpec]:
         yield msgspec.structs.replace(spec, inputs=inputs)
 
 
-def _is_pipe(path: str) -> bool:
+def copy_of(pipe: str) -> str:
+    """Return the path of a pipe's copy, within a `copied` block. Otherwise raise `JobError`."""
+    if (copies := _copies.get(None)) is None or pipe not in copies.files:
+        raise JobError(f"{pipe!r} is a pipe, which can be read only once")
+    return copies.files[pipe]
+
+
+def is_pipe(path: str) -> bool:
     if path == STDIN:
         return not lookup.lexists(path)  # "-" may also be the name of a file
     return is_open_file(path) or lookup.is_fifo(path)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pyarrow.dataset
 import pytest
 from click.testing import CliRunner
+from msgspec.structs import replace
 
 from dynamo import files
 from dynamo.cli.jobs.job_description import describe
@@ -225,11 +226,41 @@ def test_a_command_adds_to_a_table_and_replaces_its_partitions(tmp_path, monkeyp
     assert rows == [{"n": 3, "day": 1}, {"n": 2, "day": 2}]
 
 
-def test_a_job_file_keeps_the_types_that_the_command_has_inferred() -> None:
+@pytest.mark.parametrize(
+    "job", ["Dataset.read()", 'Dataset.read(format="csv").to_job(format="jsonlines")']
+)
+def test_a_job_file_keeps_the_types_that_the_command_has_inferred(job) -> None:
     source = Path("load.py")
-    source.write_text("from mapreduce import Dataset\njob = Dataset.read(infer_types=True)")
+    source.write_text(f"from mapreduce import Dataset\njob = {job}")
     Path("in").write_text("n\n0.5\n")
     spec, code = describe("load", source, ("in",), "out.jsonl", input_format="csv")
     Path("in").write_text("n\n1\n")
     inline.run(spec, code)
     assert repr(json.loads(*lines_in("out.jsonl"))) == "{'n': 1.0}"
+
+
+def test_a_job_file_infers_the_types_of_a_pipe() -> None:
+    Path("load.py").write_text("from mapreduce import Dataset\njob = Dataset.read()")
+    words = "run load.py - -o out.jsonl --input-format csv --runner inline"
+    result = CliRunner().invoke(main, words.split(), input="n\n0.5\n")
+    assert result.exit_code == 0, result.output
+    assert lines_in("out.jsonl") == ['{"n":0.5}']
+
+
+@pytest.mark.parametrize(
+    ("read", "stored_types", "price"),
+    [
+        ("Dataset.read()", {}, "9"),
+        ("Dataset.read().to_job(format='jsonlines')", {}, "9"),
+        ("Dataset.read(infer_types=True)", {"_inferred_types": '{"0": [["price", "int"]]}'}, 9),
+    ],
+)
+def test_a_job_file_of_plan_version_4_reads_a_file_as_it_did(read, stored_types, price) -> None:
+    Path("load.py").write_text(f"from mapreduce import Dataset\njob = {read}")
+    Path("in.tsv").write_text("price\tnote\n9\tone\\ntwo\n\t\n")
+    spec, code = describe("load", Path("load.py"), ("in.tsv",), "out.jsonl")
+    pipeline = {"_plan_version": "4", "output": "out.jsonl", **stored_types}
+    inline.run(replace(spec, code=replace(spec.code, pipeline=pipeline)), code)
+    rows = list(map(json.loads, lines_in("out.jsonl")))
+    assert len(rows) == 2
+    assert {"price": price, "note": "one\ntwo"} in rows

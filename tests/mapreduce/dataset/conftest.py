@@ -1,9 +1,11 @@
-"""A fixture that speeds up the many inline runs in the dataset tests."""
+"""Fixtures for the dataset tests."""
 
 from collections.abc import Iterator
 
 import pytest
 
+from mapreduce.data.formats.delimited import item_tables
+from mapreduce.data.inputs import csv_sample
 from mapreduce.engine.usercode.isolation import installed
 
 
@@ -19,3 +21,16 @@ def index_library_objects() -> Iterator[None]:
         patch.setattr(installed, "_noted_objects", {})
         installed.note_for_forks()
         yield
+
+
+@pytest.fixture
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture(params=["rows", "tables"])
+def both_paths(request, monkeypatch):
+    """Run a test twice: its small CSV files are parsed by Python, and then by pyarrow."""
+    if request.param == "tables":
+        monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
+        monkeypatch.setattr(csv_sample, "MIN_TABLE_BYTES", 0)

@@ -185,7 +185,7 @@ def test_partitioned_output_without_rows_reads_as_empty_dataset(table, how):
 @pytest.mark.parametrize("is_update", [False, True])
 def test_headerless_append_to_table_with_headers_is_refused(name, is_update, tmp_path):
     """Users may try `header=no` because that is how pandas appends to a single CSV file."""
-    rows = [{"town": "Rome", "sold": "1"}, {"town": "Oslo", "sold": "2"}]
+    rows = [{"town": "Rome", "sold": 1}, {"town": "Oslo", "sold": 2}]
     dataset = Dataset.from_items(rows)
     dataset.write(tmp_path, format=name, append=is_update, runner="inline")
     with pytest.raises(JobFailed, match="leave header=no out"):

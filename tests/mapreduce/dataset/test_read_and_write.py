@@ -32,8 +32,8 @@ def test_each_file_is_read_in_the_format_of_its_extension(tmp_path: Path) -> Non
     with zipfile.ZipFile(tmp_path / "f.zip", "w") as archive:
         archive.writestr("g.csv", "id\n6\n")
     assert Dataset.read(tmp_path, tmp_path / "_e.log").collect(**INLINE) == [
-        *({"id": "1", "name": "ann"}, {"id": "2", "name": "bo"}, {"id": 3}, {"id": 4}),
-        *({"id": "6"}, '{"id": 5}'),
+        *({"id": 1, "name": "ann"}, {"id": 2, "name": "bo"}, {"id": 3}, {"id": 4}),
+        *({"id": 6}, '{"id": 5}'),
     ]
 
 
@@ -76,8 +76,8 @@ def test_rows_are_read_back_as_they_were_written(name: str, tmp_path: Path) -> N
     rows = Dataset.from_items([{}, *ROWS], per_task=1).filter(bool)  # one output file is empty
     result = rows.write(tmp_path / name, **INLINE)
     assert len(result) == 3
-    assert Dataset.read(tmp_path / name).collect(**INLINE) == ROWS
-    assert Dataset.read(result).collect(**INLINE) == ROWS
+    assert Dataset.read(tmp_path / name, infer_types=False).collect(**INLINE) == ROWS
+    assert Dataset.read(result, infer_types=False).collect(**INLINE) == ROWS
 
 
 class Point(NamedTuple):

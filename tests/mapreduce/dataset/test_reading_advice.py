@@ -84,14 +84,14 @@ def test_wrong_delimiter_is_reported_despite_pad_option(both_paths, delimiter, l
 @pytest.mark.parametrize("name", ["csv:delimiter=tab", "tsv"])
 def test_pad_option_accepts_explicit_delimiter_without_checking(name):
     Path("in").write_text("1\t2\n3;4\n")
-    assert rows_of("in", format=f"{name}:header=a,b:pad=yes")[1] == {"a": "3;4", "b": ""}
+    assert rows_of("in", format=f"{name}:header=a,b:pad=yes")[1] == {"a": "3;4", "b": None}
 
 
 @pytest.mark.parametrize("delimiter", ",;")
 def test_format_suggested_for_missing_header_keeps_all_rows(delimiter):
     Path("in.csv").write_text("1,1\n2,3\n4,5\n".replace(",", delimiter))
     advised = advice(lambda: rows_of("in.csv"), r'format="(.*?)"')
-    assert [row["c2"] for row in rows_of("in.csv", format=advised)] == ["1", "3", "5"]
+    assert [row["c2"] for row in rows_of("in.csv", format=advised)] == [1, 3, 5]
 
 
 def test_row_with_extra_fields_fails_despite_pad_option():

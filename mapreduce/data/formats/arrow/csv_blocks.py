@@ -5,6 +5,7 @@ only rows that were validated here, and Python parses the rest.
 """
 
 import functools
+import re
 from codecs import BOM_UTF8
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -37,11 +38,18 @@ def _rows_pattern(delimiter: str, *, multiline: bool) -> str:
 
 
 def parse(
-    data: bytes, names: Sequence[str], wanted: Sequence[str], delimiter: str, *, quotes: bool
+    data: bytes,
+    names: Sequence[str],
+    wanted: Sequence[str],
+    delimiter: str,
+    *,
+    quotes: bool,
+    allows_empty_rows: bool,
 ) -> Any:
     """Parse whole rows into a table of the `wanted` string columns, skipping blank lines.
 
-    Returns None if Python's parser might read the data differently or reject it.
+    Returns None if Python's parser might read the data differently or reject it. Unless
+    `allows_empty_rows`, that includes data in which all fields of a row may be empty.
     """
     has_lone_cr = b"\r" in data and data.count(b"\r") != data.count(b"\r\n")
     if has_lone_cr or b"\0" in data or data.startswith(BOM_UTF8):
@@ -63,7 +71,18 @@ def parse(
         )
     except (pyarrow.ArrowException, ValueError, OverflowError):
         return None
+    if not allows_empty_rows and _may_have_empty_row(table, data, delimiter):
+        return None
     return table.select(wanted)
+
+
+def _may_have_empty_row(table: Any, data: bytes, delimiter: str) -> bool:
+    # Nearly every table has a column without empty strings, which saves the search.
+    lengths = map(pyarrow.compute.binary_length, table.columns)
+    if any(pyarrow.compute.min(column).as_py() for column in lengths):
+        return False
+    empty_row = rb'\n(?:"")?(?:%b(?:"")?)+\r?(?:\n|\Z)' % re.escape(delimiter.encode())
+    return re.search(empty_row, b"\n" + data) is not None
 
 
 def unescape(table: Any, function: Callable[[str], str | None]) -> Any:

@@ -79,6 +79,54 @@ def find_header(rows: Sequence[Row]) -> Header:
     return Header(at, False) if may_be_names else Header()
 
 
+def row_below_title(rows: Sequence[Row]) -> int:
+    """Return the index of a row that may be the header instead of row 0, or else 0.
+
+    This finds the titles that are as wide as their table, which `find_header` takes for a header.
+
+    >>> row_below_title([["Sales", "", "5 March"], ["id", "town", "price"], ["1", "Oslo", "9"]])
+    1
+    >>> row_below_title([["Members"], [], ["email"], ["ann"], ["bo"]])
+    2
+    """
+    filled = [at for at, row in enumerate(rows) if _filled(row)]
+    if len(filled) < 3 or filled[0]:
+        return 0
+    at = filled[1]
+    names = rows[at]
+    # A gap shows nothing in a file that has others, because its rows may be spaced out.
+    has_gap = at > 1 and filled[-1] - at == len(filled) - 2 and not any(map(_is_number, names))
+    if len(names) == 1:
+        return at if has_gap and len(rows[0]) == 1 else 0
+    is_named = has_gap or _names_numbers(names, [rows[below] for below in filled[2:]])
+    return at if is_named and _filled(rows[0]) < _filled(names) else 0
+
+
+def is_data(first: Row, below: Sequence[Row]) -> bool:
+    """Return whether a file's first row has a number above every column of numbers.
+
+    Periods, and the numbers 0, 1, 2 that pandas writes, are taken for names.
+
+    >>> [is_data(first, [["18", "Rome", "3"]]) for first in (["17", "a", "9.5"], ["0", "1", "2"])]
+    [True, False]
+    """
+    columns = [(cell, column) for cell, column in zip(first, zip(*below)) if _are_numbers(column)]
+    numbers = [cell for cell, _ in columns]
+    is_numbering = _counts_from_zero(first) or (len(numbers) > 1 and _counts_from_zero(numbers))
+    if is_numbering or all(map(_PERIOD.fullmatch, numbers)):
+        return False
+    return all(_is_number(cell) and _signs([cell]) <= _signs(column) for cell, column in columns)
+
+
+def _signs(cells: Iterable[str]) -> set[str]:
+    """Return the characters by which a name such as 18-24 or 65+ differs from a number."""
+    return set("".join(cell.strip().lstrip("-") for cell in cells)) - set("0123456789.,")
+
+
+def _counts_from_zero(cells: Row) -> bool:
+    return all(cell == str(at) for at, cell in enumerate(cells))
+
+
 def _first_full_row(rows: Sequence[Row]) -> int:
     """Return the index of the first multi-cell row as wide as the last rows, or else 0."""
     widths = {at: _width(row) for at, row in enumerate(rows) if _filled(row) > 1}
@@ -90,8 +138,12 @@ def _names_numbers(names: Row, below: Sequence[Row]) -> bool:
     """Return whether `names` are all words, and some column below them is all numbers."""
     if not all(name.strip() for name in names) or any(map(_is_number, names)):
         return False
-    columns = ([cell for cell in column if cell.strip()] for column in zip(*below))
-    return any(cells and all(map(_is_number, cells)) for cells in columns)
+    return any(map(_are_numbers, zip(*below)))
+
+
+def _are_numbers(column: Iterable[str]) -> bool:
+    cells = [cell for cell in column if cell.strip()]
+    return bool(cells) and all(map(_is_number, cells))
 
 
 def _is_number(cell: str) -> bool:

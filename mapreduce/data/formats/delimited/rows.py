@@ -11,7 +11,8 @@ A row with more or fewer fields than the header is an error, or with invalid=byt
 With pad=yes, empty fields are appended to a row that has too few.
 
 A row may also end with CR CR LF, which Python's csv module writes to a text file on Windows.
-Blank lines are not rows.
+Blank lines are not rows. Nor is a line such as ";;" below a header, which is how a spreadsheet
+saves an empty row, unless a job wrote the file.
 """
 
 import csv
@@ -39,7 +40,13 @@ from mapreduce.data.formats.contract import (
     shown,
 )
 from mapreduce.data.formats.delimited import item_tables, whole_rows
-from mapreduce.data.formats.delimited.headers import Header, Row, find_header
+from mapreduce.data.formats.delimited.headers import (
+    Header,
+    Row,
+    find_header,
+    is_data,
+    row_below_title,
+)
 from mapreduce.data.formats.delimited.plain_rows import PlainRows
 from mapreduce.data.formats.delimited.sampled_lines import lines_from_header, sampled_lines
 from mapreduce.data.formats.options import Spelling, name_of
@@ -81,6 +88,7 @@ class ReadRows(LineFormat):
     hive: bool = False
     invalid: Literal["error", "bytes"] = "error"
 
+    has_untyped_fields: ClassVar[bool] = True
     has_delimiter_line: ClassVar[bool] = False
     """True if the format allows a first line such as "sep=;" to set the delimiter."""
 
@@ -108,8 +116,8 @@ class ReadRows(LineFormat):
         return 0 if isinstance(self.header, str) else int(self.header)
 
     @property
-    def pads_blank_lines(self) -> bool:
-        """True if a blank line below the header becomes a row of empty fields."""
+    def keeps_blanks(self) -> bool:
+        """True if a line without any value is a row."""
         return False
 
     @property
@@ -267,7 +275,14 @@ class ReadRows(LineFormat):
         if block.encoding != UTF8 or self.trim:
             return None
         quotes = self.has_quoting and b'"' in block.data
-        return csv_blocks.parse(block.data, names, read_names, self.separator, quotes=quotes)
+        return csv_blocks.parse(
+            block.data,
+            names,
+            read_names,
+            self.separator,
+            quotes=quotes,
+            allows_empty_rows=not self._skips_empty_rows(block.part),
+        )
 
     def _positions(self, block: TextBlock, rows: int) -> Iterable[int]:
         """Return the byte offsets of the rows in a block that pyarrow has parsed."""
@@ -299,15 +314,21 @@ class ReadRows(LineFormat):
         if self.header and not top.names:
             head = self._top_blocks(part, reader, top.position)
             top.names, batches = self._names(part, batches, head)
+        skips_empty_rows = self._skips_empty_rows(part)
         for rows, positions in batches:
+            if skips_empty_rows:
+                rows, positions = _not_empty(rows, positions)
             if self.header and not _all_fit(rows, top.names):
-                if not self.pads_blank_lines:
+                if not (self.keeps_blanks and self.pad):
                     rows, positions = _not_blank(rows, positions)
                 if self.pad:
                     rows = [row + [""] * (len(top.names) - len(row)) for row in rows]
                 if not keeps_ragged:
                     self._check_lengths(part, rows, positions, top.names)
             yield top.names, rows, positions
+
+    def _skips_empty_rows(self, part: Slice) -> bool:
+        return bool(self.header) and not (part.is_output or part.is_literal or self.keeps_blanks)
 
     def _check_lengths(
         self, part: Slice, rows: Sequence[Row], positions: list[int], names: Row
@@ -410,6 +431,9 @@ class ReadRows(LineFormat):
             return first
         rows = list(sample.values())
         at, is_certain = self.header_in(rows)
+        is_doubted = self.header is True and not part.is_literal
+        if is_doubted and not at and (at := row_below_title(rows)):
+            is_certain = False
         line = first + list(sample)[at]
         if not is_certain:
             raise BadRecord(
@@ -420,7 +444,18 @@ class ReadRows(LineFormat):
         below = [row for row in rows[at + 1 :] if row]
         if rows[at] and below and not part.is_output:
             self.check_header(part, rows[at], below)
+        if is_doubted and is_data(rows[at], below):
+            raise BadRecord(
+                f"{part.path!r} seems to have no header, because its first row is "
+                f"{shown(rows[at])}: name the fields, as in "
+                f"{self._advice_for_names(part, rows[at])}, or read it with "
+                f"{self.advice(part, header=str(line + 1))} if those are the names"
+            )
         return line
+
+    def _advice_for_names(self, part: Slice, row: Row) -> str:
+        names = [f"c{at + 1}" for at in range(min(len(row), _MAX_ADVISED_NAMES))]
+        return self.advice(part, header=",".join(names) + "," * (len(names) == 1))
 
     def check_header(self, part: Slice, names: Row, rows: list[Row]) -> None:
         """Raise `BadRecord` if the file seems to use a different delimiter.
@@ -511,10 +546,9 @@ class ReadRows(LineFormat):
         header = positions[0]
         if len(set(names)) != len(names):
             [(repeated, _)] = Counter(names).most_common(1)
-            example = ",".join(f"c{at + 1}" for at in range(min(len(names), _MAX_ADVISED_NAMES)))
             raise BadRecord(
                 f"the header of {part.path!r} names a field twice: {shown(repeated)}; if the file "
-                f"has no header, give names, as in {self.advice(part, header=example)}. If the "
+                f"has no header, give names, as in {self._advice_for_names(part, names)}. If the "
                 f"names are in another line, set its number, as in {self.advice(part, header='2')}"
                 ". Otherwise rename one of those columns in the file, or read all lines as lists "
                 f"with {self.advice(part, header='no')}"
@@ -595,6 +629,18 @@ def _without_header(header: int, rows: Sequence[Row], positions: list[int]) -> R
 def _all_fit(rows: Sequence[Row], names: Row) -> bool:
     """Return whether every row has as many fields as the header."""
     return set(map(len, rows[:1] if isinstance(rows, PlainRows) else rows)) <= {len(names)}
+
+
+def _not_empty(rows: Sequence[Row], positions: list[int]) -> Rows:
+    """Drop the rows that have several fields, all of which are empty."""
+    if isinstance(rows, PlainRows):
+        is_clean = not rows or rows.separator * (len(rows[0]) - 1) not in rows.lines
+    else:
+        is_clean = all(map(any, rows))
+    if is_clean:
+        return rows, positions
+    is_kept = [len(row) == 1 or row.count("") < len(row) for row in rows]
+    return list(itertools.compress(rows, is_kept)), list(itertools.compress(positions, is_kept))
 
 
 def _not_blank(rows: Sequence[Row], positions: list[int]) -> Rows:

@@ -54,7 +54,7 @@ class TabFile:
                 return
             end = block.position + len(block.data)
         if self._part.splittable:
-            evidence.complete(self._after(end), self._before())
+            evidence.complete(self._after(end))
             if evidence.sign:
                 self._refute(evidence)
 
@@ -79,16 +79,6 @@ class TabFile:
                 return
             yield b"".join(block.utf8() for block in blocks)
             end = blocks[-1].position + len(blocks[-1].data)
-
-    def _before(self) -> Iterator[bytes]:
-        """Yield the nearby lines before the slice in windows, the nearest window first."""
-        stop = self._part.start
-        for size_bytes in _window_sizes():
-            if not stop:
-                return
-            start = max(0, stop - size_bytes)
-            yield b"".join(block.utf8() for block in self._window(start, stop))
-            stop = start
 
     def _window(self, start: int, stop: int) -> list[TextBlock]:
         window = replace(self._part, start=start, stop=stop, starts_record=not start)

@@ -1,11 +1,9 @@
-r"""Tells the two kinds of tab-separated files apart.
+"""Recognizes a tab-separated file that quotes its fields, which "tsv" would misread.
 
-    the value       escaped: databases, "tsv"       quoted: pandas, spreadsheets
-    5" wide         5" wide                         "5"" wide"
-    C:\new          C:\\new                         C:\new
+    the value       databases and "tsv"       pandas and spreadsheets
+    5" wide         5" wide                   "5"" wide"
 
-A file does not say which kind it is, and many could be both. "tsv" reads it as escaped, unless that
-changes a value and the file has the signs of the other kind. Then it is refused, never guessed.
+A file does not say which kind it is. It is refused if it has the signs of quoting.
 
 This module defines the signs, and `tab_checking` decides which lines are searched for them.
 """
@@ -25,11 +23,6 @@ _NEEDS_QUOTES = re.compile(rb'["\t\r\n,]|\A\Z')
 """Matches field content that a writer would quote. Spreadsheets quote commas even in TSV."""
 _NOT_LETTERS = bytes(code for code in range(128) if not chr(code).isalpha()) + b"Ee"
 """The bytes that are no sign of a word. E can occur in numbers."""
-_ESCAPE = re.compile(rb"\\[tnrbfv\\]")
-_NONE = re.compile(rb"\\N(?<![^\t\n]\\N)(?![^\t\r\n])")
-_PATH = re.compile(rb":(?<=\b[A-Z]:)\\[tnrbfv][a-z]")
-_BEFORE_CRLF = re.compile(rb"\\[^\\\n]*+(?<=\r)\n")
-"""Matches the last backslash of a line that ends with CR LF."""
 
 
 class Evidence(ABC):
@@ -43,8 +36,8 @@ class Evidence(ABC):
         """Inspect the next lines."""
 
     @abstractmethod
-    def complete(self, after: Iterator[bytes], before: Iterator[bytes]) -> None:
-        """Inspect the lines around a slice, nearest first, if the slice contains half a sign."""
+    def complete(self, after: Iterator[bytes]) -> None:
+        """Inspect the lines after a slice, if the slice ends in the middle of a sign."""
 
     @property
     @abstractmethod
@@ -84,7 +77,7 @@ class NeededQuotes(Evidence):
             elif _NEEDS_QUOTES.search(text):
                 self._field = self._field or field[0]
 
-    def complete(self, after: Iterator[bytes], before: Iterator[bytes]) -> None:
+    def complete(self, after: Iterator[bytes]) -> None:
         while self._open_field and (data := next(after, b"")):
             # The first line with an odd number of quotes closes the field.
             lines = data.split(b"\n")
@@ -116,7 +109,7 @@ class QuotedStrings(Evidence):
         elif has_quotes and not self._field and (field := _QUOTED_IN_LINE.search(data)):
             self._field = field[0]
 
-    def complete(self, after: Iterator[bytes], before: Iterator[bytes]) -> None:
+    def complete(self, after: Iterator[bytes]) -> None:
         """Do nothing, because this sign is within one line."""
 
     @property
@@ -126,50 +119,8 @@ class QuotedStrings(Evidence):
         return f"the field {_shown(self._field)} is in quotes"
 
 
-class Backslashes(Evidence):
-    r"""Looks for a backslash that resembles an escape, in a file that has plain backslashes.
-
-    Programs that write escapes double each plain backslash, end lines with LF, and write \N for
-    None. So a field \N refutes this.
-    """
-
-    def __init__(self) -> None:
-        self._has_plain_backslashes = False
-        self._field_with_escape = b""
-
-    def add(self, data: bytes) -> None:
-        if b"\\" not in data:
-            return
-        if _NONE.search(data):
-            self.is_refuted = True
-            return
-        path = _PATH.search(data)
-        has_crlf = b"\r" in data and _BEFORE_CRLF.search(data)
-        if path or has_crlf or b"\\" in _ESCAPE.sub(b"", data):
-            self._has_plain_backslashes = True
-        if escape := path or _ESCAPE.search(data):
-            self._field_with_escape = _field_at(data, escape.start())
-
-    def complete(self, after: Iterator[bytes], before: Iterator[bytes]) -> None:
-        # The nearest backslashes suffice: if they are plain too, their own slice looks further.
-        for nearby in (after, before):
-            if self._has_plain_backslashes and not self._field_with_escape:
-                self.add(next((data for data in nearby if b"\\" in data), b""))
-
-    @property
-    def sign(self) -> str:
-        if self.is_refuted or not (self._has_plain_backslashes and self._field_with_escape):
-            return ""
-        return f"a backslash in {_shown(self._field_with_escape)} may be literal"
-
-
 def _has_word(data: bytes) -> bool:
     return bool(data.translate(None, _NOT_LETTERS))  # several times as fast as a pattern
-
-
-def _field_at(data: bytes, position: int) -> bytes:
-    start = max(data.rfind(end, 0, position) for end in (b"\t", b"\n")) + 1
-    return re.split(rb"[\t\r\n]", data[start:], maxsplit=1)[0]
 
 
 def _shown(field: bytes) -> str:

@@ -4,10 +4,13 @@ r"""The format "tsv": each row is a line with fields separated by tabs.
     row    = field *(TAB field)
     field  = *(character / "\t" / "\n" / "\r" / "\b" / "\f" / "\v" / "\\") / "\N"
 
-The escapes are those of C; a field \N is None. Any other backslash is an ordinary character. With
-escapes=no every backslash is read as an ordinary character. Sources: Linear TSV
-(dataprotocols.org/linear-tsv), which defines \t \n \r and \\, and the output of PostgreSQL's COPY.
-COPY also reads octal and hexadecimal escapes but never writes them; we don't read them.
+The escapes are those of C; a field \N is None. Any other backslash is an ordinary character.
+Sources: Linear TSV (dataprotocols.org/linear-tsv), which defines \t \n \r and \\, and the output of
+PostgreSQL's COPY. COPY also reads octal and hexadecimal escapes but never writes them; we don't
+read them.
+
+Escapes are decoded with escapes=yes and in a job's output, and are ordinary text with escapes=no.
+Otherwise a file that contains one is refused, because old\new may also be a path.
 
 Quotes are ordinary characters. A file that seems to be saved with quotes and without escapes is
 refused (`tab_dialects`), unless escapes=yes says that it is of this kind, or a job has written it.
@@ -26,13 +29,13 @@ from typing import Any, ClassVar, Self
 
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column
-from mapreduce.data.formats.contract import ReadFormat
+from mapreduce.data.formats.contract import ReadFormat, shown
 from mapreduce.data.formats.delimited.formulas import WITH_BARE_QUOTES, FormulaPattern
 from mapreduce.data.formats.delimited.headers import Row
 from mapreduce.data.formats.delimited.row_writing import WriteRows
 from mapreduce.data.formats.delimited.rows import ReadRows, Rows
 from mapreduce.data.formats.delimited.tab_checking import OtherDialect, TabFile
-from mapreduce.data.formats.delimited.tab_dialects import Backslashes, NeededQuotes, QuotedStrings
+from mapreduce.data.formats.delimited.tab_dialects import NeededQuotes, QuotedStrings
 from mapreduce.data.formats.text.textfile import TextBlock
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
@@ -42,6 +45,7 @@ _WRITTEN = {r"\\": "\\", r"\t": "\t", r"\n": "\n", r"\r": "\r"}
 """The escapes that we write. The backslash is first because columns apply them in order."""
 _READ = {**_WRITTEN, r"\b": "\b", r"\f": "\f", r"\v": "\v"}
 _ESCAPE = re.compile(r"\\[tnrbfv\\]")
+_ESCAPE_OR_NONE = re.compile(rb"\\(?:[tnrbfv\\]|N(?<![^\t\n]\\N)(?![^\t\r\n]))")
 _ESCAPE_OF = {character: text for text, character in _WRITTEN.items()}
 _ESCAPES = str.maketrans(_ESCAPE_OF)
 
@@ -54,8 +58,8 @@ class ReadTsv(ReadRows):
     blank: bool = False
 
     @property
-    def pads_blank_lines(self) -> bool:
-        return self.blank and self.pad
+    def keeps_blanks(self) -> bool:
+        return self.blank
 
     def as_written(self) -> Self:
         escapes = self.escapes is not False
@@ -77,12 +81,26 @@ class ReadTsv(ReadRows):
             file = TabFile(part, reader, functools.partial(self._blocks_from, top=top))
             blocks = file.checked(blocks, NeededQuotes)
             blocks = file.checked(blocks, QuotedStrings)
-            if self.escapes is None:
-                blocks = file.checked(blocks, Backslashes)
+            if self.escapes is None and not part.is_literal:
+                blocks = map(self._without_escapes, blocks)
         try:
             yield from blocks
         except OtherDialect as error:
             raise self._other_dialect(part, str(error)) from None
+
+    def _without_escapes(self, block: TextBlock) -> TextBlock:
+        """Return the block, or raise `BadRecord` if it contains what may be an escape."""
+        data = block.utf8()
+        if b"\\" not in data or not (escape := _ESCAPE_OR_NONE.search(data)):
+            return block
+        start = max(data.rfind(end, 0, escape.start()) for end in (b"\t", b"\n")) + 1
+        field = re.split(rb"[\t\r\n]", data[start:], maxsplit=1)[0].decode(errors="replace")
+        raise BadRecord(
+            f"the backslash in the field {shown(field)} of {block.part.path!r} may begin an "
+            f"escape: read the file with {self.advice(block.part, escapes='no')} to keep its "
+            f"backslashes, or with {self.advice(block.part, escapes='yes')} if a database or a job "
+            "wrote it"
+        )
 
     def _other_dialect(self, part: Slice, sign: str) -> BadRecord:
         quoted = self.advice(part, "csv", delimiter="tab")

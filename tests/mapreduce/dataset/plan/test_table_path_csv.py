@@ -5,7 +5,6 @@
 
 import subprocess
 import sys
-from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
 
@@ -89,9 +88,9 @@ def test_join_with_small_csv_file_needs_no_conversion_to_rows(monkeypatch):
 
 @pytest.mark.parametrize("options", [{}, {"partition_by": "shop"}])
 def test_tables_from_map_batches_are_written_to_csv_without_row_writer(options, monkeypatch):
-    sales_csv().map(dict).write("rows.csv", **options, **INLINE)
+    sales_csv(infer_types=False).map(dict).write("rows.csv", **options, **INLINE)
     monkeypatch.setattr(WriteRows, "write", None)
-    sales_csv().map_batches(lambda table: table, format="arrow").write(
+    sales_csv(infer_types=False).map_batches(lambda table: table, format="arrow").write(
         "tables.csv", **options, **INLINE
     )
     assert written("tables.csv") == written("rows.csv")
@@ -155,9 +154,7 @@ def test_error_points_out_header_differing_only_in_case_or_spaces(name, says, ro
 
 
 @pytest.mark.max_cases(quick=1)
-@pytest.mark.parametrize(
-    ("text", "kind"), [("19,99", float), ("1.019,99", Decimal), ("01.03.2024", datetime)]
-)
-def test_error_for_regional_number_or_date_format_links_to_manual(text, kind):
-    with pytest.raises(JobError, match=r"`with_columns`; see .*methods\.md#spreadsheet-exports"):
+@pytest.mark.parametrize(("text", "kind"), [("19,99", float), ("1.019,99", Decimal)])
+def test_error_for_regional_number_or_date_format_advises_a_function(text, kind):
+    with pytest.raises(JobError, match=r"types=\{'price': lambda text: "):
         sales_csv(f'0,0,"{text}",\n', types={"price": kind}).count(**INLINE)

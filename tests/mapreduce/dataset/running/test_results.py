@@ -21,7 +21,7 @@ def test_result_of_write_contains_the_written_items(tmp_path, format):
     assert (list(result), len(result), result[-1]) == (ROWS, 2, ROWS[-1])
     assert repr(result).splitlines()[1:] == list(map(repr, ROWS))
     pandas.testing.assert_frame_equal(result.to_pandas(), pandas.DataFrame(ROWS))
-    assert Dataset.read(result).collect(**INLINE) == ROWS
+    assert Dataset.read(result, infer_types=False).collect(**INLINE) == ROWS
 
 
 @pytest.mark.parametrize("runner", ["inline", "local"])
@@ -34,7 +34,8 @@ def test_pipeline_job_without_output_path_returns_its_items(runner, format):
 
 def test_partitioned_csv_is_read_back_without_header_option(tmp_path):
     Dataset.from_items(ROWS).write(tmp_path / "out", format="csv:header=count", partition_by="word")
-    assert Dataset.read(tmp_path / "out", format="csv:hive=yes").collect(**INLINE) == ROWS
+    read = Dataset.read(tmp_path / "out", format="csv:hive=yes", infer_types=False)
+    assert read.collect(**INLINE) == ROWS
 
 
 def test_persist_does_not_change_which_items_are_sampled():

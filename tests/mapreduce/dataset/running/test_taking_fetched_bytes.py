@@ -35,7 +35,7 @@ class Remote:
     def put(self, name: str, content: bytes, format: str = "auto") -> Dataset[Any]:
         self.url, self.size_bytes = f"memory:///fetched/{name}", len(content)
         fsspec.filesystem("memory").pipe_file(self.url, content)
-        return Dataset.read(self.url, format=format)
+        return Dataset.read(self.url, format=format, infer_types=False)
 
     def share(self) -> float:
         """Return the fraction of the file that was fetched since the last call."""
@@ -140,6 +140,14 @@ def test_take_fetches_only_first_of_compressed_nested_zips(remote: Remote) -> No
     dataset = remote.put("all.zip", zipped(inner, method=zipfile.ZIP_DEFLATED))
     assert dataset.take(2, **INLINE) == lines(files)[:2]
     assert remote.share() < 0.15
+
+
+@pytest.mark.parametrize(("count", "size_bytes"), [(1000, 2000), (10, 1_000_000)])
+def test_search_for_csv_types_fetches_little_of_an_archive_of_text(count, size_bytes, remote):
+    files = random_files(count, size_bytes)
+    remote.put("all.zip", zipped(files))
+    assert Dataset.read(remote.url).take(1, **INLINE) == lines(files)[:1]
+    assert remote.share() < 0.2
 
 
 def test_corrupt_member_of_nested_archive_is_reported(remote: Remote) -> None:

@@ -15,7 +15,7 @@ import pytest
 from dynamo.cli.jobs.job_description import describe
 from mapreduce import Cluster, Dataset, context
 from mapreduce.api import JOB_INPUTS, Input
-from mapreduce.dataset.plan import filtered_joins, sizes
+from mapreduce.dataset.plan import filtered_joins, inference, sizes
 from mapreduce.dataset.running import actions
 from mapreduce.dataset.shuffles import key_filters
 from mapreduce.engine.plan import plan_version
@@ -282,7 +282,8 @@ def test_job_file_uses_key_filter_only_if_recorded_at_submission(
     spec, code = describe("joined", Path("job.py"), ("large",), "out.parquet")
     assert len(spec.steps) == 1 + is_recorded
     if not is_recorded:  # release 0.6.0 stored no plan version
-        pipeline = {k: v for k, v in spec.code.pipeline.items() if k != plan_version.KEY}
+        newer = plan_version.KEY, inference.OPTION
+        pipeline = {k: v for k, v in spec.code.pipeline.items() if k not in newer}
         old_code = msgspec.structs.replace(spec.code, pipeline=pipeline)
         spec = msgspec.structs.replace(spec, code=old_code)
     monkeypatch.setattr(filtered_joins, "_pays", lambda *arguments: not is_recorded)

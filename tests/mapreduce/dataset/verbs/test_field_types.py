@@ -22,7 +22,7 @@ def test_typed_csv_values_match_pyarrow(tmp_path):
     text = (
         "id,price,paid,day,at,note\n"
         "9007199254740993,1e-3,TRUE,2024-02-29,2024-02-29 10:00:01,x\n"
-        ",,,,,\n"
+        ",,,,,y\n"
         "-1,2,false,1999-12-31,1999-12-31T23:59:59,\n"
     )
     types = {"id": int, "price": float, "paid": bool, "day": date, "at": datetime, "note": str}
@@ -39,7 +39,7 @@ def test_types_accepts_parser_functions_and_column_indexes(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "text"), [(int, "1.5"), (bool, "maybe"), (Decimal, "NA")])
+@pytest.mark.parametrize(("kind", "text"), [(int, "1.5"), (bool, "maybe"), (Decimal, "none")])
 def test_conversion_error_names_the_field_value_and_file(tmp_path, kind, text):
     rows = read(tmp_path, f"id,n\na,1\nb,{text}\n", {"n": kind})
     with pytest.raises(JobError, match=rf"'n' is '{text}' .*in\.csv"):
@@ -72,7 +72,7 @@ def test_nulls_option_applies_only_to_typed_fields(tmp_path):
     ("options", "says"),
     [
         ({"types": {"n": int}, "nulls": "NA"}, "a list of strings"),
-        ({"nulls": ["NA"]}, "list the fields in `types`"),
+        ({"nulls": ["NA"], "infer_types": False}, "list the fields in `types`"),
         ({"on_error": "skip"}, "reject"),
     ],
 )
@@ -157,4 +157,4 @@ def test_ragged_tsv_rows_are_rejected_before_map_batches(tmp_path):
     (tmp_path / "in.tsv").write_text("a\tb\n1\tx\n2\n")
     rows = Dataset.read(tmp_path / "in.tsv", on_error="reject")
     batches = rows.map_batches(lambda table: table, format="arrow")
-    assert batches.collect(runner="inline") == [{"a": "1", "b": "x"}]
+    assert batches.collect(runner="inline") == [{"a": 1, "b": "x"}]

@@ -1,4 +1,4 @@
-"""`Dataset.read(infer_types=True)` infers the same CSV types when reading rows or tables."""
+"""`Dataset.read` infers the same CSV types when reading rows or tables."""
 
 import datetime
 import gzip
@@ -19,32 +19,17 @@ from dynamo import files
 from mapreduce import Cluster, Dataset
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import NeedsRows
-from mapreduce.data.formats.delimited import item_tables, strict_types
+from mapreduce.data.fields import strict_types
 from mapreduce.data.inputs import csv_sample
 from mapreduce.errors import JobError
-from mapreduce.runners.start_warnings import warn_once
+from tests.mapreduce.dataset.csv_files import write
 
 HERE = {"runner": "inline"}
 DAY = datetime.date(2024, 2, 29)
 NOON = datetime.datetime(2024, 2, 29, 12)
 
 
-@pytest.fixture(autouse=True)
-def in_empty_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-    warn_once.cache_clear()
-
-
-@pytest.fixture(params=["rows", "tables"])
-def both_paths(request, monkeypatch):
-    if request.param == "tables":
-        monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
-        monkeypatch.setattr(csv_sample, "MIN_TABLE_BYTES", 0)
-
-
-def write(name, text):
-    Path(name).parent.mkdir(parents=True, exist_ok=True)
-    Path(name).write_text(text)
+pytestmark = pytest.mark.usefixtures("in_empty_folder")
 
 
 def read(*paths, **options):
@@ -114,14 +99,14 @@ def test_inferred_types_of_ordinary_csv_match_duckdb_and_pandas(both_paths):
 
 
 def test_explicit_types_and_nulls_override_inference(both_paths):
-    write("in.csv", "a,b,c,d\n1,2,3,x\nNA,NA,-,-\n,,,\n")
+    write("in.csv", "a,b,c,d\n1,2,3,x\nNA,NA,-,-\n,,,y\n")
     typed = columns(read("in.csv", types={"a": float, "b": str}))
     assert repr([typed["a"], typed["b"]]) == repr([[1.0, None, None], ["2", "NA", None]])
     assert columns(read("in.csv", types={"a": str.lower}))["a"] == ["1", "na", None]
     assert columns(read("in.csv", nulls=["-"], columns=["b", "c", "d"])) == {
         "b": ["2", "NA", None],
         "c": [3, None, None],
-        "d": ["x", None, None],
+        "d": ["x", None, "y"],
     }
     assert columns(read("in.csv", nulls=[]))["a"] == ["1", "NA", None]
 
@@ -164,7 +149,10 @@ def test_ragged_rows_are_rejected_and_not_sampled(both_paths):
     [
         ("7", "01234", "01234"),
         ("7", "2.5", 2.5),
-        ("1.5", "12.000", 12.0),
+        ("7", "12.000", 12.0),
+        ("7", "1,5", 1.5),
+        ("1,5", "2.5", "2.5"),
+        ("13.05.2024", "29.02.2024 12:00", NOON),
         ("true", "1", "1"),
         ("2024-01-01", "2024-02-29 12:00", NOON),
     ],
@@ -177,17 +165,17 @@ def test_value_contradicting_inferred_type_fails_with_working_advice(
     with pytest.raises(JobError, match=rf"field 'it' is '{late}' in 'in.csv'") as failure:
         columns(read("in.csv", on_error="reject"))
     types = eval(re.search(r"types=(\{.*?\})", str(failure.value))[1])
-    assert columns(read("in.csv", types=types))["it"][-1] == fixed
+    assert columns(read("in.csv", types=types, nulls=["NA"]))["it"][-1] == fixed
     assert read("in.csv").sum("id", **HERE) == 52  # an unused field is not checked
 
 
 @pytest.mark.parametrize(("missing", "options"), [("NA", {}), ("-", {"nulls": ["-"]})])
 def test_suggested_nulls_option_includes_current_null_markers(monkeypatch, missing, options):
     monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 100)
-    write("in.csv", f"it\n{missing}\n" + "1.5\n" * 50 + "nan\n")
+    write("in.csv", f"it\n{missing}\n" + "1.5\n" * 50 + "none\n")
     with pytest.raises(JobError) as failure:
         columns(read("in.csv", **options))
-    nulls = eval(re.search(r"nulls=(\[.*?\])", str(failure.value))[1])
+    nulls = eval(re.search(r"nulls=(.*?) if", str(failure.value))[1])
     assert columns(read("in.csv", nulls=nulls))["it"] == [None, *[1.5] * 50, None]
 
 
@@ -203,17 +191,6 @@ def test_inference_sample_is_limited_and_spread_over_files(both_paths, monkeypat
     assert integer_fields() == ["f0", "late", "f1", "f2", "f3", "f4"]
     monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 600)
     assert integer_fields() == ["f0", "f2", "f4"]
-
-
-def test_infer_types_refuses_inputs_that_the_client_cannot_sample():
-    os.mkfifo("pipe.csv")
-    for pipe in "-", "pipe.csv":
-        with pytest.raises(JobError, match=r"a pipe can be read only once.*types="):
-            read(pipe, format="csv").count(**HERE)
-    with pytest.raises(JobError, match=r"schema\(\).*types="):
-        read("in.csv").to_job()
-    assert "in.csv" in repr(read("in.csv"))
-    assert read("in", format="parquet").to_job().steps
 
 
 @pytest.mark.slow
@@ -257,46 +234,6 @@ def test_arrow_and_python_field_parsers_agree(kind):
             continue
         expected = (kind.parse(text), []) if kind.accepts(text) else (None, [1])
         assert (column[1].as_py(), refused) == expected
-
-
-@pytest.mark.parametrize(("numbers", "odd"), [(9, ["#N/A"]), (27, ["-", "?", "nan"]), (99, ["-"])])
-def test_nearly_numeric_field_warns_and_suggests_working_nulls_option(
-    both_paths, capsys, numbers, odd
-):
-    write("in.csv", "\n".join(["price", "NA", *map(str, range(numbers)), *odd, *odd]))
-    assert columns(read("in.csv"))["price"][1] == "0"
-    [warning] = capsys.readouterr().err.splitlines()
-    assert f"'price' contains '{odd[0]}'" in warning
-    nulls = eval(re.search(r"nulls=(\[.*?\])", warning)[1])
-    assert read("in.csv", nulls=nulls).max("price", **HERE) == numbers - 1
-    columns(read("in.csv", types={"price": str}))
-    assert not capsys.readouterr().err
-
-
-@pytest.mark.parametrize(("numbers", "odd"), [(8, "a"), (26, "abc"), (99, "abcd")])
-def test_field_with_many_non_numeric_values_does_not_warn(both_paths, capsys, numbers, odd):
-    write("in.csv", "\n".join(["code", *[*map(str, range(numbers)), *odd] * 2]))
-    columns(read("in.csv"))
-    assert not capsys.readouterr().err
-
-
-@pytest.mark.parametrize("notation", ["{},005.50", "{},5", "{}.005,50", "{}'005", "{} 005,5"])
-def test_regional_numbers_cause_a_warning(both_paths, capsys, notation):
-    prices = ["7", "#N/A", *(f'"{notation.format(number)}"' for number in range(1, 50))]
-    write("in.csv", "id,price,sizes\n" + "".join(f'1,{price},"1,2,3"\n' for price in prices))
-    assert columns(read("in.csv"))["price"][0] == "7"
-    [warning] = capsys.readouterr().err.splitlines()
-    assert f"because 'price' contains {notation.format(1)!r}:" in warning
-    assert "spreadsheet-exports" in warning
-
-
-def test_empty_field_warns_only_if_the_sample_is_partial(both_paths, monkeypatch, capsys):
-    write("in.csv", "id,fee\n" + "1,\n" * 100)
-    columns(read("in.csv"))
-    assert not capsys.readouterr().err
-    monkeypatch.setattr(csv_sample, "SAMPLE_BYTES", 100)
-    columns(read("in.csv"))
-    assert "no value for 'fee'" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("task_per_file", [False, True])

@@ -126,23 +126,6 @@ def test_comparing_a_string_with_a_number_warns(text, warnings, capsys):
         assert capsys.readouterr().err.count("compares a string with a number") == warnings
 
 
-@pytest.mark.parametrize(
-    ("text", "warnings"),
-    [
-        ("price > cost", 1),
-        ("price between '1' and $most", 1),
-        ("greatest(price, cost)", 1),
-        ("nullif(trim(price), 'NA') <= cost", 1),
-        ("day >= '2024' and day <= day and price < 'M'", 0),
-        ("price = cost or price::text < cost", 0),
-    ],
-)
-def test_undeclared_csv_numbers_warn_if_they_are_ordered(text, warnings, capsys):
-    Path("a.csv").write_text("price,cost,day\nNA,,2024-03-01\n9.5,10,2024-03-01\n")
-    computed(Dataset.read("a.csv", types={}), text, most="20")
-    assert capsys.readouterr().err.count("orders the numbers") == warnings
-
-
 def test_a_default_for_a_missing_field_can_be_added_to_a_date():
     table("a", billed=[date(2023, 5, 1)])
     table("b", billed=[date(2024, 5, 1)], terms=pyarrow.array([14], "int32"))

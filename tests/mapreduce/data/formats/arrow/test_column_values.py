@@ -116,7 +116,7 @@ def test_text_output_contains_every_item_and_digit_of_an_array(name, wrap):
     numbers, before = np.arange(1200) / 7 + 1, np.get_printoptions()
     content = encoded(f"{name}:keys=no", [(None, wrap(numbers))])
     assert list(map(float, re.findall(rb"[\d.]+", content))) == numbers.tolist()
-    assert len(read(name, content)) == 1
+    assert len(read(name.replace("tsv", "tsv:escapes=yes"), content)) == 1
     assert np.get_printoptions() == before
 
 

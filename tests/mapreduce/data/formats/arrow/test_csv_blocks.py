@@ -36,7 +36,11 @@ def test_accepted_csv_block_gives_the_same_rows_as_the_csv_module(seeds):
             data = "".join([*draw.choices(PIECES, k=draw.randint(1, 9)), "\n"]).encode()
             data = data[: csv_blocks.end_of_rows(data, ",", multiline=True)]
             for names in (["x"], ["x", "y"]):
-                if (table := csv_blocks.parse(data, names, names, ",", quotes=True)) is not None:
+                if (
+                    table := csv_blocks.parse(
+                        data, names, names, ",", quotes=True, allows_empty_rows=True
+                    )
+                ) is not None:
                     rows = csv.reader(io.StringIO(data.decode(), newline="\n"), strict=True)
                     expected = [dict(zip(names, row, strict=True)) for row in rows if row]
                     assert table.to_pylist() == expected
@@ -46,7 +50,7 @@ def test_accepted_csv_block_gives_the_same_rows_as_the_csv_module(seeds):
 
 def test_unselected_csv_columns_are_still_validated():
     def parse(data):
-        return csv_blocks.parse(data, ["x", "y"], [], ",", quotes=True)
+        return csv_blocks.parse(data, ["x", "y"], [], ",", quotes=True, allows_empty_rows=True)
 
     assert parse(b"1,2\n3,4\n").shape == (2, 0)
     assert parse(b"1,\xff\n") is parse(b"1,2,3\n") is parse(b"1\n") is None

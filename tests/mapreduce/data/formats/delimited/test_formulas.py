@@ -21,7 +21,7 @@ OTHERS = ["-1", "+1.5e-3", "-1,5", "-inf", "a=1", "'=1", ""]
 def test_formulas_are_prefixed_with_a_quote_only_with_the_escape_option(form, mark, tmp_path):
     rows = [{"=text": text, "n": -0.5, "took": timedelta(-1)} for text in FORMULAS + OTHERS]
     expected = [
-        {f"{mark}=text": text, "n": "-0.5", "took": f"{mark}-1 day, 0:00:00"}
+        {f"{mark}=text": text, "n": -0.5, "took": f"{mark}-1 day, 0:00:00"}
         for text in [mark + text for text in FORMULAS] + OTHERS
     ]
     tables = Dataset.from_arrow(pyarrow.Table.from_pylist(rows))

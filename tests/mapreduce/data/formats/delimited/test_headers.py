@@ -3,6 +3,7 @@
 import csv
 import gzip
 import io
+import re
 import zipfile
 
 import pytest
@@ -14,7 +15,7 @@ from mapreduce.data import formats
 from mapreduce.data.formats.ranges import HEAD_BYTES
 from mapreduce.data.slices import Slice
 from mapreduce.errors import BadRecord
-from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded, read
+from tests.mapreduce.data.formats.reads import BytesReader, decoded, encoded, read, tables
 from tests.support import lengths
 
 ROWS = [["name", "city", "price, EUR"], ["ann", "Oslo; East", "3,5"], ["bö", "Rome", "4,0"]]
@@ -88,7 +89,7 @@ def test_csv_dialect_is_detected_in_gzip_and_zip_files(tmp_path):
     (tmp_path / "a.csv.gz").write_bytes(gzip.compress(content))
     with zipfile.ZipFile(tmp_path / "b.zip", "w") as archive:
         archive.writestr("b.csv", content)
-    assert Dataset.read(tmp_path).collect(runner="inline") == ITEMS * 2
+    assert Dataset.read(tmp_path, infer_types=False).collect(runner="inline") == ITEMS * 2
 
 
 @pytest.mark.parametrize(
@@ -100,7 +101,6 @@ def test_csv_dialect_is_detected_in_gzip_and_zip_files(tmp_path):
         "name,\nann,3\nbo,4\n",
         "name,\nann,\nbo,late\ncy,\ndi,\n",
         "a,b,\nx,y,note\nz,w,other\n",
-        "a,b\n,\nx,y\n1,2\n",
         "tags\na;b\nc;d\n",
         "sizes\nM\nL\nS;M\n38;40\n42;44\n",
         "a;b\nx\ny\n",
@@ -128,7 +128,58 @@ def test_first_line_of_plain_names_is_the_header_whatever_follows(width, data):
     cell = st.text('a1 ,;|\t"\n', max_size=4)
     rows = data.draw(st.lists(st.lists(cell, min_size=width, max_size=width), max_size=6))
     text = as_csv([list("wxyz"[:width]), *rows])
-    assert items(text) == list(csv.DictReader(io.StringIO(text)))
+    assert items(text) == [row for row in csv.DictReader(io.StringIO(text)) if any(row.values())]
+
+
+def advised_formats(text):
+    with pytest.raises(BadRecord) as refusal:
+        items(text)
+    return re.findall(r'format="(.*?)"', str(refusal.value))
+
+
+@pytest.mark.parametrize(
+    ("title", "table"),
+    [
+        ("Stock,,as of May\n,,\n", "shop,item,count\na,nail,4\nb,bolt,12\n"),
+        (",,as of May\n", "shop,item,count\na,nail,4\nb,bolt,12\n"),
+        ("Staff,,as of May\n\n", "name,team,desk\nann,a,x\nbo,b,y\n"),
+        ("Guests\n\n", "name\nann\nbo\n"),
+    ],
+)
+def test_title_as_wide_as_its_table_is_refused_with_the_line_of_the_header(title, table):
+    assert items(title + table, advised_formats(title + table)[0]) == items(table)
+
+
+@pytest.mark.parametrize(
+    "text", ["7,nail,0.5\n8,bolt,2\n", "2024-05-01;-3,5\n2024-05-02;4\n", "12\n7\n", "0,a\n1,b\n"]
+)
+def test_first_row_of_numbers_is_refused_as_a_header(text):
+    with_names, as_header = advised_formats(text)
+    assert len(items(text, with_names)) == 2
+    assert len(items(text, as_header)) == 1
+
+
+@pytest.mark.parametrize(
+    "header", ["town,2023,2024", "0,1,2", "town,0,1", "town,0-14,65+", "town,5%,95%", "town,n,0.5"]
+)
+def test_periods_numberings_and_ranges_are_names(header):
+    assert items(f"{header}\nOslo,5,6\n") == [dict(zip(header.split(","), ["Oslo", "5", "6"]))]
+
+
+@pytest.mark.parametrize("empty", [";;", '"";"";""', ";", ";;\r"])
+@pytest.mark.parametrize("other", ["1;;", ';"a";'])
+def test_empty_rows_of_a_spreadsheet_are_skipped_in_rows_and_tables(empty, other):
+    text = f"a;b;c\n{other}\n{empty}\n;;3\n{empty}"
+    expected = items(f"a;b;c\n{other}\n;;3\n")
+    assert items(text) == expected
+    batches = tables("csv:header=yes", text.encode())
+    assert [row for batch in batches for row in batch.table.to_pylist()] == expected
+
+
+def test_row_without_values_is_kept_if_a_job_wrote_it(tmp_path):
+    rows = [{"a": "x", "b": "y"}, {"a": "", "b": ""}]
+    Dataset.from_items(rows).write(tmp_path, format="csv", runner="inline")
+    assert Dataset.read(tmp_path).collect(runner="inline") == rows
 
 
 @pytest.mark.parametrize(

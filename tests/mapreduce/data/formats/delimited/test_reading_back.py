@@ -62,7 +62,7 @@ def test_rows_of_arbitrary_strings_round_trip_through_csv_and_tsv(format, rows):
     limit = csv.field_size_limit()
     with tempfile.TemporaryDirectory() as folder:
         result = Dataset.from_items(rows, per_task=3).write(folder, format=format, **INLINE)
-        read = Dataset.read(folder)
+        read = Dataset.read(folder, infer_types=False)
         assert list(result) == read.collect(**INLINE) == rows
         assert read.map_batches(lambda table: table, format="arrow").collect(**INLINE) == rows
     assert csv.field_size_limit() == limit

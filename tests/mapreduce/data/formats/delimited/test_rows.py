@@ -124,7 +124,7 @@ def test_trim_option_strips_spaces_around_fields() -> None:
     content = b'name , n\n a, "1, 2"\nb , 3\n'
     wanted = [(9, {"name": "a", "n": "1, 2"}), (20, {"name": "b", "n": "3"})]
     assert read("csv:header=yes:trim=yes", content) == wanted
-    assert read("tsv:trim=yes", b" a \t\\N\n") == [(0, ["a", None])]
+    assert read("tsv:trim=yes:escapes=yes", b" a \t\\N\n") == [(0, ["a", None])]
 
 
 def test_header_line_number_skips_title_lines() -> None:
@@ -171,7 +171,7 @@ def test_tsv_header_with_all_names_quoted_is_refused() -> None:
     assert read("tsv:header=yes", b'"a"\tb\n1\t2\n') == [(6, {'"a"': "1", "b": "2"})]
 
 
-@pytest.mark.parametrize("name", ["csv:header=yes", "tsv:header=yes"])
+@pytest.mark.parametrize("name", ["csv:header=yes", "tsv:header=yes:escapes=yes"])
 def test_line_of_spaces_below_a_header_is_skipped(name: str) -> None:
     content = b"a,b\n1,2\n  \n3,4\n".replace(b",", b"," if "csv" in name else b"\t")
     assert read(name, content) == [(4, {"a": "1", "b": "2"}), (11, {"a": "3", "b": "4"})]
@@ -273,7 +273,7 @@ def test_pairs_option_uses_the_first_field_as_the_key() -> None:
 
 def test_tsv_decodes_postgresql_escapes() -> None:
     content = rb"a\bb\ff\vv\t\\b" + b"\t\\N\n"
-    assert read("tsv", content) == [(0, ["a\bb\ff\vv\t\\b", None])]
+    assert read("tsv:escapes=yes", content) == [(0, ["a\bb\ff\vv\t\\b", None])]
 
 
 def test_blank_option_reads_blank_tsv_lines_as_rows() -> None:

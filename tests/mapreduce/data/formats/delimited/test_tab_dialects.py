@@ -26,8 +26,8 @@ def values(name, content):
 
 
 def suggested_formats(error):
-    """Return the two formats that an error suggests: for quoted TSV and for escaped TSV."""
-    return re.search(r'format="(\S+)", or with format="(\S+)" if', str(error)).groups()
+    """Return the two formats that an error suggests: for literal TSV and for escaped TSV."""
+    return re.findall(r'format="(\S+)"', str(error))
 
 
 def values_following_advice(name, content):
@@ -38,7 +38,7 @@ def values_following_advice(name, content):
         # Quoted tabs make a row look wider than the header, which then resembles a title.
         if without_title := re.search(r'title.*, or with format="(\S+)"', str(error)):
             return values_following_advice(without_title[1], content)
-        return values(suggested_formats(error)[0], content)
+        return values_following_advice(suggested_formats(error)[0], content)
 
 
 @pytest.mark.max_cases(slow=3)
@@ -49,13 +49,14 @@ def test_pandas_tsv_is_refused_with_a_format_that_reads_it(tmp_path, cell):
     path = tmp_path / "a.tsv"
     notes = ["plain"] * 20_000 + [cell]  # The unusual cell comes late in the file.
     pandas.DataFrame({"id": "x", "note": notes, "n": "1"}).to_csv(path, sep="\t", index=False)
-    with pytest.raises(JobError, match="saved by pandas") as refusal:
+    with pytest.raises(JobError, match=r"saved by pandas|may begin an escape") as refusal:
         Dataset.read(path).collect(runner="inline")
-    found = Dataset.read(path, format=suggested_formats(refusal.value)[0]).collect(runner="inline")
+    advised = suggested_formats(refusal.value)[0]
+    found = Dataset.read(path, format=advised, infer_types=False).collect(runner="inline")
     assert found == pandas.read_csv(path, sep="\t", dtype=str).to_dict("records")
     content = path.read_bytes()
     tables = formats.reading("tsv:header=yes").read_tables
-    with pytest.raises(BadRecord, match="saved by pandas"):
+    with pytest.raises(BadRecord, match=r"saved by pandas|may begin an escape"):
         list(tables(Slice("file", 0, len(content)), BytesReader(content)))
 
 
@@ -83,14 +84,11 @@ def test_single_column_with_a_quoted_tab_is_read_after_following_the_advice():
 @pytest.mark.parametrize(
     "rows",
     [
-        [[cell, "1"] for cell in CELLS],
         [['"Call', "1"], ['"No,"', "2"], ['me."', "1"], ['"Yes', "1"]],
         [['"Call', "1"], ["me", "1"], ['now"', "1"]],
-        [['"Emma"', "a novel"], ["Q:\nWhy?", '{"a": "b\\n"}']],
-        [["C:\new", None]],
     ],
 )
-def test_tsv_output_is_read_back_without_options(rows):
+def test_stray_quotes_are_read_without_options(rows):
     content = encoded("tsv:keys=no", [(0, row) for row in rows])
     assert values("tsv", content) == rows
 
@@ -109,15 +107,27 @@ def test_ambiguous_tsv_output_needs_an_option_only_without_its_success_file(tmp_
     assert Dataset.read(tmp_path / "out.tsv", format=own).collect(runner="inline") == rows
 
 
+@pytest.mark.parametrize(
+    ("field", "decoded"), [(r"HQ\tim", "HQ\tim"), (r"\N", None), (r"\\host", r"\host")]
+)
+def test_possible_escape_is_refused_with_both_readings(field, decoded):
+    content = f"a\t{field}\n".encode()
+    with pytest.raises(BadRecord, match="may begin an escape") as refusal:
+        read("tsv", content)
+    literal, escaped = suggested_formats(refusal.value)
+    assert values(literal, content) == [["a", field]]
+    assert values(escaped, content) == [["a", decoded]]
+
+
+def test_backslashes_that_begin_no_escape_need_no_option():
+    assert values("tsv", rb"C:\dir\New" + b"\tend\\\n") == [[r"C:\dir\New", "end\\"]]
+
+
 def test_tsv_dialect_detection_combines_evidence_across_blocks():
-    with pytest.raises(BadRecord, match=r"a backslash in 'old\\\\new'"):
-        read("tsv", b"old\\new\nsome\\dir\n", block_sizes=[8])
     assert len(read("tsv", b'5" wide\n"a, b"\n', block_sizes=[8])) == 2
 
 
-@pytest.mark.parametrize(
-    ("sign", "refutation"), [('"a, b"', '5" nail'), ('"Emma"', "plain"), (r"C:\new", r"\N")]
-)
+@pytest.mark.parametrize(("sign", "refutation"), [('"a, b"', '5" nail'), ('"Emma"', "plain")])
 @pytest.mark.parametrize("order", [1, -1])
 def test_one_distant_line_refutes_the_signs_of_quoted_tsv(sign, refutation, order):
     lines = [sign, *["1"] * 20, refutation][::order]
@@ -127,11 +137,8 @@ def test_one_distant_line_refutes_the_signs_of_quoted_tsv(sign, refutation, orde
     assert read("tsv", content, cuts=[20], block_sizes=[8]) == read("tsv:escapes=yes", content)
 
 
-@pytest.mark.parametrize(
-    "content",
-    [b'"two\nlong\nlines"\nx\n', b"a\\dir\n1\n2\nold\\new\n", b"old\\new\n1\n2\na\\dir\n"],
-)
-def test_sign_that_spans_two_slices_is_found(content, monkeypatch):
+def test_sign_that_spans_two_slices_is_found(monkeypatch):
+    content = b'"two\nlong\nlines"\nx\n'
     monkeypatch.setattr(tab_checking, "FIRST_WINDOW_BYTES", 3)
     for cut in range(len(content)):
         with pytest.raises(BadRecord, match="saved by pandas"):

@@ -87,7 +87,7 @@ def test_lines_in_unsplittable_encodings_are_read_exactly_once(encoding: str) ->
         ("pairs", "é\t1\n", ("é", "1")),
         ("csv", "é,b\n1,2\n", (0, ["é", "b"])),
         ("csv:header=yes:pairs=yes", "é,b\n1,2\n", ("1", "2")),
-        ("tsv", "é\t\\N\n", (0, ["é", None])),
+        ("tsv:escapes=yes", "é\t\\N\n", (0, ["é", None])),
         ("jsonlines", '{"é": "ü"}\n', (0, {"é": "ü"})),
         ("text:bytes=yes", "é\n", (0, "é".encode())),
         ("whole", "é\n", ("file", "é\n")),

@@ -5,6 +5,7 @@ the type: `01234` may be a postal code, and `+4930` a phone number. The same par
 from the sample and convert the values in tasks.
 """
 
+import itertools
 import math
 import re
 from collections.abc import Callable
@@ -12,8 +13,15 @@ from datetime import date, datetime
 from typing import Any, NamedTuple
 
 from mapreduce.api.exact_columns import ANY_DATETIME
+from mapreduce.data.fields.notations import THOUSANDS
 
-DEFAULT_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
+FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
+"""The `DEFAULT_NULLS` of the jobs that were stored with a plan version below 5."""
+DEFAULT_NULLS = tuple(
+    "".join(letters)
+    for mark in ("#N/A", "N/A", "NA", "NAN", "NULL")
+    for letters in itertools.product(*(sorted({letter, letter.lower()}) for letter in mark))
+)
 """The strings that mean a missing value, except in a string field, where NA may be Namibia."""
 MAX_EXACT_FLOAT = 2**53
 """A float can hold every integer up to this one."""
@@ -22,7 +30,6 @@ _INTEGER = re.compile(r"-?(?:0|[1-9]\d{0,18})", re.ASCII)
 _FLOAT = re.compile(r"-?(?:(?:(?:0|[1-9]\d*)(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?|[iI]nf)", re.ASCII)
 _WHOLE = re.compile(r"-?(\d+)(?:\.0*)?")
 _ZERO = re.compile(r"-?[0.]+(?:[eE].*)?")
-_THOUSANDS = re.compile(r" *-?[1-9]\d{0,2}\.\d{3} *")
 _BOOL = re.compile("true|false", re.ASCII | re.IGNORECASE)
 _DAY = r"\d{4}-\d\d-\d\d"
 _TIME = r"[ T](?:[01]\d|2[0-3]):\d\d(?::\d\d(?:\.\d{1,6}0{0,3})?)?"
@@ -40,6 +47,8 @@ class StrictType(NamedTuple):
     """Convert a string, or raise `ValueError`."""
     column_type: str
     """The type in `mapreduce.api.exact_columns`."""
+    source: str
+    """The type as a program spells it in `types=`."""
     grammar: str = ""
     """A pattern for common strings that `parse` accepts, which Arrow may convert instead.
 
@@ -63,6 +72,8 @@ def _checked(pattern: re.Pattern[str], text: str) -> str:
 
 
 def _parse_int(text: str) -> int:
+    if text.isdigit() and text.isascii() and text[0] != "0" and len(text) < 19:  # the usual case
+        return int(text)
     number = int(_checked(_INTEGER, text))
     if not -(2**63) <= number < 2**63:
         raise ValueError(text)
@@ -84,7 +95,7 @@ def _parse_float(text: str) -> float:
 
 
 def _parse_unambiguous_float(text: str) -> float:
-    if _THOUSANDS.fullmatch(text):
+    if THOUSANDS.fullmatch(text):
         raise ValueError(text)
     return _parse_float(text)
 
@@ -105,25 +116,25 @@ def _parse_zoned(text: str) -> datetime:
     return datetime.fromisoformat(_checked(_ZONED, text))
 
 
-INT = StrictType("int", _parse_int, "int64", r"0|-?[1-9]\d{0,17}|-?[1-8]\d{18}")
+INT = StrictType("int", _parse_int, "int64", "int", r"0|-?[1-9]\d{0,17}|-?[1-8]\d{18}")
 FLOAT = StrictType(
-    "float", _parse_float, "double", r"-?(?:0|[1-9]\d{0,14})(?:\.\d{1,30})?(?:[eE][+-]?\d\d?)?"
+    "float",
+    _parse_float,
+    "double",
+    "float",
+    r"-?(?:0|[1-9]\d{0,14})(?:\.\d{1,30})?(?:[eE][+-]?\d\d?)?",
 )
 UNAMBIGUOUS_FLOAT = StrictType(
     "float without thousands separators",
     _parse_unambiguous_float,
     "double",
+    "float",
     r"-?(?:0(?:\.\d{1,30})?|[1-9]\d{0,14}(?:\.\d\d?|\.\d{4,30})?)",
 )
-"""The float of semicolon-separated files, in which 12.000 often means twelve thousand."""
-BOOL = StrictType("bool", _parse_bool, "bool", "[Tt]rue|TRUE|[Ff]alse|FALSE")
-DATE = StrictType("date", _parse_date, "date32[day]")
-NAIVE = StrictType("datetime without a zone", _parse_naive, "timestamp[us]")
-ZONED = StrictType("datetime with a zone", _parse_zoned, ANY_DATETIME)
+"""The float of semicolon-separated files in jobs stored with a plan version below 5."""
+BOOL = StrictType("bool", _parse_bool, "bool", "bool", "[Tt]rue|TRUE|[Ff]alse|FALSE")
+DATE = StrictType("date", _parse_date, "date32[day]", "datetime.date")
+NAIVE = StrictType("datetime without a zone", _parse_naive, "timestamp[us]", "datetime.datetime")
+ZONED = StrictType("datetime with a zone", _parse_zoned, ANY_DATETIME, "datetime.datetime")
 
 BY_NAME = {kind.name: kind for kind in (INT, FLOAT, UNAMBIGUOUS_FLOAT, BOOL, DATE, NAIVE, ZONED)}
-
-
-def candidates(*, has_semicolons: bool) -> tuple[StrictType, ...]:
-    """Return the types to try for a field, the narrowest first."""
-    return INT, UNAMBIGUOUS_FLOAT if has_semicolons else FLOAT, BOOL, DATE, NAIVE, ZONED

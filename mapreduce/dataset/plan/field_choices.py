@@ -1,0 +1,94 @@
+"""Turns the sampled values of a field into its `FieldType`, and words the remedies."""
+
+from collections.abc import Collection
+from typing import Any
+
+from mapreduce.data.fields import notations, readings, remedies
+from mapreduce.data.fields.readings import Reading, Unclear
+from mapreduce.data.fields.remedies import Conversion
+from mapreduce.data.fields.sampled import FieldValues
+from mapreduce.data.formats.delimited.batch_columns import FieldName
+from mapreduce.dataset.plan import source_types
+from mapreduce.dataset.plan.source_types import FieldType
+from mapreduce.dataset.verbs import field_types
+from mapreduce.dataset.verbs.missing_values import MissingValues
+from mapreduce.errors import JobError
+
+MAX_EXAMPLES = 1000
+"""How many of a field's values an advised conversion is derived from."""
+
+
+def inferred(name: FieldName, sampled: FieldValues, missing: MissingValues) -> FieldType:
+    """Return the type of a field that `types=` does not name."""
+    if not (values := sampled.without(missing.of(name))):
+        return unsampled(name)
+    match readings.infer(values):
+        case Reading(kind, notation):
+            delimiters = "".join(sorted(values.delimiters)) if notation.name else ""
+            return FieldType(name, kind.name, notation.name, delimiters)
+        case Unclear() as unclear:
+            kind_name = (
+                source_types.UNCLEAR_DATES if unclear.has_dates else source_types.UNCLEAR_NUMBERS
+            )
+            problem = _problem(name, sampled, unclear, missing)
+            return FieldType(name, kind_name, marks=unclear.marks, problem=problem)
+    return FieldType(name, source_types.STRING)
+
+
+def unsampled(name: FieldName) -> FieldType:
+    problem = f"the sample had no value for it: give read a type, as in types={{{name!r}: float}}"
+    return FieldType(name, source_types.UNSAMPLED, problem=problem)
+
+
+def declared(name: FieldName, sampled: FieldValues, kind: Any, nulls: Collection[str]) -> FieldType:
+    """Return the notation of a declared field. Raises `JobError` if its values fit two."""
+    has_dates = kind in field_types.DATE_TYPES
+    if not (has_dates or kind in field_types.NUMBER_TYPES):
+        return FieldType(name, source_types.DECLARED)
+    values = sampled.without({"", *nulls})
+    parse = field_types.PARSERS.get(kind, kind)
+    if notation := readings.declared_notation(values, parse, has_dates=has_dates):
+        return FieldType(name, source_types.DECLARED, notation.name)
+    pattern = notations.ANY_DATE if has_dates else notations.ANY_NUMBER
+    examples = _examples(text for text in values if pattern.fullmatch(text))
+    conversions = field_types.regional_conversions(kind, examples)
+    raise JobError(
+        f"the field {name!r} is declared as {kind.__name__}, but its values, such as "
+        f"{examples[0]!r}, fit two readings: give read "
+        f"{remedies.advice(name, conversions, sampled.among(nulls))}"
+    )
+
+
+def _problem(
+    name: FieldName, sampled: FieldValues, unclear: Unclear, missing: MissingValues
+) -> str:
+    """Explain why a field is unclear, and advise an argument that changes no other field."""
+    marks = " and ".join(map(repr, unclear.marks))
+    if unclear.without_marks and missing.listed is None:
+        advice = missing.advice(name, unclear.marks)
+        return f"it contains {marks}: give read {advice} if that is a missing value"
+    nulls = {*missing.of(name), *unclear.marks}
+    examples = _examples(sampled.without(nulls))
+    reading = unclear.without_marks
+    if reading and unclear.has_dates and reading.notation is notations.PLAIN:
+        conversions = [Conversion(f"{reading.type.source}.fromisoformat(text)")]
+    elif unclear.has_dates:
+        conversions = remedies.of_dates(examples)
+    elif reading:
+        has_point = reading.notation is not notations.DECIMAL_COMMA
+        conversions = remedies.of_numbers(examples, reading.type.source, has_point=has_point)
+    else:
+        conversions = remedies.of_numbers(examples, "float")
+    if reading:
+        cause = f"it contains {marks}"
+    elif len(conversions) > 1:
+        cause = "its values fit several readings"
+    else:
+        cause = "its notation is not one that types are inferred from"
+    advice = remedies.advice(name, conversions, sampled.among(nulls - {""}))
+    return f"{cause}: give read {advice}"
+
+
+def _examples(texts: Any) -> list[str]:
+    """Return up to `MAX_EXAMPLES` distinct strings, the same in every run, the longest first."""
+    return sorted(set(texts), key=lambda text: (-len(text), text))[:MAX_EXAMPLES]

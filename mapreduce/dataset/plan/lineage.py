@@ -1,0 +1,141 @@
+"""Traces the fields of a dataset's items back to the CSV fields whose types were inferred.
+
+A user's function hides where its results come from. They may depend on every field that the
+function receives, and a field that keeps its name is presumed to be a copy.
+"""
+
+import itertools
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, NamedTuple
+
+from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.paths import lower
+from mapreduce.dataset.base.fields import Field, names_in
+from mapreduce.dataset.base.operations import Call, KeepsRows, Operation
+from mapreduce.dataset.plan.nodes import Source
+from mapreduce.dataset.plan.source_types import DECLARED, FieldType, SourceTypes
+from mapreduce.dataset.shuffles.aggregation import PartialRows
+from mapreduce.dataset.shuffles.positions import WithIndex
+from mapreduce.dataset.verbs.awaited import Awaited
+from mapreduce.dataset.verbs.keying import CountBy, KeyBy
+from mapreduce.dataset.verbs.rows import Drop, Rename, Select
+from mapreduce.dataset.verbs.sql_verbs import WithColumns
+
+
+class Origin(NamedTuple):
+    """A CSV field that is unclear, or whose type the user has not asked for."""
+
+    source: Source
+    type: FieldType
+
+
+Origins = tuple[Origin, ...]
+
+
+class Column(NamedTuple):
+    """The origins of one field."""
+
+    copied: Origins = ()
+    """The CSV fields whose values the field contains."""
+    computed: Origins = ()
+    """The CSV fields from which an expression or aggregate has computed the field."""
+
+
+@dataclass(frozen=True)
+class Lineage:
+    """The origins of all fields of a dataset's items."""
+
+    columns: Mapping[Any, Column] = field(default_factory=dict)
+    hidden: Origins = ()
+    """The CSV fields that a user's function has received."""
+    is_only_csv: bool = False
+    """True if any field outside of `columns` can only be a CSV field that the sample lacks."""
+
+    @classmethod
+    def of_source(cls, source: Source, types: SourceTypes) -> "Lineage":
+        def column(kind: FieldType) -> Column:
+            is_unasked = kind.is_converted and (source.infer_types is None or kind.notation)
+            is_traced = kind.kind != DECLARED and (is_unasked or kind.problem)
+            return Column((Origin(source, kind),) if is_traced else ())
+
+        columns = {kind.name: column(kind) for kind in types.fields}
+        return cls(columns, is_only_csv=not (types.refusal or types.has_other_formats))
+
+    @classmethod
+    def merged(cls, lineages: Sequence["Lineage"]) -> "Lineage":
+        """Return the lineage of a union or join."""
+        if len(lineages) == 1:
+            return lineages[0]
+        columns: dict[Any, Column] = {}
+        for name, column in itertools.chain(*(lineage.columns.items() for lineage in lineages)):
+            known = columns.get(name, Column())
+            columns[name] = Column(*map(_distinct, known, column))
+        hidden = _distinct(*(lineage.hidden for lineage in lineages))
+        return cls(columns, hidden, all(lineage.is_only_csv for lineage in lineages))
+
+    @property
+    def all_origins(self) -> Origins:
+        return _distinct(self.hidden, *itertools.chain(*self.columns.values()))
+
+    def column(self, name: Any) -> Column:
+        return self.columns.get(name, Column(computed=self.hidden))
+
+    def used_by(self, key: Callable[[Any], Any] | None) -> Origins:
+        """Return the CSV fields on which a key may depend."""
+        if not isinstance(key, Field):
+            return self.all_origins
+        return _distinct(self.hidden, *itertools.chain(*map(self.column, names_in(key))))
+
+    def names_like(self, sql_names: Iterable[str]) -> list[str]:
+        """Return the known fields that the lower-case names of a SQL expression refer to."""
+        wanted = set(sql_names)
+        return [name for name in self.columns if isinstance(name, str) and lower(name) in wanted]
+
+    def after(self, operation: Operation) -> "Lineage":
+        """Return the lineage of an operation's results."""
+        match operation:
+            case Select(names):
+                return self._with({n: self.columns[n] for n in names if n in self.columns})
+            case Drop(names):
+                return self._with({n: col for n, col in self.columns.items() if n not in names})
+            case Rename(names):
+                return self._with({names.get(n, n): col for n, col in self.columns.items()})
+            case WithColumns():
+                added = zip(operation.names, map(self._of_expression, operation.expressions))
+                return self._with({**self.columns, **dict(added)})
+            case CountBy(key=key):
+                return self._with({"key": self._of_key(key), "value": Column()})
+            case PartialRows(keys, results):
+                columns = {k.name if type(k) is Field else "key": self._of_key(k) for k in keys}
+                for result in results:
+                    counts_rows = result.of is None and result.fold == "count"
+                    columns[result.name] = Column(
+                        (), () if counts_rows else self.used_by(result.of)
+                    )
+                return self._with(columns)
+            case KeyBy(method="group_by") | WithIndex():
+                return Lineage(self.columns, self.all_origins)
+            case Call() | Awaited() if not _is_filter(operation):
+                return Lineage(self.columns, self.all_origins)
+        return self
+
+    def _with(self, columns: Mapping[Any, Column]) -> "Lineage":
+        return replace(self, columns=columns)
+
+    def _of_key(self, key: Callable[[Any], Any] | None) -> Column:
+        return self.column(key.name) if type(key) is Field else Column((), self.used_by(key))
+
+    def _of_expression(self, expression: Expression) -> Column:
+        if names := self.names_like([expression.copied]):
+            return self.columns[names[0]]
+        used = (self.columns[name] for name in self.names_like(expression.fields))
+        return Column((), _distinct(self.hidden, *itertools.chain(*used)))
+
+
+def _is_filter(operation: Call | Awaited) -> bool:
+    return isinstance(operation, KeepsRows) or operation.method == "filter"
+
+
+def _distinct(*origins: Origins) -> Origins:
+    return tuple(dict.fromkeys(itertools.chain(*origins)))

@@ -1,0 +1,107 @@
+"""What type inference has found for a source, in the form in which a job stores it.
+
+The types travel as JSON, because the tasks of a job file compile the pipeline again.
+"""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+import msgspec
+
+from mapreduce.data.fields import strict_types
+from mapreduce.data.formats.delimited.batch_columns import FieldName
+from mapreduce.dataset.base.operations import Operation
+from mapreduce.dataset.plan.nodes import Source
+from mapreduce.dataset.verbs.field_types import Typed
+from mapreduce.dataset.verbs.inferred_types import Inferred
+
+DECLARED = "declared"
+"""The kind of a field that `types=` names and the sample contains, so it is not misspelled."""
+PARTITION = "partition"
+"""The kind of a partition column that keeps the type that its reader gives it."""
+STRING = "string"
+UNCLEAR_NUMBERS, UNCLEAR_DATES = "unclear numbers", "unclear dates"
+UNSAMPLED = "unsampled"
+"""The kind of a field for which the sample has no value."""
+
+
+class FieldType(msgspec.Struct, frozen=True, array_like=True):
+    """How one field is read."""
+
+    name: FieldName
+    kind: str
+    """The name of a `StrictType`, or one of the kinds above."""
+    notation: str = ""
+    delimiters: str = ""
+    """For a regional notation, the delimiters of the sampled files."""
+    marks: tuple[str, ...] = ()
+    problem: str = ""
+    """For an unclear or unsampled field, the cause and the remedy."""
+
+    @property
+    def is_converted(self) -> bool:
+        return self.kind in strict_types.BY_NAME
+
+
+class SourceTypes(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How the CSV and TSV files of one source are read."""
+
+    fields: tuple[FieldType, ...] = ()
+    has_other_formats: bool = False
+    refusal: str = ""
+    """If there is no sample, the reason. A task then fails if it meets a CSV or TSV file."""
+    in_folders: tuple[FieldName, ...] = ()
+    """The fields whose values name the output's partition folders."""
+
+
+def encode(by_number: Mapping[int, SourceTypes]) -> str:
+    return msgspec.json.encode(by_number).decode()
+
+
+def decode(encoded: str) -> dict[int, SourceTypes]:
+    """Parse the result of `encode`. Plan versions below 5 stored only the fields, or null."""
+    stored = msgspec.json.decode(encoded, type=dict[int, SourceTypes | list[FieldType] | None])
+    return {
+        number: SourceTypes(tuple(types)) if isinstance(types, list) else types
+        for number, types in stored.items()
+        if types is not None
+    }
+
+
+def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[Operation, ...]:
+    """Return the source's conversions, together with those that follow from `types`."""
+    is_default = source.infer_types is None
+    converted = [field for field in types.fields if field.is_converted]
+    inferred = Inferred(
+        {field.name: field.kind for field in converted},
+        (*declared_fields(source), *(f.name for f in types.fields if f.kind == PARTITION)),
+        source.nulls.listed,
+        input_format,
+        default_nulls=source.nulls.defaults,
+        field_nulls=source.nulls.by_field,
+        notations=tuple((field.name, field.notation) for field in converted if field.notation),
+        is_default=is_default,
+        in_folders=types.in_folders,
+    )
+    has_work = converted or source.nulls.by_field or not is_default
+    others = [inferred] if has_work else []
+    match source.conversions:
+        case [Typed() as typed, *rest]:
+            # Declared fields have the same missing values as inferred fields. They are converted
+            # first, so that a rejected row is kept as it was read.
+            declared = [field for field in types.fields if field.kind == DECLARED]
+            typed = replace(
+                typed.with_inferred_nulls(source.nulls, in_strings=not is_default),
+                optional=() if typed.rejects else tuple(field.name for field in declared),
+                notations=tuple(
+                    (field.name, field.notation) for field in declared if field.notation
+                ),
+            )
+            return typed, *others, *rest
+    return *others, *source.conversions
+
+
+def declared_fields(source: Source) -> tuple[FieldName, ...]:
+    """Return the fields that the `types` of a source names."""
+    typed = (operation for operation in source.conversions if isinstance(operation, Typed))
+    return tuple(name for operation in typed for name in operation.types)

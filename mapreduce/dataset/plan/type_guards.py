@@ -1,0 +1,205 @@
+"""Keeps inferred CSV types from changing a result without an error.
+
+- An operation that orders or adds an unclear field is given a check of its keys.
+- A keyed `split` is refused if its key depends on an inferred type.
+- A field that names partition folders must keep its spelling.
+"""
+
+import operator
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+import msgspec
+
+from mapreduce.data.fields.strict_types import BOOL, BY_NAME, DATE, INT
+from mapreduce.dataset.base.fields import Field, names_in
+from mapreduce.dataset.base.operations import Function, Operation
+from mapreduce.dataset.plan import field_choices
+from mapreduce.dataset.plan.lineage import Lineage, Origins
+from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
+from mapreduce.dataset.plan.source_types import (
+    UNCLEAR_DATES,
+    UNCLEAR_NUMBERS,
+    UNSAMPLED,
+    FieldType,
+    SourceTypes,
+)
+from mapreduce.dataset.shuffles.aggregation import PartialRows
+from mapreduce.dataset.verbs.chance import KeyedPart
+from mapreduce.dataset.verbs.groups import Aggregate, Fold
+from mapreduce.dataset.verbs.inferred_types import respelled_folder
+from mapreduce.dataset.verbs.keying import ExpectPairs, KeyBy
+from mapreduce.dataset.verbs.sql_verbs import UsesSql
+from mapreduce.dataset.verbs.summaries import FoldItems, Top
+from mapreduce.dataset.verbs.unclear_fields import CheckedKey, RefuseUnclear, Suspect, Suspects
+from mapreduce.engine.plan import plan_version
+from mapreduce.errors import JobError
+
+_BLIND_FOLDS = ("count", "count_distinct", "list")
+"""The aggregates that neither order nor add their values."""
+_BUILT_IN_FOLDS = (min, max, operator.add)
+
+
+class Guarded(NamedTuple):
+    """A pipeline with its checks."""
+
+    last: Node
+    types: Mapping[Source, SourceTypes]
+    lineage: Lineage
+
+
+def guarded(
+    last: Node, types: Mapping[Source, SourceTypes], partition_by: Sequence[str]
+) -> Guarded:
+    """Add the checks to a pipeline, or raise `JobError`. Sources remain the same objects."""
+    nodes = in_order(last)
+    has_samples = any(not of_source.refusal for of_source in types.values())
+    has_lineage = any(isinstance(node, Source) and node.earlier_lineage for node in nodes)
+    if not (has_samples or has_lineage) or plan_version.current() < 5:
+        return Guarded(last, types, Lineage())
+    done: dict[Node, tuple[Node, Lineage]] = {}
+    for node in nodes:
+        if isinstance(node, Source):
+            of_files = Lineage.of_source(node, types[node]) if node in types else Lineage()
+            done[node] = node, node.earlier_lineage or of_files
+        else:
+            parents, lineages = zip(*(done[parent] for parent in node.parents))
+            done[node] = _guarded_node(replace(node, parents=parents), Lineage.merged(lineages))
+    last, lineage = done[last]
+    return Guarded(last, _with_folders(types, lineage, partition_by), lineage)
+
+
+def _guarded_node(node: Node, lineage: Lineage) -> tuple[Node, Lineage]:
+    """Return a node with its checks, and the lineage of its results."""
+    match node:
+        case Apply(operations=operations):
+            chain: list[Operation] = []
+            for operation in operations:
+                chain += _with_checks(operation, lineage)
+                lineage = lineage.after(operation)
+            return replace(node, operations=tuple(chain)), lineage
+        case Shuffle():
+            *checks, before = _with_checks(node.before, lineage)
+            options = dict(node.options)
+            if isinstance(before, ExpectPairs):
+                if _orders_values(node):
+                    checks += _checks(before.label, ["value"], lineage)
+                elif callable(order := options.get("sort_values")):
+                    options["sort_values"] = _checked_key(before.label, order, lineage)
+            parents = (Apply(node.parents, tuple(checks)),) if checks else node.parents
+            node = replace(node, parents=parents, before=before, options=options)
+            return node, lineage.after(node.before).after(node.after)
+        case Placed(place=place):
+            return node, lineage.after(place)
+    return node, lineage
+
+
+# Unclear fields ----------------------------------------------------------------------------------
+
+
+def _with_checks(operation: Operation, lineage: Lineage) -> list[Operation]:
+    """Return the checks that must precede an operation, and then the operation."""
+    label = operation.label
+    match operation:
+        case KeyedPart(key=key):
+            _check_split(lineage.used_by(key))
+        case KeyBy(method="sort", key=key) | Top(key=key):
+            if _is_function(key):
+                return [replace(operation, key=_checked_key(label, key, lineage))]
+            return [*_checks(label, names_in(key) or [None], lineage), operation]
+        case KeyBy(sorted_by=Field() as key):
+            return [*_checks("map_groups", names_in(key), lineage), operation]
+        case FoldItems(function) if function in _BUILT_IN_FOLDS:
+            return [*_checks(label, [None], lineage), operation]
+        case UsesSql(expressions):
+            ordered = [name for expression in expressions for name in expression.ordered]
+            return [*_checks(label, lineage.names_like(ordered), lineage), operation]
+        case PartialRows(columns=results):
+            names: list[str | None] = []
+            checked = []
+            for result in results:
+                if result.fold not in _BLIND_FOLDS and _is_function(result.of):
+                    result = result._replace(of=_checked_key(label, result.of, lineage))
+                elif result.fold not in _BLIND_FOLDS:
+                    names += names_in(result.of) or [None]
+                checked.append(result)
+            return [*_checks(label, names, lineage), replace(operation, columns=tuple(checked))]
+    return [operation]
+
+
+def _is_function(key: Function | None) -> bool:
+    return key is not None and not isinstance(key, Field)
+
+
+def _orders_values(shuffle: Shuffle) -> bool:
+    """Return whether a shuffle of pairs orders or adds their values without a user's function."""
+    match shuffle.after:
+        case Aggregate(name):
+            return name not in _BLIND_FOLDS
+        case Fold(function):
+            return function in _BUILT_IN_FOLDS
+    return shuffle.options.get("sort_values") is True
+
+
+def _checks(label: str, names: Iterable[str | None], lineage: Lineage) -> list[Operation]:
+    """Return the operation that checks the fields `names`, or nothing if they are all clear."""
+    suspects = {name: found for name in names if (found := _suspects_of(name, lineage))}
+    return [RefuseUnclear(label, suspects)] if suspects else []
+
+
+def _checked_key(label: str, function: Any, lineage: Lineage) -> Any:
+    if not any(origin.type.problem for origin in lineage.all_origins):
+        return function
+    by_field = {name: _suspects_of(name, lineage) for name in lineage.columns}
+    return CheckedKey(function, label, by_field, _suspects_of(None, lineage))
+
+
+def _suspects_of(name: Any, lineage: Lineage) -> Suspects:
+    """Return the unclear fields from which a field may stem. None stands for any value."""
+    if name is not None and name not in lineage.columns and lineage.is_only_csv:
+        return (_suspect(field_choices.unsampled(name), is_copy=True),)
+    copied, computed = ((), lineage.all_origins) if name is None else lineage.column(name)
+    return (
+        *(_suspect(kind, is_copy=True) for _, kind in copied if kind.problem),
+        *(_suspect(kind, is_copy=False) for _, kind in computed if _is_unclear(kind)),
+    )
+
+
+def _is_unclear(kind: FieldType) -> bool:
+    return kind.kind in (UNCLEAR_NUMBERS, UNCLEAR_DATES)
+
+
+def _suspect(kind: FieldType, *, is_copy: bool) -> Suspect:
+    has_numbers = kind.kind in (UNCLEAR_NUMBERS, UNSAMPLED)
+    has_dates = kind.kind in (UNCLEAR_DATES, UNSAMPLED)
+    return Suspect(kind.name, has_numbers, has_dates, kind.marks, kind.problem, is_copy)
+
+
+# Keyed splits and partition folders --------------------------------------------------------------
+
+
+def _check_split(origins: Origins) -> None:
+    if converted := {kind.name: BY_NAME[kind.kind] for _, kind in origins if kind.is_converted}:
+        entries = ", ".join(f"{name!r}: {kind.source}" for name, kind in converted.items())
+        raise JobError(
+            "the key of split may depend on CSV fields whose types were inferred, so rows would "
+            "move to other parts if new data changed a type: give read infer_types=False to split "
+            f"by the strings, or declare types={{{entries}}}"
+        )
+
+
+def _with_folders(
+    types: Mapping[Source, SourceTypes], lineage: Lineage, partition_by: Collection[str]
+) -> Mapping[Source, SourceTypes]:
+    """Make the sources check the spelling of the fields that name partition folders."""
+    types = dict(types)
+    for source, kind in (origin for name in partition_by for origin in lineage.column(name).copied):
+        if not kind.is_converted:
+            continue
+        if source in types:
+            in_folders = (*types[source].in_folders, kind.name)
+            types[source] = msgspec.structs.replace(types[source], in_folders=in_folders)
+        elif kind.notation or kind.kind not in (INT.name, DATE.name, BOOL.name):
+            raise respelled_folder(kind.name, kind.kind, "`persist` has not kept its spelling")
+    return types

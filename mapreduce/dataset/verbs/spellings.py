@@ -1,0 +1,115 @@
+"""Restores the text of CSV fields that a user's function has only passed on.
+
+A function must see the version 1.10 as the float 1.1, but a CSV output must still say 1.10. So the
+task records the text of each value that it converts, and looks the values up after its last
+function. Values are found by identity, because 1.1 and 1.10 are equal. Python shares its objects
+for None, booleans and small integers, so these receive the last text that they had in the field of
+the same name. After an operation that reads ahead, that may be another row's spelling of
+the same value, such as NA for an empty field.
+"""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import date, datetime
+from typing import Any, Literal, NamedTuple
+
+from mapreduce.api import Context
+from mapreduce.api.exact_columns import NO_TYPE, UNREAD, Columns
+from mapreduce.data.formats.delimited.batch_columns import FieldName
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.operations import Items, KeepsRows
+
+ROWS = 1 << 14
+"""How far back a task finds a text if it reads ahead. Batches of SQL and functions are smaller."""
+MAX_VALUES = 1 << 19
+"""The limit on the values in that many rows, which bounds the memory for wide rows."""
+EXTRA_ROWS = 64
+"""Older rows are forgotten at least this many at a time."""
+
+_UNSHARED = frozenset([float, date, datetime])
+
+
+class _Recorded(NamedTuple):
+    """The recorded fields of one row. Holding the values keeps their ids from being used again."""
+
+    names: Sequence[FieldName]
+    values: Sequence[Any]
+    texts: Sequence[Any]
+
+
+class Spellings:
+    """The text of the values in the rows that a task has converted most recently."""
+
+    def __init__(self, field_count: int, *, reads_ahead: bool) -> None:
+        self._window = min(ROWS, MAX_VALUES // max(1, field_count)) if reads_ahead else 1
+        self._rows: list[_Recorded] = []
+        self._by_field: dict[tuple[FieldName, int], Any] = {}
+        self._by_id: dict[int, Any] = {}
+
+    def record(
+        self, names: Sequence[FieldName], values: Sequence[Any], texts: Sequence[Any]
+    ) -> None:
+        """Record the fields `names` of a row, after and before their conversion."""
+        if len(self._rows) >= 2 * self._window + EXTRA_ROWS:
+            kept = self._rows[-self._window :]
+            self._rows = []
+            self._by_field = {}
+            self._by_id = {}
+            for row in kept:
+                self.record(*row)
+        self._rows.append(_Recorded(names, values, texts))
+        ids = list(map(id, values))
+        self._by_field.update(zip(zip(names, ids), texts))
+        self._by_id.update(zip(ids, texts))
+
+    def of_values(self, values: Iterable[Any]) -> list[Any]:
+        """Return the text of each float and date that was read, and any other value itself."""
+        by_id = self._by_id
+        return [by_id.get(id(v), v) if type(v) in _UNSHARED else v for v in values]
+
+    def of_row(self, row: dict[Any, Any]) -> dict[Any, Any]:
+        """Return a copy of a row in which each value that was read is replaced by its text."""
+        values = row.values()
+        texts = list(map(self._by_field.get, zip(row, map(id, values)), values))
+        if not _UNSHARED.isdisjoint(map(type, texts)):  # a function has computed or moved a value
+            texts = self.of_values(texts)
+        return dict(zip(row, texts))
+
+
+@dataclass(frozen=True)
+class Respell(KeepsRows):
+    """Replaces the values in each row by their text, unless later operations need their types."""
+
+    typed: Wanted
+    """The fields whose types later operations need."""
+    rows_are: Literal["items", "values", "output"]
+    """Where the rows are: the items, the values of pairs, or the items just before the writer."""
+    with_commas: tuple[FieldName, ...]
+    """The fields whose text has a decimal comma. Floats that a function computed receive one."""
+    spellings: Spellings | None = None
+    """The record that the task's `Inferred` operation fills."""
+
+    def columns_after(self, columns: Columns) -> Columns:
+        is_kept = self.typed.includes
+        return {n: kind if is_kept(n) or kind == UNREAD else NO_TYPE for n, kind in columns.items()}
+
+    def apply(self, items: Items, context: Context) -> Items:
+        if self.rows_are == "values":
+            return ((key, self._respelled(row)) for key, row in items)
+        return map(self._respelled, items)
+
+    def _respelled(self, row: Any) -> Any:
+        assert self.spellings is not None
+        if type(row) is list and self.rows_are == "output":
+            return list(self.spellings.of_row(dict(enumerate(row))).values())
+        if type(row) is tuple and self.rows_are == "output":
+            return tuple(self.spellings.of_values(row))
+        if type(row) is not dict:
+            return row
+        respelled = self.spellings.of_row(row)
+        for name in self.with_commas:
+            if type(respelled.get(name)) is float:
+                respelled[name] = str(respelled[name]).replace(".", ",")
+        if self.typed.names or self.typed.any_case:
+            respelled |= {name: row[name] for name in row if self.typed.includes(str(name))}
+        return respelled

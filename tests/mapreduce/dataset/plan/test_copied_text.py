@@ -1,0 +1,107 @@
+"""A CSV field that a pipeline only copies to a CSV or TSV output keeps its text."""
+
+import pytest
+
+from mapreduce import Dataset
+from mapreduce.dataset.verbs import spellings
+from tests.mapreduce.dataset.csv_files import HERE, text_of, write
+
+pytestmark = pytest.mark.usefixtures("in_empty_folder")
+
+LINES = ["1,1.10,2E3,TRUE,NA,5/13/2024", "2,1.1,2000,true,,12/31/2024", "3,2, 7,False,4,1/2/2024"]
+
+
+def releases(**options):
+    return Dataset.read(write("in.csv", "\n".join(["id,version,size,ok,n,day", *LINES])), **options)
+
+
+COPIES = {
+    "nothing": lambda rows: rows,
+    "SQL filter": lambda rows: rows.filter("id > 0"),
+    "function filter": lambda rows: rows.filter(lambda row: row["version"] > 1),
+    "map": lambda rows: rows.map(lambda row: {**row, "id": row["id"] + 0}),
+    "select": lambda rows: rows.map(dict).select("id", "version", "size", "ok", "n", "day"),
+    "sort": lambda rows: rows.sort("id"),
+    "sort by a function": lambda rows: rows.sort(lambda row: row["id"]),
+    "function and sort": lambda rows: rows.filter(bool).sort("id"),
+    "join": lambda rows: rows.join(rows.select("id"), "left", on="id"),
+    "sample": lambda rows: rows.sample(1.0),
+    "shuffle": lambda rows: rows.shuffle().sort("id"),
+    "limit": lambda rows: rows.limit(3),
+}
+
+
+@pytest.mark.max_cases(quick=8)
+@pytest.mark.parametrize("copy", COPIES.values(), ids=COPIES)
+def test_copied_fields_keep_their_text(both_paths, copy):
+    copy(releases()).write("out.csv", **HERE)
+    assert sorted(text_of("out.csv")) == LINES
+
+
+@pytest.mark.parametrize("layout", [{"files": 2}, {"file_size": "1M"}])
+def test_text_is_kept_in_any_file_layout(layout):
+    releases().filter(bool).write("out.csv", **layout, **HERE)
+    assert text_of("out.csv") == LINES
+
+
+def test_numbers_and_dates_keep_their_text_after_an_operation_that_reads_ahead(both_paths):
+    rows = releases().filter("id > 0").map_batches(list).select("version", "size", "day")
+    rows.write("out.csv", **HERE)
+    assert text_of("out.csv") == ["1.10,2E3,5/13/2024", "1.1,2000,12/31/2024", "2, 7,1/2/2024"]
+
+
+def test_function_may_move_a_value_or_replace_it():
+    moved = releases().map(lambda row: (row["version"], row["version"] * 1.0 + 1))
+    moved.write("out.csv", **HERE)
+    assert text_of("out.csv") == ["1.10,2.1", "1.1,2.1", "2,3.0"]
+
+
+def test_operations_after_a_function_still_see_types():
+    releases().filter(bool).filter("size > 999").sort("version").write("out.csv", **HERE)
+    assert text_of("out.csv") == ["1,1.1,2000.0,TRUE,NA,5/13/2024", "2,1.1,2000.0,true,,12/31/2024"]
+
+
+def test_parts_of_a_split_do_not_depend_on_the_output_format():
+    rows = Dataset.read(write("in.csv", "n\n" + "".join(f"{n}.50\n" for n in range(40))))
+    part, _ = rows.split([0.5, 0.5])
+    part.write("out.csv", **HERE)
+    assert text_of("out.csv") == [f"{row['n']:.2f}" for row in part.collect(**HERE)]
+
+
+def test_requested_inference_writes_values():
+    releases(infer_types=True).select("version", "day").limit(1).write("out.csv", **HERE)
+    assert text_of("out.csv") == ["1.1,2024-05-13"]
+
+
+@pytest.mark.parametrize("copy", [COPIES["SQL filter"], COPIES["map"]])
+@pytest.mark.parametrize(
+    ("output_format", "line"),
+    [
+        ("csv:delimiter=semicolon", "1;1.120,50;13.05.2024;1.10"),
+        ("csv", "1,1120.5,2024-05-13,1.10"),
+    ],
+)
+def test_regional_notation_is_kept_only_with_its_delimiter(both_paths, copy, output_format, line):
+    rows = Dataset.read(write("in.csv", "id;price;day;version\n1;1.120,50;13.05.2024;1.10\n"))
+    copy(rows).write("out", format=output_format, **HERE)
+    assert text_of("out") == [line]
+
+
+def test_computed_numbers_beside_copied_ones_are_read_back_correctly():
+    def repriced(row):
+        return row | {"price": 1.234} if row["id"] else row
+
+    rows = Dataset.read(write("in.csv", "id;price\n0;9,5\n1;2\n"))
+    more = Dataset.from_items([{"id": 1, "price": 1.234}])
+    for name, pipeline in {"map": rows.map(repriced), "union": rows.limit(1).union(more)}.items():
+        pipeline.write(name, format="csv:delimiter=semicolon", **HERE)
+        assert [row["price"] for row in Dataset.read(name).collect(**HERE)] == [9.5, 1.234]
+
+
+@pytest.mark.slow
+def test_texts_are_kept_for_more_rows_than_a_task_holds_at_once():
+    lines = [f"{n},{n}.50" for n in range(3 * spellings.ROWS)]
+    rows = Dataset.read(write("in.csv", "\n".join(["id,price", *lines])))
+    for name, copy in {"sync": rows.filter(bool), "batches": rows.map_batches(list)}.items():
+        copy.write(name, format="csv", **HERE)
+        assert text_of(name) == lines
