@@ -32,8 +32,9 @@ _MIN_FIT = 0.5
 """The fraction of rows that must match the header's width for a delimiter to be accepted."""
 _MIN_TITLED_FIT = 0.8
 """The stricter fraction if the first line lacks the delimiter, and so may name a lone column."""
-_NUMBER = re.compile(r"\W*\d[\d\W]*")
-"""Matches a cell with digits and no letters: a number, amount, date or time."""
+_EXPONENT = r"(?:[eE][+-]\d+)"
+_NUMBER = re.compile(rf"\W*\d[\d\W]*{_EXPONENT}?")
+"""Matches a cell with digits and no word: a number, amount, date or time."""
 _PERIOD = re.compile(r"(19|20)\d\d([-/.]\d\d?){0,2}")
 """Matches years and dates, which are common column names although they look like numbers."""
 
@@ -120,7 +121,8 @@ def is_data(first: Row, below: Sequence[Row]) -> bool:
 
 def _signs(cells: Iterable[str]) -> set[str]:
     """Return the characters by which a name such as 18-24 or 65+ differs from a number."""
-    return set("".join(cell.strip().lstrip("-") for cell in cells)) - set("0123456789.,")
+    bare = (re.sub(_EXPONENT, "", cell.strip().lstrip("-")) for cell in cells)
+    return set("".join(bare)) - set("0123456789.,")
 
 
 def _counts_from_zero(cells: Row) -> bool:

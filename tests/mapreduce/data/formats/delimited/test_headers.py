@@ -151,7 +151,14 @@ def test_title_as_wide_as_its_table_is_refused_with_the_line_of_the_header(title
 
 
 @pytest.mark.parametrize(
-    "text", ["7,nail,0.5\n8,bolt,2\n", "2024-05-01;-3,5\n2024-05-02;4\n", "12\n7\n", "0,a\n1,b\n"]
+    "text",
+    [
+        "7,nail,0.5\n8,bolt,2\n",
+        "2024-05-01;-3,5\n2024-05-02;4\n",
+        "6.3e-03,1.8e+01\n2.7e+00,0.0e+00\n",
+        "12\n7\n",
+        "0,a\n1,b\n",
+    ],
 )
 def test_first_row_of_numbers_is_refused_as_a_header(text):
     with_names, as_header = advised_formats(text)
