@@ -2,6 +2,7 @@
 
 import shlex
 import sys
+from datetime import date
 from pathlib import Path
 
 import duckdb
@@ -22,7 +23,7 @@ FILES = {
 }
 FINAL = [("2024-05-01", "south", 99), ("2024-05-02", "north", 250)]
 FINAL += [("2024-05-03", "", None), ("2024-05-03", "north", 30)]
-TOTALS = [("2024-05-01", 1, 99), ("2024-05-02", 1, 250), ("2024-05-03", 2, 30)]
+TOTALS = [(date(2024, 5, 1), 1, 99), (date(2024, 5, 2), 1, 250), (date(2024, 5, 3), 2, 30)]
 LOADS = [shlex.split(line)[3:] for line in daily_sales.__doc__.splitlines() if " sales/ " in line]
 
 
@@ -54,7 +55,7 @@ def test_daily_sales_adds_and_corrects_days_locally(monkeypatch, capsys):
         "day",
         "sales",
         "cents",
-        "'2024-05-01'",
+        "2024-05-01",
         "1",
         "99",
     ]
@@ -71,7 +72,7 @@ def test_daily_sales_adds_and_corrects_days_on_a_cluster(common_cluster):
         check("/sales", cluster=cluster)
         day = Dataset.read("sales", partitions={"day": "2024-05-02"})
         result = day.write("/sales", partition_by="day", overwrite=True, cluster=cluster)
-        assert list(result) == [{"shop": "north", "cents": 250, "day": "2024-05-02"}]
+        assert list(result) == [{"shop": "north", "cents": 250, "day": date(2024, 5, 2)}]
         assert "no rows: day=2024-05-01, day=2024-05-03;" in str(result.notes)
         Dataset.from_items([]).write("empty", partition_by="day", runner="inline")
         assert Dataset.read("empty").collect(cluster=cluster) == []

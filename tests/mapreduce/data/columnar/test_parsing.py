@@ -9,13 +9,13 @@ import pytest
 from mapreduce.data.columnar import parsing
 from mapreduce.data.columnar.tables import NeedsRows
 from mapreduce.data.formats.arrow.columns import values
-from mapreduce.dataset.verbs.field_types import _PARSERS
+from mapreduce.dataset.verbs.field_types import PARSERS
 from tests.mapreduce.data.columnar.odd_texts import IN_NO_COLUMN, ODD, USUAL
 from tests.support import lengths
 
 
 def parser_of(form):
-    return _PARSERS.get(USUAL[form][0], USUAL[form][0])
+    return PARSERS.get(USUAL[form][0], USUAL[form][0])
 
 
 def usual(form, draw, count):
