@@ -148,9 +148,10 @@ def test_error_points_out_header_differing_only_in_case_or_spaces(name, says, ro
     ):
         with pytest.raises(JobError, match=says):
             wrong.count(**INLINE)
-    for options in ({"columns": ["price"]}, {"types": {"price": int}, "on_error": "reject"}):
-        result = Dataset.read("a.csv", **options).write("out.csv", overwrite=True, **INLINE)
-        assert any(says in str(note) for note in result.notes)
+    with pytest.raises(JobError, match=f"spells '{name}'"):
+        Dataset.read("a.csv", columns=["price"]).count(**INLINE)
+    rejecting = Dataset.read("a.csv", types={"price": int}, on_error="reject")
+    assert any(says in str(note) for note in rejecting.write("out.csv", **INLINE).notes)
 
 
 @pytest.mark.max_cases(quick=1)

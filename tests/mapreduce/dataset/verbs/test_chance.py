@@ -13,7 +13,7 @@ from mapreduce.dataset.base.draws import Draws
 from tests.integration import releases
 
 SEEDED = """
-import dataclasses, datetime, decimal, random, types
+import dataclasses, datetime, decimal, types
 import numpy
 from mapreduce import Dataset
 from mapreduce.dataset.base.draws import Draws
@@ -28,14 +28,14 @@ box = types.SimpleNamespace
 for item in now, deep, Visit(now), {"at": now, "x": numpy.ones(3)}, box(a=box(b=1)), {1.0, "a"}:
     print(Draws("seed", "").of(item))
 
-def noisy(item):
-    return item, random.random()
+def nested(item):
+    return item, len(str(item))
 
-shuffled = Dataset.range(200, per_task=50).map(noisy).shuffle(1, reducers=3).map(noisy)
+shuffled = Dataset.range(200, per_task=50).map(nested).shuffle(1, reducers=3).map(nested)
 for dataset in (
     shuffled.split([0.5, 0.5])[0],
     shuffled.sample(0.5),
-    shuffled.shuffle(2).map(noisy, per_task=70).sort().map(noisy),
+    shuffled.shuffle(2).map(nested, per_task=70).sort().map(nested),
 ):
     print(dataset.collect(runner="inline"))
 """
