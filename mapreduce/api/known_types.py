@@ -172,6 +172,11 @@ class ColumnTypes:
             return ()
         return tuple(name for name, common in unite(self.rows).items() if common == UNREAD)
 
+    def certain_types(self, name: str) -> set[str]:
+        """Return a column's types in all `rows`, except those that pandas has only assumed."""
+        assumed = {hint.assumed.get(name) for hint in self.hints}
+        return {columns[name] for columns in self.rows if name in columns} - assumed
+
     # The stored form
 
     def encode(self) -> str:

@@ -3,13 +3,15 @@
 A field that some rows or files lack is null, so a single task can't tell that a name is
 misspelled. The run merges the records of all tasks and decides before it commits its output.
 
-The same mechanism checks `Dataset.read(columns=)`, and counts the items that a reader or an
-operation with `on_error="reject"` has dropped.
+The same mechanism checks `Dataset.read(columns=)`, counts the items that a reader or an operation
+with `on_error="reject"` has dropped, and collects the kinds of keys and columns.
 """
 
 from collections.abc import Iterable, Mapping
 
 import msgspec
+
+from mapreduce.api.kind_conflicts import Seen
 
 
 class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -26,21 +28,34 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
     """How many of these `items` errors have made it drop."""
     name: str = ""
     """The name of that reader or operation, for messages."""
+    kinds: tuple[Seen, ...] = ()
+    """The kinds of values that the operation has received, in sorted order."""
+    remedy: str = ""
+    """What the user can do if these kinds conflict."""
 
     def merge(self, other: "Sighting") -> "Sighting":
-        counts = self.items + other.items, self.dropped + other.dropped, self.name or other.name
-        if self.is_found or other.is_found:
-            return Sighting(True, False, "", *counts)
-        # Prefer the longer message, which may suggest the correct field name.
-        complaint = max(self.complaint, other.complaint, key=len)
-        return Sighting(False, self.is_ruled_out and other.is_ruled_out, complaint, *counts)
+        is_found = self.is_found or other.is_found
+        return Sighting(
+            is_found,
+            self.is_ruled_out and other.is_ruled_out and not is_found,
+            # Prefer the longer message, which may suggest the correct field name.
+            "" if is_found else max(self.complaint, other.complaint, key=len),
+            self.items + other.items,
+            self.dropped + other.dropped,
+            self.name or other.name,
+            tuple(sorted({*self.kinds, *other.kinds})),
+            self.remedy or other.remedy,
+        )
+
+    def add_to(self, sightings: dict[str, "Sighting"], subject: str) -> None:
+        sightings[subject] = sightings[subject].merge(self) if subject in sightings else self
 
 
 def merge_all(task_sightings: Iterable[Mapping[str, Sighting]]) -> dict[str, Sighting]:
     merged: dict[str, Sighting] = {}
     for sightings in task_sightings:
         for subject, sighting in sightings.items():
-            merged[subject] = merged[subject].merge(sighting) if subject in merged else sighting
+            sighting.add_to(merged, subject)
     return merged
 
 

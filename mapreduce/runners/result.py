@@ -21,7 +21,7 @@ from mapreduce.data.formats import FILES, Batch, hive, partition_types
 from mapreduce.data.formats.pickled import unpacked
 from mapreduce.data.locations import ITEMS, RANGE, is_uploaded
 from mapreduce.data.outputs import Output, snapshots
-from mapreduce.engine.plan.notes import DELETED, ONCE_PER_PROGRAM, Note
+from mapreduce.engine.plan.notes import DELETED, Note
 from mapreduce.engine.plan.reject_limit import REJECTED_COUNTER
 from mapreduce.engine.scheduling.status import JobStatus
 from mapreduce.engine.usercode.current import RETRIES_COUNTER
@@ -238,18 +238,6 @@ def _is_repeated(note: Note) -> bool:
     return _reloads[note.subject] == 2
 
 
-_warned_subjects: set[str] = set()
-
-
-def _is_new_warning(note: Note) -> bool:
-    """Return True for a warning, unless it is printed once per program and was printed before."""
-    if note.subject in _warned_subjects:
-        return False
-    if note.subject.startswith(ONCE_PER_PROGRAM):
-        _warned_subjects.add(note.subject)
-    return note.topic == "warning"
-
-
 _printed_lines: ContextVar[set[str]] = ContextVar("printed")
 
 
@@ -286,7 +274,7 @@ def warn(result: RunResult) -> None:
     The warnings that `warn_of_modules` prints are not included.
     """
     others = (note for note in result.notes if not note.subject.startswith(OWN_MODULES))
-    _print_once(str(note) for note in others if _is_new_warning(note) or _is_repeated(note))
+    _print_once(str(note) for note in others if note.topic == "warning" or _is_repeated(note))
     _print_once(str(note) for note in result.notes if note.subject == RELOADS)
     _print_once(str(note) for note in result.notes if note.topic == DELETED)
     if count := result.counters.get("skipped_records"):

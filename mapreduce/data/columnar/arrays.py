@@ -8,7 +8,7 @@ The stream has Arrow's IPC format. Its metadata has the table's size and shape a
 import ast
 import contextlib
 import functools
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any
@@ -161,6 +161,14 @@ def telling_values(column: Column) -> list[Any]:
         for end in pyarrow.compute.min_max(valid).values():
             examples += values(pyarrow.repeat(end, 1))
     return examples
+
+
+def first_matches(column: Column, patterns: Iterable[str]) -> list[Any]:
+    """Return the first string that matches each pattern, or the first value of any other column."""
+    if not types.is_string(column.type):
+        return values((column.drop_null() if column.null_count else column).slice(0, 1))
+    matching = (pyarrow.compute.match_substring_regex(column, rf"\A(?:{p})\z") for p in patterns)
+    return [text for mask in matching for text in values(column.filter(mask).slice(0, 1))]
 
 
 def bits(column: Column) -> Column:

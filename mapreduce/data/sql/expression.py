@@ -27,6 +27,8 @@ class Expression:
     """The fields that the expression orders or adds without converting them, as in `price > 5`."""
     copied: str = ""
     """The field whose values the expression returns without converting them, if any."""
+    uncast: tuple[tuple[str, bool], ...] = ()
+    """The fields whose numeric type may matter, each with whether it is only compared."""
     null_rules: tuple[tuple[Path, str], ...] = ()
     """Pairs of a field path and the rule from `nulls` for the type its nulls may be given."""
 

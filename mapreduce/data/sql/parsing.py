@@ -89,6 +89,7 @@ def parse(text: str, values: Mapping[str, Any]) -> Expression:
         duckdb_version=VERSION,
         ordered=tuple(dict.fromkeys(filter(None, ordered))),
         copied=_bare_field(tree),
+        uncast=tuple(_uncast_fields(all_nodes).items()),
         null_rules=tuple(nulls.rules_of_fields(uses).items()),
     )
 
@@ -184,6 +185,21 @@ def _bare_field(node: Node) -> str:
         node = _operands(node)[0]
     path = _path(node, {}) or ()
     return path[0] if len(path) == 1 else ""
+
+
+def _uncast_fields(all_nodes: list[Node]) -> dict[str, bool]:
+    """Return `Expression.uncast`. A field's type is irrelevant to a test for null or a cast."""
+    fields: dict[str, bool] = {}
+    for node in all_nodes:
+        target = lower(node.get("type_expr", {}).get("type_name", ""))
+        is_numeric_cast = node["class"] == "CAST" and target not in ("varchar", "text", "string")
+        if is_numeric_cast or node["type"].startswith("OPERATOR_IS_"):
+            continue
+        for operand in _operands(node):
+            if operand["class"] == "COLUMN_REF":
+                name = lower(operand["column_names"][0])
+                fields[name] = fields.get(name, True) and node["type"].startswith("COMPARE_")
+    return fields
 
 
 def _type_of(value: Any) -> Any:

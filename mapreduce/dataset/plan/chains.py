@@ -47,6 +47,8 @@ class Chain(OwnFactory):
     """The output fields that later tasks need; set by `pruning`."""
     key_fields: tuple[str, ...] = ()
     """For a reducer, the input columns by which the shuffle has sorted or grouped the rows."""
+    key_subject = ""
+    """The shuffle's unique name in the job, if the kinds of its `key_fields` must agree."""
     feeds_split = False
     """True if a later task applies `split` to the results; set by `mark_chains_before_splits`."""
     only_for_warnings = ("feeds_split",)
@@ -62,6 +64,7 @@ class Chain(OwnFactory):
         chain = Chain(self.method, (*before, *self.operations, *after), self.__name__)
         chain.wanted_after = self.wanted_after
         chain.key_fields = self.key_fields
+        chain.key_subject = self.key_subject
         chain.feeds_split = self.feeds_split
         return chain
 
@@ -118,7 +121,8 @@ class _Method(OwnMethod):
     def _apply_operations(self, items: Items, begun: int) -> Items:
         """Apply all but the first `begun` operations, whose results are `items`."""
         context = self._task.context
-        types = key_kinds.checking_columns(context.input_types, self.__self__.key_fields, context)
+        key = self.__self__.key_fields, self.__self__.key_subject
+        types = key_kinds.reporting_columns(context.input_types, *key, context)
         aliasing = Aliasing.NONE
         operations = _for_task(self.__self__.operations, self.wanted)
         wanted_after = self.__self__.wanted_after

@@ -11,6 +11,8 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.shuffles.joins import How
 from mapreduce.dataset.shuffles.positions import Measure, Place
+from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
+from mapreduce.dataset.verbs.batches import MapTables
 from mapreduce.dataset.verbs.chance import KeyedPart
 from mapreduce.dataset.verbs.missing_values import MissingValues
 
@@ -53,6 +55,8 @@ class Source(Node):
     """For a persisted dataset, the `keys:` and `scan:` inputs of the jobs that led to it."""
     earlier_split_salts: frozenset[str] = frozenset()
     """For a persisted dataset, the `split_salts` of the node that was persisted."""
+    has_earlier_table_function: bool = False
+    """For a persisted dataset, True if the node that was persisted is `after_table_functions`."""
     earlier_lineage: Any = None
     """For a persisted dataset that stems from CSV files, the `Lineage` of its fields."""
 
@@ -125,3 +129,18 @@ def split_salts(last: Node) -> frozenset[str]:
         elif isinstance(node, Apply):
             salts.update(op.salt for op in node.operations if isinstance(op, KeyedPart))
     return frozenset(salts)
+
+
+def after_table_functions(last: Node) -> set[Node]:
+    """Return the nodes up to `last` whose column types may be those of a function's tables.
+
+    Those types vary by chance, because pandas turns a batch's integers into floats beside a NaN.
+    """
+    after = set[Node]()
+    for node in in_order(last):
+        operations = node.operations if isinstance(node, Apply) else ()
+        has_function = any(isinstance(op, MapTables | MapWholeGroups) for op in operations)
+        had_function = isinstance(node, Source) and node.has_earlier_table_function
+        if has_function or had_function or not after.isdisjoint(node.parents):
+            after.add(node)
+    return after

@@ -29,7 +29,7 @@ from mapreduce.dataset.plan import (
     type_guards,
 )
 from mapreduce.dataset.plan.lineage import Lineage
-from mapreduce.dataset.plan.nodes import Node, Source, in_order, split_salts
+from mapreduce.dataset.plan.nodes import Node, Source, after_table_functions, in_order, split_salts
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
 from mapreduce.engine.plan.notes import LOSS
@@ -215,6 +215,7 @@ def persisted(last: Node, options: Options) -> Source:
         earlier_loss=next((note.text for note in result.notes if note.topic == LOSS), ""),
         earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
         earlier_split_salts=split_salts(last),
+        has_earlier_table_function=last in after_table_functions(last),
         earlier_lineage=job.lineage if job.lineage != Lineage() else None,
     )
 

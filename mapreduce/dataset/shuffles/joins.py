@@ -26,7 +26,6 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
     not_a_pair,
 )
-from mapreduce.dataset.shuffles import key_kinds
 from mapreduce.dataset.shuffles.left_keys import RESTORABLE, SideTag, left_key
 from mapreduce.dataset.shuffles.table_joins import RangeJoin
 from mapreduce.dataset.verbs.keying import ExpectPairs
@@ -121,7 +120,6 @@ class MergeJoin(InJoin):
         spilled = _SpilledBlocks(context)
         batcher = Batcher()
         key_of = left_key if self.has_left_keys else _group_key
-        matched, left_only, right_only = (key_kinds.KindCounter() for _ in range(3))
         for raw_key, values in items:
             key = pickle.loads(raw_key.pickled) if type(raw_key) is _Unmatched else raw_key
             rights: list[Any] = []
@@ -135,10 +133,6 @@ class MergeJoin(InJoin):
                     rights = []
                     batcher.clear()
                 rights.append(value)
-            counter = (matched if rights else left_only) if tag else right_only
-            counter.keys.append(key)
-            if len(counter.keys) == key_kinds.BATCH_KEYS:
-                counter.flush()
             if not tag:
                 if self.how == "outer":
                     yield from _product([(key, None)], itertools.chain(spilled, [rights]))
@@ -159,7 +153,6 @@ class MergeJoin(InJoin):
                     for right in matches:
                         yield own_key, (left, right)
             spilled.count = 0
-        key_kinds.compare_counts(matched.flush(), left_only.flush(), right_only.flush(), context)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):
@@ -245,7 +238,7 @@ class LookupJoin(UsesSmallSide, InJoin):
         small_is_left = self.small_is_left
         has_left_keys = self.has_left_keys
         missing = () if self.how == "inner" else _MISSING
-        for item in key_kinds.watched(items, small, context):
+        for item in items:
             match item:
                 case key, value:
                     for other in find(key if type(key) in CANONICAL else canonical(key), missing):

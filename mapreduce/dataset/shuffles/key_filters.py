@@ -4,7 +4,7 @@ An extra step reads the small side and builds a bitmap of its keys, which is bro
 mappers of the large side. `plan.filtered_joins` decides which joins receive a filter.
 
 Pairs are dropped only if all keys of the small side are in tables, and are of the same kind as
-the pairs' own keys. So 7.0 still meets 7, and the join can still warn that "7" does not.
+the pairs' own keys. So 7.0 still meets 7.
 """
 
 import itertools

@@ -1,38 +1,45 @@
-"""Warns of keys that can't match or be ordered, such as numbers here and strings there."""
+"""Reports the kinds of a shuffle's keys, so that the run fails if they can't match or be ordered.
+
+See `mapreduce.api.kind_conflicts` for the decision.
+"""
 
 import datetime
 import functools
-import itertools
 import numbers
+import re
 import uuid
-from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
+from mapreduce.api.kind_conflicts import NUMBER, SPELLED_DATE, SPELLED_NUMBER, STRING, UNKNOWN, Seen
 from mapreduce.api.known_types import ColumnTypes, KnownTypes
-from mapreduce.errors import is_pair
-from mapreduce.values.portable_hash import is_plain, shape_of
+from mapreduce.api.sightings import Sighting
+from mapreduce.data import columnar
+from mapreduce.data.columnar.stream import TableStream
+from mapreduce.data.columnar.tables import ItemLayout, ItemTable, Made, NeedsRows, Same
+from mapreduce.dataset.base.operations import Items, KeepsRows, OnTables, TypesAround
+from mapreduce.values.canonical import canonical, has_nan
 
-SAMPLE_KEYS = 100
-"""How many keys of a join side each task samples to check their types."""
-MIN_STRAY_KEYS = 10
-"""How many keys of a type that the other side lacks cause a warning if other keys do match.
-
-A reduce task sees only its own keys, so the other side may lack a rare type by chance.
-"""
-BATCH_KEYS = 256
+_STRING_PATTERNS = {
+    SPELLED_NUMBER: r" *[+-]?(?:\d+(?:\.\d*)?|\.\d+) *",
+    SPELLED_DATE: r"\d{4}-\d\d-\d\d(?:[ T]\d\d:\d\d.*)?",
+    STRING: r"(?s:.+)",
+}
+"""The kinds of strings. The empty string has none, because CSV has it for a missing value."""
+_STRING_KINDS = ("", *_STRING_PATTERNS)
+_match_string = re.compile("|".join(f"({p})" for p in _STRING_PATTERNS.values()), re.A).fullmatch
 _COLUMN_KINDS = {
-    ("int", "uint", "halffloat", "float", "double", "decimal", "bool"): "number",
-    ("string", "large_string", "utf8"): "str",
+    ("int", "uint", "halffloat", "float", "double", "decimal", "bool"): NUMBER,
+    ("string", "large_string", "utf8"): STRING,
     ("binary", "large_binary"): "bytes",
     ("timestamp",): "datetime",
     ("date",): "date",
 }
-"""Type categories by the prefixes of Arrow's type names."""
+"""The kinds by the prefixes of Arrow's type names."""
 _KINDS: dict[type, str] = {
-    str: "str",
-    numbers.Number: "number",
+    numbers.Number: NUMBER,
     bytes: "bytes",
     datetime.datetime: "datetime",
     datetime.date: "date",
@@ -42,106 +49,137 @@ _KINDS: dict[type, str] = {
 }
 
 
-def kind_of(key: Any) -> str:
-    """Name a key's type category, or return "" if unknown. Different categories never match.
+# Joins -------------------------------------------------------------------------------------------
 
-    >>> kind_of((1.5, "a")), kind_of((1, None))
-    ('(number, str)', '')
-    """
+
+@dataclass(frozen=True)
+class NoteKinds(KeepsRows):
+    """Passes on the pairs of one side of a join, and reports the kinds of their keys."""
+
+    subject: str
+    """The join's unique name in the job."""
+    side: str
+    on_tables = OnTables.PASSES
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        report = _Report(self, context)
+        if isinstance(items, TableStream):
+            return items.map(report.of_table, report.of_pairs)
+        return report.of_pairs(items)
+
+
+class _Report:
+    """The kinds of the keys that one task has seen on one side of a join."""
+
+    def __init__(self, operation: NoteKinds, context: Context) -> None:
+        self._operation = operation
+        self._context = context
+        self._seen: set[tuple[str, str]] = set()
+
+    def of_pairs(self, items: Items) -> Items:
+        shapes: set[object] = set()
+        for item in items:
+            match item:
+                case key, _ if type(key) not in shapes and (shape := _shape_of(key)) not in shapes:
+                    shapes.add(shape)
+                    self._add_value(key, "")
+            yield item
+
+    def _add_value(self, value: Any, position: str) -> None:
+        value = canonical(value)
+        if isinstance(value, tuple):
+            self._add(f"a tuple of {len(value)}", position)
+            for number, part in enumerate(value if not position else (), 1):
+                self._add_value(part, f" {number}")
+        elif isinstance(value, str):
+            if kind := _kind_of_string(value):
+                self._add(STRING, position)
+                self._add(kind, position)
+        elif value is not None and not has_nan(value):
+            kind = _kind_of_class(type(value))  # type: ignore[arg-type]  # classes are hashable
+            self._add(f"{kind} with a zone" if getattr(value, "tzinfo", None) else kind, position)
+
+    def of_table(self, table: ItemTable) -> ItemTable:
+        key = table.pair()[0]
+        if type(key) is tuple:
+            self._add(f"a tuple of {len(key)}", "")
+            for number, part in enumerate(key, 1):
+                self._add_column(part, f" {number}")
+        else:
+            self._add_column(key, "")
+        return table
+
+    def _add_column(self, column: ItemLayout, position: str) -> None:
+        if isinstance(column, tuple | dict | Made):
+            raise NeedsRows("the keys of a join are nested")
+        if isinstance(column, Same):
+            examples = [column.value]
+        else:
+            unseen = (
+                p for kind, p in _STRING_PATTERNS.items() if (kind, position) not in self._seen
+            )
+            examples = columnar.arrays.first_matches(column, unseen)
+        for value in examples:
+            self._add_value(value, position)
+
+    def _add(self, kind: str, position: str) -> None:
+        if (kind, position) in self._seen:
+            return
+        self._seen.add((kind, position))
+        place = f"part{position} of its keys" if position else "its keys"
+        remedy = "convert the keys of one side, as with read(types=...) or with_columns"
+        seen = Seen(place, kind, self._operation.side)
+        sighting = Sighting(kinds=(seen,), name="a join", remedy=remedy)
+        sighting.add_to(self._context.sightings, self._operation.subject)
+
+
+def _shape_of(key: Any) -> object:
+    """Return a cheap summary of a key. Keys with equal summaries have the same kinds."""
+    if isinstance(key, str):
+        return _kind_of_string(key)
     if isinstance(key, tuple):
-        kinds = list(map(kind_of, key))
-        return f"({', '.join(kinds)})" if all(kinds) else ""
-    name = _kind_of_class(type(key))  # type: ignore[arg-type]  # classes are hashable
-    return f"{name} with a zone" if name and getattr(key, "tzinfo", None) else name
+        return tuple(map(_shape_of, key))
+    if isinstance(key, float):
+        return float, key == key
+    if isinstance(key, datetime.datetime | datetime.time):
+        return type(key), key.tzinfo is None
+    return type(key)
+
+
+def _kind_of_string(text: str) -> str:
+    match = _match_string(text)
+    return _STRING_KINDS[match.lastindex or 0] if match else ""
 
 
 @functools.lru_cache(maxsize=256)
 def _kind_of_class(key_class: type) -> str:
-    return next((name for kind, name in _KINDS.items() if issubclass(key_class, kind)), "")
+    return next((name for kind, name in _KINDS.items() if issubclass(key_class, kind)), UNKNOWN)
 
 
-def compare(sample: Iterable[Any], others: Iterable[Any], context: Context) -> None:
-    """Warn if the `sample` keys of one join side share no type category with the other side."""
-    kinds = set(filter(None, map(kind_of, sample)))
-    other = ""
-    for other in filter(None, map(kind_of, others if kinds else ())):
-        if other in kinds:
-            return
-    if other:
-        _warn_of_join(min(kinds), other, context)
+# Sorts and groups --------------------------------------------------------------------------------
 
 
-def _warn_of_join(kind: str, other: str, context: Context) -> None:
-    first, second = sorted([kind, other])
-    context.warnings.append(
-        f"a join has keys of the type {first} on one side and {second} on the other, which "
-        "never match: convert one side, as with read(types=...); partition columns are read "
-        "as integers or strings"
-    )
+def reporting_columns(
+    types: KnownTypes, key_fields: Sequence[str], subject: str, context: Context
+) -> KnownTypes:
+    """Return the same types, and report the kinds that their schemas give to the key fields."""
 
-
-def watched(pairs: Iterable[Any], others: Iterable[Any], context: Context) -> Iterator[Any]:
-    """Pass pairs through, warning if the types of their first keys can't match `others`."""
-    rest = iter(pairs)
-
-    def first() -> Iterator[Any]:
-        sample = []
-        for pair in itertools.islice(rest, SAMPLE_KEYS):
-            if is_pair(pair):
-                sample.append(pair[0])
-            yield pair
-        compare(sample, others, context)
-
-    return itertools.chain(first(), rest)
-
-
-class KindCounter:
-    """Counts keys by type category. For speed, callers append to `keys`, and flush in batches."""
-
-    def __init__(self) -> None:
-        self.keys: list[Any] = []
-        self._counts = Counter[str]()
-
-    def flush(self) -> Counter[str]:
-        """Count and clear `keys`, and return the counts of all keys so far."""
-        if self.keys and is_plain(shape_of(self.keys)):
-            self._counts[kind_of(self.keys[0])] += len(self.keys)
-        else:
-            self._counts.update(filter(None, map(kind_of, self.keys)))
-        self.keys.clear()
-        return self._counts
-
-
-def compare_counts(
-    matched: Counter[str], left_only: Counter[str], right_only: Counter[str], context: Context
-) -> None:
-    """Warn if one side of a shuffled join has keys of a category that the other side lacks."""
-    left = matched + left_only
-    right = matched + right_only
-    min_keys = MIN_STRAY_KEYS if left.keys() & right.keys() else 1
-    for side, other in (left, right), (right, left):
-        strays = [kind for kind, count in side.items() if kind not in other and count >= min_keys]
-        if strays and other:
-            _warn_of_join(min(strays), min(other), context)
-            return
-
-
-def checking_columns(types: KnownTypes, key_fields: Sequence[str], context: Context) -> KnownTypes:
-    """Return the same types, and warn once their schemas disagree on a key field's category."""
-
-    def check(known: ColumnTypes) -> ColumnTypes:
-        for name in key_fields:
-            kinds = {_kind_of_column(columns.get(name, "")) for columns in known.rows} - {""}
-            warning = (
-                f"the inputs disagree on the type of {name!r} ({', '.join(sorted(kinds))}), and "
-                "each type is sorted and grouped apart: read the inputs separately, convert the "
-                "field to one type, and combine them with union"
-            )
-            if len(kinds) > 1 and warning not in context.warnings:
-                context.warnings.append(warning)
+    def report(known: ColumnTypes) -> ColumnTypes:
+        kinds = {
+            Seen(repr(name), kind)
+            for name in key_fields
+            for type_name in known.certain_types(name)
+            if (kind := _kind_of_column(type_name))
+        }
+        remedy = (
+            "each type would be ordered and grouped apart. Convert the field to one type first, "
+            "as with read(types=...) or with_columns"
+        )
+        sighting = Sighting(kinds=tuple(sorted(kinds)), name="a sort or grouping", remedy=remedy)
+        sighting.add_to(context.sightings, subject)
         return known
 
-    return KnownTypes(types, change=check) if key_fields else types
+    return KnownTypes(types, change=report) if key_fields and subject else types
 
 
 def _kind_of_column(type_name: str) -> str:

@@ -28,7 +28,7 @@ class NameCheck:
     def __init__(self, subject: str, expressions: Iterable[Expression], context: Context) -> None:
         self._named_by = {path: expr for expr in expressions for path in expr.paths}
         self._search = Search(self._named_by)
-        self._subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
+        self.subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
         self._context = context
         context.sightings |= {self._subject_of(path): Sighting() for path in self._named_by}
 
@@ -71,7 +71,7 @@ class NameCheck:
             raise
 
     def _subject_of(self, path: Path) -> str:
-        return f"{self._subject}.{list(self._named_by).index(path)}"
+        return f"{self.subject}.{list(self._named_by).index(path)}"
 
     def _complaint(self, path: Path) -> str:
         expression = self._named_by[path]

@@ -7,7 +7,7 @@ from typing import Any
 
 from mapreduce.api import Context
 from mapreduce.api.exact_columns import OTHERS, UNREAD, Columns
-from mapreduce.api.known_types import ColumnTypes, KnownTypes
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
@@ -23,7 +23,7 @@ from mapreduce.dataset.base.operations import (
     TypesAround,
     label_of,
 )
-from mapreduce.dataset.verbs import batches, conditions
+from mapreduce.dataset.verbs import batches, conditions, sql_numbers
 from mapreduce.dataset.verbs.sql_names import NameCheck
 from mapreduce.errors import JobError
 
@@ -45,6 +45,8 @@ class UsesSql(batches.MakesTimes):
     """
     wanted_after: Wanted = field(default=ALL, kw_only=True)
     """The fields that later operations need; set by `pruning`. Tables blank the other fields."""
+    checks_numbers: bool = field(default=False, kw_only=True)
+    """True if the job must fail when its files disagree on a field's numeric type."""
     holds = True
     on_tables = OnTables.GAINS
 
@@ -63,8 +65,15 @@ class UsesSql(batches.MakesTimes):
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         names = NameCheck(f"{self.texts} {self.occurrence}", self.expressions, context)
 
+        reported = NO_TYPES
+
         def schemas() -> Sequence[Columns]:
-            return types.before.value.rows
+            nonlocal reported
+            known = types.before.value
+            if self.checks_numbers and known is not reported:
+                sql_numbers.report(names.subject, self.expressions, known, context)
+                reported = known
+            return known.rows
 
         def warn(text: str) -> None:
             if text not in context.warnings:

@@ -15,10 +15,6 @@ import msgspec
 
 NOTES_LIMIT = 100
 """The maximum number of notes per run. Clients poll the run's record, so it must be small."""
-ONCE_PER_PROGRAM = "once:"
-"""The `Note.subject` prefix of warnings that a program prints only once per subject."""
-SEEN_IN = "; seen in "
-"""In the text of such a warning, this precedes the name of a file that is only an example."""
 OF_ALL_WRITERS = "output"
 """The subject of notes that are shown only if every task that writes the output reports one."""
 IDLE = "idle"
@@ -66,13 +62,7 @@ def distinct(notes: Iterable[Note]) -> tuple[Note, ...]:
     first: dict[tuple[str, int, str], Note] = {}
     for note in notes:
         first.setdefault((note.topic, note.step, note.subject or note.text), note)
-    # Once-per-program notes are also compared by text, because many inputs with the same
-    # fields would otherwise repeat the same warning.
-    unrepeated: dict[object, Note] = {}
-    for key, note in first.items():
-        text = note.text.partition(SEEN_IN)[0]
-        unrepeated.setdefault(text if note.subject.startswith(ONCE_PER_PROGRAM) else key, note)
-    return tuple(unrepeated.values())[:NOTES_LIMIT]
+    return tuple(first.values())[:NOTES_LIMIT]
 
 
 def advice_in(notes: Iterable[Note]) -> str:

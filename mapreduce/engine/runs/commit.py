@@ -15,6 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from dynamo.errors import DynamoError
+from mapreduce.api import kind_conflicts
 from mapreduce.api.sightings import heavy_loss, merge_all
 from mapreduce.data.formats import partition_types
 from mapreduce.data.locations import KEYS
@@ -129,6 +130,8 @@ class Committer:
         for sighting in merge_all(subjob.sightings() for subjob in subjobs).values():
             if sighting.is_ruled_out and all(map(self._has_read_all, subjobs)):
                 raise JobError(sighting.complaint)
+            if conflict := kind_conflicts.conflict(sighting.kinds):
+                raise JobError(f"{sighting.name} {conflict}: {sighting.remedy}")
             if sighting.complaint:
                 self._run.driver_notes.append(Note(topic="warning", text=sighting.complaint))
 

@@ -14,7 +14,7 @@ import pytest
 from mapreduce import Dataset
 from mapreduce.data.columnar import vectors
 from mapreduce.data.formats.parquet.writing import ParquetEncoder
-from mapreduce.errors import JobError
+from mapreduce.errors import JobError, JobFailed
 
 INLINE = {"runner": "inline", "max_attempts": 1}
 STAFF = pa.table(
@@ -112,10 +112,10 @@ def test_join_on_differently_named_keys_keeps_the_left_name():
         (uuid.UUID(int=1), str(uuid.UUID(int=1))),
     ],
 )
-def test_join_warns_about_similar_key_types_that_never_match(keys, broadcast, capsys):
+def test_join_of_similar_key_types_that_never_match_fails(keys, broadcast):
     left, right = (Dataset.from_items([{"at": key}]) for key in keys)
-    assert not left.join(right, on="at", broadcast=broadcast).count(**INLINE)
-    assert "never match" in capsys.readouterr().err
+    with pytest.raises(JobFailed, match="never match"):
+        left.join(right, on="at", broadcast=broadcast).count(**INLINE)
 
 
 @pytest.mark.max_cases(quick=1)

@@ -1,6 +1,5 @@
 """Reads and writes warn if table data may be changed or lost, and otherwise print nothing."""
 
-import datetime
 from pathlib import Path
 
 import pytest
@@ -45,23 +44,6 @@ def test_conflicting_partition_column_types_warn_unless_declared(types, capsys):
         Path(table, "_SUCCESS").unlink()  # without its record, a table's types are guessed
     Dataset.read("early", "late", types=types).collect(**INLINE)
     assert ("types={'hour': str}" in capsys.readouterr().err) == (types is None)
-
-
-@pytest.mark.parametrize("broadcast", [True, False])
-@pytest.mark.parametrize(
-    ("left", "right", "warns"),
-    [
-        ([1], ["1"], True),
-        ([(1, datetime.date(2024, 1, 1))], [(1, "2024-01-01")], True),
-        ([1], [2.5], False),
-        ([None], ["a"], False),
-        ([1], ["a", 1], False),
-    ],
-)
-def test_a_join_warns_if_its_keys_cannot_match(left, right, warns, broadcast, capsys):
-    one, other = (Dataset.from_items([{"k": key} for key in keys]) for keys in (left, right))
-    one.join(other, on="k", broadcast=broadcast).collect(**INLINE)
-    assert ("never match" in capsys.readouterr().err) == warns
 
 
 MANY = [{"hour": "07", "n": number} for number in range(3000)]

@@ -1,6 +1,8 @@
 """Joins, groups and aggregates of values that are equal or similar, but differ in type."""
 
+import contextlib
 import math
+import re
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from http import HTTPMethod
@@ -13,6 +15,7 @@ import pytest
 
 from mapreduce import Dataset
 from mapreduce.dataset.shuffles import joins
+from mapreduce.errors import JobFailed
 
 pytestmark = pytest.mark.slow
 
@@ -53,16 +56,50 @@ def test_join_of_tables_of_pairs_keeps_the_left_key(right_key, small_side, parqu
     assert run_join(left.join(right), small_side) == ["(7.0, (2, 1))"]
 
 
-def test_shuffled_join_warns_of_a_key_type_that_only_one_side_has(capsys):
-    numbers = Dataset.from_items([(n, 0) for n in range(0, 600, 2)], per_task=999)
-    mixed = Dataset.from_items([(kind(n), 0) for n in range(600) for kind in (int, str)])
-    for left, right in (mixed, numbers), (numbers, mixed), (mixed, mixed):
-        left.join(right, broadcast=False).collect(runner="inline")
-        assert ("never match" in capsys.readouterr().err) == (left is not right)
+def fails_if(is_wrong, match):
+    return pytest.raises(JobFailed, match=match) if is_wrong else contextlib.nullcontext()
+
+
+MAY = date(2024, 5, 1)
+JOINED_KEYS = [
+    ([1], ["a"], True),
+    ([1, "2"], [1, 2], True),
+    ([MAY, "2024-05-02"], [MAY], True),
+    ([(1, MAY)], [(1, "2024-05-01")], True),
+    ([(1, 2)], [1], True),
+    ([NOON], [datetime(2024, 1, 1)], True),
+    ([1], [2.5], False),
+    ([1, "guest"], [1, 2], False),
+    ([1, "2"], ["a", 1], False),
+    ([None, "", math.nan], [MAY], False),
+    ([(1, None)], [(1, "a")], False),
+    ([], ["a"], False),
+    ([frozenset()], [1], False),
+]
+
+
+@pytest.mark.parametrize("small_side", [0, 1, None])
+@pytest.mark.parametrize(("left", "right", "is_wrong"), JOINED_KEYS)
+def test_join_fails_if_its_keys_cannot_match_over_all_tasks(left, right, is_wrong, small_side):
+    left, right = (Dataset.from_items([(k, 0) for k in keys], per_task=1) for keys in (left, right))
+    with fails_if(is_wrong, "never match"):
+        run_join(left.join(right, reducers=3), small_side)
+
+
+@pytest.mark.parametrize("how", ["inner", "outer", "semi", "anti"])
+@pytest.mark.parametrize(("text", "is_wrong"), [("7", True), ("guest", False)])
+def test_failed_join_of_tables_writes_nothing(text, is_wrong, how, parquet, tmp_path):
+    mixed = Dataset.read(parquet("a", id=[8], n=[1])).union(
+        Dataset.read(parquet("b", id=[None, text]))
+    )
+    joined = mixed.join(Dataset.read(parquet("c", id=[7, 8])), how, on="id")
+    with fails_if(is_wrong, "strings that spell numbers in its keys on the left side"):
+        joined.write(tmp_path / "out", format="pickle", runner="inline")
+    assert (tmp_path / "out/_SUCCESS").exists() != is_wrong
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "warns"),
+    ("first", "second", "is_wrong"),
     [
         (NOON, datetime(2024, 1, 1), True),
         (date(2024, 1, 2), datetime(2024, 1, 1), True),
@@ -71,13 +108,55 @@ def test_shuffled_join_warns_of_a_key_type_that_only_one_side_has(capsys):
         (1, 1.5, False),
     ],
 )
-def test_shuffles_warn_if_inputs_disagree_on_a_key_type(first, second, warns, parquet, capsys):
+def test_shuffles_fail_if_inputs_disagree_on_a_key_type(first, second, is_wrong, parquet):
     rows = Dataset.read(parquet("a", at=[first], n=[1]), parquet("b", at=[second], n=[2]))
-    for dataset in rows.sort("at"), rows.count_by("at"), rows.aggregate("at", n="count"):
-        dataset.collect(runner="inline")
-        assert ("disagree on the type" in capsys.readouterr().err) == warns
-    rows.sort("n").collect(runner="inline")
-    assert "disagree on the type" not in capsys.readouterr().err
+    shuffles = rows.sort("at"), rows.count_by("at", reducers=5), rows.aggregate("at", n="count")
+    for dataset in (*shuffles, rows.group_by("at"), rows.distinct("at")):
+        with fails_if(is_wrong, "disagree on the type"):
+            dataset.collect(runner="inline", task_per_file=True)
+    assert (
+        len(rows.sort("n").with_columns({"at": '"at"::text'}).sort("at").collect(runner="inline"))
+        == 2
+    )
+
+
+BEFORE_SQL = [
+    lambda rows: rows,
+    lambda rows: rows.persist(runner="inline"),
+    lambda rows: rows.sort("id"),
+    lambda rows: rows.filter(bool),
+]
+
+
+@pytest.mark.parametrize("before", BEFORE_SQL)
+@pytest.mark.parametrize(
+    ("old", "new", "condition", "is_wrong"),
+    [
+        ("float32", "double", "n >= 0.7", True),
+        ("int64", "double", "n * 0.1 >= 0.3", True),
+        ("int64", "double", "n::text = '3'", True),
+        ("int64", "double", "n > 2", False),
+        ("int8", "int64", "n * 2 > 2", False),
+        ("float32", "double", "n is not null", False),
+    ],
+)
+def test_sql_fails_if_the_files_numeric_types_could_change_its_result(
+    old, new, condition, is_wrong, before, parquet
+):
+    paths = (parquet(kind, id=[1], n=pyarrow.array([3], kind)) for kind in (old, new))
+    rows = before(Dataset.read(*paths))
+    with fails_if(is_wrong, re.escape("""with_columns({'n': '"n"::double'})""")):
+        assert rows.filter(condition).count(runner="inline", task_per_file=True) == 2
+    assert rows.with_columns({"n": '"n"::double'}).filter("n * 2 = 6").count(runner="inline") == 2
+
+
+def test_sql_accepts_integers_that_pandas_makes_floats_in_some_batches(parquet):
+    rows = Dataset.read(parquet("a", n=[1, 2, None, 4]))
+    batches = rows.map_batches(
+        lambda frame: frame.assign(m=frame["n"].to_numpy()), size=2, format="pandas"
+    )
+    for dataset in batches, batches.persist(runner="inline"):
+        assert dataset.with_columns({"m": "m * 2"}).sum("m", runner="inline") == 14
 
 
 @pytest.mark.parametrize(

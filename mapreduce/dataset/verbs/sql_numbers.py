@@ -1,0 +1,44 @@
+"""Reports the numeric types that SQL sees, so that the run fails if the input files disagree.
+
+Otherwise `score >= 0.7` would be computed in float32 by a task that has read only an older file,
+and in double by a task that has read both. Finding the widest type in advance would take a request
+for each file. Integers of all widths are one kind, because they give equal values or an error.
+"""
+
+from collections.abc import Iterable
+
+from mapreduce.api import Context
+from mapreduce.api.kind_conflicts import Seen
+from mapreduce.api.known_types import ColumnTypes
+from mapreduce.api.sightings import Sighting
+from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.paths import lower
+
+
+def report(
+    subject: str, expressions: Iterable[Expression], known: ColumnTypes, context: Context
+) -> None:
+    """Report the types of the fields whose numeric type can change an expression's result."""
+    for number, expression in enumerate(expressions):
+        uses = dict(expression.uncast)
+        for name in (name for name in known.columns if lower(name) in uses):
+            kinds = {_kind(kind, uses[lower(name)]) for kind in known.certain_types(name)} - {""}
+            Sighting(
+                kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),
+                name=f"`{expression}`",
+                remedy=f"give the field one type first, as with with_columns({_cast(name)})",
+            ).add_to(context.sightings, f"types of {subject}.{number}.{lower(name)}")
+
+
+def _cast(name: str) -> dict[str, str]:
+    quoted = name.replace('"', '""')
+    return {name: f'"{quoted}"::double'}
+
+
+def _kind(type_name: str, is_only_compared: bool) -> str:
+    """Return the kind of a numeric type, or "" for any other type."""
+    if type_name.startswith(("int", "uint")) or type_name == "double":
+        return "integer or double" if is_only_compared else type_name.strip("u0123456789")
+    if type_name.startswith("decimal"):
+        return f"decimal with {type_name.rstrip(')').rpartition(',')[2].strip()} places"
+    return type_name if type_name in ("float", "halffloat") else ""
