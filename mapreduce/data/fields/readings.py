@@ -70,10 +70,11 @@ def infer(values: FieldValues) -> Reading | Unclear | None:
         return None
     if marks and (reading := _only_reading(rest)):
         return Unclear(reading.type not in (INT, FLOAT), tuple(sorted(marks)), reading)
-    for pattern in ANY_NUMBER, ANY_DATE:
-        if all(map(pattern.fullmatch, rest)):
-            return Unclear(pattern is ANY_DATE, tuple(sorted(marks)))
-    return None
+    if all(map(ANY_NUMBER.fullmatch, rest)):
+        return Unclear(False, tuple(sorted(marks)))
+    are_dates = all(ANY_DATE.fullmatch(text) or _ISO_DATE.match(text) for text in rest)
+    has_regional_dates = are_dates and any(map(ANY_DATE.fullmatch, rest))
+    return Unclear(True, tuple(sorted(marks))) if has_regional_dates else None
 
 
 def _only_reading(values: FieldValues) -> Reading | None:
@@ -84,9 +85,9 @@ def _only_reading(values: FieldValues) -> Reading | None:
             return None if may_be_german and _are_grouped(values) else Reading(kind)
     if all(map(_IP_ADDRESS.fullmatch, values)):
         return None
-    of_numbers = [DECIMAL_POINT] if "," in values.delimiters else notations.OF_NUMBERS
+    of_numbers = [DECIMAL_POINT] if values.delimiters == {","} else notations.OF_NUMBERS
     fitting = [n for n in (*of_numbers, *notations.OF_DATES) if all(map(n.accepts, values))]
-    if len(fitting) != 1:
+    if len(fitting) != 1 or (fitting == [DECIMAL_COMMA] and "," in values.delimiters):
         return None
     [notation] = fitting
     narrow, wide = (DATE, NAIVE) if notation in notations.OF_DATES else (INT, FLOAT)
@@ -133,6 +134,10 @@ def declared_notation(
     if not (has_dates or _points_may_group(values) or any("," in text for text in refused)):
         return PLAIN
     candidates = [n for n in regional if _fitting(n, parse, refused)]
+    if "," in values.delimiters and DECIMAL_COMMA in candidates and _has_thousands(values):
+        if values.delimiters != {","}:
+            return None
+        candidates.remove(DECIMAL_COMMA)  # among commas, 1.234 is a float
     if not candidates:
         return PLAIN if has_dates else _plain_unless_grouped(values, refused)
     distinct = set(values)
@@ -146,7 +151,11 @@ def declared_notation(
         for other in others
         for text in fitting[best] & fitting[other]
     )
-    return None if is_disputed and "," not in values.delimiters else best
+    return None if is_disputed and values.delimiters != {","} else best
+
+
+def _has_thousands(values: FieldValues) -> bool:
+    return any(map(THOUSANDS.fullmatch, values))
 
 
 def _plain_unless_grouped(values: FieldValues, refused: Collection[str]) -> Notation | None:

@@ -9,6 +9,8 @@ from mapreduce.data.fields import notations
 from mapreduce.data.fields.notations import DECIMAL_COMMA, DECIMAL_POINT, MINUS_SIGNS, SYMBOLS
 from mapreduce.data.fields.strict_types import FLOAT, INT
 
+_LAKHS = re.compile(r"-?\d\d?(?:,\d\d)+,\d{3}(?:\.\d+)?")
+"""Matches a number in Indian notation, such as 1,23,456."""
 _DATE_PARTS = re.compile(rf" *(\d+)([./-])\d+[./-](\d+){notations.TIME} *")
 
 
@@ -46,10 +48,10 @@ def of_numbers(texts: Iterable[str], kind: str, *, has_point: bool = False) -> l
     for old, new in tidying:
         texts = {text.replace(old, new) for text in texts}
     signs = {sign for sign in ".," if any(sign in text for text in texts)}
-    if not signs and not all(map(FLOAT.accepts, texts)):
+    if all(text.lstrip("-").isdigit() for text in texts) and not all(map(FLOAT.accepts, texts)):
         return [Conversion(f"int({_replaced(tidying)})")]  # a float would round such numbers
     readings = {}
-    if all(DECIMAL_POINT.accepts(text) or FLOAT.accepts(text) for text in texts):
+    if all(DECIMAL_POINT.accepts(t) or FLOAT.accepts(t) or _LAKHS.fullmatch(t) for t in texts):
         readings["if 1,234.5 is its notation"] = [(",", "")]
     if signs and not has_point and all(map(DECIMAL_COMMA.accepts, texts)):
         readings["if 1.234,5 is its notation"] = [(".", ""), (",", ".")]

@@ -44,6 +44,7 @@ _BARE_SELECT = {
 }
 _EXTRACTIONS = ("struct_extract", "array_extract", "list_extract")
 _ORDERS = re.compile(r"compare_((less|greater)than(orequalto)?|between)|least|greatest|[-+*/]")
+_STRING_TYPES = ("varchar", "text", "string")
 _CLEANINGS = ("operator_coalesce", "nullif", "trim", "replace")
 """Functions that only tidy a string, so that a numeric string is still a numeric string."""
 
@@ -181,18 +182,22 @@ def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
 
 def _bare_field(node: Node) -> str:
     """Return the top-level field that a node is, at most tidied, or "" for any other node."""
-    while _name(node) in _CLEANINGS and _operands(node):
-        node = _operands(node)[0]
+    while (_name(node) in _CLEANINGS or _cast_target(node) in _STRING_TYPES) and _operands(node):
+        node = node.get("child") or _operands(node)[0]
     path = _path(node, {}) or ()
     return path[0] if len(path) == 1 else ""
+
+
+def _cast_target(node: Node) -> str:
+    """Return the lower-case name of the type to which a node casts, or "" for any other node."""
+    return lower(node.get("type_expr", {}).get("type_name", "")) if node["class"] == "CAST" else ""
 
 
 def _uncast_fields(all_nodes: list[Node]) -> dict[str, bool]:
     """Return `Expression.uncast`. A field's type is irrelevant to a test for null or a cast."""
     fields: dict[str, bool] = {}
     for node in all_nodes:
-        target = lower(node.get("type_expr", {}).get("type_name", ""))
-        is_numeric_cast = node["class"] == "CAST" and target not in ("varchar", "text", "string")
+        is_numeric_cast = _cast_target(node) not in ("", *_STRING_TYPES)
         if is_numeric_cast or node["type"].startswith("OPERATOR_IS_"):
             continue
         for operand in _operands(node):

@@ -233,17 +233,21 @@ def _run(
 
 
 def _for_task(operations: Sequence[Operation], used: Wanted) -> list[Operation]:
-    """Tell a task's `Inferred` operation the `used` fields, and connect it with its `Respell`."""
-    connected = list(operations)
+    """Give a task's `Inferred` operations the `used` fields, and the `Spellings` to fill."""
     spellings = None
-    for at, operation in enumerate(operations):
+    for respell in (operation for operation in operations if isinstance(operation, Respell)):
+        field_count = sum(len(op.remembered) for op in operations if isinstance(op, Inferred))
+        reads_ahead = any(operation.holds or operation.reads_ahead for operation in operations)
+        spellings = Spellings(field_count, dict(respell.notations), reads_ahead=reads_ahead)
+
+    def connected(operation: Operation) -> Operation:
         if isinstance(operation, Inferred):
-            reads_ahead = any(later.holds or later.reads_ahead for later in operations[at:])
-            spellings = Spellings(len(operation.remembered), reads_ahead=reads_ahead)
-            connected[at] = replace(operation, used=used, spellings=spellings)
-        elif isinstance(operation, Respell):
-            connected[at] = replace(operation, spellings=spellings)
-    return connected
+            return replace(operation, used=ALL if operation.is_late else used, spellings=spellings)
+        return (
+            replace(operation, spellings=spellings) if isinstance(operation, Respell) else operation
+        )
+
+    return list(map(connected, operations))
 
 
 def _rejects_records(operation: Operation) -> bool:

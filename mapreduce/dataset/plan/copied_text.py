@@ -1,23 +1,25 @@
 """Keeps the text of the CSV fields that a pipeline only copies to a CSV or TSV output.
 
-A field whose type no operation needs is not converted at all. A user's function needs all types,
-so the text is restored after the last function of the task that reads the file; see
-`mapreduce.dataset.verbs.spellings`.
+A field whose type no operation needs is not converted at all. A user's function needs all types.
+So the fields travel as text until the task of the first function, which converts them, and restores
+their text after its last function; see `mapreduce.dataset.verbs.spellings`.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Literal
 
 from mapreduce.api import Step
-from mapreduce.data.fields.notations import DECIMAL_COMMA
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base.operations import Call, Operation
-from mapreduce.dataset.plan import pruning
+from mapreduce.dataset.plan import pruning, source_types
 from mapreduce.dataset.plan.chains import Chain
-from mapreduce.dataset.plan.nodes import Node, Union, in_order
-from mapreduce.dataset.plan.source_types import SourceTypes
+from mapreduce.dataset.plan.lineage import Lineage
+from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union, in_order
+from mapreduce.dataset.plan.source_types import FieldType, SourceTypes
+from mapreduce.dataset.plan.type_guards import Guarded
 from mapreduce.dataset.shuffles.positions import EachFile, Measure
 from mapreduce.dataset.verbs.awaited import Awaited
 from mapreduce.dataset.verbs.batches import MapTables
@@ -27,6 +29,61 @@ from mapreduce.dataset.verbs.keying import CountBy, KeyBy
 from mapreduce.dataset.verbs.rows import Select
 from mapreduce.dataset.verbs.spellings import Respell
 from mapreduce.dataset.verbs.writers import Rows
+
+_PASS_ON_VALUES = Call, Awaited, Sample, SplitPart, KeyBy, RandomKeys
+"""The operations that may look at all fields of a row, and pass its values on."""
+
+
+def converting_late(guarded: Guarded) -> Node:
+    """Return the pipeline with a conversion before each function that follows a shuffle."""
+    nodes = in_order(guarded.last)
+    if not guarded.lineages or any(isinstance(node, Union) for node in nodes):
+        return guarded.last
+    changed: dict[Node, Node] = {}
+    moved: set[Node] = set()  # the nodes whose rows may have left the task that read them
+    for node in nodes:
+        changed[node] = node
+        if isinstance(node, Source):
+            continue
+        parents = tuple(changed[parent] for parent in node.parents)
+        has_moved = not moved.isdisjoint(node.parents) or (
+            isinstance(node, Apply) and node.per_task
+        )
+        if has_moved or not isinstance(node, Apply):
+            moved.add(node)
+        changed[node] = copy = replace(node, parents=parents)
+        if not has_moved or not any(map(_needs_all_types, _first_operations(node))):
+            continue
+        late = _late_conversions(guarded.lineages.get(node.parents[0], Lineage()), guarded.types)
+        if isinstance(copy, Apply):
+            changed[node] = replace(copy, operations=(*late, *copy.operations))
+        elif late:
+            changed[node] = replace(copy, parents=(Apply(parents, late),))
+    return changed[guarded.last]
+
+
+def _first_operations(node: Node) -> Sequence[Operation]:
+    if isinstance(node, Shuffle):
+        return [node.before]
+    return node.operations if isinstance(node, Apply) else ()
+
+
+def _needs_all_types(operation: Operation) -> bool:
+    return isinstance(operation, _PASS_ON_VALUES) and operation.wanted(ONLY_NAMES).names is None
+
+
+def _late_conversions(
+    lineage: Lineage, types: Mapping[Source, SourceTypes]
+) -> tuple[Operation, ...]:
+    """Return an operation for each source whose fields the rows still contain as they were read."""
+    fields: dict[Source, dict[FieldName, FieldType]] = defaultdict(dict)
+    for name, column in lineage.columns.items() if not lineage.hidden else ():
+        if column.is_as_read and len(column.copied) == 1:
+            [(source, kind)] = column.copied
+            is_default = source in types and source.infer_types is None
+            if is_default and kind.is_converted and kind.name not in types[source].in_folders:
+                fields[source][name] = kind
+    return tuple(source_types.late_conversion(*entry) for entry in fields.items())
 
 
 def keep(
@@ -43,7 +100,7 @@ def keep(
         field.name
         for of_source in types
         for field in of_source.fields
-        if field.notation and (has_union or field.delimiters != delimiter)
+        if field.is_converted and field.notation and (has_union or field.delimiters != delimiter)
     }
 
     def typed_before(operation: Operation, typed_after: Wanted) -> Wanted:
@@ -53,6 +110,8 @@ def keep(
                 return Wanted(tuple(partition_by))
             case Select(names):
                 return Wanted(tuple(filter(typed_after.includes, names)))
+            case Inferred(is_late=True):
+                return typed_after.minus(map(str, operation.types))
             case SpreadCopies():
                 return typed_after
         return operation.wanted(typed_after)
@@ -74,30 +133,29 @@ def _keep_in_chain(
     last_function: int,
     plain: Collection[FieldName],
 ) -> None:
-    operations = list(chain.operations)
-    at = next((at for at, op in enumerate(operations) if isinstance(op, Inferred)), 0)
-    if not isinstance(inferred := operations[at], Inferred) or not inferred.is_default:
-        return
-
     def is_copied(name: FieldName, typed: Wanted) -> bool:
-        return name not in plain and typed.names is not None and not typed.includes(str(name))
+        return name not in plain and not typed.includes(str(name))
 
-    types = {n: kind for n, kind in inferred.types.items() if not is_copied(n, typed_after[at])}
-    inferred = replace(inferred, types=types)
-    typed = typed_after[last_function]
-    remembered = tuple(name for name in types if is_copied(name, typed))
-    if (
-        last_function > at
-        and remembered
-        and (rows_are := _place_of_rows(operations, last_function))
-    ):
-        inferred = replace(inferred, remembered=remembered)
-        with_commas = (
-            name for name, notation in inferred.notations if notation == DECIMAL_COMMA.name
-        )
-        respell = Respell(typed, rows_are, tuple(filter(remembered.__contains__, with_commas)))
+    operations = list(chain.operations)
+    rows_are = _place_of_rows(operations, last_function)
+    notations: dict[FieldName, str] = {}
+    remembers = False
+    for at, operation in enumerate(operations):
+        if not (isinstance(operation, Inferred) and operation.is_default):
+            continue
+        types = {
+            n: kind for n, kind in operation.types.items() if not is_copied(n, typed_after[at])
+        }
+        is_restored = rows_are is not None and at < last_function
+        remembered = [n for n in types if is_restored and is_copied(n, typed_after[last_function])]
+        operations[at] = replace(operation, types=types, remembered=tuple(remembered))
+        notations |= {
+            name: notation for name, notation in operation.notations if name in remembered
+        }
+        remembers = remembers or bool(remembered)
+    if rows_are and remembers:
+        respell = Respell(typed_after[last_function], rows_are, tuple(notations.items()))
         operations.insert(last_function + 1, respell)
-    operations[at] = inferred
     chain.operations = tuple(operations)
 
 
@@ -105,15 +163,10 @@ def _place_of_rows(
     operations: Sequence[Operation], at: int
 ) -> Literal["items", "values", "output"] | None:
     """Return where the rows are among an operation's results, or None if their objects are lost."""
-    match operations[at]:
-        case CountBy() | MapTables():
-            return None
-        case KeyBy() | RandomKeys():
-            return "values"
-        case Call() | Awaited() | Sample() | SplitPart():
-            return (
-                "output"
-                if isinstance(operations[-1], Rows) and at == len(operations) - 2
-                else "items"
-            )
-    return None
+    operation = operations[at]
+    if not isinstance(operation, _PASS_ON_VALUES) or isinstance(operation, CountBy | MapTables):
+        return None
+    if isinstance(operation, KeyBy | RandomKeys):
+        return "values"
+    is_last = at == len(operations) - 2 and isinstance(operations[-1], Rows)
+    return "output" if is_last else "items"

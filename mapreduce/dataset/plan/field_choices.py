@@ -1,6 +1,6 @@
-"""Turns the sampled values of a field into its `FieldType`, and words the remedies."""
+"""Turns the sampled values of a field into its `FieldType`, with a remedy if it is unclear."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Any
 
 from mapreduce.data.fields import notations, readings, remedies
@@ -14,8 +14,9 @@ from mapreduce.dataset.verbs import field_types
 from mapreduce.dataset.verbs.missing_values import MissingValues
 from mapreduce.errors import JobError
 
-MAX_EXAMPLES = 1000
-"""How many of a field's values an advised conversion is derived from."""
+MAX_DATES = 10_000
+"""How many of a field's dates an advised conversion is tried on."""
+_DIGITS = str.maketrans("123456789", "111111111")
 
 
 def inferred(name: FieldName, sampled: FieldValues, missing: MissingValues) -> FieldType:
@@ -68,12 +69,13 @@ def _problem(
         advice = missing.advice(name, unclear.marks)
         return f"it contains {marks}: give read {advice} if that is a missing value"
     nulls = {*missing.of(name), *unclear.marks}
-    examples = _examples(sampled.without(nulls))
+    values = sampled.without(nulls)
+    examples = _examples(values)
     reading = unclear.without_marks
     if reading and unclear.has_dates and reading.notation is notations.PLAIN:
         conversions = [Conversion(f"{reading.type.source}.fromisoformat(text)")]
     elif unclear.has_dates:
-        conversions = remedies.of_dates(examples)
+        conversions = remedies.of_dates(sorted(set(values))[:MAX_DATES])
     elif reading:
         has_point = reading.notation is not notations.DECIMAL_COMMA
         conversions = remedies.of_numbers(examples, reading.type.source, has_point=has_point)
@@ -89,6 +91,7 @@ def _problem(
     return f"{cause}: give read {advice}"
 
 
-def _examples(texts: Any) -> list[str]:
-    """Return up to `MAX_EXAMPLES` distinct strings, the same in every run, the longest first."""
-    return sorted(set(texts), key=lambda text: (-len(text), text))[:MAX_EXAMPLES]
+def _examples(texts: Iterable[str]) -> list[str]:
+    """Return one string for each pattern of digits and other characters, the longest first."""
+    by_pattern = {text.translate(_DIGITS): text for text in sorted(set(texts))}
+    return sorted(by_pattern.values(), key=lambda text: (-len(text), text))

@@ -40,6 +40,12 @@ class Column(NamedTuple):
     """The CSV fields whose values the field contains."""
     computed: Origins = ()
     """The CSV fields from which an expression or aggregate has computed the field."""
+    is_as_read: bool = False
+    """True if at most the field's name has changed since it was read."""
+
+    @property
+    def origins(self) -> Origins:
+        return self.copied + self.computed
 
 
 @dataclass(frozen=True)
@@ -57,7 +63,9 @@ class Lineage:
         def column(kind: FieldType) -> Column:
             is_unasked = kind.is_converted and (source.infer_types is None or kind.notation)
             is_traced = kind.kind != DECLARED and (is_unasked or kind.problem)
-            return Column((Origin(source, kind),) if is_traced else ())
+            return Column(
+                (Origin(source, kind),) if is_traced else (), (), not types.has_other_formats
+            )
 
         columns = {kind.name: column(kind) for kind in types.fields}
         return cls(columns, is_only_csv=not (types.refusal or types.has_other_formats))
@@ -69,14 +77,18 @@ class Lineage:
             return lineages[0]
         columns: dict[Any, Column] = {}
         for name, column in itertools.chain(*(lineage.columns.items() for lineage in lineages)):
-            known = columns.get(name, Column())
-            columns[name] = Column(*map(_distinct, known, column))
+            known = columns.get(name, column)
+            columns[name] = Column(
+                _distinct(known.copied, column.copied),
+                _distinct(known.computed, column.computed),
+                known.is_as_read and column.is_as_read,
+            )
         hidden = _distinct(*(lineage.hidden for lineage in lineages))
         return cls(columns, hidden, all(lineage.is_only_csv for lineage in lineages))
 
     @property
     def all_origins(self) -> Origins:
-        return _distinct(self.hidden, *itertools.chain(*self.columns.values()))
+        return _distinct(self.hidden, *(column.origins for column in self.columns.values()))
 
     def column(self, name: Any) -> Column:
         return self.columns.get(name, Column(computed=self.hidden))
@@ -85,7 +97,7 @@ class Lineage:
         """Return the CSV fields on which a key may depend."""
         if not isinstance(key, Field):
             return self.all_origins
-        return _distinct(self.hidden, *itertools.chain(*map(self.column, names_in(key))))
+        return _distinct(self.hidden, *(self.column(name).origins for name in names_in(key)))
 
     def names_like(self, sql_names: Iterable[str]) -> list[str]:
         """Return the known fields that the lower-case names of a SQL expression refer to."""
@@ -127,10 +139,9 @@ class Lineage:
         return self.column(key.name) if type(key) is Field else Column((), self.used_by(key))
 
     def _of_expression(self, expression: Expression) -> Column:
-        if names := self.names_like([expression.copied]):
-            return self.columns[names[0]]
-        used = (self.columns[name] for name in self.names_like(expression.fields))
-        return Column((), _distinct(self.hidden, *itertools.chain(*used)))
+        copied = next(map(self.column, self.names_like([expression.copied])), Column()).copied
+        used = (self.columns[name].origins for name in self.names_like(expression.fields))
+        return Column(copied, _distinct(self.hidden, *used))
 
 
 def _is_filter(operation: Call | Awaited) -> bool:

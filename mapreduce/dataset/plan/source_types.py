@@ -101,6 +101,22 @@ def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[
     return *others, *source.conversions
 
 
+def late_conversion(source: Source, fields: Mapping[FieldName, FieldType]) -> Inferred:
+    """Return the operation that converts `fields` in a later task, by their new names."""
+    nulls = dict(source.nulls.by_field)
+    return Inferred(
+        {name: field.kind for name, field in fields.items()},
+        declared=(),
+        nulls=source.nulls.listed,
+        input_format="",
+        default_nulls=source.nulls.defaults,
+        field_nulls=tuple((name, nulls[f.name]) for name, f in fields.items() if f.name in nulls),
+        notations=tuple((name, f.notation) for name, f in fields.items() if f.notation),
+        is_default=True,
+        is_late=True,
+    )
+
+
 def declared_fields(source: Source) -> tuple[FieldName, ...]:
     """Return the fields that the `types` of a source names."""
     typed = (operation for operation in source.conversions if isinstance(operation, Typed))

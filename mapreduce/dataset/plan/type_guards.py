@@ -16,7 +16,7 @@ from mapreduce.data.fields.strict_types import BOOL, BY_NAME, DATE, INT
 from mapreduce.dataset.base.fields import Field, names_in
 from mapreduce.dataset.base.operations import Function, Operation
 from mapreduce.dataset.plan import field_choices
-from mapreduce.dataset.plan.lineage import Lineage, Origins
+from mapreduce.dataset.plan.lineage import Column, Lineage, Origins
 from mapreduce.dataset.plan.nodes import Apply, Node, Placed, Shuffle, Source, in_order
 from mapreduce.dataset.plan.source_types import (
     UNCLEAR_DATES,
@@ -46,7 +46,8 @@ class Guarded(NamedTuple):
 
     last: Node
     types: Mapping[Source, SourceTypes]
-    lineage: Lineage
+    lineages: Mapping[Node, Lineage]
+    """The lineage of each node's results. It is empty if the pipeline has no CSV fields."""
 
 
 def guarded(
@@ -57,7 +58,7 @@ def guarded(
     has_samples = any(not of_source.refusal for of_source in types.values())
     has_lineage = any(isinstance(node, Source) and node.earlier_lineage for node in nodes)
     if not (has_samples or has_lineage) or plan_version.current() < 5:
-        return Guarded(last, types, Lineage())
+        return Guarded(last, types, {})
     done: dict[Node, tuple[Node, Lineage]] = {}
     for node in nodes:
         if isinstance(node, Source):
@@ -67,7 +68,7 @@ def guarded(
             parents, lineages = zip(*(done[parent] for parent in node.parents))
             done[node] = _guarded_node(replace(node, parents=parents), Lineage.merged(lineages))
     last, lineage = done[last]
-    return Guarded(last, _with_folders(types, lineage, partition_by), lineage)
+    return Guarded(last, _with_folders(types, lineage, partition_by), dict(done.values()))
 
 
 def _guarded_node(node: Node, lineage: Lineage) -> tuple[Node, Lineage]:
@@ -159,7 +160,7 @@ def _suspects_of(name: Any, lineage: Lineage) -> Suspects:
     """Return the unclear fields from which a field may stem. None stands for any value."""
     if name is not None and name not in lineage.columns and lineage.is_only_csv:
         return (_suspect(field_choices.unsampled(name), is_copy=True),)
-    copied, computed = ((), lineage.all_origins) if name is None else lineage.column(name)
+    copied, computed, _ = Column((), lineage.all_origins) if name is None else lineage.column(name)
     return (
         *(_suspect(kind, is_copy=True) for _, kind in copied if kind.problem),
         *(_suspect(kind, is_copy=False) for _, kind in computed if _is_unclear(kind)),

@@ -107,6 +107,9 @@ def job_of(
     else:
         writer, written = writers.writer_for(output_format, output, is_partitioned)
 
+    delimiter = writers.delimiter_of(written)
+    to_write = copied_text.converting_late(guarded) if delimiter else guarded.last
+
     def steps_to(node: Node, end: Operation, makes_files: bool) -> list[Step]:
         name = options["input_format"]
         takes_paths = end is writer and written == FILES
@@ -122,7 +125,7 @@ def job_of(
             job_has_scan=job_has_scan,
             key_sides=key_sides,
         )
-        if delimiter := not isinstance(end, records.Pack) and writers.delimiter_of(written):
+        if delimiter and not isinstance(end, records.Pack):
             copied_text.keep(steps, last, inferred.values(), delimiter, partition_by)
         # Don't prune columns with reuse: editing a late operation would invalidate earlier tasks.
         if not any(map(options.get, _OF_REUSE)):
@@ -134,7 +137,7 @@ def job_of(
     def for_objects() -> list[Step]:
         return steps_to(guarded.last, records.Pack(), makes_files=False)
 
-    steps = steps_to(*files.applied(guarded.last, writer, written), makes_files)
+    steps = steps_to(*files.applied(to_write, writer, written), makes_files)
     has_objects = isinstance(writer, records.Pack)
     job = results.PipelineJob(
         None if has_objects else for_objects, steps=steps, output_format=written, **options
@@ -143,7 +146,7 @@ def job_of(
     persisted = (node for node in in_order(last) if isinstance(node, Source))
     job.earlier_loss = next(filter(None, (node.earlier_loss for node in persisted)), "")
     job.earlier_key_inputs = _earlier_key_inputs(last)
-    job.lineage = guarded.lineage
+    job.lineage = guarded.lineages.get(guarded.last, Lineage())
     if inferred and untyped_options is not None:
 
         def with_types(encoded: str) -> results.PipelineJob:

@@ -134,13 +134,13 @@ class Typed(Operation):
         return {**columns, **{name: COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
 
     def apply(self, items: Items, context: Context) -> Items:
-        parsers = [(name, self._parser(name), self.nulls_of(name)) for name in self.types]
+        parsers = [(name, *self._parsers(name), self.nulls_of(name)) for name in self.types]
         rejects = self.rejects
         lacking: set[Any] = set()
         copies = rejects or bool(self.columns)
         for original in map(as_row, items) if self.columns else items:
             row = original.copy() if copies and isinstance(original, dict | list) else original
-            for name, parse, nulls in parsers:
+            for name, parse_string, parse_other, nulls in parsers:
                 try:
                     value = row[name]
                 except (LookupError, TypeError):
@@ -149,6 +149,7 @@ class Typed(Operation):
                     self._refuse_lacking(original, name, context, is_first=name not in lacking)
                     lacking.add(name)
                     break
+                parse = parse_string if type(value) is str else parse_other
                 try:
                     is_empty = value is None or (value == "" and parse is not str)
                     row[name] = None if is_empty or (text := str(value)) in nulls else parse(text)
@@ -168,9 +169,10 @@ class Typed(Operation):
     def _may_lack(self, name: Any) -> bool:
         return name in self.columns or name in self.optional
 
-    def _parser(self, name: Any) -> Callable[[str], Any]:
-        kind = self.types[name]
-        return notations.parser(dict(self.notations).get(name, ""), PARSERS.get(kind, kind))
+    def _parsers(self, name: Any) -> tuple[Callable[[str], Any], Callable[[str], Any]]:
+        """Return the parsers for a field's strings, and for the plain text of its other values."""
+        parse = PARSERS.get(self.types[name], self.types[name])
+        return notations.parser(dict(self.notations).get(name, ""), parse), parse
 
     def nulls_of(self, name: Any) -> frozenset[str]:
         """Return the strings that stand for None in a field, besides the empty one."""

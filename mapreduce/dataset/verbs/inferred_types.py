@@ -14,7 +14,6 @@ from mapreduce.data.fields import notations, remedies
 from mapreduce.data.fields.strict_types import BY_NAME, DATE, FIRST_NULLS, FLOAT, INT, NAIVE
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.delimited.batch_columns import FieldName
-from mapreduce.data.formats.delimited.rows import ReadRows
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.dataset.base.operations import Items, OnTables, Operation, TypesAround
 from mapreduce.dataset.verbs.field_types import MAX_COLUMNS
@@ -55,6 +54,8 @@ class Inferred(Operation):
     """The fields that are not in plain notation, each with the name of its notation."""
     is_default: bool = False
     """True unless the user has passed `infer_types=True`. String fields are then left alone."""
+    is_late: bool = False
+    """True if the rows come from other tasks, which have converted only the fields they needed."""
     in_folders: tuple[FieldName, ...] = ()
     """The fields whose values name partition folders, and so must not change their spelling."""
     remembered: tuple[FieldName, ...] = ()
@@ -79,6 +80,8 @@ class Inferred(Operation):
         return {name: self._column_type(name, kind) for name, kind in columns.items()}
 
     def _column_type(self, name: str, as_read: str) -> str:
+        if self.is_late and name in self.types and as_read == TEXT:
+            as_read = UNTYPED
         if as_read != UNTYPED or not self.used.includes(name):
             return as_read
         return BY_NAME[self.types[name]].column_type if name in self.types else TEXT
@@ -114,11 +117,12 @@ class Inferred(Operation):
                         converters[conversion.name] = self._converter(conversion, context)
                 of_file = [(name, converters[name]) for name, _, _ in conversions]
                 recorded = [name for name, _ in of_file if name in remembered]
-            texts = recorded and [row[name] for name in recorded]
+            names = recorded and [name for name in recorded if type(row[name]) is str]
+            texts = names and [row[name] for name in names]
             for name, convert in of_file:
                 row[name] = convert(row[name])
             if texts and self.spellings is not None:
-                self.spellings.record(recorded, [row[name] for name in recorded], texts)
+                self.spellings.record(names, [row[name] for name in names], texts)
             yield row
 
     def of_table(self, table: ItemTable) -> ItemTable:
@@ -128,6 +132,8 @@ class Inferred(Operation):
             raise NeedsRows
         notation_names = dict(self.notations)
         for name, nulls, _ in conversions:
+            if self.is_late and not columnar.parsing.is_text(row[name]):
+                continue
             row[name] = columnar.parsing.with_nulls(row[name].cast(TEXT), list(nulls))
             if name in self.types:
                 kind = BY_NAME[self.types[name]]
@@ -139,7 +145,7 @@ class Inferred(Operation):
         return table.with_layout(row)
 
     def _is_csv(self, path: str) -> bool:
-        return isinstance(formats.reading(self.input_format).of_file(path), ReadRows)
+        return self.is_late or formats.reading(self.input_format).of_file(path).has_untyped_fields
 
     def _conversions(self, row: dict[str, Any] | list[Any]) -> list[_Conversion]:
         """Return the conversions for all rows that have the same fields as `row`."""
@@ -171,6 +177,8 @@ class Inferred(Operation):
         name, nulls, parse = conversion
 
         def convert(value: object) -> Any:
+            if self.is_late and type(value) is not str:
+                return value
             # A partition column may contain integers, and a TSV file None.
             if value is None or (text := str(value)) in nulls:
                 return None
@@ -182,8 +190,12 @@ class Inferred(Operation):
                 self._check_spelling(name, text, converted)
             return converted
 
-        cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // (len(self.types) + 1))
-        return functools.lru_cache(cache_size)(convert) if name in self.types else convert
+        if (
+            self.is_late or name not in self.types
+        ):  # a cache would confuse equal values, as 1 and 1.0
+            return convert
+        cache_size = min(MAX_CACHED_PER_FIELD, MAX_CACHED // len(self.types))
+        return functools.lru_cache(cache_size)(convert)
 
     def _check_spelling(self, name: FieldName, text: str, value: Any) -> None:
         """Raise `JobError` if a value's partition folder would not be named like its text."""
@@ -210,8 +222,9 @@ class Inferred(Operation):
             remedy = f"{nulls} if that is a missing value, or "
         else:
             remedy = f"nulls={[*self.nulls, text]} if that is a missing value in any field, or "
+        place = "" if self.is_late else f" in {path!r}"
         return JobError(
-            f"the field {name!r} is {shown(text)} in {path!r}, but its type was inferred as "
+            f"the field {name!r} is {shown(text)}{place}, but its type was inferred as "
             f"{kind.name} from a sample: give read {remedy}types={{{name!r}: str}} to keep the "
             "strings"
         )

@@ -8,13 +8,14 @@ the same name. After an operation that reads ahead, that may be another row's sp
 the same value, such as NA for an empty field.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime
 from typing import Any, Literal, NamedTuple
 
 from mapreduce.api import Context
 from mapreduce.api.exact_columns import NO_TYPE, UNREAD, Columns
+from mapreduce.data.fields.notations import DECIMAL_COMMA
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import Wanted
 from mapreduce.dataset.base.operations import Items, KeepsRows
@@ -23,8 +24,8 @@ ROWS = 1 << 14
 """How far back a task finds a text if it reads ahead. Batches of SQL and functions are smaller."""
 MAX_VALUES = 1 << 19
 """The limit on the values in that many rows, which bounds the memory for wide rows."""
-EXTRA_ROWS = 64
-"""Older rows are forgotten at least this many at a time."""
+MIN_ROWS = 8
+"""How far back any task finds a text. A joined row is recorded once for each of its sources."""
 
 _UNSHARED = frozenset([float, date, datetime])
 
@@ -40,8 +41,12 @@ class _Recorded(NamedTuple):
 class Spellings:
     """The text of the values in the rows that a task has converted most recently."""
 
-    def __init__(self, field_count: int, *, reads_ahead: bool) -> None:
-        self._window = min(ROWS, MAX_VALUES // max(1, field_count)) if reads_ahead else 1
+    def __init__(
+        self, field_count: int, regional: Collection[FieldName], *, reads_ahead: bool
+    ) -> None:
+        """`regional` are the fields whose text would be misread in a field of another notation."""
+        self._window = min(ROWS, MAX_VALUES // max(1, field_count)) if reads_ahead else MIN_ROWS
+        self._regional = regional
         self._rows: list[_Recorded] = []
         self._by_field: dict[tuple[FieldName, int], Any] = {}
         self._by_id: dict[int, Any] = {}
@@ -50,7 +55,7 @@ class Spellings:
         self, names: Sequence[FieldName], values: Sequence[Any], texts: Sequence[Any]
     ) -> None:
         """Record the fields `names` of a row, after and before their conversion."""
-        if len(self._rows) >= 2 * self._window + EXTRA_ROWS:
+        if len(self._rows) >= 2 * self._window + 8 * MIN_ROWS:
             kept = self._rows[-self._window :]
             self._rows = []
             self._by_field = {}
@@ -60,7 +65,11 @@ class Spellings:
         self._rows.append(_Recorded(names, values, texts))
         ids = list(map(id, values))
         self._by_field.update(zip(zip(names, ids), texts))
-        self._by_id.update(zip(ids, texts))
+        if self._regional:
+            entries = zip(names, ids, texts)
+            self._by_id.update((key, text) for n, key, text in entries if n not in self._regional)
+        else:
+            self._by_id.update(zip(ids, texts))
 
     def of_values(self, values: Iterable[Any]) -> list[Any]:
         """Return the text of each float and date that was read, and any other value itself."""
@@ -84,8 +93,8 @@ class Respell(KeepsRows):
     """The fields whose types later operations need."""
     rows_are: Literal["items", "values", "output"]
     """Where the rows are: the items, the values of pairs, or the items just before the writer."""
-    with_commas: tuple[FieldName, ...]
-    """The fields whose text has a decimal comma. Floats that a function computed receive one."""
+    notations: tuple[tuple[FieldName, str], ...]
+    """The fields whose text has a regional notation, each with the name of that notation."""
     spellings: Spellings | None = None
     """The record that the task's `Inferred` operation fills."""
 
@@ -107,9 +116,9 @@ class Respell(KeepsRows):
         if type(row) is not dict:
             return row
         respelled = self.spellings.of_row(row)
-        for name in self.with_commas:
-            if type(respelled.get(name)) is float:
+        for name, notation in self.notations:  # a computed 1.234 must not pass for 1234
+            if notation == DECIMAL_COMMA.name and type(respelled.get(name)) is float:
                 respelled[name] = str(respelled[name]).replace(".", ",")
-        if self.typed.names or self.typed.any_case:
+        if self.typed.names != () or self.typed.any_case:
             respelled |= {name: row[name] for name in row if self.typed.includes(str(name))}
         return respelled

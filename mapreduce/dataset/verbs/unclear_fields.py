@@ -33,7 +33,7 @@ class Suspect(NamedTuple):
     is_copy: bool = True
     """False if a function or expression has made the key, perhaps from other fields."""
 
-    def sign_in(self, text: str) -> str:
+    def classify(self, text: str) -> str:
         """Return "regional", "plain" or "mark" if the field may contain a string, and else ""."""
         if text in self.marks:
             return "mark"
@@ -52,22 +52,35 @@ class _Inspector:
 
     def __init__(self, label: str) -> None:
         self._label = label
-        self._signs: set[tuple[Suspect, str]] = set()
+        self._forms: set[tuple[Suspect, str]] = set()
+        self._last_number = ""
 
     def inspect(self, text: str, suspects: Suspects) -> None:
         """Raise `JobError` if a key shows that it is the text of one of `suspects`."""
         for suspect in suspects:
-            if not (sign := suspect.sign_in(text)):
-                continue
-            # A computed "2024" or "-" alone shows nothing, because other fields have those too.
-            self._signs.add((suspect, sign))
-            has_both = {(suspect, "plain"), (suspect, "mark")} <= self._signs
-            if suspect.is_copy or sign == "regional" or has_both:
+            form = suspect.classify(text)
+            if form and (
+                suspect.is_copy or form == "regional" or self._is_harmful(suspect, form, text)
+            ):
+                source = "" if suspect.is_copy else ", which may stem from an unclear field"
                 raise JobError(
-                    f"{self._label} can't order or add the string {shown(text)}: the field "
+                    f"{self._label} can't order or add the string {shown(text)}{source}: the field "
                     f"{suspect.name!r} was read as strings, because {suspect.problem}, or "
                     f"types={{{suspect.name!r}: str}} if you mean the strings"
                 )
+
+    def _is_harmful(self, suspect: Suspect, form: str, text: str) -> bool:
+        """Return whether the computed keys so far include numbers beside a mark, or out of order.
+
+        A "2024" or a "-" alone shows nothing, because other fields contain those too.
+        """
+        self._forms.add((suspect, form))
+        if form == "plain":
+            last = self._last_number or text
+            self._last_number = text
+            if float(last) != float(text) and (last < text) != (float(last) < float(text)):
+                return True
+        return {(suspect, "plain"), (suspect, "mark")} <= self._forms
 
 
 def _strings_in(key: Any) -> list[str]:
@@ -127,7 +140,7 @@ class CheckedKey:
     def __call__(self, item: Any) -> Any:
         key = self.func(item)
         for text in _strings_in(key):
-            if any(suspect.sign_in(text) for suspect in self._all):
+            if any(suspect.classify(text) for suspect in self._all):
                 self._inspector.inspect(text, self._suspects(text, item))
         return key
 

@@ -99,6 +99,8 @@ def row_below_title(rows: Sequence[Row]) -> int:
     has_gap = at > 1 and filled[-1] - at == len(filled) - 2 and not any(map(_is_number, names))
     if len(names) == 1:
         return at if has_gap and len(rows[0]) == 1 else 0
+    if _filled(rows[0][1:]) == len(names) - 1:  # pandas and R leave the first name empty
+        return 0
     is_named = has_gap or _names_numbers(names, [rows[below] for below in filled[2:]])
     return at if is_named and _filled(rows[0]) < _filled(names) else 0
 

@@ -1,5 +1,7 @@
 """A CSV field that a pipeline only copies to a CSV or TSV output keeps its text."""
 
+from datetime import date
+
 import pytest
 
 from mapreduce import Dataset
@@ -15,6 +17,11 @@ def releases(**options):
     return Dataset.read(write("in.csv", "\n".join(["id,version,size,ok,n,day", *LINES])), **options)
 
 
+def typed(row):
+    assert [type(row[name]) for name in ("id", "version", "ok", "day")] == [int, float, bool, date]
+    return row
+
+
 COPIES = {
     "nothing": lambda rows: rows,
     "SQL filter": lambda rows: rows.filter("id > 0"),
@@ -28,6 +35,12 @@ COPIES = {
     "sample": lambda rows: rows.sample(1.0),
     "shuffle": lambda rows: rows.shuffle().sort("id"),
     "limit": lambda rows: rows.limit(3),
+    "sort and function": lambda rows: rows.sort("id").filter(lambda row: row["version"] > 1),
+    "functions around a sort": lambda rows: rows.filter(bool).sort("id").map(typed),
+    "portions": lambda rows: rows.map(typed, per_task=2),
+    "shuffled join": lambda rows: rows.join(rows.select("id"), on="id", broadcast=False).map(typed),
+    "broadcast join": lambda rows: rows.select("id").join(rows, on="id", broadcast=True).map(typed),
+    "renamed": lambda rows: rows.rename({"size": "s"}).limit(3).filter(lambda row: row["s"] > 1),
 }
 
 
@@ -105,3 +118,16 @@ def test_texts_are_kept_for_more_rows_than_a_task_holds_at_once():
     for name, copy in {"sync": rows.filter(bool), "batches": rows.map_batches(list)}.items():
         copy.write(name, format="csv", **HERE)
         assert text_of(name) == lines
+
+
+def test_function_after_a_shuffle_receives_a_string_that_sql_has_made():
+    texts = releases().with_columns({"n": "n::varchar"}).sort("id")
+    texts.map(lambda row: (row["id"], row["n"] and row["n"] + "!")).write("out.csv", **HERE)
+    assert text_of("out.csv") == ["1,", "2,", "3,4!"]
+
+
+def test_regional_number_that_moves_to_another_field_is_written_in_plain_notation():
+    rows = Dataset.read(write("in.csv", "price\n9,5\n200,5\n"), format="csv:delimiter=semicolon")
+    capped = rows.map(lambda row: {**row, "cap": min(row["price"], 100.125)})
+    capped.write("out", format="csv:delimiter=semicolon", **HERE)
+    assert text_of("out") == ["9,5;9.5", "200,5;100.125"]

@@ -26,6 +26,7 @@ MOVABLE = {
     "key function": (lambda rows: rows, lambda row: row["name"]),
     "renamed": (lambda rows: rows.rename({"user": "id"}), ["id", "name"]),
     "SQL": (lambda rows: rows.with_columns({"id": "user::text || name"}), "id"),
+    "fallback in SQL": (lambda rows: rows.with_columns({"id": "coalesce(name, user::text)"}), "id"),
     "function": (lambda rows: rows.map(dict), "name"),
     "persisted": (lambda rows: rows.persist(**HERE), "user"),
 }
@@ -61,7 +62,13 @@ def test_requested_inference_refuses_a_split_only_by_a_regional_notation():
 
 @pytest.mark.parametrize("output_format", ["parquet", "csv"])
 @pytest.mark.parametrize(
-    "prepare", [lambda rows: rows, lambda rows: rows.map(dict), lambda rows: rows.persist(**HERE)]
+    "prepare",
+    [
+        lambda rows: rows,
+        lambda rows: rows.limit(1).map(dict),
+        lambda rows: rows.with_columns({"version": "version::text"}),
+        lambda rows: rows.persist(**HERE),
+    ],
 )
 def test_partition_value_whose_spelling_would_change_is_refused(both_paths, prepare, output_format):
     def folders(output, **options):

@@ -19,7 +19,7 @@ from mapreduce.dataset.plan import filtered_joins, inference, sizes
 from mapreduce.dataset.running import actions
 from mapreduce.dataset.shuffles import key_filters
 from mapreduce.engine.plan import plan_version
-from mapreduce.errors import InputChanged
+from mapreduce.errors import InputChanged, JobFailed
 from mapreduce.runners.local import inline
 from tests.support import lengths
 
@@ -232,14 +232,14 @@ def test_filtered_join_with_reuse_sees_new_keys_of_small_side(large, small):
 
 
 @pytest.mark.parametrize("has_matches", [False, True])
-def test_filtered_join_reports_mismatched_key_types(has_matches, small, capsys):
+def test_filtered_join_reports_mismatched_key_types(has_matches, small):
     large = stored("large", k=list(map(str, range(500))))
     if has_matches:
         stored("large", "1", k=range(500))
     joined = large.join(small, on="k")
     assert is_filtered(joined)
-    assert keys(joined) == [2, 3] * has_matches
-    assert "keys of the type number on one side and str on the other" in capsys.readouterr().err
+    with pytest.raises(JobFailed, match="but number on the right side"):
+        keys(joined)
 
 
 def test_filtered_join_shows_small_side_warning_once(large, small, capsys):

@@ -114,10 +114,8 @@ def test_shuffles_fail_if_inputs_disagree_on_a_key_type(first, second, is_wrong,
     for dataset in (*shuffles, rows.group_by("at"), rows.distinct("at")):
         with fails_if(is_wrong, "disagree on the type"):
             dataset.collect(runner="inline", task_per_file=True)
-    assert (
-        len(rows.sort("n").with_columns({"at": '"at"::text'}).sort("at").collect(runner="inline"))
-        == 2
-    )
+    same_type = rows.sort("n").with_columns({"at": "n::text"})
+    assert same_type.sort("at").count(runner="inline") == 2
 
 
 BEFORE_SQL = [

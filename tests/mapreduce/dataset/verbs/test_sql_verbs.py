@@ -183,7 +183,7 @@ def test_decimals_of_unknown_scale_are_not_rounded_by_sql():
 
 
 def test_sql_uses_the_column_types_of_each_file():
-    table("a", x=pyarrow.array([0.1], "float32")), table("b", x=[3]), table("c", other=[1])
+    table("a", x=pyarrow.array([0.1], "float32")), table("b", x=["3"]), table("c", other=[1])
     assert computed(Dataset.read("*.parquet"), "x::text") == ["0.1", "3", None]
 
 

@@ -121,6 +121,7 @@ def test_declared_field_with_two_readings_is_refused_with_both(both_paths, kind,
         (";", float, ["9,5", "1.120,50", "soon", "2.5"], [9.5, 1120.5]),
         (",", float, ["1.5", "2.5", "9,5"], [1.5, 2.5]),
         (",", float, ["9,5", "3"], [9.5, 3]),
+        (",", float, ["1.234", "2.500", "9,5"], [1.234, 2.5]),
         (",", int, ["1.500", "3"], [3]),
         (",", date, ["13/05/2024", "31/02/2024"], [MAY_13]),
     ],
@@ -130,6 +131,20 @@ def test_declared_field_takes_the_notation_of_most_values(
 ):
     save(texts, delimiter)
     assert values_of(types={"it": kind}, on_error="reject") == expected
+
+
+def test_notation_of_one_file_is_not_applied_to_another():
+    write("in/commas.csv", "id,it\n1,2\n")
+    write("in/semicolons.csv", "id;it\n1;1,250\n")
+    assert Dataset.read("in").to_arrow(**HERE)["it"].to_pylist() == ["2", "1,250"]
+    advice(lambda: Dataset.read("in", types={"it": float}).collect(**HERE), "fit two readings")
+    mixed = write("a.jsonl", '{"it": 1.234}\n'), write("b.csv", "id;it\n1;9,5\n")
+    assert Dataset.read(*mixed, types={"it": float}).min("it", **HERE) == 1.234
+
+
+def test_mix_of_date_notations_is_not_ordered():
+    save(["13/05/2024", "2024-01-01"])
+    advice(lambda: Dataset.read("in.csv").max("it", **HERE), "was read as strings")
 
 
 def test_point_beyond_a_sample_of_plain_integers_is_not_guessed(both_paths, monkeypatch):
@@ -148,6 +163,8 @@ UNCLEAR = [
     (",", ["(5.00)", "12%"], [12]),
     (";", ["1 234,5", "9"], [1234.5]),
     (",", ["9,5", "120"], [120]),
+    (",", ["1,23,456", "9"], [123_456]),
+    (",", [*(f"${n:,}.50" for n in range(1000, 2200)), "($5.00)"], [2199.5]),
     (",", ["9", str(10**20)], [10**20]),
     (",", ["9", "-", "120", "?", "NA"], [120]),
     (";", ["9,5", "k.A.", "120"], [120]),
@@ -208,6 +225,7 @@ ORDERINGS = {
     "copied by a function": lambda rows: rows.map(dict).sort("price"),
     "bare values": lambda rows: rows.map(price).sort(),
     "pairs": lambda rows: rows.map(lambda row: (1, row["price"])).reduce_by_key(operator.add),
+    "without marks": lambda rows: rows.map(price).filter(lambda text: text != "-").sort(),
     "counts": lambda rows: rows.count_by("price").sort("key"),
     "joined": lambda rows: Dataset.from_items([{"shop": "a"}]).join(rows, on="shop").sort("price"),
     "persisted": lambda rows: rows.persist(**HERE).sort("price"),

@@ -97,6 +97,7 @@ def test_csv_dialect_is_detected_in_gzip_and_zip_files(tmp_path):
     [
         ",price\n0,3\n1,4\n",  # how pandas saves a Series
         ",,price\na,b,3\n",
+        ",speed,note\nfiat,NA,x\nford,21,y\nopel,22,z\n",  # how R saves a data frame
         "name,\nann,\nbo,\n",
         "name,\nann,3\nbo,4\n",
         "name,\nann,\nbo,late\ncy,\ndi,\n",
