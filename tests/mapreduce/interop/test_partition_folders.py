@@ -70,9 +70,9 @@ MAY = "2024-05-01"
 @pytest.mark.parametrize(
     ("value", "read_back"),
     [
-        (numpy.datetime64(MAY, "ns"), datetime.datetime.fromisoformat(MAY)),
-        (numpy.datetime64(MAY, "us"), datetime.datetime.fromisoformat(MAY)),
-        (numpy.datetime64(MAY), datetime.date.fromisoformat(MAY)),
+        (numpy.datetime64(MAY, "ns"), datetime.fromisoformat(MAY)),
+        (numpy.datetime64(MAY, "us"), datetime.fromisoformat(MAY)),
+        (numpy.datetime64(MAY), date.fromisoformat(MAY)),
         (numpy.datetime64(f"{MAY}T00:00:00.000000001"), f"{MAY} 00:00:00.000000001"),
         (numpy.datetime64("12024-05-01"), "12024-05-01"),
     ],

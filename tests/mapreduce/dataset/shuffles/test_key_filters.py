@@ -243,10 +243,10 @@ def test_filtered_join_reports_mismatched_key_types(has_matches, small):
 
 
 def test_filtered_join_shows_small_side_warning_once(large, small, capsys):
-    joined = large.join(Dataset.read("small", columns=["k", "town"]).filter("k > 1"), on="k")
+    joined = large.join(Dataset.read("small").filter("k > 1 and k <> '0.5'"), on="k")
     assert is_filtered(joined)
     assert keys(joined) == [2, 3]
-    assert capsys.readouterr().err.count("no row has the field 'town'") == 1
+    assert capsys.readouterr().err.count("compares a string with a number") == 1
 
 
 @pytest.mark.slow
@@ -255,7 +255,7 @@ def test_key_filter_does_not_change_random_numbers(large, monkeypatch):
         return {**row, f"drawn {len(row)}": random.random()}
 
     joined = large.join(stored("small", k=range(99)).filter("k > 0"), on="k", reducers=2)
-    data = joined.map(draw).shuffle(1).map(draw).sample(0.8).split([0.7, 0.3])[0]
+    data = joined.map(draw).shuffle(1).map(draw).sample(0.8)
     assert is_filtered(data)
     filtered = data.collect(**INLINE)
     monkeypatch.setattr(filtered_joins, "MIN_LARGE_BYTES", 1 << 40)

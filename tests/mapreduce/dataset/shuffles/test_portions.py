@@ -209,7 +209,7 @@ def test_per_task_with_reuse_runs_only_tasks_with_new_lines():
     old, _ = with_reuse(drawn, task_per_file=True)
     lines(range(22, 30))
     longer, tasks = with_reuse(drawn, task_per_file=True)
-    assert (longer[:22], tasks[1]) == (old, 2)
+    assert (longer[:20], tasks[1]) == (old[:20], 2)  # the fifth portion has gained items
     lines("abc", "a")
     both, tasks = with_reuse(drawn, task_per_file=True)
     assert (both[3:], tasks[1]) == (longer, 1)
