@@ -106,9 +106,10 @@ class Slice(msgspec.Struct, frozen=True, array_like=True):
     recorded_columns: tuple[str, ...] = ()
     """The `hive_columns` whose types were recorded by the job that wrote them."""
     is_literal: bool = False
-    """True for a job stored with a plan version below 5, which takes a CSV or TSV file literally.
+    """True for a job stored with a plan version below 5, which takes a file literally.
 
-    Such a job keeps empty rows, trusts the header, and decodes escapes without being told to.
+    Such a job keeps empty CSV rows, trusts the header, decodes escapes without being told to, and
+    reads all versions of an archive's member.
     """
 
     def shows(self, column: str) -> bool:

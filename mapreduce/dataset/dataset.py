@@ -223,8 +223,8 @@ class Dataset(Computable[T_co]):
         """Create a dataset from Python objects.
 
         Args:
-            items: The objects. They are pickled immediately, and sent with the job. A DataFrame
-                gives its column names, with a warning: use `from_pandas` for its rows.
+            items: The objects. They are pickled immediately, and sent with the job. For the
+                rows of a DataFrame, use `from_pandas`.
             per_task: Number of items per task. By default there are about 32 tasks. A batch
                 never spans two tasks, so set this if a short list should give large batches.
 
@@ -232,7 +232,7 @@ class Dataset(Computable[T_co]):
             >>> Dataset.from_items(["Oslo", "Rome"]).collect()
             ['Oslo', 'Rome']
         """
-        frames.warn_of_table(items)
+        frames.check_not_table(items)
         return Dataset(Source((), (Items(items, per_task=per_task),)))
 
     @staticmethod

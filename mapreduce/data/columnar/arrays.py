@@ -165,7 +165,7 @@ def telling_values(column: Column) -> list[Any]:
 
 def first_matches(column: Column, patterns: Iterable[str]) -> list[Any]:
     """Return the first string that matches each pattern, or the first value of any other column."""
-    if not types.is_string(column.type):
+    if not (types.is_string(column.type) or types.is_large_string(column.type)):
         return values((column.drop_null() if column.null_count else column).slice(0, 1))
     matching = (pyarrow.compute.match_substring_regex(column, rf"\A(?:{p})\z") for p in patterns)
     return [text for mask in matching for text in values(column.filter(mask).slice(0, 1))]

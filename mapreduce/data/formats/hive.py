@@ -214,17 +214,19 @@ def chooser(partitions: Partitions, files: Iterable[PartitionedFile]) -> Callabl
     return is_chosen
 
 
-def near_misses(partitions: Partitions, files: Sequence[PartitionedFile]) -> Iterator[str]:
-    """Yield a warning for each column whose selected value a folder spells differently."""
+def check_spellings(partitions: Partitions, files: Sequence[PartitionedFile]) -> None:
+    """Raise `JobError` if a selected value has a folder only in another spelling."""
     present = {segment for path, _ in files for segment in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
         asked = {likely_values(segment): segment for segment in chosen}
         is_read = chooser(((name, chosen),), files)
-        others = (segment for segment in sorted(present) if likely_values(segment) in asked)
-        if other := next((segment for segment in others if not is_read(f"{segment}/")), None):
-            yield (
-                f"partitions asks for {asked[likely_values(other)]}, so the folder {other} is not "
-                f"read: spell the values of {name!r} as the folders do, whatever `types` says"
+        spelled = [segment for segment in sorted(present) if likely_values(segment) in asked]
+        read = {likely_values(segment) for segment in spelled if is_read(f"{segment}/")}
+        if other := next((s for s in spelled if likely_values(s) not in read), None):
+            text = _folder_values(f"{other}/")[name]
+            raise JobError(
+                f"partitions asks for {asked[likely_values(other)]}, but the folder is {other}: "
+                f"spell the value as the folder does, as in partitions={{{name!r}: {text!r}}}"
             )
 
 

@@ -48,16 +48,21 @@ _UNREADABLE = (
 
 
 def unpacked(
-    kind: Archive, path: str, content: Iterable[bytes], warn: Callable[[str], None]
+    kind: Archive,
+    path: str,
+    content: Iterable[bytes],
+    warn: Callable[[str], None],
+    *,
+    allows_repeats: bool,
 ) -> Contents:
     """Yield the path and content of each file in an archive, except hidden files.
 
     `content` is a `SeekableFile` or an iterable of blocks. It is already decompressed, except
-    for short suffixes such as .tgz. `warn` is called if hidden files look like data, and for
-    the first name that is repeated, as after `tar --update`.
+    for short suffixes such as .tgz. `warn` is called if hidden files look like data.
 
-    Raises `BadRecord` if the archive is corrupt or truncated, or contains only hidden files.
-    An empty file is treated as an empty archive.
+    Raises `BadRecord` if the archive is corrupt or truncated, contains only hidden files, or
+    repeats a name, as after `tar --update`, without `allows_repeats`. An empty file is treated as
+    an empty archive.
     """
     if codec := SHORT_TARS.get(Path(file_name(path).lower()).suffix):
         content = decompress(codec, content, path)
@@ -65,7 +70,6 @@ def unpacked(
     hidden_data = []
     extensions = set()
     seen: set[int] = set()  # hashes of names, which take less memory than the names
-    has_warned = False
     with _unpack_errors(path):
         for name, opened in _READERS[kind](content):
             if is_hidden(inside := _normalized(name)):
@@ -74,9 +78,11 @@ def unpacked(
                     hidden_data.append(inside)
                 continue
             extensions.add(hidden_files.extension(inside))
-            if hash(inside) in seen and not has_warned:
-                warn(_repeated(path, inside))
-                has_warned = True
+            if hash(inside) in seen and not allows_repeats:
+                raise BadRecord(
+                    f"the archive {path!r} contains {inside!r} more than once, so its old records "
+                    "would be read too: unpack the archive first"
+                )
             seen.add(hash(inside))
             yield inside, _read(f"{path}/{inside}", opened) if callable(opened) else opened
     if hidden and not extensions:
@@ -86,13 +92,6 @@ def unpacked(
         )
     if hidden_data := hidden_files.without_notes(hidden_data, extensions):
         warn(hidden_files.in_archive(path, hidden_data))
-
-
-def _repeated(path: str, name: str) -> str:
-    return (
-        f"the archive {path!r} contains {name!r} more than once, and the job reads every version "
-        "of a repeated name: to read only the last versions, unpack the archive first"
-    )
 
 
 def _read(path: str, opened: Callable[[], IO[bytes]]) -> Iterator[bytes]:

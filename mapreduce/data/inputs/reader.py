@@ -85,7 +85,7 @@ def _files_in(
             f"{part.path!r} is nested too deeply: the limit is {ARCHIVE_DEPTH} archives inside "
             "each other; unpack the outer ones"
         )
-    for name, stored in unpacked(kind, part.path, content, warn):
+    for name, stored in unpacked(kind, part.path, content, warn, allows_repeats=part.is_literal):
         path = member_path(part.path, name)
         member = msgspec.structs.replace(part, path=path, start=0, stop=0, splittable=False)
         inner = archive_of(name)

@@ -9,7 +9,7 @@ of its field, called its *stand-in*.
 import contextlib
 import itertools
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import date
 from decimal import Decimal
 from types import NoneType
@@ -23,8 +23,8 @@ from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns
 from mapreduce.data.formats.arrow.column_casts import UNFIT
-from mapreduce.data.sql.evaluation import Warn, explained
 from mapreduce.data.sql.evaluation import evaluate as evaluate_columns
+from mapreduce.data.sql.evaluation import explained
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import USUAL_DIGITS, FieldType, with_usual_digits
 from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, lower
@@ -46,7 +46,7 @@ def evaluate(
     expression: Expression,
     rows: Sequence[tabular.Row],
     schemas: Sequence[Columns],
-    warn: Warn = None,
+    warn: Callable[[str], None] | None = None,
     *,
     in_pandas: bool = False,
 ) -> list[Any]:
@@ -79,7 +79,7 @@ def evaluate(
                     field.name: field.column(places, examples[places[0]])
                     for field, examples in present
                 }
-            column = evaluate_columns(expression, named, len(places), warn)
+            column = evaluate_columns(expression, named, len(places))
             with explained(expression, {}):
                 for at, value in zip(places, _values(column, in_pandas), strict=True):
                     results[at] = value

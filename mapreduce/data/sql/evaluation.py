@@ -5,7 +5,7 @@ back. A round trip would alter other columns: timestamps would lose their zones.
 """
 
 import contextlib
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 import pyarrow
@@ -25,21 +25,17 @@ from mapreduce.data.sql.paths import ITEM, Path, Paths, branches, dotted, lower,
 from mapreduce.data.sql.results import column_of
 from mapreduce.errors import JobError
 
-Warn = Callable[[str], None] | None
-
 _OFFSETS = "::timestamp and ::date are only for times without an offset from UTC"
 
 
-def of_table(
-    expression: Expression, table: ItemTable, schemas: Sequence[Columns], warn: Warn
-) -> Column:
+def of_table(expression: Expression, table: ItemTable, schemas: Sequence[Columns]) -> Column:
     """Evaluate an expression on an `ItemTable` whose rows each have one of the `schemas`."""
     named = {
         name: FieldType(name, schemas).retype(column)
         for name, column in table.row().items()
         if lower(name) in expression.fields
     }
-    return evaluate(expression, named, table.size, warn)
+    return evaluate(expression, named, table.size)
 
 
 def result_type(expression: Expression, schema: Columns) -> str:
@@ -51,9 +47,7 @@ def result_type(expression: Expression, schema: Columns) -> str:
         return NO_TYPE
 
 
-def evaluate(
-    expression: Expression, columns: Mapping[str, Column], size: int, warn: Warn = None
-) -> Column:
+def evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -> Column:
     """Evaluate an expression for `size` rows, or raise `JobError`. Absent fields are null."""
     used: dict[Path, Column] = {}
     null_types = {path: rule for path, rule in expression.null_rules if rule in nulls.EXAMPLES}
@@ -79,9 +73,7 @@ def evaluate(
             # Retry with untyped nulls. In `day + coalesce(terms, 30)`, for example, DuckDB
             # rejects a null that is typed as bigint.
             result = _compute(expression, named, size, kinds)
-    if warn:
-        for text in comparisons.warnings(expression, used):
-            warn(text)
+    comparisons.check(expression, used)
     # DuckDB guesses a type for expressions on untyped nulls, such as int32 for `x + 1`.
     # Discard that guess if all results are null.
     is_guess = any(map(types.is_null, kinds)) and not expression.is_cast

@@ -7,6 +7,9 @@ from typing import Any
 from mapreduce.data.sql.paths import Path, Paths, branches
 
 SHOWN_CHARACTERS = 200
+INTEGER, FRACTION = "integer", "fraction"
+"""The kinds of constants in `Expression.comparisons`. A fraction is a string such as '19.99'."""
+WITH_FRACTION = r" *[+-]?\d*\.\d*[1-9]\d* *"
 
 
 @dataclass(frozen=True)
@@ -20,7 +23,7 @@ class Expression:
     is_cast: bool
     """True if the outermost operation is a cast, so the result type is the same for all rows."""
     comparisons: tuple[tuple[Path | str, ...], ...]
-    """The operands of each comparison: a field's path, "text" or "number", or "" for others."""
+    """The operands of each comparison: a field's path, a kind of constant, or "" for others."""
     duckdb_version: str
     """Included for the fingerprint, because another DuckDB version may give other results."""
     ordered: tuple[str, ...] = ()

@@ -24,7 +24,7 @@ from mapreduce.data.sql.database import (
     receiver,
     statements,
 )
-from mapreduce.data.sql.expression import Expression
+from mapreduce.data.sql.expression import FRACTION, INTEGER, WITH_FRACTION, Expression
 from mapreduce.data.sql.paths import ITEM, Path, Paths, lower, spelling
 from mapreduce.data.sql.purity import CLOCK, CLOCK_WORDS, objection
 from mapreduce.data.sql.results import leaves
@@ -162,13 +162,10 @@ def _check_quotes(all_nodes: list[Node], unused: Set[str]) -> None:
 
 
 def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
-    """Classify a comparison's operand as a field path, "text", "number" or "" (other).
-
-    A string of digits is "other", because converting it to a number can't round it.
-    """
+    """Classify a comparison's operand as a field path, `INTEGER`, `FRACTION` or "" (other)."""
     match node:
-        case {"literal": {"kind": "INTEGER" | "NUMERIC"}}:
-            return "number"
+        case {"literal": {"kind": "INTEGER"}}:
+            return INTEGER
         case {"literal": {"kind": "STRING", "text": value}}:
             pass
         case {"identifier": name}:
@@ -176,8 +173,8 @@ def _plain_operand(node: Node, values: Mapping[str, Any]) -> Path | str:
         case _:
             return _path(node, {}) or ""
     if isinstance(value, str):
-        return "" if value.isdigit() else "text"
-    return "number" if isinstance(value, int | float | Decimal) else ""
+        return FRACTION if re.fullmatch(WITH_FRACTION, value) else ""
+    return INTEGER if isinstance(value, int) else ""
 
 
 def _bare_field(node: Node) -> str:

@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import re
-import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
@@ -63,16 +62,15 @@ def _type_of(column: Any) -> str:
     return _COLUMN_TYPES.get(column.dtype.name) or _COLUMN_TYPES.get(column.dtype.kind, NO_TYPE)
 
 
-def warn_of_table(items: object) -> None:
-    """Warn if a table is passed as items, because iterating over it does not yield its rows."""
+def check_not_table(items: object) -> None:
+    """Raise `JobError` for a table, because iterating over it does not yield its rows."""
     if tabular.is_table(items):
         is_pandas = tabular.is_pandas(items)
         yielded = "the names of its columns" if is_pandas else "its columns"
         remedy = "from_pandas(frame)" if is_pandas else "from_arrow(table)"
-        print(
-            f"warning: the items of a {type(items).__name__} are {yielded}: for its rows write "
-            f"Dataset.{remedy}",
-            file=sys.stderr,
+        raise JobError(
+            f"the items of a {type(items).__name__} are {yielded}: for its rows write "
+            f"Dataset.{remedy}"
         )
 
 

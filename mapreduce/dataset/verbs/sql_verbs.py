@@ -25,6 +25,7 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.verbs import batches, conditions, sql_numbers
 from mapreduce.dataset.verbs.sql_names import NameCheck
+from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 
 Values = Mapping[str, Any]
@@ -83,8 +84,7 @@ class UsesSql(batches.MakesTimes):
             names.look_at_columns(table.row())
             with names.suggesting():
                 results = [
-                    sql.evaluation.of_table(expr, table, schemas(), warn)
-                    for expr in self.expressions
+                    sql.evaluation.of_table(expr, table, schemas()) for expr in self.expressions
                 ]
             return self._table_with(self._with_blanks(table), results)
 
@@ -216,4 +216,5 @@ def _parse(text: str, values: Values | None) -> Expression:
         raise JobError(
             f'`values` must be a dict, as in {{"town": "Oslo"}} for $town, not {shown(values)}'
         )
-    return sql.parsing.parse(text, values or {})
+    expression = sql.parsing.parse(text, values or {})
+    return expression if plan_version.current() >= 5 else replace(expression, comparisons=())

@@ -8,6 +8,7 @@ import pytest
 
 from mapreduce import Job
 from mapreduce.data.codecs import packed_as
+from mapreduce.errors import JobError
 
 
 @pytest.mark.parametrize("kind", [tarfile.USTAR_FORMAT, tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
@@ -19,12 +20,11 @@ def test_tar_archive_is_recognized_by_its_whole_magic(kind):
     assert packed_as(b"." * 256 + b"mustard seeds") == packed_as(b"." * 257 + b"ustar  x") == ""
 
 
-def test_compressed_file_without_bytes_causes_a_warning(tmp_path):
+def test_compressed_file_without_bytes_is_refused(tmp_path):
     (tmp_path / "empty.txt").touch()
     (tmp_path / "empty.txt.gz").write_bytes(gzip.compress(b""))
     assert not Job("copy").run(tmp_path, runner="inline").notes
     (tmp_path / "failed.txt.gz").touch()
     (tmp_path / "failed.txt.zst").touch()
-    result = Job("copy").run(tmp_path, runner="inline")
-    assert list(result) == []
-    assert "failed.txt.gz' has 0 bytes (2 compressed files" in str(*result.notes)
+    with pytest.raises(JobError, match=r"failed.txt.gz' has 0 bytes \(2 compressed files"):
+        Job("copy").run(tmp_path, runner="inline")

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset
+from mapreduce.errors import JobError
 
 INLINE = {"runner": "inline"}
 pytestmark = pytest.mark.slow
@@ -68,11 +69,12 @@ def test_partition_overwrite_warns_only_on_shrinkage_or_lacking_columns(
     assert warning in said if warning else not said
 
 
-@pytest.mark.parametrize(("hour", "warns"), [(7, True), ("07", False), (8, False)])
-def test_partition_filter_warns_about_differently_spelled_folder(hour, warns, capsys):
+def test_partition_filter_fails_if_its_folder_is_spelled_differently():
     load("t", hours("07"))
-    Dataset.read("t", partitions={"hour": hour}).collect(**INLINE)
-    assert ("hour=07 is not read" in capsys.readouterr().err) == warns
+    with pytest.raises(JobError, match=r"partitions=\{'hour': '07'\}"):
+        Dataset.read("t", partitions={"hour": 7}).collect(**INLINE)
+    assert Dataset.read("t", partitions={"hour": "07"}).count(**INLINE) == 1
+    assert Dataset.read("t", partitions={"hour": 8}).count(**INLINE) == 0
 
 
 @pytest.mark.parametrize("format", ["parquet", "csv"])

@@ -7,7 +7,6 @@ that performs the cast. docs/guides/databases.md lists the intended differences 
 
 import math
 import re
-import sys
 from datetime import date, datetime, time, timedelta
 from decimal import ROUND_HALF_UP, Context, Decimal
 from enum import Enum
@@ -162,7 +161,6 @@ class _Time(Encoder):
     """Refuses a time whose zone PostgreSQL would silently drop, or assume."""
 
     cast_types = frozenset([str, datetime, time, timedelta])
-    _has_warned = False
 
     def simplify(self, value: Any) -> Any:
         value = built_in(value)
@@ -177,23 +175,18 @@ class _Time(Encoder):
                 raise JobError(self._mismatch(value))
         elif isinstance(value, str):
             if has_zone:
-                self._warn_if_naive(value)
+                self._check_not_naive(value)
             elif (offset := _OFFSET.search(value)) and offset[1].strip("0:"):
                 raise JobError(self._mismatch(value))
         elif isinstance(value, timedelta) and self.type.name == "time":
             return (datetime.min + timedelta(0, value.seconds, value.microseconds)).time()
         return value
 
-    def _warn_if_naive(self, text: str) -> None:
+    def _check_not_naive(self, text: str) -> None:
         # Readers return times with nanoseconds as strings. Other strings may rely on the session's
         # time zone on purpose.
-        if not self._has_warned and _ENDS_IN_NANOSECONDS.search(text):
-            self._has_warned = True
-            print(
-                f"warning: the column {self.column!r} has a time zone, unlike the value {text}, so "
-                "PostgreSQL assumes the session's zone: add an offset to the values with `map`",
-                file=sys.stderr,
-            )
+        if _ENDS_IN_NANOSECONDS.search(text):
+            raise JobError(self._mismatch(text))
 
     def _mismatch(self, value: object) -> str:
         article = "a" if self.type.name.endswith("tz") else "no"

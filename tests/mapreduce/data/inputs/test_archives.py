@@ -193,13 +193,15 @@ def test_archive_read_as_whole_bytes_is_not_unpacked(name: str, tmp_path: Path) 
 @pytest.mark.filterwarnings("ignore:Duplicate name")
 @pytest.mark.parametrize("name", ["all.tar", "all.zip"])
 @pytest.mark.parametrize("second", ["a.txt", "b/a.txt"])
-def test_repeated_member_name_causes_a_warning(name, second, tmp_path):
+def test_repeated_member_name_is_refused(name, second, tmp_path):
     file = tmp_path / name
     file.write_bytes(packed(name, {"a.txt": b"old\n"}))
     (update := tmp_path / "update").write_text("new\n")
     with zipfile.ZipFile(file, "a") if name == "all.zip" else tarfile.open(file, "a") as archive:
         (archive.write if name == "all.zip" else archive.add)(update, second)
-    result = Job("read", reducers=0).run(file, runner="inline")
-    assert [line for _, line in result] == ["old", "new"]
-    notes = " ".join(note["text"] for note in result.summary.get("notes", ()))
-    assert ("contains 'a.txt' more than once" in notes) == (second == "a.txt")
+    job = Job("read", reducers=0)
+    if second == "a.txt":
+        with pytest.raises(BadRecord, match=r"contains 'a.txt' more than once"):
+            job.run(file, runner="inline")
+    else:
+        assert [line for _, line in job.run(file, runner="inline")] == ["old", "new"]

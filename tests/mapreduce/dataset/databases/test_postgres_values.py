@@ -195,12 +195,11 @@ def test_other_strings_are_left_to_postgres(db):
         assert loaded(db, text) == inserted(db, text)
 
 
-def test_nanoseconds_without_an_offset_cause_one_warning_in_a_zoned_column(db, capsys):
+def test_nanoseconds_without_an_offset_are_refused_by_a_zoned_column(db):
     commit(db, "create table t (n timestamptz)")
     rows(f"{NANOSECONDS}Z", "2026-03-01 12:00:00.123456").write_database(db, "t", **INLINE)
-    assert "warning" not in capsys.readouterr().err
-    assert rows(NANOSECONDS, NANOSECONDS).write_database(db, "t", append=True, **INLINE) == 2
-    assert capsys.readouterr().err.count("warning: the column 'n' has a time zone") == 1
+    with pytest.raises(JobError, match="has a time zone, unlike the value"):
+        rows(NANOSECONDS).write_database(db, "t", append=True, **INLINE)
 
 
 def test_negative_duration_with_nanoseconds_is_loaded(db):

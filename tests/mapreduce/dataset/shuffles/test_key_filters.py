@@ -242,11 +242,11 @@ def test_filtered_join_reports_mismatched_key_types(has_matches, small):
         keys(joined)
 
 
-def test_filtered_join_shows_small_side_warning_once(large, small, capsys):
-    joined = large.join(Dataset.read("small").filter("k > 1 and k <> '0.5'"), on="k")
+def test_filtered_join_checks_the_columns_of_its_small_side(large, small):
+    joined = large.join(Dataset.read("small", columns=["k", "town"]).filter("k > 1"), on="k")
     assert is_filtered(joined)
-    assert keys(joined) == [2, 3]
-    assert capsys.readouterr().err.count("compares a string with a number") == 1
+    with pytest.raises(JobFailed, match="no file has the field 'town'"):
+        keys(joined)
 
 
 @pytest.mark.slow

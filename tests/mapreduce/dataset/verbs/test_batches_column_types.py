@@ -466,6 +466,7 @@ def test_column_of_only_empty_dicts_fails_with_its_name(count, tmp_path):
     assert not list(tmp_path.rglob("part-*"))
 
 
-def test_from_items_warns_that_a_data_frame_yields_column_names(capsys):
-    assert Dataset.from_items(loans("low")).collect(**INLINE) == ["risk"]
-    assert "from_pandas" in capsys.readouterr().err
+def test_from_items_refuses_a_data_frame_but_not_a_series():
+    with pytest.raises(JobError, match="from_pandas"):
+        Dataset.from_items(loans("low"))
+    assert Dataset.from_items(loans("low")["risk"]).collect(**INLINE) == ["low"]

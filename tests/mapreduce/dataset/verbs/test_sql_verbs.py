@@ -111,19 +111,22 @@ def test_a_missing_time_keeps_its_type_through_a_join():
 
 @pytest.mark.max_cases(quick=1)
 @pytest.mark.parametrize(
-    ("text", "warnings"),
+    ("text", "would_round"),
     [
-        ("raw = 20", 1),
-        ("raw in (n, 7)", 1),
-        ("n between 1 and $most", 1),
-        ("n = '20' and raw = $most and raw::double < n", 0),
+        ("raw = 20", True),
+        ("raw in (n, 7)", True),
+        ("n between 1 and $most", True),
+        ("n = '20' and raw = $most and raw::double < n and raw = 19.99 and whole = n", False),
     ],
 )
-def test_comparing_a_string_with_a_number_warns(text, warnings, capsys):
-    one = table(raw=["19.99"], n=[20])
+def test_comparing_an_integer_with_a_fraction_in_a_string_fails(text, would_round):
+    one = table(raw=["19.99"], whole=["20.0"], n=[20])
     for source in (one, one.map(dict)):
-        assert computed(source, text, most="19.99") == [True]
-        assert capsys.readouterr().err.count("compares a string with a number") == warnings
+        if would_round:
+            with pytest.raises(JobError, match="would count as 20"):
+                computed(source, text, most="19.99")
+        else:
+            assert computed(source, text, most="19.99") == [True]
 
 
 def test_a_default_for_a_missing_field_can_be_added_to_a_date():

@@ -1,11 +1,13 @@
 """Tests of warnings about appended partition names or file layouts that differ from a table's."""
 
+import contextlib
 import datetime
 
 import pytest
 
 from mapreduce import Dataset
 from mapreduce.data.formats import hive
+from mapreduce.errors import JobError
 
 
 @pytest.mark.parametrize(
@@ -33,8 +35,9 @@ def test_differently_spelled_partition_value_is_detected_on_write_and_read(
     assert (hive.likely_values(old) == hive.likely_values(new)) == is_same
     for folders in [old], [old, new]:
         files = [hive.PartitionedFile(f"t/{one}/part-00000", ()) for one in folders]
-        missed = hive.near_misses(hive.partitions_of({"x": value}), files)
-        assert any(missed) == (is_same and not is_read)
+        is_missed = is_same and not is_read and new not in folders
+        with pytest.raises(JobError) if is_missed else contextlib.nullcontext():
+            hive.check_spellings(hive.partitions_of({"x": value}), files)
 
 
 @pytest.mark.slow
