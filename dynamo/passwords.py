@@ -6,7 +6,7 @@ _WITH_PASSWORD = re.compile(
     r"""
     (?<![\w+.-])
     (?!(?:file|local|memory|zip|tar|github)://)  # these have no login, but may have : and @
-    ([A-Za-z][\w+.-]*://[^\s/:@\[]*:)
+    ([A-Za-z][\w+.-]*://[^\s/:\[]*:)  # the user name may be an email address
     (?!\d+[\s?\#'",;:)])  # a port, which is followed by a query or by the rest of a message
     [^/\n]+@
     """,
