@@ -330,14 +330,15 @@ def _put_value(config: ClusterConfig, key: str, text: str, request: dict[str, An
     is_literal = text != "-" and not text.startswith("@")
     if is_literal and _looks_like_upload(key, text):
         raise _slashless_upload(key, text)
+    if is_literal and os.path.isfile(text):  # noqa: PTH113 - Path.is_file raises for a long value
+        command = shlex.join(["dynamo", "put", key, f"@{text}"])
+        raise RequestError(
+            f"nothing was stored: {text!r} is a file here. To store its contents: `{command}`. "
+            f"To store its name: `{_piped_put(key, text)}`"
+        )
     value = value_of(text)
     with open_store(config) as store:
         store.put(key, value, **request)
-    if is_literal and os.path.isfile(text):  # noqa: PTH113 - Path.is_file raises for a long value
-        command = shlex.join(["dynamo", "put", key, f"@{text}"])
-        click.echo(
-            f"hint: stored the name {text!r}. To store the file's contents: `{command}`", err=True
-        )
 
 
 def _looks_like_upload(key: str, value: str) -> bool:
@@ -353,12 +354,15 @@ def _slashless_upload(local_path: str, value: str) -> RequestError:
     flags = ["-r"] if lookup.is_dir(Path(local_path)) else []
     target = "/" + (Path(local_path).name if value == "." else value.removeprefix("./"))
     upload = shlex.join(["dynamo", "put", *flags, local_path, target])
-    pipe = f"printf %s {shlex.quote(value)} | {shlex.join(['dynamo', 'put', local_path, '-'])}"
     return RequestError(
         f"nothing was stored: {local_path!r} exists here, but {value!r} can't name files in the "
         f"store. To upload, begin the target with /: `{upload}`. To store that string under the "
-        f"key {local_path!r}: `{pipe}`"
+        f"key {local_path!r}: `{_piped_put(local_path, value)}`"
     )
+
+
+def _piped_put(key: str, value: str) -> str:
+    return f"printf %s {shlex.quote(value)} | {shlex.join(['dynamo', 'put', key, '-'])}"
 
 
 def _put_files(config: ClusterConfig, sources: list[str], target: str, recursive: bool) -> None:

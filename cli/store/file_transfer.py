@@ -63,6 +63,11 @@ def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator
             yield _upload(path, f"{target}/{path.name}")
         elif lookup.is_dir(path):
             yield from _folder(path, f"{target}/{path.name}", (*above, real))
+        elif not lookup.exists(path) and lookup.lexists(path):
+            raise RequestError(
+                f"nothing was stored: {path} is a link to {path.readlink()}, which is missing; "
+                "restore its target, or remove the link"
+            )
         else:
             click.echo(f"warning: skipped {path}, which is neither a file nor a folder", err=True)
 

@@ -15,9 +15,13 @@ def test_put_of_several_words_mentions_quotes(dynamo):
     failed(dynamo("put", "colour", "dark", "green"), 2, "`dynamo put colour 'dark green'`")
 
 
-def test_put_of_a_file_name_stores_the_name_and_says_so(dynamo, store):
+def test_put_of_a_file_name_stores_nothing_and_names_both_remedies(dynamo, store):
     Path("photo.jpg").touch()
-    assert "`dynamo put photo @photo.jpg`" in done(dynamo("put", "photo", "photo.jpg")).stderr
+    result = dynamo("put", "photo", "photo.jpg")
+    failed(result, 2, "`dynamo put photo @photo.jpg`")
+    assert "`printf %s photo.jpg | dynamo put photo -`" in result.stderr
+    assert not store.get("photo")
+    done(dynamo("put", "photo", "-", stdin=b"photo.jpg"))
     assert store.get("photo").value == b"photo.jpg"
     for value in ("@photo.jpg", ".", "long" * 2000):
         assert done(dynamo("put", "photo", value)).stderr == ""

@@ -42,13 +42,19 @@ def test_upload_refuses_to_make_a_path_both_a_file_and_a_folder(dynamo, store, t
     assert contents(store) == {taken: b"old"}
 
 
-def test_upload_follows_symlinks_and_reports_loops_and_broken_links(dynamo, store, tree):
+def test_upload_follows_symlinks_and_reports_loops_and_pipes(dynamo, store, tree):
     (tree / "linked").symlink_to("sub")
     (tree / "sub/loop").symlink_to("..")
-    (tree / "broken").symlink_to("nowhere")
+    os.mkfifo(tree / "pipe")
     warnings = done(dynamo("put", "-r", "tree", "/")).stderr
     assert list(store.list("/")) == ["/linked/inner", "/" + "n" * 255, "/sub/inner", "/top"]
-    assert "skipped tree/sub/loop" in warnings and "skipped tree/broken" in warnings
+    assert "skipped tree/sub/loop" in warnings and "skipped tree/pipe" in warnings
+
+
+def test_upload_with_a_broken_link_stores_nothing(dynamo, store, tree):
+    (tree / "sub/data").symlink_to("unmounted/data")
+    failed(dynamo("put", "-r", "tree", "/"), 2, "tree/sub/data is a link to unmounted/data")
+    assert not list(store.list(""))
 
 
 @pytest.mark.parametrize("name", ["tree", "tree/sub", "tree/sub/inner"])
