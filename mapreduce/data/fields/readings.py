@@ -26,7 +26,8 @@ from mapreduce.data.fields.strict_types import BOOL, DATE, FLOAT, INT, NAIVE, St
 MAX_MARKS = 2
 """A field with more distinct strings that lack a digit is an ordinary string field."""
 
-_DIGIT = re.compile(r"\d")
+_MARK = re.compile(r"\D*|#DIV/0!")
+_WRITTEN_FLOAT = re.compile(r"-?\d+\.(?:0|\d*[1-9])")
 _ISO_DATE = re.compile(r" *\d{4}-\d\d?-\d")
 _IP_ADDRESS = re.compile(r"\d{1,3}(?:\.(?:1\d\d|2[0-4]\d|25[0-5])){3}")
 
@@ -59,7 +60,7 @@ def infer(values: FieldValues) -> Reading | Unclear | None:
         return reading
     marks = set()
     for text in values:
-        if not _DIGIT.search(text):
+        if _MARK.fullmatch(text):
             marks.add(text)
         elif not (ANY_NUMBER.fullmatch(text) or ANY_DATE.fullmatch(text) or _ISO_DATE.match(text)):
             return None
@@ -87,7 +88,7 @@ def _only_reading(values: FieldValues) -> Reading | None:
         return None
     of_numbers = [DECIMAL_POINT] if values.delimiters == {","} else notations.OF_NUMBERS
     fitting = [n for n in (*of_numbers, *notations.OF_DATES) if all(map(n.accepts, values))]
-    if len(fitting) != 1 or (fitting == [DECIMAL_COMMA] and "," in values.delimiters):
+    if len(fitting) != 1 or (fitting == [DECIMAL_COMMA] and _has_plain_file(values)):
         return None
     [notation] = fitting
     narrow, wide = (DATE, NAIVE) if notation in notations.OF_DATES else (INT, FLOAT)
@@ -96,8 +97,19 @@ def _only_reading(values: FieldValues) -> Reading | None:
 
 
 def _points_may_group(values: FieldValues) -> bool:
-    """Return whether the field is in a kind of file that European spreadsheets save."""
-    return not values.delimiters.isdisjoint(";\t")
+    """Return whether the field is in a kind of file that European spreadsheets save.
+
+    A job's output is such a file only if the job has copied text, instead of writing floats.
+    """
+    if values.delimiters.isdisjoint(";\t"):
+        return False
+    return not (values.is_from_jobs and all(map(_WRITTEN_FLOAT.fullmatch, values)))
+
+
+def _has_plain_file(values: FieldValues) -> bool:
+    """Return whether a file may have decimal points, even though others have decimal commas."""
+    signs = values.signs_by_file.values()
+    return "," in values.delimiters or ({"."} in signs and any("," in of_file for of_file in signs))
 
 
 def _are_grouped(texts: Iterable[str]) -> bool:
@@ -134,7 +146,7 @@ def declared_notation(
     if not (has_dates or _points_may_group(values) or any("," in text for text in refused)):
         return PLAIN
     candidates = [n for n in regional if _fitting(n, parse, refused)]
-    if "," in values.delimiters and DECIMAL_COMMA in candidates and _has_thousands(values):
+    if DECIMAL_COMMA in candidates and _has_plain_file(values) and _has_thousands(values):
         if values.delimiters != {","}:
             return None
         candidates.remove(DECIMAL_COMMA)  # among commas, 1.234 is a float

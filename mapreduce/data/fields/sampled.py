@@ -2,7 +2,7 @@
 
 import itertools
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.data import columnar
@@ -20,21 +20,27 @@ class FieldValues:
     """The strings that pyarrow has parsed."""
     delimiters: set[str] = field(default_factory=set)
     """The delimiters of the files that have the field."""
+    signs_by_file: dict[str, set[str]] = field(default_factory=dict)
+    """For each file that may have a decimal comma, whether its values contain "." and ","."""
+    is_from_jobs: bool = False
+    """True if jobs have written all sampled files."""
 
-    def add(self, values: Any, delimiter: str = "") -> None:
-        """Add a tuple or an Arrow array of strings."""
+    def add(self, values: Any, path: str = "", delimiter: str = "") -> None:
+        """Add a tuple or an Arrow array of a file's strings."""
         if isinstance(values, tuple):
             self.strings.update(values)
         else:
             self.arrays.append(values)
         self.delimiters.update(delimiter)
+        if delimiter not in ("", ","):
+            signs = self.signs_by_file.setdefault(path, set())
+            signs.update(sign for sign in {".", ","} - signs if _contains(values, sign))
 
     def without(self, nulls: Collection[str]) -> "FieldValues":
         """Return a copy without None and the strings `nulls`."""
         arrays = [columnar.parsing.present_values(self.arrays, list(nulls))] if self.arrays else []
-        return FieldValues(
-            self.strings - {None, *nulls}, list(filter(len, arrays)), self.delimiters
-        )
+        strings = self.strings - {None, *nulls}
+        return replace(self, strings=strings, arrays=list(filter(len, arrays)))
 
     def among(self, texts: Collection[str]) -> list[str]:
         """Return those of `texts` that occur, in sorted order."""
@@ -43,8 +49,7 @@ class FieldValues:
 
     def has_sign(self, sign: str) -> bool:
         """Return whether any string contains the character `sign`."""
-        in_arrays = (columnar.parsing.has_signs(array, sign) for array in self.arrays)
-        return any(sign in text for text in self.strings) or any(in_arrays)
+        return any(_contains(values, sign) for values in (self.strings, *self.arrays))
 
     def __bool__(self) -> bool:
         return bool(self.strings or self.arrays)
@@ -63,3 +68,9 @@ class FieldValues:
         yield from self.strings
         for array in self.arrays:
             yield from array[:FIRST_VALUES].to_pylist()
+
+
+def _contains(values: Any, sign: str) -> bool:
+    if isinstance(values, tuple | set):
+        return sign in "".join(filter(None, values))
+    return columnar.parsing.has_signs(values, sign)

@@ -47,6 +47,8 @@ class SampledRows(NamedTuple):
     path: str
     file_format: ReadRows
     separator: str
+    is_output: bool
+    """True if a job has written the file."""
     columns: dict[FieldName, Any]
     """The values of each field, as a tuple or an Arrow array."""
 
@@ -155,6 +157,6 @@ def _first_rows(
             positions = batch.keys() if isinstance(batch, TableBatch) else dict(batch.pairs)
             count = sum(position < reader.limit_bytes for position in positions)
         columns = first_values(batch, min(count + 1, batch.size))
-        yield SampledRows(part.path, file_format, separator, columns)
+        yield SampledRows(part.path, file_format, separator, part.is_output, columns)
         if count < batch.size:
             return

@@ -59,6 +59,8 @@ class NoteKinds(KeepsRows):
     subject: str
     """The join's unique name in the job."""
     side: str
+    call: str
+    """The join as messages name it."""
     on_tables = OnTables.PASSES
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
@@ -129,7 +131,7 @@ class _Report:
         place = f"part{position} of its keys" if position else "its keys"
         remedy = "convert the keys of one side, as with read(types=...) or with_columns"
         seen = Seen(place, kind, self._operation.side)
-        sighting = Sighting(kinds=(seen,), name="a join", remedy=remedy)
+        sighting = Sighting(kinds=(seen,), name=self._operation.call, remedy=remedy)
         sighting.add_to(self._context.sightings, self._operation.subject)
 
 

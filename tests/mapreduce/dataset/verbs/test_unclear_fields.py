@@ -142,6 +142,21 @@ def test_notation_of_one_file_is_not_applied_to_another():
     assert Dataset.read(*mixed, types={"it": float}).min("it", **HERE) == 1.234
 
 
+@pytest.mark.parametrize("types", [None, {"it": float}])
+def test_points_in_one_file_are_not_grouped_because_of_commas_in_another(both_paths, types):
+    write("in/1.csv", "id;it\n1;2,25\n")
+    write("in/2.csv", "id;it\n1;2.375\n")
+    advice(lambda: Dataset.read("in", types=types).sum("it", **HERE), "strings|two readings")
+
+
+@pytest.mark.parametrize("types", [None, {"it": float}])
+def test_floats_that_a_job_wrote_are_read_back_but_copied_text_stays_unclear(types):
+    Dataset.from_items([{"id": 1, "it": 1.125}]).write("own.tsv", **HERE)
+    assert Dataset.read("own.tsv", types=types).sum("it", **HERE) == 1.125
+    Dataset.read(write("in.tsv", "id\tit\n1\t12.000\n")).write("copy.tsv", **HERE)
+    advice(lambda: Dataset.read("copy.tsv", types=types).sum("it", **HERE), "readings")
+
+
 def test_mix_of_date_notations_is_not_ordered():
     save(["13/05/2024", "2024-01-01"])
     advice(lambda: Dataset.read("in.csv").max("it", **HERE), "was read as strings")
@@ -169,6 +184,7 @@ UNCLEAR = [
     (",", ["9", "-", "120", "?", "NA"], [120]),
     (";", ["9,5", "k.A.", "120"], [120]),
     (",", ["$9", "-", "$120"], [120]),
+    (",", ["#DIV/0!", "950", "99"], [950]),
     (",", ["03/04/2024", "01/12/2024"], [date(2024, 12, 1), date(2024, 3, 4)]),
     (",", ["5/13/99 8:30", "12/31/98 23:00"], [datetime(1999, 5, 13, 8, 30)]),
     (",", ["2024-05-13", "unknown"], [MAY_13]),
