@@ -9,17 +9,14 @@ import json
 import re
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
 
+from mapreduce.api import placeholders
+
 Columns = Mapping[str, str]
-"""Maps the field names of rows, in order, to the names of their types."""
+"""Maps the field names of rows, in order, to the names of their types or `placeholders`."""
 
 NO_TYPE = "null"
 UNREAD = "unread"
 """The placeholder type of a column that the reader left blank because nothing uses it."""
-ANY_DATETIME, ANY_DECIMAL = "any datetime", "any decimal"
-"""Placeholder types for columns whose time zone or decimal scale depends on the values.
-
-SQL expressions use these placeholders to choose a type for null values.
-"""
 TEXT, UNTYPED = "string", "utf8"
 """Two Arrow names for strings. `UNTYPED` marks CSV fields that `read(types=...)` omits."""
 OTHERS = "\0others"
@@ -87,7 +84,7 @@ def distinct_types(kinds: Iterable[str]) -> set[str]:
 
     `TEXT` and `UNTYPED` are the same type, so only `UNTYPED` is returned if both occur.
     """
-    types = set(kinds) - {NO_TYPE}
+    types = placeholders.merged(set(kinds) - {NO_TYPE})
     return types - {TEXT} if UNTYPED in types else types
 
 

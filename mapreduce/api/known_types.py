@@ -25,8 +25,6 @@ from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
 from mapreduce.api.exact_columns import (
-    ANY_DATETIME,
-    ANY_DECIMAL,
     NO_TYPE,
     OTHERS,
     TEXT,
@@ -39,6 +37,7 @@ from mapreduce.api.exact_columns import (
     parse_fields,
     unite,
 )
+from mapreduce.api.placeholders import GUESSES, usual_type
 
 _Entry = TypeVar("_Entry")
 _EMPTY = FrozenColumns({})
@@ -157,8 +156,8 @@ class ColumnTypes:
     def columns(self) -> Columns:
         """The merged columns of all `rows`, with types that can be written to a file."""
         columns = unite(self.rows or [UNKNOWN])
-        in_files = {ANY_DATETIME: NO_TYPE, ANY_DECIMAL: NO_TYPE, UNTYPED: TEXT}
-        return {name: in_files.get(kind, kind) for name, kind in columns.items()}
+        in_files = {**dict.fromkeys(GUESSES, NO_TYPE), UNTYPED: TEXT}
+        return {name: in_files.get(kind, usual_type(kind)) for name, kind in columns.items()}
 
     @property
     def complete_columns(self) -> Columns:
@@ -171,6 +170,13 @@ class ColumnTypes:
         if not any(UNREAD in columns.values() for columns in self.rows):
             return ()
         return tuple(name for name, common in unite(self.rows).items() if common == UNREAD)
+
+    @functools.cached_property
+    def vague(self) -> Columns:
+        """The columns whose time zone or decimal places no value has shown, with their types."""
+        if all(GUESSES.keys().isdisjoint(columns.values()) for columns in self.rows):
+            return {}
+        return {name: kind for name, kind in unite(self.rows).items() if kind in GUESSES}
 
     def certain_types(self, name: str) -> set[str]:
         """Return a column's types in all `rows`, except those that pandas has only assumed."""

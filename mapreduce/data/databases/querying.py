@@ -2,10 +2,14 @@
 
 import contextlib
 import copy
+import itertools
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from decimal import Decimal
 from typing import Any
 
+from mapreduce.api import placeholders
 from mapreduce.data import batching
 from mapreduce.data.databases.contract import Database
 from mapreduce.data.formats.tabular import Row
@@ -31,16 +35,26 @@ class QueryResult:
         self._cursor = cursor
         self.value_types: dict[str, set[type]] = {name: set() for name in names}
         """The types of each column's values so far, apart from missing values."""
+        self.placeholders: dict[str, set[str]] = {name: set() for name in names}
+        """The placeholder types of the first datetimes and decimals of each fetch, by column."""
 
     def __iter__(self) -> Iterator[Row]:
         names = list(self.value_types)
         count = 8  # the size of the rows is not known yet
         while rows := self._cursor.fetchmany(count):
-            for types, column in zip(self.value_types.values(), zip(*rows)):
-                types.update(set(map(type, column)) - {type(None)})
+            for name, column in zip(names, zip(*rows)):
+                self._note_types(name, column)
             yield from [dict(zip(names, row)) for row in rows]
             fitting = batching.fitting(1, batching.size_of(rows[-1]), FETCH_BYTES)
             count = min(2 * count, fitting, MAX_FETCH_ROWS)
+
+    def _note_types(self, name: str, column: Sequence[Any]) -> None:
+        types = set(map(type, column)) - {type(None)}
+        self.value_types[name] |= types
+        if types & {datetime, Decimal}:
+            present = (value for value in column if value is not None)
+            examples = itertools.islice(present, placeholders.EXAMPLES)
+            self.placeholders[name] |= placeholders.of_values(examples)
 
 
 @contextlib.contextmanager

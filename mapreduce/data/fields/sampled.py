@@ -55,16 +55,17 @@ class FieldValues:
         return bool(self.strings or self.arrays)
 
     def __iter__(self) -> Iterator[str]:
-        yield from self._first()
+        yield from self.first()
         for array in self.arrays:
             yield from array.unique().to_pylist()
 
     def to_check(self, parse: Callable[[str], Any], grammar: str = "") -> Iterator[str]:
         """Yield at least the strings that `parse` refuses. See `columnar.parsing.to_check`."""
         others = (columnar.parsing.to_check(array, parse, grammar) for array in self.arrays)
-        return itertools.chain(self._first(), *others)
+        return itertools.chain(self.first(), *others)
 
-    def _first(self) -> Iterator[str]:
+    def first(self) -> Iterator[str]:
+        """Yield the strings that need no pass over an Arrow array, in no particular order."""
         yield from self.strings
         for array in self.arrays:
             yield from array[:FIRST_VALUES].to_pylist()

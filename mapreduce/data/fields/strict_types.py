@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import date, datetime
 from typing import Any, NamedTuple
 
-from mapreduce.api.exact_columns import ANY_DATETIME
+from mapreduce.api.placeholders import ANY_DATETIME
 from mapreduce.data.fields.notations import THOUSANDS
 
 FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")

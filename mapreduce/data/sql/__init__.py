@@ -8,6 +8,7 @@
     comparisons  warns when a string is compared with a number
     parsing      turns SQL into an `Expression` when the pipeline is built; read this first
     input_types  chooses the SQL types of fields
+    doubtful_types   retypes the columns that pandas has returned without values
     results      converts results to storable types
     evaluation   evaluates an expression on columns
     by_rows      evaluates an expression on rows, whose values may differ in type
@@ -26,9 +27,9 @@ from mapreduce.data.formats.contract import check_pyarrow
 from mapreduce.errors import JobError
 
 if TYPE_CHECKING:
-    from mapreduce.data.sql import by_rows, evaluation, input_types, parsing
+    from mapreduce.data.sql import by_rows, doubtful_types, evaluation, input_types, parsing
 
-__all__ = ["by_rows", "evaluation", "input_types", "parsing"]
+__all__ = ["by_rows", "doubtful_types", "evaluation", "input_types", "parsing"]
 
 
 def __getattr__(name: str) -> ModuleType:

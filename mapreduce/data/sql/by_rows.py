@@ -9,7 +9,7 @@ of its field, called its *stand-in*.
 import contextlib
 import itertools
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import date
 from decimal import Decimal
 from types import NoneType
@@ -47,6 +47,7 @@ def evaluate(
     rows: Sequence[tabular.Row],
     schemas: Sequence[Columns],
     warn: Callable[[str], None] | None = None,
+    doubtful: Collection[str] = (),
     *,
     in_pandas: bool = False,
 ) -> list[Any]:
@@ -79,7 +80,7 @@ def evaluate(
                     field.name: field.column(places, examples[places[0]])
                     for field, examples in present
                 }
-            column = evaluate_columns(expression, named, len(places))
+            column = evaluate_columns(expression, named, len(places), doubtful)
             with explained(expression, {}):
                 for at, value in zip(places, _values(column, in_pandas), strict=True):
                     results[at] = value

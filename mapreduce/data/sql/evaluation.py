@@ -5,19 +5,22 @@ back. A round trip would alter other columns: timestamps would lose their zones.
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 import pyarrow
 from pyarrow import types
 
 import mapreduce.data.sql.comparisons as comparisons
+import mapreduce.data.sql.doubtful_types as doubtful_types
 import mapreduce.data.sql.nulls as nulls
+from mapreduce.api import placeholders
 from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.data.columnar.tables import Column, ItemTable
 from mapreduce.data.formats.arrow import intervals
 from mapreduce.data.formats.arrow.column_casts import UNFIT, as_lists, cast, map_leaves
 from mapreduce.data.formats.arrow.column_types import family, schema_of, type_name
+from mapreduce.data.formats.arrow.columns import values
 from mapreduce.data.sql.database import BinderError, Error, cause, table_of
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.input_types import FieldType, empty_columns
@@ -26,29 +29,71 @@ from mapreduce.data.sql.results import column_of
 from mapreduce.errors import JobError
 
 _OFFSETS = "::timestamp and ::date are only for times without an offset from UTC"
+_OTHER_GUESSES = {
+    placeholders.ANY_DATETIME: "timestamp[us,tz=UTC]",
+    placeholders.ANY_DECIMAL: "decimal128(38,6)",
+}
 
 
-def of_table(expression: Expression, table: ItemTable, schemas: Sequence[Columns]) -> Column:
+def of_table(
+    expression: Expression, table: ItemTable, schemas: Sequence[Columns], doubtful: Collection[str]
+) -> Column:
     """Evaluate an expression on an `ItemTable` whose rows each have one of the `schemas`."""
     named = {
         name: FieldType(name, schemas).retype(column)
         for name, column in table.row().items()
         if lower(name) in expression.fields
     }
-    return evaluate(expression, named, table.size)
+    return evaluate(expression, named, table.size, doubtful)
 
 
 def result_type(expression: Expression, schema: Columns) -> str:
     """Return the type name of an expression's result for a schema, or `NO_TYPE` if unknown."""
     used = {name: kind for name, kind in schema.items() if lower(name) in expression.fields}
     try:
-        return type_name(evaluate(expression, empty_columns(used), 0).type)
+        kind = type_name(evaluate(expression, empty_columns(used), 0).type)
     except JobError:  # the actual values may still suit the expression; if not, a task fails
         return NO_TYPE
+    if expression.is_cast or not any(map(placeholders.is_placeholder, used.values())):
+        return kind
+    if not (vague := placeholders.vague_for(kind)):
+        return NO_TYPE if "<" in kind else kind  # a nested type has no placeholder
+    return vague if vague in used.values() else placeholders.usually(kind)
 
 
-def evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -> Column:
-    """Evaluate an expression for `size` rows, or raise `JobError`. Absent fields are null."""
+def depends_on_null_type(expression: Expression, name: str, vague: str) -> bool:
+    """Return whether a field's zone or decimal places change the result for a missing value."""
+    if dict(expression.null_rules).get((lower(name),)) in (nulls.PRESENCE, nulls.ANY_TYPE):
+        return False
+
+    def result_for(kind: str) -> Any:
+        column = pyarrow.nulls(1, FieldType(name, [{name: placeholders.usually(kind)}]).of_nulls)
+        return values(evaluate(expression, {name: column}, 1))[0]
+
+    try:
+        guessed = result_for(placeholders.GUESSES[vague])
+        return guessed is not None and bool(guessed != result_for(_OTHER_GUESSES[vague]))
+    except (JobError, *UNFIT):  # the evaluation of the real values reports what is wrong
+        return False
+
+
+def evaluate(
+    expression: Expression, columns: Mapping[str, Column], size: int, doubtful: Collection[str] = ()
+) -> Column:
+    """Evaluate an expression for `size` rows, or raise `JobError`. Absent fields are null.
+
+    If the expression fails, other types are tried for the `doubtful` columns without values.
+    """
+    try:
+        return _evaluate(expression, columns, size)
+    except JobError:
+        for retyped in doubtful_types.with_other_types(columns, doubtful):
+            with contextlib.suppress(JobError):
+                return _without_guess(expression, _evaluate(expression, retyped, size))
+        raise
+
+
+def _evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -> Column:
     used: dict[Path, Column] = {}
     null_types = {path: rule for path, rule in expression.null_rules if rule in nulls.EXAMPLES}
     with explained(expression, used):
@@ -75,9 +120,13 @@ def evaluate(expression: Expression, columns: Mapping[str, Column], size: int) -
             result = _compute(expression, named, size, kinds)
     comparisons.check(expression, used)
     # DuckDB guesses a type for expressions on untyped nulls, such as int32 for `x + 1`.
-    # Discard that guess if all results are null.
-    is_guess = any(map(types.is_null, kinds)) and not expression.is_cast
-    return pyarrow.nulls(size) if is_guess and result.null_count == size else result
+    return _without_guess(expression, result) if any(map(types.is_null, kinds)) else result
+
+
+def _without_guess(expression: Expression, result: Column) -> Column:
+    """Discard the type of a result that has no values, unless the expression is a cast."""
+    is_empty = result.null_count == len(result)
+    return pyarrow.nulls(len(result)) if is_empty and not expression.is_cast else result
 
 
 def _compute(

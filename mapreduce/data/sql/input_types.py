@@ -1,6 +1,6 @@
 """Chooses each field's SQL type: from the input's schema if known, or else from its value.
 
-A field that `types` declares as `Decimal` takes its number of decimal places from its values.
+A placeholder types only the missing values of its field; see `mapreduce.api.placeholders`.
 """
 
 import contextlib
@@ -11,8 +11,6 @@ import pyarrow
 from pyarrow import types
 
 from mapreduce.api.exact_columns import (
-    ANY_DATETIME,
-    ANY_DECIMAL,
     NO_TYPE,
     OTHERS,
     UNREAD,
@@ -20,10 +18,11 @@ from mapreduce.api.exact_columns import (
     distinct_types,
 )
 from mapreduce.api.known_types import Hint
+from mapreduce.api.placeholders import GUESSES, is_placeholder, usual_type
 from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast
-from mapreduce.data.formats.arrow.column_types import family, names_of, parse_types, types_of
+from mapreduce.data.formats.arrow.column_types import family, names_of, parse_type, types_of
 from mapreduce.data.formats.arrow.travelling_types import retype
 
 USUAL_DIGITS = 18
@@ -31,17 +30,18 @@ USUAL_DIGITS = 18
 
 With 38 digits, DuckDB would round `if(sale, price * 0.9, price)` to the places of `price`.
 """
-_OF_NULLS = {ANY_DATETIME: "timestamp[us]", ANY_DECIMAL: f"decimal({USUAL_DIGITS},0)"}
 
 
 class FieldType:
     """The type of one field, according to the input schemas that a task has read."""
 
     def __init__(self, name: str, schemas: Iterable[Columns]) -> None:
-        names = sorted(distinct_types(schema.get(name, NO_TYPE) for schema in schemas) - {UNREAD})
-        self._exact = [parse_types(kind)[0] for kind in names if kind not in _OF_NULLS]
-        [self.of_nulls] = parse_types(_OF_NULLS.get(names[0], names[0]) if names else NO_TYPE)
-        self.only = self._exact[0] if len(names) == len(self._exact) == 1 else None
+        listed = {schema.get(name, NO_TYPE) for schema in schemas} - {NO_TYPE, UNREAD}
+        first, *others = sorted(distinct_types(listed)) or [NO_TYPE]
+        self._exact = [parse_type(kind) for kind in listed if not is_placeholder(kind)]
+        kind = parse_type(GUESSES.get(first, usual_type(first)))
+        self.of_nulls = _usual(kind) if is_placeholder(first) else kind
+        self.only = kind if listed and not others and not is_placeholder(first) else None
         """The field's Arrow type, or None if it is unknown or the schemas disagree."""
 
     def column_of(self, values: Sequence[Any]) -> Column | None:
@@ -81,12 +81,13 @@ def _usual(kind: Any) -> Any:
 
 
 def empty_columns(schema: Columns) -> dict[str, Column]:
-    return {name: pyarrow.nulls(0, FieldType(name, [schema]).only) for name in schema}
+    return {name: pyarrow.nulls(0, FieldType(name, [schema]).of_nulls) for name in schema}
 
 
 def hint(schema: Columns, names: Iterable[str]) -> Hint:
     """Return the hint that makes writers keep the `schema` types of these fields."""
-    known = {name: schema[name] for name in names if schema[name] != NO_TYPE}
+    typed = (name for name in names if schema[name] != NO_TYPE)
+    known = {name: schema[name] for name in typed if not is_placeholder(schema[name])}
     return Hint(names_of(types_of(known)))  # a hint uses only one of a type's names
 
 

@@ -1,9 +1,14 @@
 """Turns the sampled values of a field into its `FieldType`, with a remedy if it is unclear."""
 
-from collections.abc import Collection, Iterable
+import contextlib
+import heapq
+from collections.abc import Callable, Collection, Iterable
+from datetime import datetime
+from decimal import Decimal
 from typing import Any
 
-from mapreduce.data.fields import notations, readings, remedies
+from mapreduce.api import placeholders
+from mapreduce.data.fields import notations, readings, remedies, strict_types
 from mapreduce.data.fields.readings import Reading, Unclear
 from mapreduce.data.fields.remedies import Conversion
 from mapreduce.data.fields.sampled import FieldValues
@@ -26,7 +31,8 @@ def inferred(name: FieldName, sampled: FieldValues, missing: MissingValues) -> F
     match readings.infer(values):
         case Reading(kind, notation):
             delimiters = "".join(sorted(values.delimiters)) if notation.name else ""
-            return FieldType(name, kind.name, notation.name, delimiters)
+            zone = _placeholder(_some(values), kind.parse) if kind is strict_types.ZONED else ""
+            return FieldType(name, kind.name, notation.name, delimiters, placeholder=zone)
         case Unclear() as unclear:
             kind_name = (
                 source_types.UNCLEAR_DATES if unclear.has_dates else source_types.UNCLEAR_NUMBERS
@@ -49,7 +55,13 @@ def declared(name: FieldName, sampled: FieldValues, kind: Any, nulls: Collection
     values = sampled.without({"", *nulls})
     parse = field_types.PARSERS.get(kind, kind)
     if notation := readings.declared_notation(values, parse, has_dates=has_dates):
-        return FieldType(name, source_types.DECLARED, notation.name)
+        parse = notations.parser(notation.name, parse)
+        placeholder = ""
+        if kind is Decimal:
+            placeholder = _placeholder(_examples(values.to_check(parse)), parse)
+        elif kind is datetime:
+            placeholder = _placeholder(_some(values), parse)
+        return FieldType(name, source_types.DECLARED, notation.name, placeholder=placeholder)
     pattern = notations.ANY_DATE if has_dates else notations.ANY_NUMBER
     examples = _examples(text for text in values if pattern.fullmatch(text))
     conversions = field_types.regional_conversions(kind, examples)
@@ -58,6 +70,21 @@ def declared(name: FieldName, sampled: FieldValues, kind: Any, nulls: Collection
         f"{examples[0]!r}, fit two readings: give read "
         f"{remedies.advice(name, conversions, sampled.among(nulls))}"
     )
+
+
+def _some(values: FieldValues) -> list[str]:
+    """Return a few of the strings, the same in every run."""
+    return heapq.nsmallest(placeholders.EXAMPLES, values.first())
+
+
+def _placeholder(texts: Iterable[str], parse: Callable[[str], object]) -> str:
+    """Return the placeholder type of the valid strings, or "" if they have none or several."""
+    values = []
+    for text in texts:
+        with contextlib.suppress(ValueError, ArithmeticError):
+            values.append(parse(text))
+    kinds = placeholders.of_values(values)
+    return kinds.pop() if len(kinds) == 1 else ""
 
 
 def _problem(

@@ -3,7 +3,7 @@
 The types travel as JSON, because the tasks of a job file compile the pipeline again.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 import msgspec
@@ -37,6 +37,8 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     marks: tuple[str, ...] = ()
     problem: str = ""
     """For an unclear or unsampled field, the cause and the remedy."""
+    placeholder: str = ""
+    """For times and decimals, the column's type; see `mapreduce.api.placeholders`."""
 
     @property
     def is_converted(self) -> bool:
@@ -82,6 +84,7 @@ def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[
         notations=tuple((field.name, field.notation) for field in converted if field.notation),
         is_default=is_default,
         in_folders=types.in_folders,
+        placeholders=_placeholders((field.name, field) for field in converted),
     )
     has_work = converted or source.nulls.by_field or not is_default
     others = [inferred] if has_work else []
@@ -96,6 +99,7 @@ def conversions(source: Source, types: SourceTypes, input_format: str) -> tuple[
                 notations=tuple(
                     (field.name, field.notation) for field in declared if field.notation
                 ),
+                placeholders=_placeholders((field.name, field) for field in declared),
             )
             return typed, *others, *rest
     return *others, *source.conversions
@@ -114,7 +118,14 @@ def late_conversion(source: Source, fields: Mapping[FieldName, FieldType]) -> In
         notations=tuple((name, f.notation) for name, f in fields.items() if f.notation),
         is_default=True,
         is_late=True,
+        placeholders=_placeholders(fields.items()),
     )
+
+
+def _placeholders(
+    fields: Iterable[tuple[FieldName, FieldType]],
+) -> tuple[tuple[FieldName, str], ...]:
+    return tuple((name, field.placeholder) for name, field in fields if field.placeholder)
 
 
 def declared_fields(source: Source) -> tuple[FieldName, ...]:

@@ -38,14 +38,19 @@ def read(
         row_progress.counted(result, "read", progress) as counted_rows,
     ):
         items = staged_items.staged(counted_rows, per_task)
-    columns = {name: _column_type(types) for name, types in result.value_types.items()}
+    columns = {
+        name: _column_type(types, result.placeholders[name])
+        for name, types in result.value_types.items()
+    }
     return Source((), (items,), conversions=(Remember(ColumnTypes(rows=[columns]).encode()),))
 
 
-def _column_type(value_types: set[type]) -> str:
+def _column_type(value_types: set[type], placeholders: set[str]) -> str:
     """Return the type that a column has in a batch in which all its values are missing."""
     if value_types == {int, float}:  # SQLite's `numeric` columns contain both
         return COLUMN_TYPES[float]
+    if len(value_types) == len(kinds := exact_columns.distinct_types(placeholders)) == 1:
+        return kinds.pop()
     only_type = next(iter(value_types)) if len(value_types) == 1 else None
     return COLUMN_TYPES.get(only_type, exact_columns.NO_TYPE)
 

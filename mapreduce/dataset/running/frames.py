@@ -4,10 +4,11 @@ import contextlib
 import itertools
 import re
 from collections.abc import Iterable, Sequence
+from datetime import date, datetime
 from typing import Any
 
-from mapreduce.api import Pair
-from mapreduce.api.exact_columns import ANY_DATETIME, NO_TYPE, UNKNOWN
+from mapreduce.api import Pair, placeholders
+from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN
 from mapreduce.api.known_types import ColumnTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -28,13 +29,15 @@ _COLUMN_TYPES = {
     "b": "bool",
     "i": "int64",
     "f": "double",
-    "M": ANY_DATETIME,
+    "M": placeholders.ANY_DATETIME,
     "date32[day][pyarrow]": "date32[day]",
     "date64[ms][pyarrow]": "date32[day]",
     "str": "string",
     "string": "string",
 }
 """Maps the name or kind code of a pandas dtype to a column type."""
+_OF_OBJECTS = {bool: "bool", date: "date32[day]"}
+"""The column types of the classes that pandas holds as objects."""
 
 
 def rows_of(frame: Any) -> list[dict[str, Any]]:
@@ -55,11 +58,23 @@ def types_of(frame: Any) -> tuple[Operation, ...]:
 
 
 def _type_of(column: Any) -> str:
-    if len(column) and not column.count():  # pandas types an all-missing column as float
+    zone = getattr(column.dtype, "tz", None)
+    if len(column) and not column.count() and not zone:  # pandas has only assumed the dtype
         return NO_TYPE
     if time := re.fullmatch(r"datetime64\[us(?:, ([\w/]+))?\]", column.dtype.name):
         return f"timestamp[us,tz={time[1]}]" if time[1] else "timestamp[us]"
-    return _COLUMN_TYPES.get(column.dtype.name) or _COLUMN_TYPES.get(column.dtype.kind, NO_TYPE)
+    if column.dtype.name in _COLUMN_TYPES:
+        return _COLUMN_TYPES[column.dtype.name]
+    if column.dtype.kind in "MO":
+        present = column.dropna()
+        examples = present.iloc[: placeholders.EXAMPLES].tolist()
+        if zone and not examples:
+            examples = [datetime(2000, 1, 1, tzinfo=zone)]
+        if len(kinds := placeholders.of_values(examples)) == 1:
+            return kinds.pop()
+        if examples and type(examples[0]) in _OF_OBJECTS and len(set(map(type, present))) == 1:
+            return _OF_OBJECTS[type(examples[0])]
+    return _COLUMN_TYPES.get(column.dtype.kind, NO_TYPE)
 
 
 def check_not_table(items: object) -> None:

@@ -17,7 +17,7 @@ from datetime import date, timedelta
 from typing import Any, NamedTuple
 
 import mapreduce.values.aggregates as aggregates
-from mapreduce.api import Context, Pair
+from mapreduce.api import Context, Pair, placeholders
 from mapreduce.api.exact_columns import NO_TYPE, Columns
 from mapreduce.api.known_types import KnownTypes
 from mapreduce.data import columnar
@@ -135,12 +135,14 @@ class _Column(NamedTuple):
         """
         is_integer = kind.startswith(("int", "uint", "bool"))
         is_float = kind in ("halffloat", "float", "double")
-        is_decimal = kind.startswith("decimal")
+        is_decimal = placeholders.vague_for(kind) == placeholders.ANY_DECIMAL
         match self.fold:
             case "min" | "max":
                 return kind
             case "count" | "count_distinct":
                 return "int64"
+            case "sum" if is_decimal and placeholders.is_placeholder(kind):
+                return kind
             case "sum" if is_decimal:
                 return f"decimal128(38,{kind.partition(',')[2]}"
             case "sum" if is_integer:

@@ -15,6 +15,7 @@ from typing import Any
 from mapreduce.api import Context
 from mapreduce.api.kind_conflicts import NUMBER, SPELLED_DATE, SPELLED_NUMBER, STRING, UNKNOWN, Seen
 from mapreduce.api.known_types import ColumnTypes, KnownTypes
+from mapreduce.api.placeholders import usual_type
 from mapreduce.api.sightings import Sighting
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
@@ -171,7 +172,7 @@ def reporting_columns(
             Seen(repr(name), kind)
             for name in key_fields
             for type_name in known.certain_types(name)
-            if (kind := _kind_of_column(type_name))
+            if (kind := _kind_of_column(usual_type(type_name)))
         }
         remedy = (
             "each type would be ordered and grouped apart. Convert the field to one type first, "

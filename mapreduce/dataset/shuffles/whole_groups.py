@@ -19,8 +19,8 @@ from mapreduce.data.formats import tabular
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, empty_times, group_frames, row_tables
 from mapreduce.dataset.base.fields import Field, key_in
+from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import Aliasing, Call, Items, OnTables, TypesAround, fail
-from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.shuffles import group_results
 from mapreduce.dataset.verbs.batches import MakesTimes
 from mapreduce.dataset.verbs.functions import watched
@@ -41,7 +41,7 @@ class _Neighbours(NamedTuple):
 
 
 @dataclass(frozen=True)
-class MapWholeGroups(Call, MakesTimes):
+class MapWholeGroups(Call, MakesTimes, ConvertsResults):
     """Calls the user's function with the key and all rows of each group in a reduce task."""
 
     sort: Field | None
@@ -65,8 +65,7 @@ class MapWholeGroups(Call, MakesTimes):
             neighbours = iter(items.map(lambda keys: self._of_range(keys, types.before), of_rows))
         else:
             neighbours = of_rows(items)
-        check = ResultCheck(self.label, context, self.batch_format)
-        parts = (part for batch in neighbours for part in self._results(batch, types, check))
+        parts = (part for batch in neighbours for part in self._results(batch, types, context))
         results = TableStream(parts, context)
         return iter(results) if self.batch_format == "list" else results
 
@@ -119,37 +118,54 @@ class MapWholeGroups(Call, MakesTimes):
 
     # Calling the function and converting its results
 
-    def _calls(self, batch: _Neighbours, check: ResultCheck) -> Iterator[tuple[Any, Any]]:
+    def _calls(self, batch: _Neighbours, context: Context) -> Iterator[tuple[Any, Any]]:
         """Call the function for each group, and yield (key, result) unless the result is None."""
         groups = self._in_format(batch)
         for key in batch.keys:
             try:
-                result = group_results.checked(check.returned(self.function(key, next(groups))))
+                result = self.function(key, next(groups))
+                result = group_results.checked(self._converted(result, self.batch_format))
             except Exception as error:
-                fail(self.function, error, key, check.context, "key")
+                fail(self.function, error, key, context, "key")
             if result is not None:
                 yield key, result
 
-    def _results(
-        self, batch: _Neighbours, types: TypesAround, check: ResultCheck
-    ) -> Iterator[Part]:
+    def _results(self, batch: _Neighbours, types: TypesAround, context: Context) -> Iterator[Part]:
         like = None if self.batch_format == "list" else batch.rows
-        calls = self._calls(batch, check)
-        context = check.context
+        calls = self._calls(batch, context)
         for kind, alike in itertools.groupby(calls, lambda call: group_results.kind_of(call[1])):
             if kind is group_results.ITEMS:
                 types.after.add(types.before.value.only_hints)
                 for key, items in alike:
-                    yield check.items(watched(items, self.function, key, context, "key"))
+                    yield self._items(key, items, like, types, context)
                 continue
             limit = 1 if kind is group_results.TABLE else MAX_FRAMES
             for table in self._tables(alike, limit, like, context):
-                vague = ()
-                if like is not None:
-                    table, vague = empty_times().untyped(table, like, types.before.value)
-                self._note(table, types.after, context, vague)
-                if len(table):
+                if len(table := self._noted(table, like, types, context)):
                     yield self._part_of(table, context)
+
+    def _items(
+        self, key: Any, returned: Any, like: Any, types: TypesAround, context: Context
+    ) -> Items:
+        """Return the items that the function has yielded or listed for one group."""
+
+        def rows_of(result: Any) -> Items:
+            [table] = self._convert([(key, result)], like, context)
+            table = self._noted(table, like, types, context)
+            rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
+            return rows
+
+        items = watched(returned, self.function, key, context, "key")
+        if self.batch_format == "list":
+            return self._list_items(items, context)
+        return self._table_items(items, self.batch_format, rows_of, types.after)
+
+    def _noted(self, table: Any, like: Any, types: TypesAround, context: Context) -> Any:
+        """Record the types of a returned table, and return it without guessed time zones."""
+        if like is not None:
+            table = empty_times().untyped(table, like, types.before.value)
+        self._note(table, types.after, context, types.before.value)
+        return table
 
     def _tables(self, calls: Items, limit: int, like: Any, context: Context) -> Items:
         count = 1

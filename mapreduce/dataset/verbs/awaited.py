@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
+from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
     Items,
     fail,
@@ -16,7 +17,6 @@ from mapreduce.dataset.base.operations import (
     not_a_pair,
 )
 from mapreduce.dataset.base.rejects import Outcome
-from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.base.retries import Retrier, Retryable, Unit, materialize
 from mapreduce.dataset.verbs.batches import items_of, lists
 from mapreduce.engine.usercode import awaiting
@@ -34,7 +34,7 @@ _RESULTS: dict[str, Callable[[Any, Any], Iterable[Any]]] = {
 
 
 @dataclass(frozen=True)
-class Awaited(Retryable):
+class Awaited(Retryable, ConvertsResults):
     method: str
     function: Callable[[Any], Any]
     concurrency: int
@@ -60,39 +60,37 @@ class Awaited(Retryable):
         kept = map(snapshot, items)
         taken = lists(kept, self.size, self.budget_bytes) if self.size else kept
         requests = ((argument, context.input) for argument in taken)
-        check = ResultCheck(self.label, context)
         if self.policy:
             retrier = Retrier(self.policy, self.label, self.function, self._unit, context)
-            retry = functools.partial(self._outcomes, retrier, check)
+            retry = functools.partial(self._outcomes, retrier)
             outcomes = awaiting.mapped(retry, requests, self.concurrency, context.ending)
             # Rejects are recorded in the task's thread, so they are in the order of the input.
             successes = self._successes(itertools.chain.from_iterable(outcomes), context)
             lists_of_results: Items = (results for _, results in successes)
         else:
-            call = functools.partial(self._results, check)
-            lists_of_results = awaiting.mapped(call, requests, self.concurrency, context.ending)
+            lists_of_results = awaiting.mapped(
+                self._results, requests, self.concurrency, context.ending
+            )
         results = itertools.chain.from_iterable(lists_of_results)
-        return check.items(results) if self.size else results
+        return self._list_items(results, context) if self.size else results
 
     @property
     def _unit(self) -> Unit:
         return "batch" if self.size else "item"
 
-    async def _results(self, check: ResultCheck, request: tuple[Any, str]) -> list[Any]:
+    async def _results(self, request: tuple[Any, str]) -> list[Any]:
         item, path = request
         self._check_pair(item)
         try:
             returned = await self._call(item)
         except Exception as error:
             fail(self.function, error, item, Context(input=path), self._unit)
-        return self._to_items(check, path, item, returned)
+        return self._to_items(path, item, returned)
 
-    async def _outcomes(
-        self, retrier: Retrier, check: ResultCheck, request: tuple[Any, str]
-    ) -> list[Outcome]:
+    async def _outcomes(self, retrier: Retrier, request: tuple[Any, str]) -> list[Outcome]:
         item, path = request
         self._check_pair(item)
-        to_items = functools.partial(self._to_items, check, path)
+        to_items = functools.partial(self._to_items, path)
         return await retrier.await_call(self._call, item, path, to_items)
 
     def _check_pair(self, item: Any) -> None:
@@ -107,10 +105,10 @@ class Awaited(Retryable):
             return materialize(await call)
         return await call
 
-    def _to_items(self, check: ResultCheck, path: str, item: Any, returned: Any) -> list[Any]:
+    def _to_items(self, path: str, item: Any, returned: Any) -> list[Any]:
         try:
             if self.size:
-                check.returned(returned)
+                returned = self._converted(returned)
             return [snapshot(result) for result in _RESULTS[self.method](item, returned)]
         except Exception as error:
             fail(self.function, error, item, Context(input=path), self._unit)

@@ -2,12 +2,13 @@
 
 import functools
 import itertools
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from mapreduce.api import Context, exact_columns
-from mapreduce.api.known_types import ColumnTypes, KnownTypes
+from mapreduce.api import Context
+from mapreduce.api.exact_columns import NO_TYPE
+from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -15,6 +16,7 @@ from mapreduce.data.formats import by_ending, tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types, row_tables
+from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
     MAX_HINTS,
     Aliasing,
@@ -27,7 +29,6 @@ from mapreduce.dataset.base.operations import (
     fail,
     items_in,
 )
-from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.base.retries import Retryable, fail_at_table, materialize
 from mapreduce.dataset.verbs.functions import watched
 from mapreduce.engine.shuffle.columns import Results
@@ -56,6 +57,10 @@ def items_of(returned: Any) -> Any:
     return items_in(returned) if table is None else row_tables().rows_of(table)
 
 
+def _are_tables(returned: Any) -> bool:
+    return isinstance(returned, list | tuple) and all(map(tabular.is_table, returned))
+
+
 def _table_in(returned: Any) -> Any:
     is_table = isinstance(returned, Mapping) or tabular.is_table(returned)
     return row_tables().as_table(returned) if is_table else None
@@ -69,18 +74,18 @@ class MakesTimes(Operation):
     """True to use pandas' time types, as the option times="pandas" requests."""
 
     def _note(
-        self, table: Any, types: KnownTypes, context: Context, vague: Iterable[str] = ()
+        self, table: Any, types: KnownTypes, context: Context, like: ColumnTypes = NO_TYPES
     ) -> None:
         """Record the column types of a table that the user has made.
 
-        `vague` names time columns without values, whose time zone is therefore unknown.
+        A column without a type keeps the vague placeholder that it had in the input, `like`.
         """
         hint = row_tables().hint_of(table, in_pandas=self.in_pandas)
         if hint.orders and len(types.value.hints) > MAX_HINTS:
             hint = replace(hint, orders={})
         columns = row_tables().exact_columns_of(table, hint)
-        times = dict.fromkeys(vague, exact_columns.ANY_DATETIME)
-        types.add(ColumnTypes([hint], rows=[{**columns, **times}]))
+        vague = {name: kind for name, kind in like.vague.items() if columns.get(name) == NO_TYPE}
+        types.add(ColumnTypes([hint], rows=[{**columns, **vague}]))
         context.returned_types.add(ColumnTypes([hint]))
 
     def _part_of(self, table: Any, context: Context) -> Part:
@@ -110,7 +115,7 @@ class InBatches(Operation):
 
 
 @dataclass(frozen=True)
-class MapLists(Call, InBatches, MakesTimes, Retryable):
+class MapLists(Call, InBatches, MakesTimes, Retryable, ConvertsResults):
     size: int
     budget_bytes: int = 0
     may_grow = True
@@ -122,10 +127,9 @@ class MapLists(Call, InBatches, MakesTimes, Retryable):
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         """Call the function on each batch. Results keep the input's type hints, except tables."""
-        check = ResultCheck(self.label, context)
         for batch, results in self._calls(lists(items, self.size, self.budget_bytes), context):
             try:
-                table = _table_in(check.returned(results))
+                table = _table_in(self._converted(results))
             except Exception as error:
                 fail(self.function, error, batch, context, "batch")
             if table is None:
@@ -133,7 +137,8 @@ class MapLists(Call, InBatches, MakesTimes, Retryable):
             else:
                 self._note(table, types.after, context)
                 results = row_tables().rows_of(table, in_pandas=self.in_pandas)
-            yield from check.items(watched(results, self.function, batch, context, "batch"))
+            results = watched(results, self.function, batch, context, "batch")
+            yield from self._list_items(results, context)
 
     def _calls(self, batches: Items, context: Context) -> Iterator[tuple[list[Any], Any]]:
         """Yield each batch with the function's result."""
@@ -203,7 +208,7 @@ class FromArrow(MakesTimes):
 
 
 @dataclass(frozen=True)
-class MapTables(Call, MakesTimes, Retryable):
+class MapTables(Call, MakesTimes, Retryable, ConvertsResults):
     size: int
     batch_format: str = "arrow"
     may_grow = True
@@ -218,11 +223,10 @@ class MapTables(Call, MakesTimes, Retryable):
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         for table in self.apply(items, context):
-            self._note(table, types.after, context)
+            self._note(table, types.after, context, types.before.value)
             yield table
 
     def apply(self, items: Items, context: Context) -> Items:
-        check = ResultCheck(self.label, context, self.batch_format)
         batches = (
             table.slice(start, self.size)
             for table in items
@@ -230,17 +234,18 @@ class MapTables(Call, MakesTimes, Retryable):
         )
         for batch, returned in self._calls(batches, context):
             try:
-                result = row_tables().as_table(check.returned(returned), like=batch)
+                for table in returned if _are_tables(returned) else [returned]:
+                    yield row_tables().as_table(self._converted(table, self.batch_format), batch)
             except Exception as error:
                 fail_at_table(self.function, error, batch, context)
-            yield result
 
     def _calls(self, batches: Items, context: Context) -> Iterator[tuple[Any, Any]]:
         """Yield each batch, as an Arrow table, with the function's result."""
         convert = CONVERSIONS[self.batch_format]
 
         def call(batch: Any) -> Any:
-            return self.function(convert(batch, in_pandas=self.in_pandas))
+            returned = self.function(convert(batch, in_pandas=self.in_pandas))
+            return materialize(returned) if isinstance(returned, Iterator) else returned
 
         if self.policy:
             yield from self._call_with_policy(self.function, call, batches, context, "table")

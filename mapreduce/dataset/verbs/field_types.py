@@ -1,9 +1,4 @@
-"""The operation that converts the fields that `Dataset.read(types=)` names.
-
-A column declared as `datetime` takes its time zone from its values. If the column is None in every
-row of a group, `map_groups` may pass it as a timezone-naive column, even though it is
-timezone-aware in other groups.
-"""
+"""The operation that converts the fields that `Dataset.read(types=)` names."""
 
 import functools
 import re
@@ -14,7 +9,8 @@ from decimal import Decimal, InvalidOperation
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import ANY_DATETIME, ANY_DECIMAL, NO_TYPE, OTHERS, Columns
+from mapreduce.api.exact_columns import NO_TYPE, OTHERS, Columns
+from mapreduce.api.placeholders import ANY_DATETIME, ANY_DECIMAL, GUESSES
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.fields import notations, remedies
@@ -27,11 +23,13 @@ from mapreduce.dataset.base.operations import (
     Items,
     OnTables,
     Operation,
+    TypesAround,
     label_of,
     shown_as_read,
 )
 from mapreduce.dataset.verbs.missing_values import ByField, MissingValues
 from mapreduce.dataset.verbs.schema_types import is_schema, python_type
+from mapreduce.dataset.verbs.unsampled_types import UnsampledTypes
 from mapreduce.engine.usercode import current
 from mapreduce.errors import JobError
 
@@ -102,6 +100,8 @@ class Typed(Operation):
     """Further strings that stand for None in single fields."""
     notations: tuple[tuple[Any, str], ...] = ()
     """The fields that are not in plain notation, each with the name of its notation."""
+    placeholders: tuple[tuple[Any, str], ...] = ()
+    """The fields whose time zone or decimal places the sample has shown, each with its type."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.types, Mapping) or not all(map(callable, self.types.values())):
@@ -131,7 +131,18 @@ class Typed(Operation):
     def columns_after(self, columns: Columns) -> Columns:
         absent = () if OTHERS in columns else {*self.optional} - {*columns, *self.columns}
         named = (name for name in self.types if isinstance(name, str) and name not in absent)
-        return {**columns, **{name: COLUMN_TYPES.get(self.types[name], NO_TYPE) for name in named}}
+        return {**columns, **{name: self._column_type(name) for name in named}}
+
+    def _column_type(self, name: str) -> str:
+        return dict(self.placeholders).get(name) or COLUMN_TYPES.get(self.types[name], NO_TYPE)
+
+    def run(self, items: Items, types: TypesAround, context: Context) -> Items:
+        converted = super().run(items, types, context)
+        names = (name for name in self.types if isinstance(name, str))
+        vague = [name for name in names if self._column_type(name) in GUESSES]
+        if not vague:
+            return converted
+        return UnsampledTypes(vague, self.columns_after, types).watching(converted)
 
     def apply(self, items: Items, context: Context) -> Items:
         parsers = [(name, *self._parsers(name), self.nulls_of(name)) for name in self.types]

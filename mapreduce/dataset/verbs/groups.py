@@ -18,6 +18,7 @@ from mapreduce.data.formats import tabular
 from mapreduce.data.formats.contract import shown
 from mapreduce.data.once import Once
 from mapreduce.dataset.base import remembered
+from mapreduce.dataset.base.function_results import ConvertsResults
 from mapreduce.dataset.base.operations import (
     Call,
     Function,
@@ -29,7 +30,6 @@ from mapreduce.dataset.base.operations import (
     fail,
     items_in,
 )
-from mapreduce.dataset.base.result_check import ResultCheck
 from mapreduce.dataset.verbs.functions import ReturnsMany
 from mapreduce.engine.shuffle.tables.key_ranges import KeyRange
 from mapreduce.engine.usercode.stop_iteration import SAFE_TYPES
@@ -87,23 +87,23 @@ class Fold(Call):
             yield key, result
 
 
-class MapGroups(ReturnsMany):
+@dataclass(frozen=True)
+class MapGroups(ReturnsMany, ConvertsResults):
     method = "map_groups"
 
     def results(self, items: Items, note: Function, context: Context) -> Items:
-        check = ResultCheck(self.label, context)
-        return check.items(self._results(items, note, check))
+        return self._list_items(self._results(items, note, context), context)
 
-    def _results(self, items: Items, note: Function, check: ResultCheck) -> Items:
+    def _results(self, items: Items, note: Function, context: Context) -> Items:
         for key, values in items:
             try:
                 results = self.function(key, Once(values))
                 if type(results) not in SAFE_TYPES:
-                    note(results)
-                    results = _items_of_group(check.returned(results))
+                    note(results := self._converted(results))
+                    results = _items_of_group(results)
                 yield from results
             except Exception as error:
-                fail(self.function, error, key, check.context, "key")
+                fail(self.function, error, key, context, "key")
 
 
 def _items_of_group(results: Any) -> Iterable[Any]:

@@ -62,6 +62,8 @@ class Inferred(Operation):
     """The fields whose text a later `Respell` of the task restores."""
     spellings: Spellings | None = None
     """The task's record of the text of the `remembered` fields."""
+    placeholders: tuple[tuple[FieldName, str], ...] = ()
+    """The fields whose time zone the sample has shown, each with its column type."""
 
     @property
     def on_tables(self) -> OnTables:
@@ -84,7 +86,9 @@ class Inferred(Operation):
             as_read = UNTYPED
         if as_read != UNTYPED or not self.used.includes(name):
             return as_read
-        return BY_NAME[self.types[name]].column_type if name in self.types else TEXT
+        if name not in self.types:
+            return TEXT
+        return dict(self.placeholders).get(name, BY_NAME[self.types[name]].column_type)
 
     def run(self, items: Items, types: TypesAround, context: Context) -> Items:
         if not isinstance(items, TableStream):

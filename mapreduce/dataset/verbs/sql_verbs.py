@@ -1,7 +1,7 @@
 """`filter` and `with_columns` with expressions in SQL (`mapreduce.data.sql`)."""
 
 import itertools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -15,7 +15,7 @@ from mapreduce.data.formats.contract import shown
 from mapreduce.data.formats.tabular import as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.sql.expression import Expression
-from mapreduce.dataset.base import remembered
+from mapreduce.data.sql.paths import lower
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,
@@ -25,6 +25,7 @@ from mapreduce.dataset.base.operations import (
 )
 from mapreduce.dataset.verbs import batches, conditions, sql_numbers
 from mapreduce.dataset.verbs.sql_names import NameCheck
+from mapreduce.dataset.verbs.sql_null_types import NullTypeReport
 from mapreduce.engine.plan import plan_version
 from mapreduce.errors import JobError
 
@@ -48,6 +49,8 @@ class UsesSql(batches.MakesTimes):
     """The fields that later operations need; set by `pruning`. Tables blank the other fields."""
     checks_numbers: bool = field(default=False, kw_only=True)
     """True if the job must fail when its files disagree on a field's numeric type."""
+    checks_null_types: bool = field(default=False, kw_only=True)
+    """True if the job must fail when its tasks give different types to a missing value."""
     holds = True
     on_tables = OnTables.GAINS
 
@@ -67,14 +70,20 @@ class UsesSql(batches.MakesTimes):
         names = NameCheck(f"{self.texts} {self.occurrence}", self.expressions, context)
 
         reported = NO_TYPES
+        null_types = NullTypeReport(names.subject, self.expressions, context)
 
-        def schemas() -> Sequence[Columns]:
+        def inputs() -> tuple[Sequence[Columns], Collection[str]]:
             nonlocal reported
             known = types.before.value
             if self.checks_numbers and known is not reported:
                 sql_numbers.report(names.subject, self.expressions, known, context)
                 reported = known
-            return known.rows
+            return sql.doubtful_types.schemas_and_names(known)
+
+        def inputs_of_batch() -> tuple[Sequence[Columns], Collection[str]]:
+            if self.checks_null_types:
+                null_types.add(types.before.value)
+            return inputs()
 
         def warn(text: str) -> None:
             if text not in context.warnings:
@@ -82,9 +91,11 @@ class UsesSql(batches.MakesTimes):
 
         def of_table(table: ItemTable) -> ItemTable:
             names.look_at_columns(table.row())
+            schemas, doubtful = inputs_of_batch()
             with names.suggesting():
                 results = [
-                    sql.evaluation.of_table(expr, table, schemas()) for expr in self.expressions
+                    sql.evaluation.of_table(expr, table, schemas, doubtful)
+                    for expr in self.expressions
                 ]
             return self._table_with(self._with_blanks(table), results)
 
@@ -92,16 +103,19 @@ class UsesSql(batches.MakesTimes):
             for batch in _batches(items):
                 rows = list(map(as_row, batch))
                 names.look_at_rows(rows)
+                schemas, doubtful = inputs_of_batch()
                 with names.suggesting():
                     results = [
-                        sql.by_rows.evaluate(expr, rows, schemas(), warn, in_pandas=self.in_pandas)
+                        sql.by_rows.evaluate(
+                            expr, rows, schemas, warn, doubtful, in_pandas=self.in_pandas
+                        )
                         for expr in self.expressions
                     ]
                 yield from self._items_with(batch, results)
 
         def to_the_end(results: Items) -> Items:
             yield from results
-            names.finish(schemas())
+            names.finish(inputs()[0])
 
         if isinstance(items, TableStream):
             return TableStream(to_the_end(items.map(of_table, of_rows).parts), context)
@@ -169,10 +183,23 @@ class WithColumns(UsesSql):
 
     def types_after(self, types: KnownTypes, context: Context) -> KnownTypes:
         def with_hints(known: ColumnTypes) -> ColumnTypes:
-            new = (sql.input_types.hint(columns, self.names) for columns in known.rows)
-            return replace(known, hints=[*known.hints, *new])
+            assumed = {name: kind for hint in known.hints for name, kind in hint.assumed.items()}
+            new = [sql.input_types.hint(row, self._certain(row, assumed)) for row in known.rows]
+            kept = (hint.of_columns(lambda name: name not in self.names) for hint in known.hints)
+            return replace(known, hints=[*kept, *new])
 
-        return KnownTypes(remembered.without(types, self.names), change=with_hints)
+        return KnownTypes(types, change=with_hints)
+
+    def _certain(self, after: Columns, assumed: Columns) -> Iterator[str]:
+        """Yield the output fields whose type in `after` does not follow from an assumed type."""
+        for name, expression in zip(self.names, self.expressions):
+            is_derived = (
+                not expression.is_cast
+                and any(lower(field) in expression.fields for field in assumed)
+                and after[name] == sql.evaluation.result_type(expression, {**after, **assumed})
+            )
+            if not is_derived:
+                yield name
 
     def _items_with(self, items: list[Any], results: Sequence[list[Any]]) -> Items:
         rows = [as_row(item).copy() for item in items]

@@ -30,9 +30,15 @@ def marked(table: Any, sources: Mapping[str, Any], like: Any = None) -> Any:
     `like` is the table that the user's function has received.
     """
     for at, column in enumerate(table.columns):
-        if column.null_count < len(column) or types.is_null(column.type):
+        if column.null_count < len(column):
             continue
         field = table.field(at)
+        if types.is_null(field.type):
+            # pandas holds dates, decimals and booleans as objects, so None loses their type.
+            is_objects = getattr(sources.get(field.name), "dtype", None) == "object"
+            if is_objects and (received := _typed_field(like, field.name)) is not None:
+                table = _with_field(table, at, received)
+            continue
         namesake = None if like is None else _equal_field(like, field)
         if namesake is not None and _is_marked(namesake):
             table = _with_field(table, at, namesake)
@@ -43,6 +49,15 @@ def marked(table: Any, sources: Mapping[str, Any], like: Any = None) -> Any:
             marker = TYPED_IN_SQL if is_typed else UNTYPED_IN_SQL
             table = _with_field(table, at, field.with_metadata(marker))
     return table
+
+
+def _typed_field(like: Any, name: str) -> Any:
+    """Return a received table's field as an assumed one, or None if its type is unknown."""
+    at = -1 if like is None else like.schema.get_field_index(name)
+    if at < 0 or types.is_null(like.field(at).type) or types.is_dictionary(like.field(at).type):
+        return None
+    field = like.field(at)
+    return field if _is_marked(field) else pyarrow.field(name, field.type, metadata=TYPED_IN_SQL)
 
 
 def _equal_field(table: Any, field: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Types the columns that are declared as `datetime` but contain only nulls.
+"""Types the columns that are declared as `datetime`, if no value has been sampled or read.
 
 Without values, their time zone is unknown. The user's function receives them as naive
 timestamps, so that `.dt` works. That type is removed from the function's result, because
@@ -10,8 +10,8 @@ from typing import Any
 
 import pyarrow
 
-from mapreduce.api.exact_columns import ANY_DATETIME
 from mapreduce.api.known_types import ColumnTypes
+from mapreduce.api.placeholders import ANY_DATETIME
 
 _NAIVE = pyarrow.timestamp("us")
 
@@ -21,19 +21,15 @@ def typed(table: Any, known_types: ColumnTypes) -> Any:
     return _with_type(table, _declared(table, pyarrow.null(), known_types), _NAIVE)
 
 
-def untyped(result: Any, argument: Any, known_types: ColumnTypes) -> tuple[Any, list[str]]:
-    """Undo `typed` in the result that the user's function returned for `argument`.
-
-    Returns the table and the names of the columns that were reset to the null type.
-    """
+def untyped(result: Any, argument: Any, known_types: ColumnTypes) -> Any:
+    """Undo `typed` in the result that the user's function returned for `argument`."""
     names = _empty(result, _NAIVE) if _declared(argument, _NAIVE, known_types) else []
-    return _with_type(result, names, pyarrow.null()), names
+    return _with_type(result, names, pyarrow.null())
 
 
 def _declared(table: Any, kind: Any, known_types: ColumnTypes) -> list[str]:
-    schemas = [schema for schema in known_types.rows if ANY_DATETIME in schema.values()]
-    names = _empty(table, kind) if schemas else []
-    return [name for name in names if any(schema.get(name) == ANY_DATETIME for schema in schemas)]
+    names = _empty(table, kind) if known_types.vague else []
+    return [name for name in names if known_types.vague.get(name) == ANY_DATETIME]
 
 
 def _empty(table: Any, kind: Any) -> list[str]:

@@ -120,7 +120,7 @@ def merged(types: ColumnTypes) -> Hint:
         texts |= hint.texts
         losses |= hint.losses
         in_utc |= hint.in_utc
-        assumed |= hint.assumed
+        assumed |= {name: kind for name, kind in hint.assumed.items() if kind != NO_TYPE}
         for name, listing in hint.orders.items():
             listings.setdefault(name, []).append(listing)
         for name, kind in types_of(hint.schema).items():
@@ -160,11 +160,11 @@ def assumed_after(types: ColumnTypes, change: Callable[[Columns], Columns]) -> H
     assumed = merged(types).assumed
     derived = {}
     for known in types.rows:
-        untyped = {name: assumed[name] for name in assumed if known.get(name) == NO_TYPE}
-        if not untyped:
+        empty = {name: kind for name, kind in assumed.items() if known.get(name) in (NO_TYPE, kind)}
+        if not empty:
             continue
-        typed = ColumnTypes(rows=[change({**known, **untyped})]).columns
-        for name, kind in change(known).items():
+        typed = ColumnTypes(rows=[change({**known, **empty})]).columns
+        for name, kind in change({**known, **dict.fromkeys(empty, NO_TYPE)}).items():
             if kind == NO_TYPE and typed.get(name, NO_TYPE) not in (NO_TYPE, UNREAD):
                 derived[name] = parse_type(typed[name])
     return Hint(assumed=names_of(derived))

@@ -168,8 +168,8 @@ def test_pandas_index_in_parquet_file_becomes_a_column_or_warns(name, tmp_path, 
         assert pandas_content(found[name]) == pandas_content(index.to_series())
 
 
-def test_unnamed_index_does_not_become_a_column():
-    rows = dataset_of(pandas.DataFrame({"id": [1, 2]}, ["a", "b"])).filter(bool)
+def test_index_of_integers_without_a_name_does_not_become_a_column():
+    rows = dataset_of(pandas.DataFrame({"id": [1, 2]}, [7, 3])).filter(bool)
     assert rows.collect(**INLINE) == [{"id": 1}, {"id": 2}]
 
 

@@ -1,5 +1,8 @@
 """A batch without values does not decide a column's type."""
 
+from datetime import date
+from decimal import Decimal
+
 import numpy
 import pandas
 import pyarrow as pa
@@ -75,6 +78,66 @@ def test_sql_keeps_the_types_of_timestamps_and_of_columns_that_are_passed_throug
     )
     rows = dataset.with_columns({"price": "coalesce(price, 0)::text", "day": "year(day)"})
     assert rows.collect(**INLINE) == [{"price": "0.0", "day": None}]
+
+
+def in_pandas(way, values, function):
+    """Apply a function to three rows, of which only the second has a value in `x`."""
+    rows = Dataset.from_arrow(pa.table({"n": range(3), "x": [None, values, None]}))
+    if way == "batches":
+        return rows.map_batches(function, format="pandas", size=1)
+    if way == "groups":
+        return rows.map_groups(lambda n, frame: function(frame), by="n", format="pandas")
+    return rows.map_groups(
+        lambda n, frame: function(frame).to_dict("records"), by="n", format="pandas"
+    )
+
+
+def recoded(function):
+    return lambda frame: frame.assign(x=frame.x.map(function, na_action="ignore"))
+
+
+@pytest.mark.parametrize("way", ["batches", "groups", "items"])
+@pytest.mark.parametrize(
+    ("value", "function", "expression", "expected"),
+    [
+        (date(2024, 5, 1), lambda frame: frame, "year(x)", 2024),
+        (Decimal("2.50"), lambda frame: frame, "round(x)", 3),
+        (2.0, recoded(lambda code: f"L{code:.0f}"), "x = 'L2'", True),
+        (2.0, recoded(lambda code: date(2024, int(code), 1)), "month(x)", 2),
+        (date(2024, 5, 1), recoded(lambda day: f"{day:%B}"), "upper(x)", "MAY"),
+        (
+            date(2024, 5, 1),
+            lambda frame: frame.assign(due=frame.x, paid=frame.x),
+            "year(due) + day(paid)",
+            2025,
+        ),
+    ],
+)
+def test_batch_without_values_does_not_fail_sql(way, value, function, expression, expected):
+    results = in_pandas(way, value, function)
+    for dataset in results, results.persist(**INLINE), results.sort("n"):
+        rows = dataset.with_columns({"y": expression}).sort("n").collect(**INLINE)
+        assert [row["y"] for row in rows] == [None, expected, None]
+
+
+@pytest.mark.parametrize("way", ["batches", "groups"])
+def test_copy_of_an_assumed_type_is_assumed_too(way, tmp_path):
+    copied = in_pandas(way, 2.0, recoded("L{:.0f}".format)).with_columns({"y": "x"})
+    assert copied.filter("y = 'L2'").count(**INLINE) == 1
+    for table in tables_of_each_action(copied, tmp_path):
+        assert table.sort_by("n")["y"].to_pylist() == [None, "L2", None]
+
+
+@pytest.mark.parametrize("way", ["batches", "groups"])
+def test_column_of_objects_without_values_keeps_its_type(way):
+    prices = in_pandas(way, Decimal("2.50"), lambda frame: frame)
+    rows = prices.with_columns({"x": "coalesce(x, '9.99')"}).sort("n").collect(**INLINE)
+    assert [row["x"] for row in rows] == [Decimal("9.99"), Decimal("2.50"), Decimal("9.99")]
+
+
+def test_type_error_in_a_batch_with_values_still_fails():
+    with pytest.raises(JobError, match="can't compute year"):
+        in_pandas("batches", 2.0, lambda frame: frame).filter("year(x) = 1").collect(**INLINE)
 
 
 def test_result_without_any_value_keeps_the_assumed_type(tmp_path):
