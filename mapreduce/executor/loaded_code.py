@@ -86,9 +86,10 @@ def loader_for(
         return
     from mapreduce.features.own_modules import task_values  # many jobs have no modules of their own
 
-    then = f"import {task_values.__name__}\n{task_values.__name__}.apply_in_pool({path!a})\n"
+    module = task_values.__name__
+    in_pool = f"import {module}\n_loaded = {module}.load_in_pool({path!a}, _load)"
     with (
-        pools.code_importable(spec, code, run, scratch, then),
+        pools.code_importable(spec, code, run, scratch, in_pool),
         contextlib.closing(task_values.ProgramValues(path)) as values,
     ):
         yield functools.partial(values.load, load)

@@ -10,6 +10,7 @@ the laptop's paths, devices and passwords. Tasks compare checksums instead, and 
 
 submitter_checksums  describes the variables in the submitting program; read this first
 search               finds the variables that the job's code names
+writes               finds the variables that a function changes
 value_file           the private file with their values
 program_values       writes that file
 task_values          sets the variables in a task process
@@ -17,6 +18,7 @@ checksums            computes a checksum that is the same in the program and in 
 comparison           compares the checksums with the values in a task process
 edits                detects files that have changed since the program imported them
 env_reads            finds the environment variables that a module reads at import
+env_watch            notices, in a task process, the reads that the source does not show
 second_import        lets the inline runner import modules that the program has already imported
 """
 

@@ -15,10 +15,14 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from types import ModuleType
 from typing import cast
 
+from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.engine.usercode.shipping.pickling import own_modules
 from mapreduce.engine.usercode.shipping.source_check import parsed
+from mapreduce.features.own_modules.env_watch import Position
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+_ADDED_LINES = 2
+"""How many lines `_tree` puts before a file's text."""
 
 
 def warn(modules: Iterable[ModuleType], env: Mapping[str, str]) -> None:
@@ -53,15 +57,34 @@ def _read_otherwise(module: ModuleType, env: Mapping[str, str]) -> Iterator[str]
                 break
 
 
+def changed(env: Mapping[str, str]) -> list[str]:
+    """Return the variables that `env` sets to other values than this process has."""
+    return [name for name, value in env.items() if os.environ.get(name) != value]
+
+
 def derived(env: Mapping[str, str]) -> set[str]:
     """Return the places that the user's modules compute from variables that `env` changes.
 
     A place is a global, a class's attribute, or an entry of a dict literal: "cfg:URLS['api']".
     """
-    variables = [name for name, value in env.items() if os.environ.get(name) != value]
+    variables = changed(env)
     modules = own_modules(False, ()) if variables else []
     if not any(_tree(module, variables).body for module in modules):
         return set()
+    return _closure(modules, variables, {})
+
+
+def derived_from(reads: Mapping[str, Collection[Position]]) -> set[str]:
+    """Return the places that the user's modules compute from the reads of an `EnvWatch`."""
+    modules = own_modules(False, ()) if any(map(is_own, reads)) else []
+    return _closure(modules, (), reads)
+
+
+def _closure(
+    modules: Iterable[ModuleType],
+    variables: Collection[str],
+    reads: Mapping[str, Collection[Position]],
+) -> set[str]:
     trees = {module.__name__: _tree(module, [""]) for module in modules}
     places: set[str] = set()
     while True:
@@ -73,7 +96,9 @@ def derived(env: Mapping[str, str]) -> set[str]:
         found = {
             f"{module}:{path}"
             for module, tree in trees.items()
-            for path in _derived_in(tree, variables, by_module[module], exported, trees.keys())
+            for path in _derived_in(
+                tree, variables, reads.get(module, ()), by_module[module], exported, trees.keys()
+            )
         }
         if found <= places:
             return places
@@ -89,6 +114,7 @@ def includes(places: Collection[str], place: str) -> bool:
 def _derived_in(
     tree: ast.Module,
     variables: Collection[str],
+    reads: Collection[Position],
     own: Collection[str],
     exported: Collection[str],
     modules: Iterable[str],
@@ -100,8 +126,12 @@ def _derived_in(
         node.asname for node in imports if node.asname and node.name in {*modules, *aliases}
     }
 
+    ends = {(line + _ADDED_LINES, column) for line, column in reads}
+
     def is_derived(node: ast.AST) -> bool:
         match node:
+            case ast.expr() | ast.For() if (node.end_lineno, node.end_col_offset) in ends:
+                return True
             case ast.Name(name, ast.Load()):
                 return name in own
             case ast.Attribute(ast.Name(owner) | ast.Attribute(attr=owner), name):
@@ -115,7 +145,11 @@ def _derived_in(
                     return exported
                 return (name.asname or name.name for name in names if name.name in exported)
             case ast.FunctionDef(name) | ast.AsyncFunctionDef(name):
-                return [name] if any(map(is_derived, ast.walk(statement))) else []
+                nodes = list(ast.walk(statement))
+                assigned = (n for node in nodes if isinstance(node, ast.Global) for n in node.names)
+                return [name, *assigned] if any(map(is_derived, nodes)) else []
+            case ast.Assign([ast.Subscript(ast.Name(name), ast.Constant(key))], value):
+                return [f"{name}[{key!r}]"] if any(map(is_derived, ast.walk(value))) else []
             case ast.ClassDef(name, body=body):
                 return (f"{name}.{path}" for inner in body for path in paths(inner))
             case ast.Assign([ast.Name(name)], ast.Dict(keys, values)) if all(
@@ -178,5 +212,10 @@ def _defined(statement: ast.stmt) -> Iterator[str]:
         yield statement.name
         return
     for node in _at_import(statement):
-        if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
-            yield node.id
+        match node:
+            case (
+                ast.Name(name, ast.Store())
+                | ast.Subscript(ast.Name(name), ctx=ast.Store())
+                | ast.Expr(ast.Call(ast.Attribute(ast.Name(name))))
+            ):
+                yield name

@@ -52,8 +52,16 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
             variables[prefix].append(writer.slot(name, place, value, total=total))
     writer.write_pickles()
     offset = file.tell()
-    late = sorted(search.late_modules)
-    pickle.dump(Contents(dict(variables), writer.values, late, list(env), os.getpid()), file)
+    contents = Contents(
+        variables=dict(variables),
+        values=writer.values,
+        late_modules=sorted(search.late_modules),
+        changed_together=search.changed_together(),
+        flags=search.flags(),
+        env_names=env_reads.changed(env),
+        pid=os.getpid(),
+    )
+    pickle.dump(contents, file)
     file.write(offset.to_bytes(OFFSET_BYTES))
     return {place.partition(":")[0] for place in found}
 
@@ -66,7 +74,6 @@ class _Writer:
         self._from_env = from_env
         self._file = file
         self._names = search.names
-        self._rebound = search.rebound()
         self._changed = search.assigned()
         self._objects: list[Any] = []
         """The objects that `values` describe. Keeping them prevents the reuse of their ids."""
@@ -87,15 +94,13 @@ class _Writer:
         index = None if type(value) in ATOMS else self._indexes.get(id(value))
         if index is None:
             index = self._add(value, place, depth, total)
-        flags = name in self._rebound, name in self._changed, name in self._names
-        return Slot(key, place.replace(":", ".", 1), index, *flags)
+        flags = name in self._changed, name in self._names
+        return Slot(key, place.replace(":", ".", 1), index, name, *flags)
 
     def _add(self, value: Any, place: str, depth: int, total: int) -> int:
         index = len(self.values)
         kind = self._kind_of(value, place, depth)
         described = Value(kind, place.partition(":")[0], value_file.outline(value))
-        described.is_flag = type(value) in (bool, int) and value == 1
-        described.is_setting = type(value) in (int, float, str)
         self.values.append(described)
         self._objects.append(value)
         if kind != "definition":

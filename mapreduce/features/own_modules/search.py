@@ -3,9 +3,9 @@
 The place of a variable is written like "package.module:Class.attribute".
 """
 
-import dis
 import functools
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
 from types import CodeType, FunctionType, ModuleType
@@ -14,9 +14,9 @@ from typing import Any
 from mapreduce.engine.usercode.shipping import lazy_imports
 from mapreduce.engine.usercode.shipping.imports import codes_in, imported_by
 from mapreduce.engine.usercode.shipping.ownership import is_own
+from mapreduce.features.own_modules import writes
 from mapreduce.features.own_modules.checksums import attributes_of
 
-_CHANGING = {"add", "append", "extend", "setdefault", "update"}
 _CALLED_WITHOUT_NAME = {"__call__", "__enter__", "__getattr__", "setup", "map", "reduce"}
 """The methods that Python or the engine calls."""
 _WITH_CONTENT = (Enum, dict, list, set, frozenset, tuple, str, bytes, int, float)
@@ -141,11 +141,26 @@ class Search:
         These need not match the program's values. Methods that no reached code names are
         ignored, because perhaps only the program calls them.
         """
-        return {name for code in self._called() for name in _written_by(code)}
+        return {name for code in self._called() for name in writes.modified_by(code)}
 
-    def rebound(self) -> set[str]:
-        """Return the `caches`, and the attributes that the same functions assign."""
-        return self.caches().union(*map(_attributes_set_by, self._called()))
+    def changed_together(self) -> dict[str, set[str]]:
+        """Map each name that the job's code changes to all names that the same block changes.
+
+        That includes the changes in the functions that the block names.
+        """
+        blocks = [(code.co_name, b) for code in self._called() for b in writes.blocks_of(code)]
+        together: defaultdict[str, set[str]] = defaultdict(set)
+        for block in (block for _, block in blocks if block.own):
+            called = (other.changed for name, other in blocks if name in block.used)
+            changed = block.changed.union(*called)
+            for name in block.own:
+                together[name] |= changed
+        return dict(together)
+
+    def flags(self) -> set[str]:
+        """Return the names that the job's code may set to True or 1."""
+        blocks = (block for code in self._called() for block in writes.blocks_of(code))
+        return {name for block in blocks for name in block.flags}
 
     def _called(self) -> Iterator[CodeType]:
         for function in self._functions:
@@ -157,7 +172,7 @@ class Search:
     def assigned(self) -> set[str]:
         """Return the names of all variables and attributes that the tasks' code visibly changes."""
         codes = [f.__code__ for f in self._functions if f.__name__ != "__init__"]
-        return {name for code in codes for name in _written_by(code) | _attributes_set_by(code)}
+        return {name for code in codes for block in writes.blocks_of(code) for name in block.own}
 
 
 def function_in(method: Any) -> Any:
@@ -174,26 +189,3 @@ def comes_with_use(owner: Any, name: str, value: Any) -> bool:
     return any(
         type(vars(base).get(name)) is functools.cached_property for base in type(owner).__mro__
     )
-
-
-@functools.lru_cache(maxsize=4096)
-def _written_by(function: CodeType) -> set[str]:
-    """Return the names that a function modifies.
-
-    These are assigned globals, and the names in `a.b[key] = value` or `a.b.append(value)`.
-    The latter are recognised by starting at the same line and column as the whole expression.
-    """
-    steps = [(op, op.positions and op.positions[::2]) for op in _instructions(function)]
-    named = [(op, start) for op, start in steps if op.opcode in dis.hasname]
-    changes = {start for op, start in steps if op.opname == "STORE_SUBSCR"}
-    changes.update(start for op, start in named if op.argval in _CHANGING)
-    return {op.argval for op, start in named if start in changes or op.opname == "STORE_GLOBAL"}
-
-
-@functools.lru_cache(maxsize=4096)
-def _attributes_set_by(function: CodeType) -> set[str]:
-    return {op.argval for op in _instructions(function) if op.opname == "STORE_ATTR"}
-
-
-def _instructions(function: CodeType) -> Iterator[dis.Instruction]:
-    return (op for code in codes_in(function) for op in dis.get_instructions(code))

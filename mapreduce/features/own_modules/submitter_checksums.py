@@ -1,9 +1,10 @@
 """Describes, in the submitting program, the variables of the modules that tasks import."""
 
+import os
 import sys
 import tempfile
-from collections.abc import Collection, Iterable, Mapping
-from contextlib import ExitStack
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
@@ -61,11 +62,25 @@ def _with_values(
 ) -> Compared:
     from mapreduce.features.own_modules import program_values  # many jobs have no such modules
 
-    private = tempfile.NamedTemporaryFile(prefix="mapreduce-values-", dir=allocation())  # noqa: SIM115
-    file = run_ends.enter_context(private)
-    modules = program_values.write(cast("BinaryIO", file), search, env)
+    file, path = run_ends.enter_context(_private_file())
+    modules = program_values.write(file, search, env)
     file.flush()
-    return Compared(values=file.name, locations=_locations(modules, sent), modules=search.modules())
+    return Compared(values=path, locations=_locations(modules, sent), modules=search.modules())
+
+
+@contextmanager
+def _private_file() -> Iterator[tuple[BinaryIO, str]]:
+    """Yield a file, and a path by which tasks can open it.
+
+    If tasks can reach it through /proc, it has no name, so that even a killed program leaves none.
+    """
+    descriptors = Path(f"/proc/{os.getpid()}/fd")
+    if not allocation() and descriptors.exists() and descriptors.stat().st_uid == os.geteuid():
+        with tempfile.TemporaryFile() as unnamed:
+            yield unnamed, f"{descriptors}/{unnamed.fileno()}"
+    else:
+        with tempfile.NamedTemporaryFile(prefix="mapreduce-values-", dir=allocation()) as named:
+            yield cast("BinaryIO", named), named.name
 
 
 def _locations(modules: Iterable[str], sent: Collection[str]) -> dict[str, tuple[str, ...]]:

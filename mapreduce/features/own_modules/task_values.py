@@ -4,7 +4,8 @@ These variables keep the task's own value:
 
 - what the module has computed from `env`;
 - a value that differs from the program's only by the process id;
-- a lazy client or a ready flag, which the tasks' code sets when it needs to.
+- a lazy client or a ready flag, which the tasks' code sets when it needs to, and the empty
+  variables that the same block of code fills.
 
 Locks, connections and other values that can't be pickled are compared only by their outline.
 """
@@ -17,14 +18,15 @@ import os
 import pickle
 import sys
 from collections.abc import Callable
-from pathlib import Path, PurePath
+from pathlib import Path
 from types import ModuleType
 from typing import Any, TypeVar
 
 from mapreduce.engine.usercode.shipping.loading import SentModule
 from mapreduce.errors import JobError
-from mapreduce.features.own_modules import value_file
+from mapreduce.features.own_modules import env_reads, value_file
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
+from mapreduce.features.own_modules.env_watch import EnvWatch
 from mapreduce.features.own_modules.value_file import ATOMS, OFFSET_BYTES, Contents, Slot, Value
 
 Loaded = TypeVar("Loaded")
@@ -37,6 +39,9 @@ class ProgramValues:
     def __init__(self, path: str) -> None:
         with Path(path).open("rb") as file:
             self._content = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+        offset = int.from_bytes(self._content[-OFFSET_BYTES:])
+        self._contents: Contents = pickle.loads(self._content[offset:-OFFSET_BYTES])
+        self._env = EnvWatch(self._contents.env_names)
 
     def close(self) -> None:
         self._content.close()
@@ -46,53 +51,84 @@ class ProgramValues:
 
         Raises `JobError` if the program has changed a value that can't be sent.
         """
-        loaded = load_code()
-        # The job's pickle may name a function that has now been replaced.
-        return load_code() if self.apply() else loaded
-
-    def apply(self) -> bool:
-        """Set the variables, and return whether a function's definition was replaced."""
-        setter = _Setter(self._content)
+        with self._env.watching():
+            loaded = load_code()
+            for name in self._contents.late_modules:
+                with contextlib.suppress(Exception):  # a task that needs it reports the error
+                    importlib.import_module(name)
+        setter = _Setter(self._content, self._contents, env_reads.derived_from(self._env.reads))
         setter.set_all()
-        return setter.has_replaced_definition
+        # The job's pickle may name a function that has now been replaced.
+        return load_code() if setter.has_replaced_definition else loaded
 
 
-def apply_in_pool(path: str) -> None:
-    """Set the variables in a process that a task's pool has started."""
+def load_in_pool(path: str, load_code: Callable[[], Loaded]) -> Loaded:
+    """Load the code and set the variables in a process that a task's pool has started."""
     with contextlib.closing(ProgramValues(path)) as values:
-        values.apply()
+        return values.load(load_code)
 
 
 class _Setter:
     """One pass over all variables."""
 
-    def __init__(self, content: mmap.mmap) -> None:
+    def __init__(self, content: mmap.mmap, contents: Contents, from_env: set[str]) -> None:
         self.has_replaced_definition = False
         self._content = content
-        offset = int.from_bytes(content[-OFFSET_BYTES:])
-        self._contents: Contents = pickle.loads(content[offset:-OFFSET_BYTES])
-        self._env_values = {os.environ.get(name) for name in self._contents.env_names} - {""}
+        self._contents = contents
+        self._from_env = {place.replace(":", ".", 1) for place in from_env}
+        """The labels of the slots that the program could not see to be computed from `env`."""
         self._settled: dict[int, Any] = {}
         """The task's object for each index into `Contents.values`."""
         self._shared: dict[int, int] = {}
         """The index of each settled object to which pickles refer, by the object's id."""
         self._waiting: list[tuple[Any, Slot]] = []
         """The slots of the kind "data", which are set last because they refer to the others."""
+        self._empty: list[tuple[Any, Slot]] = []
+        """The slots that are empty here, and that the job's code may fill."""
 
     def set_all(self) -> None:
-        for name in self._contents.late_modules:
-            with contextlib.suppress(Exception):  # a task that needs the module reports the error
-                importlib.import_module(name)
         left = dict(self._contents.variables)
         # Unpickling a value may import further modules.
         while imported := [prefix for prefix in left if _namespace(prefix) is not None]:
             for prefix, owner in zip(imported, list(map(_namespace, imported)), strict=True):
                 for slot in left.pop(prefix):
                     self._visit(owner, slot)
-            while self._waiting:
-                self._set(*self._waiting.pop())
+            while self._empty or self._waiting:
+                self._fill_empty()
+                while self._waiting:
+                    self._set(*self._waiting.pop())
 
     def _visit(self, owner: Any, slot: Slot) -> None:
+        if slot.label in self._from_env:
+            return
+        own = _entries(owner).get(slot.key, _MISSING)
+        if slot.name in self._contents.changed_together and _is_empty(own):
+            self._empty.append((owner, slot))
+        else:
+            self._set_in_turn(owner, slot)
+
+    def _fill_empty(self) -> None:
+        """Set the empty slots, except those that the tasks fill when they create a client."""
+        empty, self._empty = self._empty, []
+        together = self._contents.changed_together
+        lazy = {name for _, slot in empty if self._is_lazy(slot) for name in together[slot.name]}
+        for owner, slot in empty:
+            if slot.name not in lazy:
+                self._set_in_turn(owner, slot)
+
+    def _is_lazy(self, slot: Slot) -> bool:
+        """Return whether the program's value is a ready flag, or belongs to its process."""
+        values = self._contents.values
+        if slot.name in self._contents.flags and values[slot.value].outline in ("True", 1):
+            return True
+        reached = [slot.value]
+        for index in reached:
+            if values[index].kind == "opaque" or values[index].outline == self._contents.pid:
+                return True
+            reached += (part.value for part in values[index].slots if part.value not in reached)
+        return False
+
+    def _set_in_turn(self, owner: Any, slot: Slot) -> None:
         if self._contents.values[slot.value].kind == "data":
             self._waiting.append((owner, slot))
         else:
@@ -101,8 +137,6 @@ class _Setter:
     def _set(self, owner: Any, slot: Slot) -> None:
         own = _entries(owner).get(slot.key, _MISSING)
         value = self._contents.values[slot.value]
-        if self._is_left_alone(slot, value, own):
-            return
         if slot.value in self._settled:
             new = self._settled[slot.value]
             if value.kind == "opaque" and own is not new and not _is_unset(own):
@@ -111,25 +145,18 @@ class _Setter:
             new = self._settled[slot.value] = self._like(slot, value, own)
         if new is own:
             return
+        if self._from_env and isinstance(own, dict) and isinstance(new, dict):
+            new.update({k: v for k, v in own.items() if f"{slot.label}[{k!r}]" in self._from_env})
         if issubclass(type(owner), type):
             type.__setattr__(owner, slot.key, new)
         else:
             _entries(owner)[slot.key] = new
 
-    def _is_left_alone(self, slot: Slot, value: Value, own: Any) -> bool:
-        if issubclass(type(own), str | PurePath) and str(own) in self._env_values:
-            return True
-        if not slot.is_rebound:
-            return False
-        if value.is_flag:
-            return _is_unset(own) or (type(own) in (bool, int) and not own)
-        return _is_unset(own) and not value.is_setting
-
     def _like(self, slot: Slot, value: Value, own: Any) -> Any:
         """Return the task's `own` object, changed if necessary, or a copy of the program's."""
         if value.kind == "data":
             return own if self._is_equal(value, own) else self._copy(slot, value, own)
-        is_alike = own is not _MISSING and value_file.outline(own) == value.outline
+        is_alike = own is not _MISSING and value_file.has_outline(own, value.outline)
         # Two slots that have one object here, but two in the program, must be separated.
         is_taken = id(own) in self._shared
         if value.kind in ("object", "dict"):
@@ -170,14 +197,8 @@ class _Setter:
         entries = _entries(new)
         for key in entries.keys() - value.keys if value.keys is not None else ():
             del entries[key]
-        values = self._contents.values
-        is_client = value.kind == "object" and any(
-            values[part.value].kind == "opaque" for part in value.slots
-        )
         for part in value.slots:
-            # What a client's methods assign describes the connection, and the task has its own.
-            if not (is_client and part.is_rebound and part.key in entries):
-                self._visit(new, part)
+            self._visit(new, part)
         return new
 
     def _copy(self, slot: Slot, value: Value, own: Any) -> Any:
@@ -189,7 +210,7 @@ class _Setter:
         except JobError:
             raise
         except Exception as error:  # an object's own methods may raise anything
-            if own is not _MISSING and value_file.outline(own) == value.outline:
+            if own is not _MISSING and value_file.has_outline(own, value.outline):
                 return own
             raise _refusal(slot) from error
 
@@ -237,6 +258,11 @@ def _entries(owner: Any) -> Any:
 
 def _is_unset(own: Any) -> bool:
     return own is None or own is _MISSING
+
+
+def _is_empty(own: Any) -> bool:
+    is_plain = issubclass(type(own), int | float | str | list | dict | set | tuple)
+    return _is_unset(own) or (is_plain and not own)
 
 
 def _refusal(slot: Slot) -> JobError:

@@ -7,13 +7,16 @@ the run ends. The program can't know which values a fresh import would give, so 
 """
 
 import collections
+import contextlib
 import functools
 import importlib
 import io
+import os
 import sys
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, Literal, NamedTuple
 
@@ -26,6 +29,7 @@ OFFSET_BYTES = 8
 MAX_PARTS = 1000
 """How many attributes or entries of a value are treated separately."""
 ATOMS = frozenset([type(None), bool, int, float, complex, str, bytes])
+_DATABASE = "sqlite3", "Connection"
 
 Kind = Literal["data", "singleton", "definition", "object", "dict", "opaque"]
 """How a task makes its own value equal to the program's.
@@ -47,8 +51,8 @@ class Slot(NamedTuple):
     """The slot's name in messages, such as "settings.client.timeout"."""
     value: int
     """An index into `Contents.values`. Slots that hold the same object have the same index."""
-    is_rebound: bool = False
-    """True if a function that tasks call assigns to the slot."""
+    name: str = ""
+    """What the code calls the slot. For an entry, the name of its dict."""
     is_changed: bool = False
     """True if any function of the job's code assigns to the slot, or modifies its value."""
     is_named: bool = True
@@ -69,10 +73,6 @@ class Value:
     digest: object = None
     checksum: int = 0
     """The result of `checksums.checksum`, which shows whether only a process id differs."""
-    is_setting: bool = False
-    """True for a number or a string."""
-    is_flag: bool = False
-    """True for True and 1."""
     slots: list[Slot] = field(default_factory=list)
     keys: list[Any] | None = None
     """All attribute names or keys, or None if `slots` is not enough to rebuild the object."""
@@ -86,7 +86,11 @@ class Contents(NamedTuple):
     values: list[Value]
     late_modules: list[str]
     """The modules that tasks would import only while they run."""
+    changed_together: dict[str, set[str]]
+    flags: set[str]
+    """These two are the results of the methods of `Search`."""
     env_names: list[str]
+    """The variables that the job's `env` sets to other values than the program has."""
     pid: int
 
 
@@ -166,8 +170,8 @@ def outline(value: Any) -> object:
         return kind.__name__, *map(outline, parts)
     if kind is functools.partial:
         return "partial", outline(value.func), outline(value.args)
-    if issubclass(kind, io.IOBase):  # notebooks and test runners replace the standard streams
-        return "file"
+    if issubclass(kind, io.IOBase) or (kind.__module__, kind.__name__) == _DATABASE:
+        return _outline_of_file(value)
     if kind.__qualname__ == "memmap":
         return "memmap", str(value.filename)
     if (function := function_in(value)) is not value:
@@ -175,3 +179,26 @@ def outline(value: Any) -> object:
     name = value.__code__.co_qualname if kind is FunctionType else kind.__qualname__
     wrapped = attributes_of(value).get("__wrapped__")
     return name if wrapped is None else (name, outline(wrapped))
+
+
+def has_outline(value: Any, of_program: object) -> bool:
+    """Return whether a task's value has the outline of the program's."""
+    own = outline(value)
+    return own == of_program or (of_program == "file" and isinstance(own, _NamedFile))
+
+
+class _NamedFile(NamedTuple):
+    path: str
+
+
+def _outline_of_file(value: Any) -> object:
+    """Return the path of a database, or of a file that is open for reading, if that is known.
+
+    Other files are all alike: notebooks replace the standard streams, and logs have unique names.
+    """
+    with contextlib.suppress(Exception):  # it may be closed, or belong to another thread
+        if not issubclass(type(value), io.IOBase):
+            return _NamedFile(value.execute("pragma database_list").fetchone()[2])
+        if value.mode in ("r", "rb") and Path(value.name).is_file():
+            return _NamedFile(os.path.realpath(value.name))
+    return "file"

@@ -20,24 +20,28 @@ import msgspec
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.engine.usercode.shipping import loading
 
-_LOADER = f"import {__name__}\nglobals().update({__name__}.load_beside(__file__))\n"
+_LOADER = f"""import {__name__}
+_load = lambda: {__name__}.load_beside(__file__)
+{{}}
+globals().update(_loaded)
+"""
 _JOB_FILE = "job.msgpack"
 
 
 @contextlib.contextmanager
 def code_importable(
-    spec: JobSpec, code: bytes, run: str, scratch: Path, then: str = ""
+    spec: JobSpec, code: bytes, run: str, scratch: Path, load: str = "_loaded = _load()"
 ) -> Iterator[None]:
     """Make a job's code importable for new processes. Load it inside the `with` block.
 
-    `then` is Python source that those processes run after they have loaded the code.
+    `load` is the Python source with which those processes load the code.
     """
     with contextlib.ExitStack() as stack:
         temporary = tempfile.TemporaryDirectory(dir=scratch, ignore_cleanup_errors=True)
         folder = stack.enter_context(temporary)
         Path(folder, _JOB_FILE).write_bytes(msgspec.msgpack.encode((spec, code, run)))
         loader = Path(folder, f"{loading.MODULE}.py")
-        loader.write_text(_LOADER + then)
+        loader.write_text(_LOADER.format(load))
         sys.path.append(folder)
         stack.callback(sys.path_importer_cache.pop, folder, None)
         # Look up `sys.path` only at exit, because nltk replaces the list with a copy.

@@ -192,3 +192,99 @@ def test_reuse_counts_the_values_and_stores_none(notebook, tmp_path, monkeypatch
     assert seen == [("6", 0), ("11", 0), ("11", 1)]
     files = (Path(folder, name) for folder, _, names in os.walk(tmp_path) for name in names)
     assert not [file for file in files if file.is_file() and b"sesame" in file.read_bytes()]
+
+
+def in_task_of(notebook, source, change, **options):
+    """Import `source` as the module m, run `change`, and return what m.f() gives in a task."""
+    notebook.write(notebook.home / "m.py", "import os, sqlite3, threading, types\n" + source)
+    notebook.cell(f"import m\n{change}\nfunction = lambda _: m.f()")
+    values = Dataset.range(1).map(notebook.names["function"])
+    return values.collect(runner="inline", modules=["m.py"], **options)[0]
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        "def setting(name): return os.getenv('M_' + name, 'dev')\nURL = setting('HOST') + '/'",
+        "URL = {name: os.environ.get(name, '') + '/' for name in ['M_HOST']}['M_HOST']",
+        "URL = os.path.expandvars('$M_HOST/')",
+        "ALL = dict(os.environ)\nURL = ALL.get('M_HOST', '') + '/'",
+        "ALL = {}\nALL.update(os.environ)\nURL = ALL.get('M_HOST', '') + '/'",
+        "class Of:\n    url = os.path.expandvars('$M_HOST/')\nURL = Of.url",
+    ],
+)
+def test_value_from_env_is_left_alone_however_it_is_read(notebook, source):
+    source += """
+STAGE = 'live'
+API = {'url': os.path.expandvars('$M_HOST'), 'tries': int('1')}
+def f(): return URL, STAGE, API"""
+    seen = in_task_of(notebook, source, "m.STAGE = m.API['tries'] = 2", env={"M_HOST": "live"})
+    assert seen == ("live/", 2, {"url": "live", "tries": 2})
+
+
+SET_BY_BOTH = {
+    "an attribute with the name of a setting": (
+        "strict = False\ndef f():\n row = types.SimpleNamespace()\n row.strict = strict\n"
+        " return row.strict",
+        "m.strict = True",
+        True,
+    ),
+    "a method with the name of a builtin": (
+        "class C:\n def __init__(s): s.lock, s.limit = threading.Lock(), 0\n"
+        " def set(s, limit): s.limit = limit\nc = C()\ndef f(): return set([c.limit])",
+        "m.c.set(5)",
+        {5},
+    ),
+    "a table that is loaded on demand": (
+        "RATES = None\ndef load(rate):\n global RATES\n RATES = {'eur': rate}\n"
+        "def f():\n if RATES is None: load(1)\n return RATES",
+        "m.load(2)",
+        {"eur": 2},
+    ),
+    "a client and its name": (
+        "name = lock = None\ndef f():\n global name, lock\n"
+        " if name != 'a': lock = threading.Lock(); name = 'a'\n return lock.locked()",
+        "m.f()",
+        False,
+    ),
+    "a flag and the list that it guards": (
+        "is_ready, NAMES = False, []\ndef load(): NAMES.append('a')\ndef f():\n global is_ready\n"
+        " if not is_ready: load(); is_ready = True\n return NAMES",
+        "m.f()",
+        ["a"],
+    ),
+    "a set that is filled beside a client": (
+        "lock, SEEN = None, set()\ndef f():\n global lock\n"
+        " if lock is None: lock = threading.Lock()\n SEEN.add(1)\n return SEEN",
+        "m.f(); m.SEEN.add(2)",
+        {1, 2},
+    ),
+}
+
+
+@pytest.mark.parametrize("case", SET_BY_BOTH)
+def test_variable_that_both_the_program_and_tasks_set(notebook, case):
+    source, change, expected = SET_BY_BOTH[case]
+    assert in_task_of(notebook, source, change) == expected
+
+
+@pytest.mark.filterwarnings(
+    "ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning"
+)
+@pytest.mark.parametrize("opener", ["open", "m.sqlite3.connect"])
+def test_other_file_in_a_variable_is_named(notebook, tmp_path, opener):
+    first, second = str(tmp_path / "a"), str(tmp_path / "b")
+    for path in first, second:
+        Path(path).touch()
+    source = f"FILE = {opener.removeprefix('m.')}({first!r})\ndef f(): return bool(FILE)"
+    assert in_task_of(notebook, source, "m.FILE.close()")
+    with pytest.raises((JobError, JobFailed), match=r"has changed m\.FILE"):
+        in_task_of(notebook, source, f"m.FILE = {opener}({second!r})")
+    sys.modules["m"].FILE.close()
+
+
+@pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="needs /proc")
+def test_values_are_in_no_named_file_during_the_run(notebook, tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    source = f"FOLDER = {str(tmp_path)!r}\ndef f(): return os.listdir(FOLDER)"
+    assert not [name for name in in_task_of(notebook, source, "") if "values" in name]

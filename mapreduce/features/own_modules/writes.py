@@ -1,0 +1,83 @@
+"""Finds in a function's bytecode the variables and attributes that it changes, by their names."""
+
+import dis
+import functools
+from collections.abc import Iterator
+from types import CodeType
+from typing import NamedTuple
+
+from mapreduce.engine.usercode.shipping.imports import codes_in
+
+_CHANGING = {"add", "append", "extend", "setdefault", "update"}
+
+
+class Block(NamedTuple):
+    """An outermost conditional branch of a function, or the whole function."""
+
+    own: set[str]
+    """The names that the block changes, except in its branches."""
+    flags: set[str]
+    """Those of `own` that are in a line with the constant True, or with a plain 1."""
+    changed: set[str]
+    used: set[str]
+
+
+class _Write(NamedTuple):
+    name: str
+    op: dis.Instruction
+
+
+@functools.lru_cache(maxsize=4096)
+def modified_by(function: CodeType) -> set[str]:
+    """Return the globals that a function assigns, and the names whose values it modifies."""
+    writes = (write for code in codes_in(function) for write in _writes(code))
+    return {write.name for write in writes if write.op.opname != "STORE_ATTR"}
+
+
+@functools.lru_cache(maxsize=4096)
+def blocks_of(function: CodeType) -> list[Block]:
+    """Return the blocks of a function, and of the functions that it defines."""
+    return [block for code in codes_in(function) for block in _blocks(code)]
+
+
+def _blocks(code: CodeType) -> Iterator[Block]:
+    ops = list(dis.get_instructions(code))
+    writes = _writes(code)
+    computing = {_line(op) for op in ops if "BINARY" in op.opname or "JUMP_IF" in op.opname}
+    ones = (op for op in ops if op.opname in ("LOAD_CONST", "LOAD_SMALL_INT") and op.argval == 1)
+    lines_with_true = {_line(op) for op in ones if op.argval is True or _line(op) not in computing}
+    branches: list[range] = []
+    for op in ops:
+        is_inner = branches and op.offset in branches[-1]
+        if "_IF_" in op.opname and op.argval > op.offset and not is_inner:
+            branches.append(range(op.offset, op.argval))
+    left = writes
+    for offsets in (*branches, range(len(code.co_code))):
+        own = [write for write in left if write.op.offset in offsets]
+        left = [write for write in left if write.op.offset not in offsets]
+        yield Block(
+            own={write.name for write in own},
+            flags={write.name for write in own if _line(write.op) in lines_with_true},
+            changed={write.name for write in writes if write.op.offset in offsets},
+            used={op.argval for op in ops if op.opcode in dis.hasname and op.offset in offsets},
+        )
+
+
+def _writes(code: CodeType) -> list[_Write]:
+    """Return the assigned globals and attributes, and the names in `a.b[k] = v` or `a.b.add(v)`.
+
+    The latter are recognised by starting at the same line and column as the whole expression.
+    """
+    steps = [(op, op.positions and op.positions[::2]) for op in dis.get_instructions(code)]
+    named = [(op, start) for op, start in steps if op.opcode in dis.hasname]
+    changes = {start for op, start in steps if op.opname == "STORE_SUBSCR"}
+    changes.update(start for op, start in named if op.argval in _CHANGING)
+    return [
+        _Write(op.argval, op)
+        for op, start in named
+        if start in changes or op.opname in ("STORE_GLOBAL", "STORE_ATTR")
+    ]
+
+
+def _line(op: dis.Instruction) -> int | None:
+    return op.positions and op.positions.lineno
