@@ -1,10 +1,14 @@
 """Keeps URLs with passwords out of a cluster's jobs, which every user of the cluster can read."""
 
+import re
+
 from dynamo import passwords
 from mapreduce.engine.plan.specs import JobSpec
 from mapreduce.errors import JobError
 
 _EXPOSED = "has a password, and every user of the cluster can read a stored job"
+_PLACEHOLDER = re.compile(r"(?<=:)(\$?\{[^{}]*\}|\$\w+)(?=@)")
+"""A name in place of a password, as in ann:{password}@host or ann:$PASSWORD@host."""
 
 
 def check(spec: JobSpec) -> None:
@@ -17,8 +21,7 @@ def check(spec: JobSpec) -> None:
             f"masters and workers, {_remedy(path)}"
         )
     for name, value in spec.params.items():
-        is_template = "{" in value or "$" in value
-        if passwords.is_in(value) and not is_template:
+        if passwords.is_in(_PLACEHOLDER.sub("", value)):
             raise JobError(
                 f"the URL in the parameter {name!r} {_EXPOSED}. Pass it in an environment "
                 "variable, with `--env NAME` or Job(env={NAME: ...}), and read it from os.environ"

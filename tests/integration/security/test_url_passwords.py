@@ -61,6 +61,7 @@ def test_cluster_refuses_a_password_and_stores_nothing(common_cluster):
             lambda: cluster.run(Job("in", reducers=0), f"zip://a::{url}.zip"),
             lambda: cluster.run(Job("out", reducers=0), "range:1", url),
             lambda: cluster.run(Job("set", reducers=0, params={"db": url}), "range:1"),
+            lambda: cluster.run(Job("set", reducers=0, params={"db": url + "/{n}$"}), "range:1"),
             lambda: Dataset.from_items([1]).write(url, cluster=cluster),
         ):
             with pytest.raises(JobError, match="every user of the cluster can read") as raised:
