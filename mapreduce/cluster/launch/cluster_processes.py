@@ -38,6 +38,7 @@ STOP_S = 10.0
 """How long a server may take to exit after SIGTERM before it is killed."""
 LOG_LINES = 8
 """The number of log lines that are shown when a server fails to start."""
+_STILL_RUNNING = "the servers keep running: see `mapreduce health`, or run `mapreduce down`"
 _STOP_ORDER = ("ui", "s3", "worker", "master", "node")
 
 Say = Callable[[str], None]
@@ -49,6 +50,10 @@ class ServerFailed(DynamoError):
 
 class NodesOutdated(ServerFailed):
     """Nodes have refused their outdated disks. Their remedy needs the other servers."""
+
+
+class WorkersWaiting(ServerFailed):
+    """Workers are running, but have found no leader. Finding out why needs the other servers."""
 
 
 class Server(msgspec.Struct, frozen=True):
@@ -118,14 +123,14 @@ class ClusterProcesses:
 
         `host` limits this to the servers of one host. If a server fails, all servers that this
         call started are stopped again, and `ServerFailed` shows the end of that server's log.
-        If only the dashboard fails, or a node refuses its outdated disk, the other servers keep
-        running.
+        If only the dashboard fails, a node refuses its outdated disk, or workers find no leader,
+        the other servers keep running.
         """
         with self._locked():
             started: list[Server] = []
             try:
                 self._start_missing(host, started, say)
-            except NodesOutdated:
+            except (NodesOutdated, WorkersWaiting):
                 raise
             except BaseException:
                 self._stop(started)
@@ -336,7 +341,10 @@ class ClusterProcesses:
                 server = failed[0] if failed else next(iter(waiting.values()))
                 what = "has ended" if failed else f"does not answer after {START_S:.0f} s"
                 end = _log_tail(self.log(server), log_starts[server])
-                raise ServerFailed(f"{server} {what}; its log {self.log(server)} ends with:\n{end}")
+                message = f"{server} {what}; its log {self.log(server)} ends with:\n{end}"
+                if server.kind == "worker" and not failed:
+                    raise WorkersWaiting(f"{message}\n{_STILL_RUNNING}")
+                raise ServerFailed(message)
             for pipe in readable:
                 if (server := waiting.pop(pipe)) not in ended:
                     yield server

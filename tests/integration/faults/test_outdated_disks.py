@@ -11,6 +11,7 @@ from dynamo.config import load
 from dynamo.disk import outdated
 from dynamo.errors import DynamoError
 from dynamo.net.client import Client
+from mapreduce.cluster.launch import cluster_processes
 from mapreduce.cluster.launch.cluster_processes import ClusterProcesses
 from mapreduce.cluster.launch.loopback import write_config
 from tests.cli.cluster.keyed_commands import dynamo, mapreduce
@@ -36,7 +37,8 @@ def start(tmp_path, monkeypatch):
         done(mapreduce("up"))
         with client(config) as store:
             wait_until(
-                lambda: works(store.multi_put, {"gone": b"1", "kept": b"2"}, w=nodes), "puts"
+                lambda: works(store.multi_put, {"gone": b"1", "kept": b"2"}, w=min(nodes, 3)),
+                "puts",
             )
         done(mapreduce("down"))
         done(mapreduce("up"))
@@ -142,3 +144,15 @@ def test_only_replica_starts_without_its_log(start):
     delete_log(config.node("n1"))
     done(mapreduce("up"))
     assert not outdated.is_remembered(config.node("n1").data)
+
+
+def test_up_leaves_the_nodes_running_for_give_up(start, monkeypatch):
+    config = start(nodes=4, workers=1)
+    done(mapreduce("down"))
+    for node in config.nodes[:3]:
+        shutil.rmtree(node.data)
+    monkeypatch.setattr(cluster_processes, "START_S", 8.0)
+    failed(mapreduce("up"), 1, "the servers keep running")
+    assert "partitions_unknown" in {problem["name"] for problem in problems()}
+    done(dynamo("give-up", "--partitions", "--yes"))
+    wait_until(lambda: "partitions_unknown" not in str(problems()), "the end of the outage")
