@@ -21,7 +21,7 @@ from typing import Literal
 from urllib.parse import unquote
 
 from mapreduce.data.slices import InputSpec, Source
-from mapreduce.errors import JobError
+from mapreduce.errors import InputMissing, JobError
 
 Files = Literal["store", "local"]
 """Whether a job's plain paths refer to the store or the local disk. Both may begin with /."""
@@ -83,7 +83,7 @@ def source_of(kind: Files, path: str) -> Source:
     ('local', 'key', 'range')
     """
     if not path:
-        raise JobError("an input is an empty path: to read the current folder, write '.'")
+        raise InputMissing(path, "that is an empty path: to read the current folder, write '.'")
     if kind == "local" and os.path.lexists(path):
         return "local"
     if is_url(path):

@@ -36,8 +36,8 @@ class MixCheck:
             raise JobError(
                 f"{self._archive or self._input!r} has both tables, such as {self._table!r}, and "
                 f"plain text, such as {self._text!r}, whose lines would be mixed with the rows: "
-                f"read {self._tables_only()!r}, or give one format for all files, as in "
-                'format="text"'
+                f"read {self._tables_only()!r}, in a list with such a pattern for each other "
+                'ending of your tables, or give one format for all files, as in format="text"'
             )
 
     def _tables_only(self) -> str:

@@ -18,7 +18,8 @@ def record_for(columns: Sequence[str], parts: Iterable[Part]) -> dict[str, str]:
             raise JobError(
                 f"the partition column {name!r} has values of the types "
                 f"{' and '.join(sorted(kinds[name]))}, and can be read back with only one: convert "
-                f"the values first, as with map(lambda row: row | {{{name!r}: str(row[{name!r}])}})"
+                f"the values first, as with map(lambda row: row | {{{name!r}: None if "
+                f"row[{name!r}] is None else str(row[{name!r}])}})"
             )
         record[name] = kind
     return record

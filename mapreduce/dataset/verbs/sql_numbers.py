@@ -26,13 +26,15 @@ def report(
             Sighting(
                 kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),
                 name=f"`{expression}`",
-                remedy=f"give the field one type first, as with with_columns({_cast(name)})",
+                remedy=f"give the field one type first, as with with_columns({_cast(name, kinds)})",
             ).add_to(context.sightings, f"types of {subject}.{number}.{lower(name)}")
 
 
-def _cast(name: str) -> dict[str, str]:
+def _cast(name: str, kinds: set[str]) -> dict[str, str]:
+    """Return a cast that loses no digit of decimals. Other tasks may have seen more places."""
+    is_exact = any(kind.startswith("decimal") for kind in kinds)
     quoted = name.replace('"', '""')
-    return {name: f'"{quoted}"::double'}
+    return {name: f'"{quoted}"::{"decimal(38, 18)" if is_exact else "double"}'}
 
 
 def _kind(type_name: str, is_only_compared: bool) -> str:

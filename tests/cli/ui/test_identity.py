@@ -113,7 +113,7 @@ def test_ui_refuses_a_ui_key_that_is_wider_than_the_callers_or_has_no_effect(tmp
         keyfiles.write(tmp_path / f"{role}.key", new_key("ann", role, cluster="dynamo"))
     command = "ui", f"--config={config.path}"
     failed(mapreduce(*command, key=str(tmp_path / "reader.key")), 2, "would give more rights")
-    config.path.write_text(config.path.read_text().replace("keys = keys", ""))
+    config.path.write_text(config.path.read_text().replace("keys = keys", "trusted_network = yes"))
     failed(mapreduce(*command), 2, "has `ui_key` but no `keys`")
 
 

@@ -48,6 +48,8 @@ def test_list_input_is_read_as_items_unless_it_contains_paths(tmp_path: Path) ->
     assert list(copy([])) == []
     assert list(copy([str(tmp_path / "a"), tmp_path / "b"])) == [(0, "x"), (0, "y")]
     with pytest.raises(JobError, match=r"(?s)no input 'to be or'.*Items\("):
+        copy(LINES[:1])
+    with pytest.raises(JobError, match=r"(?s)an empty path.*Items\("):
         copy(LINES)
     with pytest.raises(JobError, match=r"Items\(...\).* not 5"):
         copy(["a", 5])

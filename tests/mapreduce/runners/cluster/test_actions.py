@@ -109,7 +109,7 @@ def test_action_that_prints_nothing_needs_five_requests(ini, monkeypatch):
         kept.store, "_dispatch", lambda *a: requests.append(a[0].operations[0].name) or dispatch(*a)
     )
     monkeypatch.setattr(kept.master, "_call", lambda *a: requests.append(a[0]) or call(*a))
-    result = WORDS.to_job().run(cluster=ini)
+    result = Dataset.read("/in", format="text").to_job().run(cluster=ini)  # which needs no sample
     assert list(result) == ["word"]
     # A slow job causes extra requests, because the client then looks for its logs.
     if requests.count("await_job") == 1:
