@@ -28,6 +28,7 @@ from mapreduce.cluster.messages import Report, ReportReply
 from mapreduce.data.inputs import uploads
 from mapreduce.data.outputs import Part, commit_locking, keys_commit, updates
 from mapreduce.data.slices import Split
+from mapreduce.dataset.plan.source_types import SourceTypes
 from mapreduce.engine.plan import provenance
 from mapreduce.engine.runs import listings
 from mapreduce.engine.runs.subjob import WholeSubjob
@@ -111,6 +112,7 @@ def job(schema):
     schema.add("inline output", list[Part])
     schema.add("stored update of a table", commit_locking.Begun)
     schema.add("stored update of a table, with its log of appends", updates.BegunUpdate)
+    schema.add("stored types of a pipeline's inputs", dict[int, SourceTypes])
     schema.add("stored listings", listings.Listed)
     schema.add("what readers of pickles read of a summary", provenance._Summary)
     schema.add("what readers of pickles read of a job", provenance._Record)
