@@ -63,8 +63,11 @@ def result_type(expression: Expression, schema: Columns) -> str:
 
 def depends_on_null_type(expression: Expression, name: str, vague: str) -> bool:
     """Return whether a field's zone or decimal places change the result for a missing value."""
-    if dict(expression.null_rules).get((lower(name),)) in (nulls.PRESENCE, nulls.ANY_TYPE):
+    rule = dict(expression.null_rules).get((lower(name),))
+    if rule in (nulls.PRESENCE, nulls.ANY_TYPE):
         return False
+    if rule == "string" and len(expression.fields) > 1:
+        return True  # `coalesce` casts the string, and the other fields would hide that below
 
     def result_for(kind: str) -> Any:
         column = pyarrow.nulls(1, FieldType(name, [{name: placeholders.usually(kind)}]).of_nulls)

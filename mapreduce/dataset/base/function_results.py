@@ -102,14 +102,21 @@ def _with_named_labels(frame: Any) -> Any:
         is_taken = level.name in frame.columns
         if level.name is None or (is_taken and not _equals(level, frame[level.name])):
             names[at] = _free_name(level, at, frame.index, [*frame.columns, *names])
+        if level.inferred_type == "mixed-integer":  # as after `frame.loc["total"] = ...`
+            frame = frame.rename(index=str, level=at)
     return frame if names == old_names else frame.rename_axis(index=names)
 
 
 def _with_label_columns(columns: Mapping[Any, Any]) -> Mapping[Any, Any]:
     """Prepend the index labels of each Series in a dict, unless a column contains them."""
     series = getattr(sys.modules.get("pandas"), "Series", ())
+    indexes = [column.index for column in columns.values() if isinstance(column, series)]
+    are_labelled = len(indexes) == len(columns) and all(any(_labels(one)) for one in indexes)
+    if are_labelled and not all(index.equals(indexes[0]) for index in indexes):
+        columns = dict(sys.modules["pandas"].DataFrame(columns).items())  # aligned by label
+        indexes = [column.index for column in columns.values()]
     labels: dict[Any, Any] = {}
-    for index in (column.index for column in columns.values() if isinstance(column, series)):
+    for index in indexes:
         for at, level in _labels(index):
             known = {**labels, **columns}
             if not any(_equals(level, column) for column in known.values()):

@@ -5,6 +5,7 @@ import itertools
 import re
 from collections.abc import Iterable, Sequence
 from datetime import date, datetime
+from decimal import Decimal
 from typing import Any
 
 from mapreduce.api import Pair, placeholders
@@ -68,6 +69,8 @@ def _type_of(column: Any) -> str:
     if column.dtype.kind in "MO":
         present = column.dropna()
         examples = present.iloc[: placeholders.EXAMPLES].tolist()
+        if examples and isinstance(examples[0], Decimal):  # any value may have the most places
+            examples = present.tolist()
         if zone and not examples:
             examples = [datetime(2000, 1, 1, tzinfo=zone)]
         if len(kinds := placeholders.of_values(examples)) == 1:

@@ -21,6 +21,7 @@ _KEY = b"mapreduce.assumed"
 UNTYPED_IN_SQL = {_KEY: b"untyped"}
 TYPED_IN_SQL = {_KEY: b"typed"}
 """The two markers. With the second, SQL expressions see the assumed type."""
+_HELD_AS_OBJECTS = types.is_boolean, types.is_date, types.is_time, types.is_decimal, types.is_nested
 
 
 def marked(table: Any, sources: Mapping[str, Any], like: Any = None) -> Any:
@@ -52,9 +53,9 @@ def marked(table: Any, sources: Mapping[str, Any], like: Any = None) -> Any:
 
 
 def _typed_field(like: Any, name: str) -> Any:
-    """Return a received table's field as an assumed one, or None if its type is unknown."""
+    """Return a received field as an assumed one, if pandas holds its type as objects."""
     at = -1 if like is None else like.schema.get_field_index(name)
-    if at < 0 or types.is_null(like.field(at).type) or types.is_dictionary(like.field(at).type):
+    if at < 0 or not any(is_kind(like.field(at).type) for is_kind in _HELD_AS_OBJECTS):
         return None
     field = like.field(at)
     return field if _is_marked(field) else pyarrow.field(name, field.type, metadata=TYPED_IN_SQL)

@@ -160,3 +160,16 @@ def test_any_mapping_of_columns_becomes_rows():
         counts = rows.map_batches(function, retries=retries)
         assert counts.collect(runner="inline") == [{"count": 2}]
     assert sorted(row["count"] for row in in_groups(count).collect(runner="inline")) == [1, 2]
+
+
+def test_labelled_series_of_a_dict_are_aligned(run):
+    def columns(frame):
+        return {"a": pandas.Series({"x": 1, "y": 2}), "b": pandas.Series({"y": 4, "x": 3})}
+
+    rows = run(in_groups(columns))[:2]
+    assert rows == [{"index": "x", "a": 1, "b": 3}, {"index": "y", "a": 2, "b": 4}]
+
+
+def test_label_among_row_numbers_gives_a_column_of_strings(run):
+    rows = run(in_groups(lambda frame: pandas.DataFrame({"n": [1, 1]}, index=[0, "total"])))
+    assert rows[:2] == [{"index": "0", "n": 1}, {"index": "total", "n": 1}]

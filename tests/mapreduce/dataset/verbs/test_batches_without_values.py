@@ -201,3 +201,12 @@ def test_to_pandas_takes_a_string_as_one_column_name():
     assert points.to_pandas("xy", **INLINE).to_dict("list") == {"x": [1], "y": [2]}
     assert list(points.filter("x > 1").to_pandas("xy", **INLINE)) == ["x", "y"]
     assert list(Dataset.range(0).to_pandas("price", **INLINE)) == ["price"]
+
+
+def test_recoded_column_does_not_get_its_old_type_back():
+    def recode(frame):
+        return frame.assign(n=[NAMES.get(n) for n in frame.n])
+
+    names = numbers().map_batches(recode, format="pandas", size=1)
+    rows = names.with_columns({"n": "coalesce(n, '000')"}).collect(**INLINE)
+    assert [row["n"] for row in rows] == ["000", "000", "two", "000"]

@@ -191,3 +191,16 @@ def test_sort_fails_if_sampled_times_disagree_on_their_zone(tmp_path):
     both = times.select("zoned").union(times.select("naive").rename({"naive": "zoned"}))
     with pytest.raises(JobFailed, match="datetime and datetime with a zone"):
         both.sort("zoned").collect(**INLINE)
+
+
+def test_wrong_guess_fails_in_an_expression_with_another_field(tmp_path):
+    files = [json_file(tmp_path, [row], f"{row['id']}.jsonl") for row in ROWS]
+    rows = Dataset.read(*files, types=TYPES).with_columns({"sum": "coalesce(price, '9.99') * id"})
+    with pytest.raises(JobFailed, match="::decimal"):
+        rows.collect(task_per_file=True, **INLINE)
+
+
+def test_late_decimal_of_a_frame_decides_the_places():
+    prices = pandas.DataFrame({"p": [Decimal(1)] * 70 + [Decimal("1.25"), None]})
+    rows = Dataset.from_pandas(prices).with_columns({"p": "coalesce(p, '9.99')"}).collect(**INLINE)
+    assert rows[-1] == {"p": Decimal("9.99")}
