@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from typing import TypeVar
 
 from mapreduce.data.locations import file_name
+from mapreduce.data.refusals import is_refusal
 from mapreduce.errors import JobError
 
 Answer = TypeVar("Answer")
@@ -31,7 +32,7 @@ def probe(look: Callable[[], Answer], input_folder: str, *, may_be_refused: bool
     try:
         return look()
     except (JobError, OSError) as error:
-        if _is_refusal(error) and (may_be_refused or is_web(input_folder)):
+        if is_refusal(error) and (may_be_refused or is_web(input_folder)):
             return None
         if not is_web(input_folder) or is_partition(input_folder):
             raise
@@ -66,12 +67,3 @@ def is_partition(folder: str) -> bool:
     [True, True, False]
     """
     return "=" in file_name(folder).rstrip("/").rpartition("/")[2][1:]
-
-
-def _is_refusal(error: BaseException | None) -> bool:
-    """Return whether an error was caused by a lack of permission."""
-    while error is not None:
-        if isinstance(error, PermissionError) or getattr(error, "status", None) in (401, 403):
-            return True
-        error = error.__cause__
-    return False

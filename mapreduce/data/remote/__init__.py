@@ -32,6 +32,7 @@ from fsspec.implementations.local import LocalFileSystem
 from dynamo import passwords
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import links
+from mapreduce.data.refusals import is_refusal
 from mapreduce.data.remote.buckets import has_buckets as has_buckets
 from mapreduce.data.remote.buckets import protocols_of
 from mapreduce.data.remote.ftp import FtpLogin
@@ -177,5 +178,7 @@ def job_errors(url: str, participle: str, subject: str | None = None) -> Iterato
             raise
         hint = "" if is_clear else ", its protocol does not support that"
         reason = str(error) or f"{type(error).__name__}{hint}"
-        cause = None if passwords.is_in(url) else error  # a traceback would show the cause's URL
+        cause: Exception | None = error
+        if passwords.is_in(url):  # a traceback would show the URL in the library's error
+            cause = PermissionError("access was refused") if is_refusal(error) else None
         raise JobError(f"{subject or ''}{url!r} can't be {participle}: {reason}") from cause

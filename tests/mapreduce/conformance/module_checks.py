@@ -75,8 +75,13 @@ def check_both_ways(notebook, capsys, **where):
     assert "warning" not in capsys.readouterr().err
     assert runs.read_text() == "x", "tasks have run a top level"
 
-    assert sorted(seen.collect(modules=["shop"], **where)) == BY_IMPORT
-    assert "value of shop.marks.MARK, shop.rules.BLOCKED, " in capsys.readouterr().err
+    imported = sorted(seen.collect(modules=["shop"], **where))
+    if where.get("runner") in ("inline", "local"):  # these tasks receive the program's values
+        assert imported == BY_VALUE
+        assert "warning" not in capsys.readouterr().err
+    else:
+        assert imported == BY_IMPORT
+        assert "value of shop.marks.MARK, shop.rules.BLOCKED, " in capsys.readouterr().err
     assert runs.read_text() != "x"
 
     # The runs must leave the calling program's modules and classes unchanged.
