@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
 
-from mapreduce.api import placeholders
+import mapreduce.api.placeholders as placeholders
 
 Columns = Mapping[str, str]
 """Maps the field names of rows, in order, to the names of their types or `placeholders`."""
