@@ -12,7 +12,7 @@ import operator
 import re
 import sys
 from collections.abc import Callable, Sequence
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, date, datetime, timedelta, tzinfo
 from importlib import import_module
 from typing import Any
 
@@ -26,6 +26,7 @@ _DIGITS = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 """Unit -> the number of digits in the fraction of a second."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _ZEROS = re.compile(r"(?:\.0+|(?<=\.\d{3})0+|(?<=\.\d{6})0+)(?!\d)")
+_EPOCH_DAY = date(1970, 1, 1).toordinal()
 
 
 def of_integers(numbers: Sequence[int], bits: int = 64) -> Any:
@@ -101,6 +102,8 @@ def values(column: Any, *, times_as_text: bool = False, in_pandas: bool = False)
     Times become strings with `times_as_text`. With `in_pandas`, timestamps and durations
     become pandas objects.
     """
+    if types.is_date32(column.type) and not times_as_text:
+        return _dates(column)
     if not has_times(column.type):
         return column.to_pylist()  # type: ignore[no-any-return]
     if times_as_text and types.is_temporal(column.type):
@@ -118,6 +121,16 @@ def values(column: Any, *, times_as_text: bool = False, in_pandas: bool = False)
     if is_plain(column.type):
         return column.to_pylist()  # type: ignore[no-any-return]
     return [_value(scalar, _time) for scalar in column]
+
+
+def _dates(column: Any) -> list[Any]:
+    """Convert dates like `to_pylist`, but several times as fast."""
+    days = column.cast(pyarrow.int32()).to_pylist()
+    try:
+        dates = {day: date.fromordinal(_EPOCH_DAY + day) for day in set(days) - {None}}
+    except (ValueError, OverflowError):  # pyarrow raises the error that callers expect
+        return column.to_pylist()  # type: ignore[no-any-return]
+    return list(map(dates.get, days))
 
 
 def _moments(column: Any) -> list[Any]:
