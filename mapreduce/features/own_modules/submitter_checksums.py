@@ -8,6 +8,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
+from dynamo.system import lookup
 from mapreduce.engine.plan.specs import Compared
 from mapreduce.engine.processes.inheritance import allocation
 from mapreduce.engine.usercode.shipping.ownership import location_of
@@ -75,7 +76,8 @@ def _private_file() -> Iterator[tuple[BinaryIO, str]]:
     If tasks can reach it through /proc, it has no name, so that even a killed program leaves none.
     """
     descriptors = Path(f"/proc/{os.getpid()}/fd")
-    if not allocation() and descriptors.exists() and descriptors.stat().st_uid == os.geteuid():
+    status = None if allocation() else lookup.status(descriptors)
+    if status and status.st_uid == os.geteuid():
         with tempfile.TemporaryFile() as unnamed:
             yield unnamed, f"{descriptors}/{unnamed.fileno()}"
     else:

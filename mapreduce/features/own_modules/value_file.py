@@ -16,10 +16,10 @@ import sys
 import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, Literal, NamedTuple
 
+from dynamo.system import lookup
 from mapreduce.engine.usercode.shipping import pickling
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules.checksums import attributes_of
@@ -199,6 +199,6 @@ def _outline_of_file(value: Any) -> object:
     with contextlib.suppress(Exception):  # it may be closed, or belong to another thread
         if not issubclass(type(value), io.IOBase):
             return _NamedFile(value.execute("pragma database_list").fetchone()[2])
-        if value.mode in ("r", "rb") and Path(value.name).is_file():
+        if value.mode in ("r", "rb") and lookup.is_file(os.fspath(value.name)):
             return _NamedFile(os.path.realpath(value.name))
     return "file"

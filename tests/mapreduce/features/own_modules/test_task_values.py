@@ -1,6 +1,8 @@
 """Tasks on the program's machine see the values that the program has set in its modules."""
 
+import contextlib
 import os
+import sqlite3
 import sys
 import tempfile
 from pathlib import Path
@@ -268,19 +270,21 @@ def test_variable_that_both_the_program_and_tasks_set(notebook, case):
     assert in_task_of(notebook, source, change) == expected
 
 
-@pytest.mark.filterwarnings(
-    "ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning"
-)
-@pytest.mark.parametrize("opener", ["open", "m.sqlite3.connect"])
-def test_other_file_in_a_variable_is_named(notebook, tmp_path, opener):
+@pytest.mark.parametrize("opener", [open, sqlite3.connect])
+def test_other_file_in_a_variable_is_named(notebook, tmp_path, monkeypatch, opener):
     first, second = str(tmp_path / "a"), str(tmp_path / "b")
     for path in first, second:
         Path(path).touch()
-    source = f"FILE = {opener.removeprefix('m.')}({first!r})\ndef f(): return bool(FILE)"
-    assert in_task_of(notebook, source, "m.FILE.close()")
-    with pytest.raises((JobError, JobFailed), match=r"has changed m\.FILE"):
-        in_task_of(notebook, source, f"m.FILE = {opener}({second!r})")
-    sys.modules["m"].FILE.close()
+    source = f"FILE = types.opened({first!r})\ndef f(): return bool(FILE)"
+    with contextlib.ExitStack() as stack:
+
+        def opened(path):
+            return stack.enter_context(contextlib.closing(opener(path)))
+
+        monkeypatch.setattr("types.opened", opened, raising=False)  # also for the task's import
+        assert in_task_of(notebook, source, "m.FILE.close()")
+        with pytest.raises((JobError, JobFailed), match=r"has changed m\.FILE"):
+            in_task_of(notebook, source, f"m.FILE = m.types.opened({second!r})")
 
 
 @pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="needs /proc")
