@@ -218,9 +218,7 @@ def check_spellings(partitions: Partitions, files: Sequence[PartitionedFile]) ->
     """Raise `JobError` if a selected value has a folder only in another spelling."""
     present = {segment for path, _ in files for segment in file_name(path).split("/")[:-1]}
     for name, chosen in partitions:
-        # Among strings, NULL is a value of its own.
-        values = (one for one in chosen if _folder_values(f"{one}/")[name] is not None)
-        asked = {likely_values(segment): segment for segment in values}
+        asked = {likely_values(segment): segment for segment in chosen}
         is_read = chooser(((name, chosen),), files)
         spelled = [segment for segment in sorted(present) if likely_values(segment) in asked]
         read = {likely_values(segment) for segment in spelled if is_read(f"{segment}/")}

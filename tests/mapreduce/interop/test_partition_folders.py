@@ -61,7 +61,11 @@ def test_overwrite_does_not_report_a_reencoded_partition_as_deleted(tmp_path, ca
 def test_partition_folder_named_null_is_none_only_in_an_integer_column(folders, values, tmp_path):
     rows = read(table_with(tmp_path, folders))
     assert [row["v"] for row in rows] == values
-    assert read(tmp_path, partitions={"v": None}) == [row for row in rows if row["v"] is None]
+    if missing := [row for row in rows if row["v"] is None]:
+        assert read(tmp_path, partitions={"v": None}) == missing
+    else:  # the table's writer may have meant None
+        with pytest.raises(JobError, match="the folder is v=NULL"):
+            read(tmp_path, partitions={"v": None})
 
 
 MAY = "2024-05-01"

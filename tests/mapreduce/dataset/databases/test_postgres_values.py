@@ -128,6 +128,8 @@ def expected(db, family, column, value):
     """Return what a column must store, or `...` if any result is acceptable."""
     is_array = column.endswith("[]") or column == "quantities"
     elements = value if is_array and isinstance(value, list) else [value]
+    if family == "zoned" and value == NANOSECONDS:
+        return REFUSED  # readers return naive times with nanoseconds in this form
     if family in ("integer", "text", "boolean") and is_array == isinstance(value, list):
         elements = [None if is_nan(element) else element for element in elements]
         value = elements if is_array else elements[0]
