@@ -6,22 +6,13 @@ from pathlib import Path
 import pytest
 
 from mapreduce import Dataset
-from mapreduce.data.formats.delimited import item_tables
 from mapreduce.errors import JobError
 
 HERE = {"runner": "inline"}
 ROWS = [{"name": "ann", "town": "Oslo"}, {"name": "bo", "town": ""}]
 
 
-@pytest.fixture(autouse=True)
-def in_empty_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
-
-
-@pytest.fixture(params=["rows", "tables"])
-def both_paths(request, monkeypatch):
-    if request.param == "tables":
-        monkeypatch.setattr(item_tables, "MIN_BYTES", 0)
+pytestmark = pytest.mark.usefixtures("in_empty_folder")
 
 
 def advice(action, pattern, error=JobError):
