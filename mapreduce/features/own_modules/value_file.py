@@ -87,8 +87,9 @@ class Contents(NamedTuple):
     late_modules: list[str]
     """The modules that tasks would import only while they run."""
     changed_together: dict[str, set[str]]
+    """For each name that the job's code changes, all names that the same block changes."""
     flags: set[str]
-    """These two are the results of the methods of `Search`."""
+    """The names that the job's code may set to True or 1."""
     env_names: list[str]
     """The variables that the job's `env` sets to other values than the program has."""
     pid: int
