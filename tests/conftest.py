@@ -164,6 +164,8 @@ def reset_access_key() -> None:
 def no_hedged_requests(monkeypatch: pytest.MonkeyPatch) -> None:
     """Disable hedged requests, for tests that count requests or expect them at a specific node."""
     monkeypatch.setattr("dynamo.net.client.hedged_requests.MIN_WAIT_S", float("inf"))
+    # On a busy machine, a large reply arrives slowly, and later gets would avoid its sender.
+    monkeypatch.setattr("dynamo.net.client.hedged_requests.SLOW_REPLY_S", float("inf"))
 
 
 @pytest.fixture(autouse=True)
