@@ -36,8 +36,8 @@ signatures of calls with a recorded copy for each number. Its failure names the 
 - the name, module or attributes of a class or function of ours that the pickle of a job can refer
   to, such as the operations of a `Dataset`, or the steps that a pipeline compiles to (`job`).
 
-A new number only keeps running processes apart. Data that an earlier release has stored must still
-be readable.
+A new number keeps running processes apart, and a new `worker` number restarts half-done runs. Data
+that an earlier release has stored must still be readable, except for the pieces of the shuffle.
 
 **How to record.** Raise the number below, run `python -m tests.protocols.record`, and commit the
 files that it writes. Run it before each release too, so that added fields are protected from then

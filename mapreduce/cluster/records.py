@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import msgspec
 
-from dynamo import files
+from dynamo import files, release
 from dynamo.errors import CorruptData, DynamoError
 from dynamo.keyfiles import Role
 from dynamo.own_keys import is_own
@@ -93,6 +93,7 @@ def started(
         steps=record.steps,
         started_at=time.time(),
         term=term,
+        worker_protocol=release.PROTOCOLS["worker"],
         reuse_options=tuple(reuse_options),
     )
 
@@ -121,7 +122,9 @@ def unrecoverable(record: JobRecord, reason: str, decided: End | None = None) ->
     remedy = f"`mapreduce run_job {record.name}` starts it again"
     lost = End(JobState.FAILED, f"the state of the run was lost; {remedy}. The cause: {reason}")
     state, error = decided or lost
-    return msgspec.structs.replace(record, state=state, error=error, ended_at=time.time())
+    return msgspec.structs.replace(
+        record, state=state, error=error, ended_at=time.time(), paused=False, kill_wanted=False
+    )
 
 
 def storable(record: JobRecord) -> JobRecord:

@@ -38,7 +38,7 @@ from mapreduce.terminal import safe_text
     "--allow-pause",
     is_flag=True,
     help="Also restart servers that the cluster can't spare, such as its only master, and let "
-    "running jobs pause for an upgrade.",
+    "running jobs start again after an upgrade.",
 )
 @click.option(
     "--drain",
@@ -208,7 +208,7 @@ def _run(
         say(f"all {checked} have caught up; a restart has these steps:")
         for step in steps:
             say(f"  {step}" + (f" (a pause: {step.pause})" if step.pause else ""))
-        if jobs := _paused_jobs(rolling, steps):
+        if jobs := _restarted_jobs(rolling, steps):
             say(f"a restart now needs --allow-pause; {jobs}")
         return
     if not allow_pause:
@@ -232,19 +232,20 @@ def _refuse_pauses(rolling: RollingRestart, steps: Sequence[RestartStep]) -> Non
         f"\n  without {step}, {step.pause}" for step in steps if step.pause and not step.is_joint
     ]
     cost = "requests may fail for some seconds, and " if pauses else ""
-    if jobs := _paused_jobs(rolling, steps):
+    if jobs := _restarted_jobs(rolling, steps):
         pauses.append(f"\n  {jobs}")
+    fate = "start again from the beginning" if jobs else "go on afterwards"
     if pauses:
         raise CommandError(
             f"this cluster can't be restarted without a pause:{''.join(pauses)}\n"
-            f"--allow-pause restarts it anyway: {cost}running jobs go on afterwards"
+            f"--allow-pause restarts it anyway: {cost}running jobs {fate}"
         )
 
 
-def _paused_jobs(rolling: RollingRestart, steps: Sequence[RestartStep]) -> str:
-    """Return a message naming the running jobs that `steps` would pause, or "" if none."""
+def _restarted_jobs(rolling: RollingRestart, steps: Sequence[RestartStep]) -> str:
+    """Return a message naming the running jobs that `steps` would restart, or "" if none."""
     jobs = rolling.running_jobs() if any(step.is_joint for step in steps) else []
-    return f"these jobs would pause, unless you let them end: {', '.join(jobs)}" if jobs else ""
+    return f"these jobs would restart, unless you let them end: {', '.join(jobs)}" if jobs else ""
 
 
 def _say_what_remains(rolling: RollingRestart, say: Say) -> None:

@@ -96,7 +96,7 @@ def joint_step(servers: Collection[Server]) -> RestartStep:
     the step looks to them like a network partition, in which at most one side has a leader.
     """
     together = tuple(server for server in servers if server.kind not in STORE_KINDS)
-    return RestartStep(together, "jobs pause, and new ones are refused", is_joint=True)
+    return RestartStep(together, "running jobs restart, and new ones are refused", is_joint=True)
 
 
 def store_servers(servers: Collection[Server]) -> list[Server]:

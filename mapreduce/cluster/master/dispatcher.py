@@ -15,7 +15,7 @@ import functools
 import logging
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 import gevent
 import msgspec
@@ -36,7 +36,7 @@ from mapreduce.cluster.master.job_table import JobTable
 from mapreduce.cluster.master.masterlog import MasterLog
 from mapreduce.cluster.master.outages import is_outage, retry
 from mapreduce.cluster.master.run_driver import RunDriver
-from mapreduce.cluster.master.stored import runs
+from mapreduce.cluster.master.stored import restarts, runs
 from mapreduce.cluster.master.stored.decisions import RETRY_S, Decisions, is_undecided
 from mapreduce.cluster.master.stored.journal import Journal
 from mapreduce.cluster.master.stored.roster import Roster
@@ -44,9 +44,10 @@ from mapreduce.cluster.master.table_commit_queue import TableTurns
 from mapreduce.cluster.master.threads import Threads
 from mapreduce.cluster.master.vault import Vault
 from mapreduce.cluster.records import JobRecord
+from mapreduce.cluster.serverlog import in_one_line
 from mapreduce.engine.runs import lifecycle, piece_deletion, tracker
-from mapreduce.engine.runs.requests import Commit
-from mapreduce.engine.runs.run import Run
+from mapreduce.engine.runs.requests import Commit, Conclusion
+from mapreduce.engine.runs.run import End, Run
 from mapreduce.engine.runs.tracker import RunEvent, Tracker
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import JobState
@@ -61,6 +62,8 @@ from mapreduce.features.reuse.cluster.keeper import CacheKeeper
 from mapreduce.features.reuse.reuser import Reuser
 
 log = logging.getLogger("mapreduce.master")
+
+T = TypeVar("T")
 
 TICK_S = 0.2
 PAUSE_S = 0.5
@@ -339,14 +342,21 @@ class Dispatcher:
                 self.knows_all_jobs = True
 
     def _take_over(self, record: JobRecord) -> None:
-        """Continue a run of an earlier leader. Returns when the scheduler has its subjobs."""
+        """Continue a run of an earlier leader. Returns when the scheduler has its subjobs.
+
+        If the run has to start again instead, that happens in the background.
+        """
         age_s = time.time() - (record.started_at or time.time())
         self.records[record.name] = msgspec.structs.replace(record, term=self.term)
         try:
             spec, code = self.threads.call(records.read_spec, self.store, record.name)
             spec = records.with_reuse(spec, record.reuse_options)
             run = runs.new_run(record.run, spec, code, self.scheduler)
-            self._add(run, lifecycle.TakeOver(age_s, self.roster.inherited))
+            run.is_of_other_release = restarts.is_of_other_release(record)
+            if run.is_of_other_release and run.last.name not in self.decisions.of(run)[0]:
+                self.spawn(self._restart, run)
+            else:
+                self._add(run, lifecycle.TakeOver(age_s, self.roster.inherited))
         except Exception as error:
             self.tracker.drop(record.run)
             if isinstance(error, TermOver) or is_outage(error):
@@ -360,6 +370,57 @@ class Dispatcher:
             self.records[record.name] = record
             self._unsettled.add(record.run)
             self.spawn(self._save_unrecoverable, record)
+
+    def _restart(self, old: Run) -> None:
+        """Replace a half-done run of another release by a new run, or else end the job."""
+        name = old.spec.name
+        call = self.threads.call
+        run = old
+        try:
+            self._persist(name, lambda: call(restarts.discard, self.store, old, self.records[name]))
+            run = self._persist(
+                name, lambda: call(restarts.plan, self.store, self.records[name], self.scheduler)
+            )
+            self.records[name] = restarts.new_record(self.records[name], run.id)
+            self._persist(name, lambda: self.save(name))
+        except TermOver:
+            raise
+        except Exception as error:
+            log.warning("run %s can't start again: %s", old.id, error)
+            self._end_restart(name, (old, run), error)
+        else:
+            self.decisions.confirm()  # otherwise two leaders might both begin the new run
+            self.begin(run)
+
+    def _persist(self, name: str, call: Callable[[], T]) -> T:
+        """Repeat a step of a job's restart during a store outage, until a user kills the job."""
+
+        def show(reason: str) -> None:
+            record = self.records[name]
+            self.records[name] = msgspec.structs.replace(record, commit_waits_for=reason)
+
+        def should_retry(error: DynamoError) -> bool:
+            show(f"the store: {in_one_line(str(error))}")
+            return is_outage(error) and not self.records[name].kill_wanted
+
+        try:
+            return retry(call, should_retry, RESTART_S)
+        finally:
+            show("")
+
+    def _end_restart(self, name: str, recorded: tuple[Run, ...], error: Exception) -> None:
+        """End a job that could not start again. Its stored record names a run in `recorded`."""
+        ids = {run.id for run in recorded}
+        self._unsettled |= ids
+        end = End(JobState.FAILED, f"the job could not start again after an upgrade: {error}")
+        if self.records[name].kill_wanted:
+            end = End(JobState.KILLED)
+        for run in recorded:
+            self.decisions.decide(run.last.name, end)
+            self.decisions.conclude(run.id, Conclusion(end, keep_parts=True))
+        record = self.records[name] = records.unrecoverable(self.records[name], "", end)
+        self._save_unrecoverable(record)
+        self._unsettled -= ids
 
     def _save_unrecoverable(self, record: JobRecord) -> None:
         write = functools.partial(records.save, self.store, record)

@@ -49,6 +49,11 @@ class Progress(msgspec.Struct):
     deleted: int = 0
 
 
+def progress_key(run: str) -> str:
+    """Return the key of a run's `Progress`, which is stored before the first key is written."""
+    return f"job:{run}.keys:progress"
+
+
 class _Frame(msgspec.Struct):
     """The frame that is being written."""
 
@@ -83,7 +88,7 @@ class KeysCommit:
         self._store = store
         self._prefix = prefix
         self._marker_key = f"job:{run}.keys"
-        self._progress_key = f"job:{run}.keys:progress"
+        self._progress_key = progress_key(run)
         self._reader = FrameReader(store, parts)
         self._frame: _Frame | None = None
         self._result_keys = None

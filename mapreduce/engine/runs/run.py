@@ -100,6 +100,8 @@ class Run:
         self.can_skip_tasks = True
         """False if the scheduler can reuse only whole subjobs, not individual tasks."""
         self.takeovers = 0
+        self.is_of_other_release = False
+        """True if another release has run the tasks, so that only the run's end is left."""
         self.has_logs = False
         """True once a master has seen an attempt fail, or end with printed output."""
         self.rewritten: dict[str, Part] = {}

@@ -120,6 +120,10 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The term of the master that wrote the record. Of two siblings, the newer term's is valid."""
     takeovers: int = 0
     """How many times a new leader has taken over the run."""
+    worker_protocol: int = 0
+    """The `worker` protocol number of the master that began the run, or 0 if it is unknown."""
+    restarted_runs: tuple[str, ...] = ()
+    """The half-done runs that upgrades have replaced by `run`."""
     kill_wanted: bool = False
     """True from the user's kill until the run has ended."""
     owner: str = ""
@@ -181,6 +185,11 @@ def of_summary(plain: Mapping[str, Any], output: str) -> JobRecord:
         notes=tuple(summary.notes),
         profile=tuple(summary.profile),
     )
+
+
+def describes_run(record: JobRecord, run: str) -> bool:
+    """Return whether a record is about `run`, or about the run that replaced it in an upgrade."""
+    return run == record.run or run in record.restarted_runs
 
 
 def has_written(record: JobRecord, success: Mapping[str, Any] | None) -> bool:

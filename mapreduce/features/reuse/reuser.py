@@ -79,6 +79,8 @@ class Reuser(Hooks):
 
     def _prepare(self) -> Procedure:
         """Take the fingerprints of the job's code and files."""
+        if self._run.is_of_other_release:  # Its results must not be cached as this release's.
+            return
         self._is_busy = True
         try:
             self._lookup = yield from prepared(will_restore=self._run.spec.reuses)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from dynamo.errors import DynamoError
 from dynamo.store import Store
 from mapreduce.engine.plan import store_keys
-from mapreduce.features.report.record import TASKS_LIMIT, JobRecord, current_steps
+from mapreduce.features.report.record import TASKS_LIMIT, JobRecord, current_steps, describes_run
 from mapreduce.runners.task_output import Printed, news
 
 READ_AT_ONCE = 50
@@ -54,6 +54,7 @@ def follow(store: Store, ask: Callable[[], JobRecord], task: str | None = None) 
     ended = False
     while True:
         record = ask()
+        run = record.run if describes_run(record, run) else run
         for log, before in changing.read(record, run, _keys(store, run, task)):
             if new := news(before, log.text):
                 yield log._replace(text=new)

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from dynamo.errors import DynamoError
-from mapreduce.features.report.record import JobRecord, as_status, of_reply
+from mapreduce.features.report.record import JobRecord, as_status, describes_run, of_reply
 from mapreduce.runners import display, notebook_bar
 from mapreduce.runners.cluster import logs, notebook, outages
 from mapreduce.runners.cluster.connections import Connections
@@ -19,7 +19,7 @@ class RunReplaced(DynamoError):
 
 def check_run(record: JobRecord, run: str) -> None:
     """Raise `RunReplaced` unless `record` describes `run`. An empty `run` matches any record."""
-    if run and record.run != run:
+    if run and not describes_run(record, run):
         raise RunReplaced(
             f"job {record.name} was replaced or started again after its run {run} had ended; "
             f"`mapreduce history {record.name}` shows how that run ended"

@@ -1,4 +1,4 @@
-"""Tests resuming a job from release 0.3.0, which wrote part files directly into `_temporary`."""
+"""Tests restarting a job from release 0.3.0, which wrote part files directly into `_temporary`."""
 
 import pytest
 

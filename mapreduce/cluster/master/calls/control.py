@@ -20,6 +20,7 @@ from mapreduce.engine.scheduling.events import JobState, TaskId
 from mapreduce.engine.scheduling.tasknames import parse_task
 from mapreduce.engine.store_outages import is_full
 from mapreduce.errors import JobError
+from mapreduce.features.report.record import describes_run
 from mapreduce.features.reuse.cluster.eviction import Cleared
 
 _NOT_RUNNING = {
@@ -47,7 +48,7 @@ class Control(queries.Queries):
         If that run has ended, nothing changes, so a later run of the same name is never killed.
         """
         record = self._existing_record(name)
-        if record.run == run and record.state is JobState.RUNNING:
+        if describes_run(record, run) and record.state is JobState.RUNNING:
             return self.interrupt_job(name)
         return self.record(name)
 

@@ -320,6 +320,10 @@ def _published_files(store: Store, run: Run) -> Iterator[Manifest]:
     elif run.end.state is JobState.FAILED:
         for subjob in run.subjobs.values():
             names = subjob.result.sizes if subjob.result else ()
-            paths = (f"{run.folder(subjob.step)}/{name}" for name in names)
-            for _, reading in calls.read_all(store, paths, calls.majority(store)):
-                yield from manifests_among(reading.values)
+            yield from manifests_at(store, (f"{run.folder(subjob.step)}/{name}" for name in names))
+
+
+def manifests_at(store: Store, paths: Iterable[str]) -> Iterator[Manifest]:
+    """Yield the manifests of the files at `paths`, including all siblings."""
+    for _, reading in calls.read_all(store, paths, calls.majority(store)):
+        yield from manifests_among(reading.values)

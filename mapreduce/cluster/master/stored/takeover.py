@@ -3,6 +3,7 @@
 It reads the job's record, the results of the subjobs that have finished, and the splits and
 journals of those that have begun. Tasks that are done in a journal don't run again. Workers report
 the attempts that are still running. `mapreduce.engine.runs.lifecycle` has the order of all this.
+A half-done run of another release is not continued: see `restarts`.
 
 A job keeps its counters and its recorded failures, but the elapsed time of its current stage
 restarts from zero. If the job has ended but its final status is not stored yet, a successful job

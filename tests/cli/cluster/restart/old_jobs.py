@@ -4,7 +4,7 @@
     python old_jobs.py finish NAME...    # by this one
 
 The cluster has one slot. `start` pauses a job when a task reaches its `gate`. That task then ends,
-and the later ones are left for the next release. Without names, all jobs run.
+and the next release starts the job again. Without names, all jobs run.
 """
 
 import io
@@ -115,16 +115,14 @@ def start(cluster, name):
     running.pause()
     HOLD.unlink()
     wait_for(lambda: not running.record()["tasks"])
-    check_half_done(running.record())
-
-
-def check_half_done(record):
+    record = running.record()
     assert record["state"] == "running" and (record["map"]["done"] or record["step"] > 1), record
 
 
 def finish(cluster, name):
     job = cluster.job(name)
-    check_half_done(job.record())
+    wait_for(lambda: job.record()["restarted_runs"])
+    assert job.record()["paused"] and not job.record()["map"]["done"], job.record()
     job.resume()
     expected = pickle.loads(Path(f"{name}.expected").read_bytes())
     assert expected and repr(list(job.results())) == repr(expected), name

@@ -193,7 +193,7 @@ def test_interrupted_upgrade_finishes_when_it_is_repeated(three_hosts, old, tmp_
 @pytest.mark.parametrize(
     "jobs", ["mean aggregate", pytest.param("", id="all", marks=pytest.mark.long)]
 )
-def test_paused_jobs_resume_after_an_upgrade_with_the_same_results(old, tmp_path, jobs):
+def test_paused_jobs_start_again_after_an_upgrade_with_the_same_results(old, tmp_path, jobs):
     config = write_config(tmp_path, nodes=1, workers=1, slots=1, settings="timeout_s = 120")
     run(old, tmp_path, "mapreduce up")
     run(old, tmp_path, f"python {OLD_JOBS} start {jobs}")
@@ -202,7 +202,8 @@ def test_paused_jobs_resume_after_an_upgrade_with_the_same_results(old, tmp_path
     refused(config, "unless you let them end: aggregate, ")
     before = pids(config)
     checked = done(mapreduce(config, "restart", "--check")).stdout
-    assert "(a pause: jobs pause" in checked and "unless you let them end: aggregate, " in checked
+    assert "(a pause: running jobs restart" in checked
+    assert "unless you let them end: aggregate, " in checked
     assert pids(config) == before
 
     report = done(mapreduce(config, "restart", "--allow-pause", "--json")).stdout

@@ -4,7 +4,8 @@ Whatever the interruption, and whatever users do once they have seen the job end
 
 - the announced end is final, and the output is that of the jobs that have succeeded;
 - no file, even in the trash, loses a chunk;
-- on a full store, the job can be killed and removed, and it frees its space.
+- on a full store, the job can be killed and removed, and it frees its space;
+- after an upgrade, no task runs for a run that the earlier release began.
 """
 
 import contextlib
@@ -14,7 +15,7 @@ from typing import NamedTuple
 import gevent
 import pytest
 
-from dynamo import files
+from dynamo import files, release
 from dynamo.files.catalog import keys, sharing, trash
 from dynamo.files.catalog.collector import GarbageCollector
 from dynamo.files.catalog.scan import Scan
@@ -27,6 +28,8 @@ from mapreduce.engine.plan.specs import StepSpec
 from mapreduce.engine.runs.run import End
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.errors import TermOver
+from mapreduce.features.reuse.cluster import entries
+from mapreduce.features.reuse.cluster.entries import ENTRIES, CacheEntry
 from tests.mapreduce.cluster.master.interruptions import (
     FillableStore,
     Moment,
@@ -60,6 +63,8 @@ class Fault(NamedTuple):
     kills_leader: bool
     fills_store: bool
     loses_raft_message: bool = False
+    upgrades: bool = False
+    """Whether the next leaders have a higher `worker` protocol number."""
 
 
 JOBS = {
@@ -81,6 +86,7 @@ FAULTS = {
     "full store": Fault(kills_leader=False, fills_store=True),
     "both": Fault(kills_leader=True, fills_store=True),
 }
+UPGRADE = Fault(kills_leader=True, fills_store=False, upgrades=True)
 SEQUELS = ["nothing", "overwrite", "append", "rm"]
 
 
@@ -90,6 +96,7 @@ def masters(tmp_path, monkeypatch):
         for name, value in {
             "cluster.master.calls.worker_service.HOLD_S": 0.001,
             "cluster.master.calls.queries.POLL_S": 0.001,
+            "cluster.master.dispatcher.RESTART_S": 0.01,
             "cluster.master.masterlog.SAVE_S": FOREVER_S,
             "cluster.master.run_driver.OUTAGE_S": FOREVER_S,
             "cluster.master.run_driver.RETRY_S": 0.01,
@@ -100,6 +107,7 @@ def masters(tmp_path, monkeypatch):
             "engine.runs.cleanup.LATE_CLEANUP_S": 0.0,
         }.items():
             patch.setattr(f"mapreduce.{name}", value)
+        patch.setattr(release, "PROTOCOLS", dict(release.PROTOCOLS))
         yield masters
 
 
@@ -147,6 +155,8 @@ class Trial:
             self.check_record()
             self.check_output()
             self.check_chunks()
+            if self.fault.upgrades:
+                self.check_upgrade()
         except Exception as error:
             error.add_note(f"interrupted at moment {moment}: {self.tripwire.tripped_at}")
             error.add_note(f"and the next leader at {second}: {self.second_tripwire.tripped_at}")
@@ -166,7 +176,7 @@ class Trial:
             self.work_until(self.is_cleaned_up, "the earlier job")
         self.run_id = self.submit("job", **self.job.options).run
         if self.job.commit_fails:
-            self.store.failing_run = self.run_id
+            self.store.failing_run = "job-"  # an upgrade changes the rest of the id
         self.tripwire.arm(moment, self.interrupt)
 
     def submit(self, name, text="", last_task="", **options):
@@ -188,10 +198,22 @@ class Trial:
             self.work_until(lambda: self.has_ended_or_waits("later"), "the later job")
         self.watch()
         self.end_term(self.tripwire)
+        if self.fault.upgrades:
+            self.upgrade()
         if second:
             self.lead_until(second)
         self.term = self.masters.lead(self.store)
         self.watch()
+
+    def upgrade(self) -> None:
+        release.PROTOCOLS["worker"] += 1
+        is_decided = bool(self.masters.election.decided.get(f"end:{self.last_subjob()}"))
+        self.must_restart = not (is_decided or records.read(self.store, "job").state.ended)
+        self.old_attempts = len(self.worker.assigned)
+        self.old_entries = set(self.store.list(ENTRIES))
+
+    def last_subjob(self) -> str:
+        return store_keys.subjob(self.run_id, len(self.job.options.get("steps", [STEP])) - 1)
 
     def lead_until(self, moment: Moment) -> None:
         """Let a master lead until it dies at `moment`, which may be while it takes over."""
@@ -272,6 +294,9 @@ class Trial:
         has_decisions = self.masters.election.decided or self.tripwire.raft_calls_in_progress
         if self.awaits_dropped_decisions and has_decisions:
             return False
+        stored = records.read(self.store, "job")
+        if self.fault.upgrades and stored and not stored.state.ended:  # a restart is not tracked
+            return False
         lives = self.term.dispatcher.tracker._lives.values()
         return all(life.run.is_closed and life.is_idle for life in lives)
 
@@ -330,6 +355,17 @@ class Trial:
             assert StoreOutput(self.store, FOLDER).exists("_SUCCESS") == bool(writers)
         elif writers:  # a killed job may have written some of its keys
             assert [self.store.get(f"n:{n}").value.strip() for n in range(2)] == writers * 2
+
+    def check_upgrade(self) -> None:
+        attempts = self.worker.assigned[self.old_attempts :]
+        assert self.run_id not in {store_keys.run_of(attempt.task.job) for attempt in attempts}
+        if not self.fault.fills_store:
+            assert self.announced.restarted_runs == ((self.run_id,) if self.must_restart else ())
+        saved = entries.read(self.store, {*self.store.list(ENTRIES)} - self.old_entries, CacheEntry)
+        assert self.run_id not in {entry.run for _, entry in saved}
+        if self.must_restart:
+            assert files.paths_under(self.store, records.work_folder(self.run_id)) == []
+            assert records.journal_keys(self.store, self.run_id) == []
 
     def check_chunks(self) -> None:
         assert Scan(self.store).run().incomplete == []
@@ -438,6 +474,35 @@ def test_job_invariants_hold_if_a_raft_request_or_its_answer_is_lost(masters, jo
     arguments = masters, JOBS[job], fault, "nothing"
     for moment in at_raft(Trial(*arguments).run(None)):
         Trial(*arguments).run(moment)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("job", JOBS)
+def test_job_invariants_hold_after_an_upgrade_at_sampled_points(masters, job, request):
+    arguments = masters, JOBS[job], UPGRADE, "nothing"
+    for moment in [Moment(0), *sample(Trial(*arguments).run(None), request.node.name)]:
+        Trial(*arguments).run(moment)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fills_store", [False, True])
+@pytest.mark.parametrize("job", JOBS)
+def test_job_invariants_hold_after_an_upgrade_at_every_point(masters, job, fills_store):
+    arguments = masters, JOBS[job], UPGRADE._replace(fills_store=fills_store), "nothing"
+    for moment in at_any_call(Trial(*arguments).run(None)):
+        Trial(*arguments).run(moment)
+
+
+@pytest.mark.slow
+@pytest.mark.max_cases(slow=1)
+@pytest.mark.parametrize("job", ["append", "keys", "overwrite", "reuse", "two steps"])
+def test_job_invariants_hold_wherever_a_leader_dies_during_a_restart(masters, job):
+    arguments = masters, JOBS[job], UPGRADE, "nothing"
+    last_before_decision = Moment(len(JOBS[job].options.get("steps", [STEP])) - 1, "before decide")
+    moments = moments_of_second_leader(arguments, last_before_decision)
+    restarted = moments.index(Moment(0, "after confirm"))
+    for second in at_any_call(moments[:restarted]):
+        Trial(*arguments).run(last_before_decision, second)
 
 
 def ended_on_full_store(masters, job: Job) -> Trial:

@@ -208,7 +208,7 @@ def test_success_stays_final_if_an_interrupted_removal_has_deleted_the_run(
 
 
 def test_repeated_commit_keeps_the_chunks_that_a_table_uses(masters, store, monkeypatch):
-    """A 0.6.0 master does not record that a commit finished, so its successor commits again."""
+    """A leader that finds a decided commit without a conclusion commits again."""
     run = start(term := masters.lead(), worker := TaskServer())
     refuse_final_records(monkeypatch, term)
     finish(term, worker, store)
