@@ -10,7 +10,7 @@ import re
 import shlex
 import time
 from collections.abc import Callable, Collection, Mapping
-from concurrent.futures import ThreadPoolExecutor, wait
+from concurrent.futures import wait
 
 from dynamo.cli.cluster import ssh
 from dynamo.cli.cluster.host_files import HostFiles
@@ -19,6 +19,7 @@ from dynamo.cli.errors import CommandError
 from dynamo.cli.views import servers_view
 from dynamo.config import ClusterConfig, HostConfig
 from dynamo.system import shutdown
+from dynamo.system.threads import ThreadPool
 from mapreduce.cluster.launch.cluster_processes import START_S, Say
 from mapreduce.cluster.launch.start_deadline import StartDeadline
 
@@ -169,7 +170,7 @@ def _checked(host: HostConfig, verb: str, ended: CommandResult) -> None:
 
 def on_hosts(hosts: Collection[HostConfig], work: Callable[[HostConfig], None]) -> None:
     """Call `work` for all `hosts` in parallel; then raise their `CommandError`s as one error."""
-    with ThreadPoolExecutor(len(hosts)) as threads:
+    with ThreadPool(len(hosts), "host") as threads:
         futures = [threads.submit(work, host) for host in hosts]
         try:
             wait(futures)

@@ -19,7 +19,6 @@ from dynamo import files
 from dynamo.backup.comparing import Found
 from dynamo.backup.format import manifest_of
 from dynamo.backup.restoring import Restore, RestorePlan
-from dynamo.backup.thread_pool import Pipeline
 from dynamo.errors import CorruptData, FileMissing
 from dynamo.files import outputs
 from dynamo.files.catalog import calls
@@ -27,6 +26,7 @@ from dynamo.files.manifest import of_small_file
 from dynamo.files.paths import parents
 from dynamo.files.publishing import PUBLISHING, SUCCESS, marked
 from dynamo.store import Reading, Store
+from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import UPDATE
 from mapreduce.data.outputs import file_list, ownership
 from mapreduce.data.outputs.parts import holds_output, is_main, is_part, tag_in
@@ -80,8 +80,8 @@ def conflicts(
     for marker in markers:
         if not work.selects(marker) and marker in work.compare_files(marker, plan):
             folders.add(posixpath.dirname(marker))
-    with Pipeline(8) as pipeline:
-        results = pipeline.map(partial(_conflict_in, store, work, plan), sorted(folders))
+    with ThreadPool(8, "backup") as pool:
+        results = pool.lazy_map(partial(_conflict_in, store, work, plan), sorted(folders))
         return list(filter(None, results))
 
 

@@ -8,7 +8,6 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Generic, NamedTuple, TypeVar
 
@@ -24,6 +23,7 @@ from dynamo.errors import DynamoError
 from dynamo.files.catalog import folders
 from dynamo.net.client import Client
 from dynamo.store import Store
+from dynamo.system.threads import ThreadPool
 from mapreduce.cluster import history
 from mapreduce.cluster.connection import Connection
 from mapreduce.cluster.history import PastTask
@@ -95,7 +95,7 @@ class JobList(NamedTuple):
 
 def ask_in_parallel(*answers: Callable[[], Answer[Any]]) -> list[Answer[Any]]:
     """Get several answers at the same time, so that a page waits only for the slowest."""
-    with ThreadPoolExecutor(max(1, len(answers)), thread_name_prefix="page") as threads:
+    with ThreadPool(max(1, len(answers)), "page") as threads:
         return list(threads.map(lambda answer: answer(), answers))
 
 

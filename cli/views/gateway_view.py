@@ -1,11 +1,11 @@
 """The state of S3 gateways, and the settings for their clients."""
 
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from dynamo import addresses, release
 from dynamo.asgi import VERSION_HEADER
 from dynamo.config import ClusterConfig, GatewayConfig
+from dynamo.system.threads import ThreadPool
 
 TIMEOUT_S = 2.0
 
@@ -15,7 +15,7 @@ Row = tuple[str, str, str, str, str, str]
 
 def rows(config: ClusterConfig) -> list[Row]:
     """Probe each S3 gateway and return its row for `mapreduce status`."""
-    with ThreadPoolExecutor() as threads:
+    with ThreadPool(max(1, len(config.gateways)), "probe") as threads:
         states = list(threads.map(_state, config.gateways))
     return [("s3", g.name, g.address, *state) for g, state in zip(config.gateways, states)]
 

@@ -8,10 +8,10 @@ from typing import NamedTuple
 from dynamo.backup import format
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import SavedKey, Segment
-from dynamo.backup.thread_pool import Pipeline, Progress
-from dynamo.files import index
+from dynamo.files import Progress, index
 from dynamo.files.chunks import Expected, expected_of
 from dynamo.files.manifest import Extent, Manifest, route_of
+from dynamo.system.threads import ThreadPool
 
 OTHER_CONTENTS = "does not match the file that was backed up"
 
@@ -64,7 +64,7 @@ class Inspector:
     Each extent file is read only once, in the thread pool `extents`.
     """
 
-    def __init__(self, folder: Folder, extents: Pipeline, progress: Progress) -> None:
+    def __init__(self, folder: Folder, extents: ThreadPool, progress: Progress) -> None:
         self._folder = folder
         self._extents = extents
         self._progress = progress
@@ -84,7 +84,7 @@ class Inspector:
             return Inspected([], Damage({damaged.name: damaged.problem}, segments={segment}))
         manifests = {entry.key: manifest for entry in entries if (manifest := entry.manifest)}
         extents = (saved for file in manifests.values() for saved in self._extents_of(file))
-        self._progress(segment.size_bytes - sum(self._extents.map(self._read_extent, extents)))
+        self._progress(segment.size_bytes - sum(self._extents.lazy_map(self._read_extent, extents)))
         damage = Damage()
         for entry in entries:
             if entry.key in manifests:

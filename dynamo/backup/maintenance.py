@@ -8,8 +8,9 @@ from dynamo.backup import format, outputs
 from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, Segment
 from dynamo.backup.inspection import Damage, Inspector, saved_extents, sections_in
-from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.errors import DynamoError
+from dynamo.files import Progress
+from dynamo.system.threads import ThreadPool
 
 DELETE_BATCH = 64
 """How many files are deleted between two checks of the lock, whose next holder may reuse them."""
@@ -30,11 +31,11 @@ def verify(folder: Folder, numbers: Iterable[int], progress: Progress = int) -> 
         except Damaged as damaged:
             return Damage({damaged.name: damaged.problem})
         damage = Damage()
-        for segment_damage in segments.map(check_segment, backup.segments):
+        for segment_damage in segments.lazy_map(check_segment, backup.segments):
             damage.add(segment_damage)
         return damage
 
-    with Pipeline(4) as segments, Pipeline(4) as extents:
+    with ThreadPool(4, "backup") as segments, ThreadPool(4, "backup") as extents:
         inspector = Inspector(folder, extents, progress)
         return {number: check_backup(number) for number in numbers}
 
@@ -103,7 +104,7 @@ def is_safe_to_drop(folder: Folder, numbers: Collection[int], latest: int) -> bo
     """
     shared = set.intersection(*({s.name for s in folder.backup(n).segments} for n in numbers))
     own = [segment for segment in folder.backup(latest).segments if segment.name not in shared]
-    with Pipeline(4) as extents:
+    with ThreadPool(4, "backup") as extents:
         inspector = Inspector(folder, extents, int)
         return not any(inspector.inspect(segment).damage for segment in own)
 
@@ -120,8 +121,8 @@ def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], No
     kept = [number for number in listed if number not in numbers]
     segments = {segment.name for number in kept for segment in folder.backup(number).segments}
     needed = {*map(format.backup_name, kept), *segments}
-    with Pipeline(4) as pipeline:
-        for extents in pipeline.map(partial(_extents_in, folder), segments):
+    with ThreadPool(4, "backup") as pool:
+        for extents in pool.lazy_map(partial(_extents_in, folder), segments):
             needed.update(extents)
         # Delete the backup records first, so that an interruption leaves no backup without data.
         for kind in (BACKUPS, SEGMENTS, EXTENTS):
@@ -129,5 +130,5 @@ def drop(folder: Folder, numbers: Collection[int], confirm_lock: Callable[[], No
             for start in range(0, len(unneeded), DELETE_BATCH):
                 confirm_lock()
                 batch = unneeded[start : start + DELETE_BATCH]
-                pipeline.run(lambda name: folder.delete([name]), batch)
+                pool.run(lambda name: folder.delete([name]), batch)
             folder.sync(kind)

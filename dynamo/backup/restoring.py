@@ -25,13 +25,14 @@ from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import Damage, Inspector
 from dynamo.backup.saving import JOBS, SUCCESS, is_saved
-from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.backup.writing import Writer
 from dynamo.errors import DynamoError
+from dynamo.files import Progress
 from dynamo.files.catalog import moves
 from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import check_writable, parents
 from dynamo.store import Reading, Store
+from dynamo.system.threads import ThreadPool
 
 GROUP_KEYS = 4000
 GROUP_BYTES = 8 << 20
@@ -164,9 +165,9 @@ class Restore:
             ]
             return checked, [result.damage for result in inspected]
 
-        with Pipeline(4) as groups, Pipeline(4) as extents:
+        with ThreadPool(4, "backup") as groups, ThreadPool(4, "backup") as extents:
             inspector = Inspector(self._folder, extents, progress)
-            for checked, damages in groups.map(check_group, self._groups):
+            for checked, damages in groups.lazy_map(check_group, self._groups):
                 for segment_damage in damages:
                     damage.add(segment_damage)
                 yield from checked
@@ -264,9 +265,13 @@ class Restore:
             progress(_size_bytes(group) - _extent_bytes(entries))
             return counts
 
-        with Pipeline(4) as groups, Pipeline(32) as puts, Pipeline(4) as extents:
+        with (
+            ThreadPool(4, "backup") as groups,
+            ThreadPool(32, "backup") as puts,
+            ThreadPool(4, "backup") as extents,
+        ):
             writer = Writer(self._store, self._folder, puts, extents, progress)
-            counts = sum(groups.map(write_group, self._groups), Counter[str]())
+            counts = sum(groups.lazy_map(write_group, self._groups), Counter[str]())
             for later in (copies, completing):
                 for batch in format.in_segments(sorted(later, key=lambda entry: entry.key)):
                     counts += write(batch)

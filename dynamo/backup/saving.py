@@ -26,13 +26,13 @@ from dynamo.backup.folder import Damaged, Folder
 from dynamo.backup.format import EXTENTS, SEGMENTS, Backup, SavedKey, Segment, Value
 from dynamo.backup.inspection import SavedExtent
 from dynamo.backup.quorum import Quorum
-from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.errors import BatchFailed, CorruptData, QuorumFailed
-from dynamo.files import publishing
+from dynamo.files import Progress, publishing
 from dynamo.files.catalog import damage
 from dynamo.files.chunks import Expected
 from dynamo.files.manifest import Manifest
 from dynamo.store import Store
+from dynamo.system.threads import ThreadPool
 from dynamo.values import versions
 
 FILES = "/"
@@ -93,9 +93,14 @@ def save(
     written: dict[str, int] = {}
     while True:
         try:
-            with Pipeline(2) as reading, Pipeline(4) as segments, Pipeline(4) as extents:
-                pipelines = reading, segments, extents
-                saver = _Saver(source, folder, pipelines, progress, repair, written)
+            # `extents` shuts down first, so that the calls that use it end quickly after Ctrl-C.
+            with (
+                ThreadPool(2, "backup") as reading,
+                ThreadPool(4, "backup") as segments,
+                ThreadPool(4, "backup") as extents,
+            ):
+                pools = reading, segments, extents
+                saver = _Saver(source, folder, pools, progress, repair, written)
                 saved = saver.jobs()
                 file_segments, incomplete = saver.files()
                 saved += file_segments + saver.other_keys()
@@ -127,7 +132,7 @@ class _Saver:
         self,
         source: Source,
         folder: Folder,
-        pipelines: Sequence[Pipeline],
+        pools: Sequence[ThreadPool],
         progress: Progress,
         repair: bool,
         written: dict[str, int],
@@ -135,7 +140,7 @@ class _Saver:
         self._store = source.store
         self._r = source.quorum.r
         self._folder = folder
-        self._reading, self._segments, self._extents = pipelines
+        self._reading, self._segments, self._extents = pools
         self._progress = progress
         self._present = {*folder.names(SEGMENTS), *folder.names(EXTENTS)}
         self._unverified = set(self._present) if repair else set()
@@ -194,7 +199,9 @@ class _Saver:
             segments = _spool_keys(self._save(self._list(prefix)), first_keys)
             saved: Iterable[tuple[Segment, list[str]]] = zip(segments, _keys_in(first_keys))
             if prefix == FILES:
-                saved = filter(None, self._segments.map(lambda pair: self._refresh(*pair), saved))
+                saved = filter(
+                    None, self._segments.lazy_map(lambda pair: self._refresh(*pair), saved)
+                )
             segments = _spool_keys(saved, final_keys)
             new = _sorted_difference(self._list(prefix), chain.from_iterable(_keys_in(final_keys)))
             return segments + [segment for segment, _ in self._save(filter(may_be_late, new))]
@@ -220,8 +227,10 @@ class _Saver:
 
     def _save(self, keys: Iterator[str]) -> Iterator[tuple[Segment, list[str]]]:
         """Save `keys` in segments, and yield each segment with the keys that it contains."""
-        entries = chain.from_iterable(self._reading.map(self._entries, self._batches(keys)))
-        return filter(None, self._segments.map(self._save_segment, format.in_segments(entries)))
+        entries = chain.from_iterable(self._reading.lazy_map(self._entries, self._batches(keys)))
+        return filter(
+            None, self._segments.lazy_map(self._save_segment, format.in_segments(entries))
+        )
 
     def _batches(self, keys: Iterator[str]) -> Iterator[list[str]]:
         while listed := list(islice(keys, BATCH_KEYS)):
@@ -262,7 +271,7 @@ class _Saver:
             for entry, manifest in manifests.items()
             for extent in inspection.saved_extents(manifest, partial(self._read_sections, entry))
         )
-        extent_bytes = sum(self._extents.map(lambda pair: self._save_extent(*pair), extents))
+        extent_bytes = sum(self._extents.lazy_map(lambda pair: self._save_extent(*pair), extents))
         name = format.segment_name(entries)
         if not self._has(
             name, lambda: all(map(inspection.has_intact_chunks, self._folder.segment(name)))

@@ -16,12 +16,12 @@ from dynamo.backup import format
 from dynamo.backup.folder import Folder
 from dynamo.backup.format import SavedKey
 from dynamo.backup.inspection import sections_in
-from dynamo.backup.thread_pool import Pipeline, Progress
 from dynamo.errors import BatchFailed, RequestError
-from dynamo.files import index
+from dynamo.files import Progress, index
 from dynamo.files.catalog import calls, keys, leases, naming
 from dynamo.files.manifest import Extent, Manifest, chunk_key, compress_chunk
 from dynamo.store import Reading, Store
+from dynamo.system.threads import ThreadPool
 from dynamo.values.versions import NOTHING_SEEN
 
 NOTHING = Reading((), NOTHING_SEEN)
@@ -31,7 +31,12 @@ class Writer:
     """Writes backup entries into a store, replacing the existing values."""
 
     def __init__(
-        self, store: Store, folder: Folder, puts: Pipeline, extents: Pipeline, progress: Progress
+        self,
+        store: Store,
+        folder: Folder,
+        puts: ThreadPool,
+        extents: ThreadPool,
+        progress: Progress,
     ) -> None:
         self._store = store
         self._folder = folder

@@ -1,7 +1,6 @@
 """Runs the downloads of `get` in parallel, and reports to fsspec's callback."""
 
 from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from fsspec.callbacks import Callback
@@ -12,6 +11,7 @@ from dynamo.files.downloads import Batch, Download, begin, fetch
 from dynamo.files.paths import check_downloadable
 from dynamo.store import Store
 from dynamo.system import atomic
+from dynamo.system.threads import ThreadPool
 
 FILES_AT_ONCE = 4
 """The number of parallel downloads, each of one large file or one batch of small files."""
@@ -47,6 +47,6 @@ def download(
             fetch(store, batch, atomic.overwrite)
         callback.relative_update(len(batch))
 
-    with ThreadPoolExecutor(FILES_AT_ONCE, thread_name_prefix="get") as threads:
+    with ThreadPool(FILES_AT_ONCE, "get") as threads:
         for batches in begin(downloads):
             list(threads.map(copy, batches))

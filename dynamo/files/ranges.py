@@ -2,9 +2,7 @@
 
 import itertools
 import weakref
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from typing import TypeVar
 
@@ -13,6 +11,7 @@ from dynamo.files.index import section_in
 from dynamo.files.manifest import DIGEST_BYTES, Extent, Manifest
 from dynamo.store import Reading, Store
 from dynamo.system.interrupts import OneLineInterrupt
+from dynamo.system.threads import ThreadPool
 
 WINDOW_CHUNKS = 4
 """The number of chunks that are uploaded or downloaded in one call, which is called a window."""
@@ -41,7 +40,7 @@ def whole_chunks(
     """Yield the offset and the verified content of each chunk that overlaps the byte range."""
     wanted = chunks_between(store, manifest, start, stop)
     windows = iter(lambda: list(itertools.islice(wanted, WINDOW_CHUNKS)), [])
-    for window, readings in _prefetched(partial(_read_window, store, window) for window in windows):
+    for window, readings in _prefetched(partial(_read_window, store), windows):
         for offset, (key, chunk, digest) in window:
             yield offset, checked(key, chunk, readings[key], digest)
 
@@ -93,21 +92,14 @@ def _section(reference: "weakref.ref[Store]", wanted: Expected, depth: int) -> M
     return section_in(read_chunks(store, {wanted.key: wanted.chunk})[wanted.key], wanted, depth)
 
 
-def _prefetched(reads: Iterable[Callable[[], Result]]) -> Iterator[Result]:
-    """Yield the results of the functions `reads` in order, prefetching them in threads."""
-    reads = iter(reads)
-    first = list(itertools.islice(reads, 2))
+def _prefetched(read: Callable[[Window], Result], windows: Iterator[Window]) -> Iterator[Result]:
+    """Yield `read(window)` for each window in order, prefetching the results in threads."""
+    first = list(itertools.islice(windows, 2))
     if len(first) < 2:
-        yield from (call() for call in first)
+        yield from map(read, first)
         return
-    under_way: deque[Future[Result]] = deque()
-    with OneLineInterrupt(), ThreadPoolExecutor(WINDOWS, thread_name_prefix="download") as threads:
-        for call in itertools.chain(first, reads):
-            under_way.append(threads.submit(call))
-            if len(under_way) == WINDOWS:
-                yield under_way.popleft().result()
-        while under_way:
-            yield under_way.popleft().result()
+    with OneLineInterrupt(), ThreadPool(WINDOWS, "download") as threads:
+        yield from threads.lazy_map(read, itertools.chain(first, windows), ahead=WINDOWS - 1)
 
 
 def _read_window(store: Store, window: Window) -> tuple[Window, dict[str, Reading]]:

@@ -9,7 +9,7 @@ from dynamo.files.manifest import (
 from dynamo.files.ranges import read_range
 from dynamo.store import Store
 
-Progress = Callable[[int], None]
+Progress = Callable[[int], object]
 """A callback for progress bars, which takes the number of bytes just transferred."""
 
 

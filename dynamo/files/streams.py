@@ -17,7 +17,7 @@ from dynamo.files import Manifest
 from dynamo.files.catalog import conditional
 from dynamo.files.ranges import chunks_between
 from dynamo.store import Store
-from dynamo.system.finalizers import in_a_thread
+from dynamo.system.finalizers import finalize
 
 log = logging.getLogger("dynamo.files")
 
@@ -200,6 +200,9 @@ class FileWriter(io.BufferedIOBase):
         self._autocommit = autocommit
         self._published = published
         self._upload = files.Writer(store, keep_small=autocommit)
+        # Keep the upload reachable until this file is collected. The cycle collector clears weak
+        # references before it calls `__del__`, which would end the upload's threads and lease.
+        weakref.finalize(self, id, self._upload).atexit = False
         self._size_bytes = 0
         self._is_pending = False
         """True for a complete upload, until it is published or discarded."""
@@ -294,7 +297,7 @@ class FileWriter(io.BufferedIOBase):
 
     def __del__(self) -> None:
         if self._is_open:
-            in_a_thread(self._end, self._leaving_error())
+            finalize(self, self._end, self._leaving_error())
 
 
 _writers: "weakref.WeakSet[FileWriter]" = weakref.WeakSet()

@@ -5,7 +5,7 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from typing import Any, BinaryIO
@@ -34,6 +34,7 @@ from dynamo.files.reading import Progress
 from dynamo.files.targets import check_target, publish_upload
 from dynamo.store import Reading, Store
 from dynamo.system.interrupts import OneLineInterrupt
+from dynamo.system.threads import ThreadPool
 
 CHUNK_BYTES = 1 << 20
 EXTENT_BYTES = 16 << 20
@@ -101,7 +102,7 @@ class Writer(AbstractContextManager["Writer"]):
         self._buffer = bytearray()
         self._window: dict[str, bytes] = {}
         self._in_flight: deque[tuple[Future[int], dict[str, bytes]]] = deque()
-        self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
+        self._threads = ThreadPool(WINDOWS, "upload")
         me = weakref.proxy(self)  # avoid a cycle, so that a dropped writer is finalized at once
         self._index = index.Builder(lambda section: me._keep_section(section))
         self._chunk_counts: dict[str, int] = {}
@@ -130,7 +131,7 @@ class Writer(AbstractContextManager["Writer"]):
         while self._in_flight:
             self._await_oldest()
         self._threads.shutdown()
-        self._threads = ThreadPoolExecutor(WINDOWS, thread_name_prefix="upload")
+        self._threads = ThreadPool(WINDOWS, "upload")
 
     def __exit__(self, kind: type[BaseException] | None, *error: object) -> None:
         if kind is None:
@@ -256,10 +257,7 @@ class Writer(AbstractContextManager["Writer"]):
             self._window = {}
             if len(self._in_flight) == WINDOWS:
                 self._await_oldest()
-            try:
-                self._in_flight.append((self._threads.submit(self._store_window, window), window))
-            except RuntimeError:  # thread pools take no work once the main thread has ended
-                self._note(self._store_window(window))
+            self._in_flight.append((self._threads.submit(self._store_window, window), window))
 
     def _store_window(self, window: dict[str, bytes]) -> int:
         stored = {key: compress_chunk(data) for key, data in window.items()}

@@ -3,7 +3,6 @@
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from typing import TypeVar
@@ -19,6 +18,7 @@ from dynamo.s3.messages import SLICE_BYTES, Download, Reply, Request
 from dynamo.s3.metrics import Counts
 from dynamo.s3.transfers import Transfers
 from dynamo.store import Store
+from dynamo.system.threads import ThreadPool
 
 log = logging.getLogger("dynamo.s3")
 
@@ -35,7 +35,7 @@ class Application:
         self.counts = Counts()
         self._gateway = gateway
         self._health = health.Health(store)
-        self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="request")
+        self._threads = ThreadPool(THREADS, "request")
         self._transfers = Transfers(self._in_thread)
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:

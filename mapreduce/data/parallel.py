@@ -3,18 +3,20 @@
 import functools
 import os
 from collections.abc import Callable
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent.futures import wait
+
+from dynamo.system.threads import ThreadPool, call_here
 
 
 @functools.cache
-def _threads(pid: int) -> ThreadPoolExecutor:
+def _threads(pid: int) -> ThreadPool:
     """Return this process's thread pool.
 
     The pool is cached because starting a thread takes longer than most calls. The cache key
     is `pid` because a pool inherited by a fork has no threads and may predate gevent's
     patches.
     """
-    return ThreadPoolExecutor(32, thread_name_prefix="in-parallel")
+    return ThreadPool(32, "in-parallel")
 
 
 def in_parallel(*calls: Callable[[], object]) -> None:
@@ -29,21 +31,11 @@ def in_parallel(*calls: Callable[[], object]) -> None:
     """
     *others, own = calls
     submitted = [_threads(os.getpid()).submit(call) for call in others]
-    last = _run_here(own)
+    last = call_here(own)
     # Run here any call that no pool thread has started, so that nested uses can't deadlock.
     futures = [
-        _run_here(call) if future.cancel() else future for call, future in zip(others, submitted)
+        call_here(call) if future.cancel() else future for call, future in zip(others, submitted)
     ]
     wait(futures)
     for future in (*futures, last):
         future.result()
-
-
-def _run_here(call: Callable[[], object]) -> "Future[object]":
-    """Run `call` in this thread, and return a future with its result or error."""
-    future: Future[object] = Future()
-    try:
-        future.set_result(call())
-    except Exception as error:
-        future.set_exception(error)
-    return future

@@ -1,7 +1,6 @@
 """Helpers for reading and deleting many keys at once, and for majority quorums."""
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import islice
 from typing import TypeVar, cast
@@ -9,6 +8,7 @@ from typing import TypeVar, cast
 from dynamo.errors import BatchFailed, DynamoError
 from dynamo.files.catalog import keys
 from dynamo.store import Reading, Store, Written
+from dynamo.system.threads import ThreadPool
 
 BATCH_KEYS = 1000
 DELETES_AT_ONCE = 32
@@ -74,7 +74,7 @@ def delete_read(
     if len(readings) == 1:
         delete(*readings)
     else:
-        with ThreadPoolExecutor(DELETES_AT_ONCE, thread_name_prefix="delete") as threads:
+        with ThreadPool(DELETES_AT_ONCE, "delete") as threads:
             list(threads.map(delete, readings))
     return done, failed
 

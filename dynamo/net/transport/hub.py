@@ -25,6 +25,7 @@ from gevent.monkey import get_original, is_module_patched
 
 from dynamo.errors import RequestError, Unreachable
 from dynamo.net.transport.sockets import SocketContext
+from dynamo.system import finalizers
 from dynamo.system.interrupts import RemoteResult, is_interrupt
 
 log = logging.getLogger("dynamo.hub")
@@ -329,5 +330,6 @@ def _leave_hubs_to_parent() -> None:
         hub._leave_to_parent()
 
 
+finalizers.event_loop_checks.append(in_a_hub)
 atexit.register(lambda closes: None, _ClosesHubs())
 os.register_at_fork(after_in_child=_leave_hubs_to_parent)

@@ -11,13 +11,13 @@ import stat
 import tempfile
 import unicodedata
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import BinaryIO
 
 import mapreduce.data.outputs.claims as claims
 import mapreduce.data.outputs.folder_lock as folder_lock
 from dynamo.system import lookup
+from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import TEMPORARY
 from mapreduce.data.outputs.file_list import folders_around, is_reserved
 from mapreduce.data.outputs.parts import Part
@@ -215,7 +215,7 @@ def _folded(name: str) -> str:
 def sync_all(paths: Iterable[Path]) -> None:
     """Sync local files and folders to disk, skipping missing ones."""
     # Concurrent syncs share the writes to the file system's journal.
-    with ThreadPoolExecutor(MOVES_AT_ONCE, thread_name_prefix="sync") as threads:
+    with ThreadPool(MOVES_AT_ONCE, "sync") as threads:
         list(threads.map(_sync, paths))
 
 

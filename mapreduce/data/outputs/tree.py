@@ -22,11 +22,11 @@ import re
 import uuid
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, BinaryIO
 
 import mapreduce.data.outputs.appends as appends
 import mapreduce.data.outputs.claims as claims
+from dynamo.system.threads import ThreadPool
 from mapreduce.data.locations import PUBLISHING, SUCCESS, TEMPORARY
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.file_list import FILES, folders_around, is_valid
@@ -158,7 +158,7 @@ class TreeOutput(Output):
             if self.file_list:
                 self._write(FILES, [self.file_list])
                 self._sync_if_replacing([""])
-            with ThreadPoolExecutor(MOVES_AT_ONCE, thread_name_prefix="commit") as threads:
+            with ThreadPool(MOVES_AT_ONCE, "commit") as threads:
                 list(threads.map(self._publish, to_move))
             if merged:
                 self._merge(to_merge, merged)

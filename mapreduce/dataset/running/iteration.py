@@ -5,10 +5,10 @@ import itertools
 import random
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+from dynamo.system.threads import ThreadPool
 from mapreduce.data.batching import Batcher
 from mapreduce.dataset.base.batch_formats import CONVERSIONS, assumed_types
 from mapreduce.dataset.verbs.batches import lists
@@ -84,8 +84,13 @@ class Batching:
 
 def prefetched(batches: Iterator[Any]) -> Iterator[Any]:
     """Yield the batches while a thread computes the next ones. No batch may be None."""
-    with ThreadPoolExecutor(1, thread_name_prefix="batches") as thread:
+    with ThreadPool(1, "batches") as thread:
         coming = deque(thread.submit(next, batches, None) for _ in range(AHEAD))
         while (batch := coming.popleft().result()) is not None:
             coming.append(thread.submit(next, batches, None))
             yield batch
+            if thread.is_inherited:
+                raise RuntimeError(
+                    "a forked process can't continue its parent's `iter_batches`: "
+                    "begin the iteration in the process that uses the batches"
+                )

@@ -17,6 +17,8 @@ import weakref
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from dynamo.system.threads import STANDARD_POOL
+
 QUIET_WAIT_S = 30.0
 """How long a run waits for its turn before it says so."""
 
@@ -90,10 +92,8 @@ def _working_for(turn: Turn) -> Iterator[None]:
 @contextlib.contextmanager
 def _passed_on() -> Iterator[None]:
     """Let new threads, and calls in thread pools, work for the run that starts them."""
-    from concurrent.futures import ThreadPoolExecutor  # only inline runs need it
-
     original_start = threading.Thread.start
-    original_submit = ThreadPoolExecutor.submit
+    original_submit: Any = STANDARD_POOL and STANDARD_POOL.submit
 
     def start(thread: threading.Thread) -> None:
         _turns[thread] = current_turn()
@@ -106,7 +106,7 @@ def _passed_on() -> Iterator[None]:
 
     with (
         _replaced(threading.Thread, "start", start),
-        _replaced(ThreadPoolExecutor, "submit", submit),
+        _replaced(STANDARD_POOL, "submit", submit) if STANDARD_POOL else contextlib.nullcontext(),
     ):
         yield
 

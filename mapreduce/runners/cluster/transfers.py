@@ -2,7 +2,7 @@
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_EXCEPTION, wait
 from functools import partial
 from pathlib import Path
 from threading import Event
@@ -19,6 +19,7 @@ from dynamo.files.paths import check_writable
 from dynamo.files.publishing import successes_last
 from dynamo.files.smallfiles import in_batches, write_many
 from dynamo.store import Store
+from dynamo.system.threads import ThreadPool
 from mapreduce.data.slices import COMPLETE, Missing
 from mapreduce.runners.bars import copy_bar
 from mapreduce.runners.cluster import excerpts, outages
@@ -56,7 +57,7 @@ def for_each(
 
     Running actions are awaited, even after Ctrl-C; `on_interrupt` can make them stop.
     """
-    with ThreadPoolExecutor(at_once) as pool:
+    with ThreadPool(at_once, "transfer") as pool:
         futures = [pool.submit(action, item) for item in items]
         try:
             done, _ = wait(futures, return_when=FIRST_EXCEPTION)
@@ -65,8 +66,6 @@ def for_each(
         except KeyboardInterrupt:
             on_interrupt()
             raise
-        finally:
-            pool.shutdown(wait=True, cancel_futures=True)
 
 
 def transfer(

@@ -4,9 +4,10 @@ import contextlib
 import re
 import time
 from collections.abc import Callable, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import TYPE_CHECKING, Any
 
+from dynamo.system.threads import ThreadPool
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import JobState
 from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
@@ -39,7 +40,7 @@ class SparkJob:
     ) -> None:
         self._spark = spark
         self.stages = stages
-        thread = ThreadPoolExecutor(1, thread_name_prefix="spark")
+        thread = ThreadPool(1, "spark")
         self.future: Future[list[Ended]] = thread.submit(compute)
         thread.shutdown(wait=False)
         self.ended: list[Ended] = []

@@ -4,7 +4,6 @@ The same must hold when the file is wrapped for text or compression.
 """
 
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 
 import pytest
@@ -115,17 +114,11 @@ DISCARDING = [
 def test_closed_file_is_published_unless_its_with_block_raises(end, mode, new, compression):
     fs = in_memory()
     fs.pipe("/a", b"old", compression=compression)
-
-    def write_and_read():
-        file = fs.open("/a", mode, compression=compression)
-        file.write(new)
-        with suppress(KeyError, KeyboardInterrupt, SystemExit):
-            end(file)
-        return fs.cat_file("/a", compression=compression)
-
-    # Use a worker thread, where relying on a finalizer would publish the file too late.
-    with ThreadPoolExecutor() as threads:
-        assert threads.submit(write_and_read).result() == (b"new" if end in PUBLISHING else b"old")
+    file = fs.open("/a", mode, compression=compression)
+    file.write(new)
+    with suppress(KeyError, KeyboardInterrupt, SystemExit):
+        end(file)
+    assert fs.cat_file("/a", compression=compression) == (b"new" if end in PUBLISHING else b"old")
 
 
 def test_an_error_in_the_block_of_fsspec_open_writes_nothing():

@@ -114,7 +114,7 @@ def virtual(clock, random):
         *((module, "SMALL_BYTES", 512) for module in (writing, smallfiles)),
         (leases, "_process", _CurrentLeases()),
         (leases, "socket", SimpleNamespace(gethostname=lambda: current().name)),
-        (calls, "ThreadPoolExecutor", lambda *_, **__: nullcontext(SimpleNamespace(map=map))),
+        (calls, "ThreadPool", lambda *_, **__: nullcontext(SimpleNamespace(map=map))),
         (store_backup, "in_parallel", lambda *work: [one() for one in work]),
     ]
     with ExitStack() as stack:
