@@ -25,8 +25,8 @@ def parse(lines: Iterable[str]) -> tuple[str, dict[str, int]]:
 
     A protocol that the output does not mention has the number 0.
 
-    >>> parse(["Welcome!", "mapreduce, version 0.3.0", "protocols: client 14, node 15, job 16"])
-    ('0.3.0', {'client': 14, 'node': 15, 'job': 16, 'worker': 0})
+    >>> parse(["Welcome!", "mapreduce, version 1.2.3", "protocols: client 14, node 15, job 16"])
+    ('1.2.3', {'client': 14, 'node': 15, 'job': 16, 'worker': 0})
     """
     version = "of an unknown version"
     numbers = dict.fromkeys(release.PROTOCOLS, 0)

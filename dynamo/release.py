@@ -1,6 +1,6 @@
 """The version of this release, and the numbers of its protocols.
 
-Two releases work together where their numbers are equal, whatever their versions are:
+Two releases from `OLDEST_PEER` on work together where their numbers are equal:
 
     protocol  between                   also covers
     client    any program and a node    files in the store, the placement of keys on the ring
@@ -25,7 +25,7 @@ signatures of calls with a recorded copy for each number. Its failure names the 
   a `NamedTuple`, which msgspec would refuse, or of a value whose bytes are hashed or compared.
 - But an addition needs no new number if a test with the real earlier release shows that both sides
   stay correct without it. Name that test in `tests/protocols/additions.py`. The newer side must ask
-  whether the other has the addition, not which version it runs: see `GetRingReply.can_drop`.
+  whether the other has the addition, not which version it runs.
 
 **What no test can see.** Raise the number yourself if you change
 
@@ -44,13 +44,14 @@ files that it writes. Run it before each release too, so that added fields are p
 on. If no release has had the current number yet, keep the number and add `--unreleased`.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 
 VERSION = "0.9.0.dev0"
 """This release's version. pyproject.toml reads it from here."""
 
 PROTOCOLS = {"client": 14, "node": 14, "job": 21, "worker": 21}
-"""The current number of each protocol. Before 0.2.0, all four shared one number, up to 13."""
+"""The current number of each protocol."""
 
 # The protocols that each kind of connection needs.
 CLIENT_TO_NODE = ("client",)
@@ -58,8 +59,12 @@ NODE_TO_NODE = ("client", "node")
 CLIENT_TO_MASTER = ("job",)
 SERVER_TO_MASTER = ("job", "worker")
 
-BEFORE_NUMBERS = "0.1.0"
-"""The version that is assumed for a peer too old to report its own."""
+OLDEST_PEER = "0.8.0"
+"""The oldest release whose clients and servers work with this one, whatever their numbers are."""
+UPGRADE_WITH_STOP = (
+    "upgrade its programs, and its cluster with a stop (`mapreduce down`, then the new release's "
+    "`mapreduce up`), which keeps all data; see docs/operating/upgrading.md"
+)
 
 
 def numbers(protocols: Iterable[str]) -> dict[str, int]:
@@ -67,12 +72,34 @@ def numbers(protocols: Iterable[str]) -> dict[str, int]:
     return {name: PROTOCOLS[name] for name in protocols}
 
 
+def too_old(who: str, version: str) -> str:
+    """Return an error message if the peer `who` runs a release before `OLDEST_PEER`, else "".
+
+    An empty `version` stands for a peer that is too old to report its version.
+
+    >>> [bool(too_old("n1", version)) for version in ("", "0.7.0", "0.8.0", "0.10.0.dev0")]
+    [True, True, False, False]
+    """
+    if version and not () < _major_and_minor(version) < _major_and_minor(OLDEST_PEER):
+        return ""
+    return (
+        f"{who} runs dynamo-mapreduce {version or 'of an early version'}, but {VERSION} works only "
+        f"with {OLDEST_PEER} and later: {UPGRADE_WITH_STOP}"
+    )
+
+
+def _major_and_minor(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"[0-9]{1,9}", version)[:2]))
+
+
 def mismatch(who: str, version: str, theirs: Mapping[str, int], me: str) -> str:
-    """Return an error message if a peer's protocol numbers differ from ours, and otherwise "".
+    """Return an error message if a peer is too old or has other protocol numbers, else "".
 
     The peer runs `version` and has the numbers `theirs`, where 0 means unknown. The message
     calls the peer `who`, and this process `me`.
     """
+    if reason := too_old(who, version):
+        return reason
     differences = [
         f"the {name} protocol is {number or 'older'} for {who} "
         f"and {PROTOCOLS.get(name, 'unknown')} for {me}"

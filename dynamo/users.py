@@ -40,8 +40,7 @@ class Person(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The S3 access key id, if this is a user's second key, with which gateways act for them.
 
     A *tool* has only an S3 key, and its permitted buckets are appended, as in
-    "DY.../models/runs". They are not a separate field, because 0.2.0 would drop an unknown
-    field, and the tool could then read everything.
+    "DY.../models/runs".
     """
 
     @property

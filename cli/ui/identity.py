@@ -46,7 +46,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 UNKNOWN = Identity("server", Role.SERVER, "", 0)
-"""What is assumed about a dashboard that has not recorded its key, as 0.7.0 did not."""
+"""What is assumed about a dashboard that has not recorded its key."""
 
 
 def configured_key(config: ClusterConfig) -> KeyFile | None:

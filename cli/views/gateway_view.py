@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from dynamo import addresses, release
+from dynamo import addresses
 from dynamo.asgi import VERSION_HEADER
 from dynamo.config import ClusterConfig, GatewayConfig
 from dynamo.system.threads import ThreadPool
@@ -50,7 +50,7 @@ def _state(gateway: GatewayConfig) -> tuple[str, str, str]:
         return "no answer", "", getattr(error, "strerror", None) or str(error)
     if not is_gateway:
         return "no answer", "", "another program answers there"
-    return "up", response.getheader(VERSION_HEADER, release.BEFORE_NUMBERS), gateway.url
+    return "up", response.getheader(VERSION_HEADER, ""), gateway.url
 
 
 def settings(gateway: GatewayConfig, access_key: str, secret: str) -> dict[str, str]:

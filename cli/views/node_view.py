@@ -94,7 +94,7 @@ def memory(process: Mapping[str, Any]) -> str:
     >>> memory({"anonymous_bytes": None, "peak_memory_bytes": 200 << 20})
     '< 200.0 MiB'
     """
-    anonymous_bytes = process.get("anonymous_bytes")  # older nodes don't report it
+    anonymous_bytes = process.get("anonymous_bytes")
     if anonymous_bytes is not None:
         return show.size(anonymous_bytes)
     return f"< {show.size(process['peak_memory_bytes'])}"
@@ -294,7 +294,7 @@ def detail_lines(statuses: Statuses) -> Iterator[str]:
 
 
 def _engines(statuses: Statuses) -> Iterator[str]:
-    """Yield a line naming the nodes' storage engines. Older releases don't report theirs.
+    """Yield a line naming the nodes' storage engines.
 
     >>> n1, n2 = ({"disk": {"engine": engine}} for engine in ("leveldb", "rocksdb"))
     >>> print(*_engines({"n1": n1, "n2": n2}))
@@ -359,7 +359,7 @@ def lack_of_space(status: Mapping[str, Any]) -> str:
     >>> print(lack_of_space({"disk": {"space": "low", "free_bytes": 3 << 30}}))
     its disk is nearly full, 3.0 GiB are free
     """
-    space = status["disk"].get("space", "ok")  # older nodes don't report it
+    space = status["disk"].get("space", "ok")
     if space == "ok":
         return ""
     state = "full" if space == "full" else "nearly full"

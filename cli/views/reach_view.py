@@ -48,7 +48,7 @@ def other_release(address: str, infos: Mapping[str, Mapping[str, Any]]) -> str:
     if not info:
         return ""
     theirs = {name: info.get("protocols", {}).get(name, 0) for name in release.CLIENT_TO_MASTER}
-    version = info.get("version", release.BEFORE_NUMBERS)
+    version = info.get("version", "")
     if reason := release.mismatch("the master", version, theirs, "this client"):
         return reason
     for name in release.SERVER_TO_MASTER:

@@ -6,7 +6,7 @@ from typing import Any
 import click
 import msgspec
 
-from dynamo import host_names, release
+from dynamo import host_names
 from dynamo.cli.errors import CommandError
 from dynamo.cli.health import diagnosis
 from dynamo.cli.health.observation import Infos, Observation, Workers, has_leader, observe
@@ -212,7 +212,7 @@ def master_rows(config: ClusterConfig, infos: Infos) -> list[Row]:
 def master_row(name: str, address: str, info: Mapping[str, Any] | None) -> Row:
     if info is None:
         return ("master", name, address, "no answer", "", "")
-    up = ("master", name, address, "up", info.get("version", release.BEFORE_NUMBERS))
+    up = ("master", name, address, "up", info.get("version", ""))
     if info["leads"]:
         return (*up, f"leader, term {info['term']}")
     leader = info["leader"]

@@ -37,10 +37,7 @@ from dynamo.protocol.messages import (
 from dynamo.values.versions import values_bytes
 
 VERSION = bytes([release.PROTOCOLS["client"]])
-"""The protocol version, which is the first byte of each frame.
-
-Releases before 0.2.0 check only this byte, and not the versions in a call's header.
-"""
+"""The protocol version, which is the first byte of each frame."""
 FRAME_LIMIT_BYTES = 8 << 20
 """Maximum size of a frame with several envelopes; a single envelope may be larger."""
 REFUSED_BYTES = 64 << 20
@@ -97,7 +94,7 @@ def decode(frame: object) -> Frame:
     if frame[:1] != VERSION:
         theirs = frame[0] if frame else 0
         ours = VERSION[0]
-        raise CorruptData(  # keep the first line's wording: clients of earlier releases match it
+        raise CorruptData(
             f"the other side uses version {theirs} of the protocol, this one {ours}: "
             f"install dynamo-mapreduce {release.VERSION} on both"
         )

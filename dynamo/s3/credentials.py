@@ -6,7 +6,7 @@ like any other, so nodes apply the user's permissions to it, and no secret is st
 
 A *tool* is a client that is restricted to certain buckets. It has no key file, so it can reach
 the store only through gateways, which enforce the restriction. Its CURVE key also depends on
-its buckets, and is derived with a label that gateways of 0.2.0 don't know, so they refuse it.
+its buckets, and is derived with a label of its own.
 """
 
 import base64

@@ -73,9 +73,8 @@ def advance(cluster: ClusterState) -> ClusterState:
         return cluster
     next_version = RingVersion(ring_state.ring_version.epoch + 1)
     if ring_state.phase is Phase.BOOTSTRAPPING and _moves_to_dead_member(ring_state):
-        # Releases up to 0.6.0 would begin SWITCHING as `next_version`. They can't, because this
-        # node moves on before it reports being ready. In case it did report that before it was
-        # upgraded, the higher stage keeps the two states distinct.
+        # The higher stage distinguishes this state from a stored state that began SWITCHING as
+        # `next_version`.
         ring_state = _begin_without_dead(cluster, next_version._replace(stage=1))
     elif ring_state.phase is Phase.BOOTSTRAPPING:
         if not all(cluster.seen[member].ready for member in ring_state.live):

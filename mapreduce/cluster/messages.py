@@ -2,7 +2,7 @@
 
 Both are encoded as msgpack and sent as bytes in the zerorpc call `report`. That is because zerorpc
 drops messages whose keys are not strings, and because decoding then validates their types. The
-first byte is the worker protocol number, which is all that releases before 0.2.0 check.
+first byte is the worker protocol number.
 """
 
 from collections.abc import Iterable

@@ -65,8 +65,9 @@ def _check_host(host: str, inventory: Inventory, health: Health) -> Iterator[Cha
     for kind, protocols in PROTOCOLS_OF.items():
         for name, status in health.of_kind(kind).items():
             server = f"{kind} {name}"
-            if not (running := status.get("protocols")):
-                raise refusal(f"does not work with {server}, which runs {release.BEFORE_NUMBERS}")
+            if kind == "master" and (reason := release.too_old(server, status.get("version", ""))):
+                raise CommandError(reason)
+            running = status["protocols"]
             changes = [
                 Change(protocol, running.get(protocol, 0), number)
                 for protocol, number in inventory.protocols.items()

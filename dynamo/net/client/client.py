@@ -132,7 +132,6 @@ class Client(Store):
         self._is_strict = timeout_s is not None
         self._in_task = traffic.is_in_task()
         self._ids = count(1)
-        self._dropper = dropping.Dropper()
         self._window_keys = FIRST_KEYS
         self._key = keyfiles.chosen(key)
         next_id = self._ids.__next__
@@ -284,7 +283,7 @@ class Client(Store):
         self._known_ring("drop", prefix, None)
         members = self._hub.call(self._router.reachable_members)
         context = self._context
-        return self._hub.call(lambda: self._dropper.drop(prefix, members, ask_each))
+        return self._hub.call(lambda: dropping.drop(prefix, members, ask_each))
 
     def put_async(
         self,

@@ -8,7 +8,7 @@ timeout detects that. The monitor also shows how long the handshake takes, and s
 
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Mapping
 from contextlib import closing, suppress
 from itertools import count
 from typing import Any, TypeVar
@@ -21,10 +21,11 @@ from zmq.constants import NOBLOCK, PAIR, Event
 from zmq.error import Again, ZMQError
 from zmq.sugar.socket import Socket
 
+import dynamo.release as release
 from dynamo.addresses import host_of, ip_of
 from dynamo.errors import Unreachable
 from dynamo.host_names import look_up, problems
-from dynamo.net.identity import Identity, refusal
+from dynamo.net.identity import Identity, Incompatible, refusal
 from dynamo.net.transport.parts import Pace
 from dynamo.net.transport.rpc_client import ROUND_TRIPS, Client, no_socket
 from dynamo.net.transport.sockets import SocketContext
@@ -82,6 +83,11 @@ def resolve(address: str, timeout_s: float) -> str:
     return ip.result()
 
 
+def version_in(status: Mapping[str, Any]) -> str:
+    """Return the version in a node's status, or "" if it has none."""
+    return str(status.get("process", {}).get("version", ""))
+
+
 def on_connection(
     address: str,
     timeout_s: float,
@@ -127,6 +133,8 @@ class Connection:
         """The monotonic time at which connecting began, or 0 before that."""
         self._is_reached = gevent.event.Event()
         """Set when the other machine has accepted or refused the connection."""
+        self._node_version: str | None = None
+        """The version in the node's status, once `_check_node_release` has asked for it."""
         self._callers: set[gevent.Greenlet] = set()
         """The greenlets that wait for an answer."""
         self.lost: tuple[type[ConnectionLost], str] | None = None
@@ -185,7 +193,7 @@ class Connection:
         method: str,
         *args: object,
         timeout_s: float | None = None,
-        protocols: Iterable[str] = (),
+        protocols: Collection[str] = (),
     ) -> Any:
         """Call a method of the server, which must use the same versions of `protocols`.
 
@@ -201,11 +209,23 @@ class Connection:
         try:
             answer = self._rpc(method, *args, timeout=timeout_s, protocols=protocols)
             self._context.handshakes_failed.pop(self._address, None)
+            if "client" in protocols and not self._rpc.release:
+                self._check_node_release(timeout_s)
             return answer
         except zerorpc.RemoteError as error:
             raise refusal(self._address, error.name, error.msg) or error from None
         finally:
             self._callers.discard(caller)
+
+    def _check_node_release(self, timeout_s: float | None) -> None:
+        """Raise `Incompatible` if the node is too old, which its protocol numbers don't show.
+
+        A client's first request to a cluster only reads the ring, so it has changed nothing.
+        """
+        if self._node_version is None:
+            self._node_version = version_in(self._rpc("status", timeout=timeout_s))
+        if reason := release.too_old(f"the node at {self._address}", self._node_version):
+            raise Incompatible(reason)
 
     def close(self) -> None:
         """Close the connection. Never blocks, and may be called twice.

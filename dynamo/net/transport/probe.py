@@ -19,6 +19,7 @@ from dynamo.net.transport.connection import (
     KeyRefused,
     Unresolved,
     on_connection,
+    version_in,
 )
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.protocol.messages import Envelope, Message, Progress, Request
@@ -135,13 +136,17 @@ def refusal_of(address: str, timeout_s: float, context: SocketContext) -> str:
 def note_other_versions(statuses: StatusByAddress) -> None:
     """Add an "incompatible" entry to the status of each node whose client protocol differs.
 
-    Such nodes still report their status, because that call does not check protocol versions.
+    Such nodes still report their status, because that call does not check protocol versions. The
+    status of a node that is too old may lack keys, so it is replaced by an error message.
     """
     for address, status in statuses.items():
         if isinstance(status, dict):
-            version = status.get("process", {}).get("version", release.BEFORE_NUMBERS)
+            node = f"the node at {address}"
+            version = version_in(status)
             theirs = {"client": status.get("protocol", 0)}
-            if reason := release.mismatch(f"the node at {address}", version, theirs, "this client"):
+            if reason := release.too_old(node, version):
+                statuses[address] = reason
+            elif reason := release.mismatch(node, version, theirs, "this client"):
                 status.setdefault("incompatible", {})["this client"] = reason
 
 

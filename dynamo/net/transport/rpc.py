@@ -18,6 +18,7 @@ import zerorpc
 from zmq.constants import HEARTBEAT_IVL, HEARTBEAT_TIMEOUT, MAXMSGSIZE, RCVHWM, SRCFD, TCP_MAXRT
 from zmq.error import ZMQError
 
+import dynamo.release as release
 from dynamo.errors import UNDECODABLE, TooLarge
 from dynamo.net import identity
 from dynamo.net.transport import events, parts
@@ -214,6 +215,7 @@ class Server(zerorpc.Server):  # type: ignore[misc]
             "v": 3,
             "response_to": id,
             "cluster": self._context.cluster,
+            "release": release.VERSION,
         }
         message = events.encode(header, name, args)
         if parts.needs_parts(message, part_bytes):

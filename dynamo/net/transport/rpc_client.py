@@ -60,6 +60,8 @@ class Client:
         self._has_answered = False
         self.cluster = ANY_CLUSTER
         """The identity of the server's cluster, from its latest answer."""
+        self.release = ""
+        """The server's version from its latest answer, or "" if the answer has none."""
         self.fd = -1
         """The file descriptor of the connection on which the first answer arrived, or -1."""
         self.pace = parts.Pace()
@@ -114,6 +116,7 @@ class Client:
         event: Event = answer.get()
         self._learn(time.monotonic() - began_at, len(message) + len(event.args))
         self.cluster = event.header.cluster
+        self.release = event.header.release
         if event.name == "ERR":
             raise zerorpc.RemoteError(*events.unpacked("", event.args))
         return events.unpacked(method, event.args)[0]

@@ -65,9 +65,9 @@ class _Message(msgspec.Struct, array_like=True):
     """The Raft message, or None for a keepalive."""
     cluster: str = ""
     """The name of the sender's cluster."""
-    version: str = release.BEFORE_NUMBERS
+    version: str = ""
     protocols: dict[str, int] = {}
-    """The protocol numbers of the sender's release. Releases before 0.2.0 send none."""
+    """The protocol numbers of the sender's release."""
     receiver: str = ""
     """The address that the message is meant for."""
     hears: bool = True
@@ -145,8 +145,7 @@ class _Peer:
 
         The reason for a rejection is logged once.
         """
-        theirs = message.protocols or {"worker": 0}
-        rejection = release.mismatch("that master", message.version, theirs, "this one")
+        rejection = release.mismatch("that master", message.version, message.protocols, "this one")
         if not Identity(self._cluster).matches(Identity(message.cluster)):
             rejection = f"it belongs to the cluster {message.cluster!r}, not to {self._cluster!r}"
         if rejection and rejection != self._rejection:

@@ -44,7 +44,7 @@ def joined(
     """
     with closing(Connection(masters, key=key.path if key else "")) as connection:
         address, answer = connection.describe()
-    version = answer.get("version", release.BEFORE_NUMBERS)
+    version = answer.get("version", "")
     theirs = {"worker": answer["protocol"]}
     if reason := release.mismatch(f"the master at {address}", version, theirs, "this worker"):
         raise Incompatible(reason)

@@ -1,8 +1,7 @@
 """The commit lock of a local output folder, which is released if its process dies.
 
-Two locks are taken. Earlier releases lock only the folder itself. NFS does not show that lock
-to other hosts, because it shares only locks on files that are open for writing. So the file
-`_LOCK` is locked too, and deleted on release.
+NFS shares only the locks on files that are open for writing. So the lock is not on the folder
+itself, but on the file `_LOCK`, which is deleted on release.
 """
 
 import contextlib
@@ -38,9 +37,6 @@ def held(folder: Path, on_wait: Callable[[str], object]) -> Iterator[bool]:
         if not lookup.exists(folder):
             folder.mkdir(parents=True, exist_ok=True)
             stack.callback(_try, folder.rmdir)
-        descriptor = os.open(folder, os.O_RDONLY)
-        stack.callback(os.close, descriptor)
-        _try(lambda: take(descriptor))
         yield _try(lambda: stack.enter_context(locked_file(folder / LOCK, take)))
 
 

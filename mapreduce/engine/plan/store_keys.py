@@ -277,8 +277,6 @@ def reducer_key(job: str, reducer: int, salt: int = 0) -> str:
     >>> reducer_key("wc", 2), reducer_key("wc", 2, salt=41)
     ('piece:{wc:00002}', 'piece:{wc:4100002}')
     """
-    # The salt has no separator, because scans and backups of release 0.5 would not recognize
-    # such a key as a piece and would treat it as user data.
     return f"piece:{{{job}:{salt or ''}{reducer:05d}}}"
 
 

@@ -1,8 +1,8 @@
 """Removes pieces from a cluster's store, and again from nodes that were down.
 
 All pieces of a subjob or a run are *dropped* by their key prefix, with one call to each node.
-If other pieces with that prefix must be kept, or a node runs release 0.2.0, pieces are *deleted*
-key by key, which costs more than writing them did.
+If other pieces with that prefix must be kept, pieces are *deleted* key by key, which costs more
+than writing them did.
 
 Unlike an ordinary delete, a drop has no timestamp. If a drop arrived late, after a new leader had
 run the subjob again, it would remove the new pieces too. So a leader sends a drop only after the
@@ -80,9 +80,7 @@ def _repeat_drops(store: Store) -> None:
     for pending in _list_own(store, store_keys.PENDING_DROPS):
         prefix = pending.removeprefix(store_keys.PENDING_DROPS)
         dropped = drop_ephemeral(store, prefix)
-        if dropped is None:  # a 0.2.0 node is back and alone has the blocks, so ask all replicas
-            count = delete_listed(store, prefix, r=len(store.locate(prefix)))
-            dropped = Dropped(count, is_confirmed=True)
+        assert dropped is not None  # only a store that supports drops has pending drops
         before = store.get(pending).value
         state = CLEAN if dropped == NOTHING_LEFT else OPEN
         if before == state == CLEAN:
@@ -120,15 +118,14 @@ def delete(store: Store, keys: Iterable[str]) -> int:
     return count
 
 
-def delete_listed(store: Store, prefix: str, r: int | None = None) -> int:
-    """Delete the blocks with `prefix` that `r` replicas list, and return how many."""
-    if count := delete(store, store.list(prefix, r=r)):
+def delete_listed(store: Store, prefix: str) -> None:
+    """List the blocks with `prefix`, and delete them."""
+    if delete(store, store.list(prefix)):
         # A delete removes only the versions that its coordinator knows, and the coordinator may
         # have missed a write. So delete the remaining keys with the context from a read.
-        for key in store.list(prefix, r=r):
-            store.delete(key, context=store.get(key, r=r).context, durable=False)
+        for key in store.list(prefix):
+            store.delete(key, context=store.get(key).context, durable=False)
             delete(store, [key])
-    return count
 
 
 def _repeat_deletions(store: Store) -> None:

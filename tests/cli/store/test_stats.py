@@ -174,8 +174,8 @@ def test_status_shows_the_age_of_hints_and_why_they_wait(config: ClusterConfig) 
 
 def test_status_shows_anti_entropy_bootstrap_and_handoff_progress(config: ClusterConfig) -> None:
     peers = {
-        "n2": {"age_s": 75.0, "waits_for": "n2 has not answered for 7.5 s"},
-        "n3": {"age_s": None, "waits_for": "n3 to answer"},
+        "n2": {"age_s": 75.0, "uncompared_s": 75.0, "waits_for": "n2 has not answered for 7.5 s"},
+        "n3": {"age_s": None, "uncompared_s": 9.0, "waits_for": "n3 to answer"},
     }
     busy = status(
         "n1",

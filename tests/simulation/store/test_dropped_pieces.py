@@ -57,7 +57,7 @@ class Nodes(Store):
         self.random = plan.stream("test")
         self.members = plan.node_names
         """The cluster members that the client knows about."""
-        self._ids, self._replies, self._dropper = count(1), {}, dropping.Dropper()
+        self._ids, self._replies = count(1), {}
         self.world.network.receivers["client"] = self._receive
         self.clock.run(for_s=1.0)
 
@@ -98,7 +98,7 @@ class Nodes(Store):
         return paging.entries(lambda request: self.ask(request.prefix, request), listing, options)
 
     def _drop_ephemeral(self, prefix):
-        return self._dropper.drop(prefix, self.members, self.ask_each)
+        return dropping.drop(prefix, self.members, self.ask_each)
 
     def put_pieces(self, keys):
         for key in keys:

@@ -319,20 +319,21 @@ def test_health_check_reports_why_a_responding_server_is_not_ready(name, change,
     assert found.problems(servers) == [f"{key[0]} {name} {problem}"]
 
 
-def test_server_without_protocol_numbers_is_treated_as_release_0_1() -> None:
+def test_upgrade_from_a_master_that_reports_no_version_needs_a_stop() -> None:
     installed = {"a": hosts.Inventory(release.VERSION, release.PROTOCOLS, [], [])}
-    with pytest.raises(CommandError, match=r"needs a stop: .* node n1, which runs 0\.1\.0"):
-        check_protocols(installed, Health(HEALTHY))
+    with pytest.raises(CommandError, match=r"master m1 runs .* with a stop"):
+        check_protocols(installed, Health({("master", "m1"): HEALTHY["master", "m1"]}))
 
 
 def test_an_upgrade_is_refused_while_a_host_lacks_the_new_release() -> None:
     old = release.PROTOCOLS | {"worker": 14}
     installed = {
-        "a": hosts.Inventory("0.3.0", release.PROTOCOLS, [], []),
-        "b": hosts.Inventory("0.2.0", old, [], []),
+        "a": hosts.Inventory("1.3.0", release.PROTOCOLS, [], []),
+        "b": hosts.Inventory("1.2.0", old, [], []),
     }
-    running = Health({server: status | {"protocols": old} for server, status in HEALTHY.items()})
-    with pytest.raises(CommandError, match=r"0\.3\.0 on a, 0\.2\.0 on b.* on every host first"):
+    reported = {"version": "1.2.0", "protocols": old}
+    running = Health({server: status | reported for server, status in HEALTHY.items()})
+    with pytest.raises(CommandError, match=r"1\.3\.0 on a, 1\.2\.0 on b.* on every host first"):
         check_protocols(installed, running)
 
 

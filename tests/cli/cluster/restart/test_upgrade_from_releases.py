@@ -32,18 +32,7 @@ OLD_JOBS = Path(__file__).with_name("old_jobs.py")
 
 
 @pytest.fixture(
-    params=first(
-        [
-            releases.V0_8,
-            releases.V0_7,
-            releases.V0_6,
-            releases.V0_5,
-            releases.V0_4,
-            releases.V0_3,
-            releases.V0_2,
-        ],
-        in_ci=1,
-    ),
+    params=first([releases.V0_8], in_ci=1),
     ids=releases.VERSIONS.get,
 )
 def old(request, tmp_path, tmp_path_factory, monkeypatch):
