@@ -14,8 +14,8 @@ import click
 from dynamo.cli.common_options import CONTEXT_SETTINGS
 from dynamo.cli.errors import CommandError, CommandGroup
 from dynamo.system.shutdown import prepare_server
-from mapreduce.runners.jsonwire.messages import NewMasterJob, Shutdown, encode
-from mapreduce.runners.jsonwire.processes import serve_master, serve_worker
+from mapreduce.jsonwire.messages import NewMasterJob, Shutdown, encode
+from mapreduce.jsonwire.processes import serve_master, serve_worker
 
 PORT = click.IntRange(1, 65535)
 MASTER_PORT = click.IntRange(2, 65535)

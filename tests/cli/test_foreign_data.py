@@ -39,9 +39,9 @@ from mapreduce.errors import JobError, JobFailed, OutputExists
 from mapreduce.features.environments import installations
 from mapreduce.features.reuse.cluster import eviction
 from mapreduce.features.reuse.local.cache_folder import CacheFolder, Limits
+from mapreduce.jsonwire import execution
+from mapreduce.jsonwire.files import make_var
 from mapreduce.runners.cluster import attended, input_copies
-from mapreduce.runners.jsonwire import execution
-from mapreduce.runners.jsonwire.files import make_var
 from mapreduce.runners.local.folderstore import FolderStore
 from mapreduce.runners.local.packstore import PackStore
 from tests.cli.conftest import done

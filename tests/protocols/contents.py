@@ -165,7 +165,7 @@ IN_NO_PROTOCOL = {
         dynamo.disk.record.VersionView dynamo.options dynamo.protocol.replica.acknowledgements
         dynamo.protocol.replica.replica.StagedWrite dynamo.protocol.replica.trees._StagedEntry
         dynamo.simulation.network dynamo.store mapreduce.engine.plan.plan
-        mapreduce.runners.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
+        mapreduce.jsonwire.actions mapreduce.runners.cluster.input_copies.Copy
         mapreduce.runners.cluster.transfers.Upload mapreduce.engine.runs.subjob.TaskLayout
         mapreduce.engine.scheduling.events mapreduce.engine.scheduling.policy
         mapreduce.engine.scheduling.status.JobStatus
@@ -180,7 +180,7 @@ IN_NO_PROTOCOL = {
         dynamo.cli.cluster.known_folders dynamo.cli.ui.identity
         dynamo.protocol.replica.tombstones mapreduce.cluster.consensus.raftfile
         mapreduce.cluster.launch.cluster_processes mapreduce.cluster.launch.processes""",
-    "they belong to the separate cluster that speaks JSON": "mapreduce.runners.jsonwire.messages",
+    "they belong to the separate cluster that speaks JSON": "mapreduce.jsonwire.messages",
 }
 """The modules and classes whose structs belong to no protocol, grouped by the reason.
 

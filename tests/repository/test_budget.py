@@ -49,7 +49,6 @@ GUARANTEES = {
     "a rolling upgrade",
     "a recovery procedure",
     "pickles of earlier releases",
-    "examples of the last release",
 }
 """The arguments of all `guarantee` marks. With this list, deleting a marked test is noticed."""
 GUARANTEE_MARK = re.compile(r'@pytest\.mark\.guarantee\("(.+)"\)(?s:.*?)def (test_\w+)')

@@ -14,6 +14,7 @@ reader that starts inside a frame therefore finds the next one by its magic, eve
 contain files of this format.
 """
 
+import io
 import pickle
 import struct
 from collections.abc import Iterable, Iterator
@@ -40,6 +41,7 @@ from mapreduce.data.formats.text.textfile import place
 from mapreduce.data.formats.wanted import ItemBatch, Wanted
 from mapreduce.data.slices import Reader, Slice
 from mapreduce.errors import BadRecord
+from mapreduce.moved_names import Unpickler
 
 MARK = b"\x93MRpair"  # no byte occurs twice, so it can't overlap with itself
 MAGIC = MARK + b"\0"
@@ -267,7 +269,7 @@ def _loaded(body: bytes, part: Slice, start: int, trust: bool) -> Any:
             from mapreduce.data.formats.arrow import table_frames
 
             return table_frames.decoded(body)
-        pairs = (pickle.loads if trust else plain_pickles.loads)(body)
+        pairs = Unpickler(io.BytesIO(body)).load() if trust else plain_pickles.loads(body)
         return pairs if isinstance(pairs, list) else list(pairs)
     except plain_pickles.NotPlain as needed:
         raise BadRecord(

@@ -3,7 +3,8 @@
 An operation that names its fields also has a columnar implementation for Arrow tables (see
 `mapreduce.data.columnar`), which must give the same results as its row-by-row loop.
 
-Stored jobs contain pickled operations, so their classes and fields can't be renamed.
+Stored jobs contain pickled operations, so a renamed class needs a line in
+`mapreduce.moved_names`, a field keeps its name, and a new field needs a default.
 """
 
 import enum

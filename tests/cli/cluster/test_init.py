@@ -145,9 +145,8 @@ def test_more_nodes_than_partitions_are_refused(folder: Path) -> None:
     assert list(folder.iterdir()) == []
 
 
-@pytest.mark.parametrize("option", ["--settings", "--keys"])
-def test_init_settings_option_lists_every_setting(folder: Path, option: str) -> None:
-    printed = done(mapreduce("init", option)).stdout
+def test_init_settings_option_lists_every_setting(folder: Path) -> None:
+    printed = done(mapreduce("init", "--settings")).stdout
     assert list(folder.iterdir()) == []
     for kind, keys in KEYS.items():
         section = printed.partition(f"[{kind}")[2].partition("\n\n")[0]

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 
 from dynamo.cli.mapreduce import main
 from tests.cli.conftest import failed
-from tests.mapreduce.runners.jsonwire.site import ScriptedPeer, free_master_port
+from tests.mapreduce.jsonwire.site import ScriptedPeer, free_master_port
 
 
 @pytest.mark.parametrize("command", ["", "master", "worker", "submit", "shutdown"])
@@ -24,7 +24,7 @@ def test_help_of_every_json_command_has_an_example(command: str) -> None:
 def test_json_commands_import_no_heavy_library() -> None:
     program = (
         "import sys, dynamo.cli.mapreduce, dynamo.cli.jobs.json_commands; "
-        "import mapreduce.runners.jsonwire.processes; "
+        "import mapreduce.jsonwire.processes; "
         "print(*sys.modules)"
     )
     told = subprocess.check_output([sys.executable, "-c", program], text=True)

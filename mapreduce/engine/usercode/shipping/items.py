@@ -7,7 +7,6 @@ So they are uploaded, verified and deleted like other side files. Their paths ar
 import contextlib
 import functools
 import io
-import pickle
 import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,6 +21,7 @@ from mapreduce.engine.plan.specs import ITEMS_FILE, SideFile
 from mapreduce.engine.usercode.shipping import item_index
 from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.engine.usercode.shipping.staged_items import StagedItems
+from mapreduce.moved_names import Unpickler
 
 _READ_BYTES = 1 << 20
 
@@ -57,7 +57,7 @@ class ReadItems(ReadFormat):
 
     def read(self, part: Slice, reader: Reader) -> Iterator[Batch]:
         with self._block_of(part) as (file, _):
-            items = pickle.load(file)
+            items = Unpickler(file).load()
         yield Batch(items, functools.partial(range, part.start, part.stop))
 
     def checksum(self, part: Slice) -> int:

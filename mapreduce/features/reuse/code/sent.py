@@ -1,13 +1,13 @@
 """Digests of a job's side files, and of the data files of the modules that it sends."""
 
 import functools
-import pickle
 import sys
 from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any
 
 from dynamo.system import lookup
+from mapreduce import moved_names
 from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.engine.plan.specs import ITEMS_FILE, OUR_FILES, SideFile
@@ -53,7 +53,7 @@ class SentFiles:
         """Return the classes and functions that the pickled `Items` at `path` refer to by name."""
         referenced: dict[tuple[str, str], Any] = {}
 
-        class Unpickler(pickle.Unpickler):
+        class Unpickler(moved_names.Unpickler):
             def find_class(self, module: str, name: str) -> Any:
                 return referenced.setdefault((module, name), super().find_class(module, name))
 

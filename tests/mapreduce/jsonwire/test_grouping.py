@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mapreduce.runners.jsonwire import files, sorting
-from mapreduce.runners.jsonwire.files import distribute_keys
+from mapreduce.jsonwire import files, sorting
+from mapreduce.jsonwire.files import distribute_keys
 
 LINES = st.lists(st.text(alphabet="ab\t\x01 \xe9", max_size=5).map(str.encode), max_size=30)
 

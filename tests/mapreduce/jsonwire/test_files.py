@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from mapreduce.errors import JobError
-from mapreduce.runners.jsonwire import files
-from mapreduce.runners.jsonwire.actions import (
+from mapreduce.jsonwire import files
+from mapreduce.jsonwire.actions import (
     CopyOutput,
     FilesDone,
     FilesFailed,

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from dynamo.system import atomic, lookup
 from mapreduce.errors import JobError
-from mapreduce.runners.jsonwire import actions
-from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment
-from mapreduce.runners.jsonwire.wire import Receiver
+from mapreduce.jsonwire import actions
+from mapreduce.jsonwire.sorting import names_for_sort, sort_command, sort_environment
+from mapreduce.jsonwire.wire import Receiver
 
 VAR = Path("var")
 _SERVER_FILE = re.compile(r"MANIFEST-\d{6,}|\d{6,}\.(ldb|sst)|raft\.(journal|dump)|server\.key")

@@ -14,12 +14,12 @@ from pathlib import Path
 from threading import Thread
 
 from dynamo.system import lookup
-from mapreduce.runners.jsonwire import actions, files
-from mapreduce.runners.jsonwire.execution import Executor, Guard
-from mapreduce.runners.jsonwire.master import MISSED, Master
-from mapreduce.runners.jsonwire.messages import Heartbeat, Task, encode
-from mapreduce.runners.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
-from mapreduce.runners.jsonwire.worker import HOST, Worker
+from mapreduce.jsonwire import actions, files
+from mapreduce.jsonwire.execution import Executor, Guard
+from mapreduce.jsonwire.master import MISSED, Master
+from mapreduce.jsonwire.messages import Heartbeat, Task, encode
+from mapreduce.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
+from mapreduce.jsonwire.worker import HOST, Worker
 
 TIMEOUT_BEATS = MISSED + 1
 """The number of heartbeat intervals for which a worker retries a message to the master."""

@@ -12,8 +12,8 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from mapreduce.runners.jsonwire import messages
-from mapreduce.runners.jsonwire.actions import Event, Report, Send, Undelivered
+from mapreduce.jsonwire import messages
+from mapreduce.jsonwire.actions import Event, Report, Send, Undelivered
 
 LIMIT_BYTES = 64 * 1024 * 1024
 SILENCE_S = 10.0

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.runners.jsonwire.execution import Executor, Guard
-from mapreduce.runners.jsonwire.messages import NewSortJob, NewWorkerJob, Task
+from mapreduce.jsonwire.execution import Executor, Guard
+from mapreduce.jsonwire.messages import NewSortJob, NewWorkerJob, Task
 from tests.plugins.leaks import child_processes
 from tests.support.waiting import wait_until
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from mapreduce.runners.jsonwire.actions import (
+from mapreduce.jsonwire.actions import (
     Action,
     CopyOutput,
     FilesDone,
@@ -13,8 +13,8 @@ from mapreduce.runners.jsonwire.actions import (
     Send,
     Tick,
 )
-from mapreduce.runners.jsonwire.master import Master
-from mapreduce.runners.jsonwire.messages import (
+from mapreduce.jsonwire.master import Master
+from mapreduce.jsonwire.messages import (
     AnyMessage,
     Heartbeat,
     NewMasterJob,

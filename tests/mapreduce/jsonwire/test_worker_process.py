@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.runners.jsonwire.site import ScriptedMaster, Site, site_in, tell, wait_for_exit
+from tests.mapreduce.jsonwire.site import ScriptedMaster, Site, site_in, tell, wait_for_exit
 from tests.support.waiting import wait_until
 
 pytestmark = pytest.mark.slow

@@ -174,7 +174,7 @@ def decode(data: bytes | bytearray) -> AnyMessage:
     Heartbeat(worker_pid=7)
     >>> decode(b'[]')
     Traceback (most recent call last):
-    mapreduce.runners.jsonwire.messages.NotAMessage: Expected `object`, got `array`: b'[]'
+    mapreduce.jsonwire.messages.NotAMessage: Expected `object`, got `array`: b'[]'
     """
     try:
         message: AnyMessage = _DECODER.decode(data)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from mapreduce.runners.jsonwire.processes import MasterLiveness
-from tests.mapreduce.runners.jsonwire.site import HOST, free_master_port
+from mapreduce.jsonwire.processes import MasterLiveness
+from tests.mapreduce.jsonwire.site import HOST, free_master_port
 
 pytestmark = pytest.mark.skipif(
     not Path("/proc/net/udp").exists(), reason="this system does not list its sockets"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.runners.jsonwire.site import (
+from tests.mapreduce.jsonwire.site import (
     HEARTBEAT_S,
     HOST,
     ScriptedWorker,

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from mapreduce.runners.jsonwire import messages
-from mapreduce.runners.jsonwire.messages import (
+from mapreduce.jsonwire import messages
+from mapreduce.jsonwire.messages import (
     Heartbeat,
     Incomplete,
     Message,

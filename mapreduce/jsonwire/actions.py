@@ -6,7 +6,7 @@
 
 import msgspec
 
-from mapreduce.runners.jsonwire.messages import AnyMessage, Task
+from mapreduce.jsonwire.messages import AnyMessage, Task
 
 
 class Action(msgspec.Struct, frozen=True):

@@ -4,7 +4,7 @@ from copy import copy
 
 import pytest
 
-from mapreduce.runners.jsonwire.actions import (
+from mapreduce.jsonwire.actions import (
     Abandon,
     BeginHeartbeats,
     Drop,
@@ -16,7 +16,7 @@ from mapreduce.runners.jsonwire.actions import (
     Stop,
     Undelivered,
 )
-from mapreduce.runners.jsonwire.messages import (
+from mapreduce.jsonwire.messages import (
     Heartbeat,
     NewSortJob,
     NewWorkerJob,
@@ -25,7 +25,7 @@ from mapreduce.runners.jsonwire.messages import (
     Shutdown,
     Status,
 )
-from mapreduce.runners.jsonwire.worker import Worker
+from mapreduce.jsonwire.worker import Worker
 
 HOST = "127.0.0.1"
 MAP = NewWorkerJob(["in/a", "in/b"], "map.py", "var/job-0/mapper-output", worker_pid=1)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mapreduce.runners.jsonwire.site import free_master_port, wait_for_exit
+from tests.mapreduce.jsonwire.site import free_master_port, wait_for_exit
 from tests.support.paths import ROOT
 from tests.support.waiting import wait_until
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 
 from mapreduce.engine.scheduling.events import AttemptId
-from mapreduce.runners.jsonwire import messages
+from mapreduce.jsonwire import messages
 
 UNASSIGNED = 0
 """The placeholder for `worker_pid` in a task that is not yet assigned to a worker."""

@@ -1,6 +1,6 @@
 """The JSON master as a state machine: `Master.handle(event, now) -> list[Action]`.
 
-An event is a received message or a local event (`mapreduce.runners.jsonwire.actions`). The
+An event is a received message or a local event (`mapreduce.jsonwire.actions`). The
 cluster's scheduler (`mapreduce.engine.scheduling`) assigns tasks and tracks live workers. It sees
 each phase of a job (map, group, reduce) as a separate job, whose tasks may run anywhere. This
 module runs one job at a time, starts each next phase, and implements the protocol.
@@ -24,8 +24,8 @@ import msgspec
 
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.scheduler import Policy, Scheduler
-from mapreduce.runners.jsonwire import actions, messages
-from mapreduce.runners.jsonwire.tables import Job, KnownWorker, Phase
+from mapreduce.jsonwire import actions, messages
+from mapreduce.jsonwire.tables import Job, KnownWorker, Phase
 
 HEARTBEAT_S = 2.0
 MISSED = 5

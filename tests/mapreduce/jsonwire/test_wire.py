@@ -7,16 +7,16 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from mapreduce.runners.jsonwire import wire
-from mapreduce.runners.jsonwire.actions import Report, Send, Undelivered
-from mapreduce.runners.jsonwire.messages import (
+from mapreduce.jsonwire import wire
+from mapreduce.jsonwire.actions import Report, Send, Undelivered
+from mapreduce.jsonwire.messages import (
     Heartbeat,
     NewSortJob,
     NewWorkerJob,
     Shutdown,
     encode,
 )
-from mapreduce.runners.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
+from mapreduce.jsonwire.wire import Heartbeats, Inbox, Outbox, bind
 from tests.support.waiting import DEADLINE_S, stall
 
 HOST = "127.0.0.1"

@@ -8,8 +8,8 @@ because they would write into the folders of the next master's jobs.
 
 from collections import deque
 
-from mapreduce.runners.jsonwire import actions, messages
-from mapreduce.runners.jsonwire.messages import FINISHED
+from mapreduce.jsonwire import actions, messages
+from mapreduce.jsonwire.messages import FINISHED
 
 HOST = "127.0.0.1"
 FOREVER_S = float("inf")

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from dynamo.cli.jobs import json_commands
-from mapreduce.runners.jsonwire.actions import (
+from mapreduce.jsonwire.actions import (
     CopyOutput,
     Drop,
     FilesDone,
@@ -22,8 +22,8 @@ from mapreduce.runners.jsonwire.actions import (
     Tick,
     Undelivered,
 )
-from mapreduce.runners.jsonwire.master import Master
-from mapreduce.runners.jsonwire.messages import (
+from mapreduce.jsonwire.master import Master
+from mapreduce.jsonwire.messages import (
     Heartbeat,
     NewMasterJob,
     NewSortJob,
@@ -33,8 +33,8 @@ from mapreduce.runners.jsonwire.messages import (
     Shutdown,
     Status,
 )
-from mapreduce.runners.jsonwire.tables import distribute
-from tests.mapreduce.runners.jsonwire.playing import (
+from mapreduce.jsonwire.tables import distribute
+from tests.mapreduce.jsonwire.playing import (
     JOB,
     SimulatedMaster,
     answer,

@@ -25,9 +25,9 @@ from dynamo.system import atomic, lookup
 from mapreduce.engine.processes import killing
 from mapreduce.engine.usercode.executables.piping import why_not
 from mapreduce.errors import ProgramFailed
-from mapreduce.runners.jsonwire.files import program
-from mapreduce.runners.jsonwire.messages import NewSortJob, Task
-from mapreduce.runners.jsonwire.sorting import names_for_sort, sort_command, sort_environment
+from mapreduce.jsonwire.files import program
+from mapreduce.jsonwire.messages import NewSortJob, Task
+from mapreduce.jsonwire.sorting import names_for_sort, sort_command, sort_environment
 
 TRIES = 3
 """The maximum number of times that a program is started if signals keep killing it."""
