@@ -131,6 +131,8 @@ class Dispatcher:
         """True once `records` has all jobs, including any that the previous leader stored late."""
         self._unsettled: set[str] = set()
         """Runs whose Raft decisions must be kept, because their final record is not stored yet."""
+        self._discarded: list[str] = []
+        """The half-done runs of another release, which this leader replaces."""
         self._unneeded: list[str] = []
         """Store keys of ended runs, which `_forget` deletes in its next round."""
         self._handled_at = time.monotonic()
@@ -246,7 +248,7 @@ class Dispatcher:
                 self.threads.call(write)
 
     def _ended_runs(self) -> list[str]:
-        return [run.id for run in self.tracker.runs() if run.end]
+        return [*self._discarded, *(run.id for run in self.tracker.runs() if run.end)]
 
     def begin(self, run: Run) -> None:
         """Start a run that is planned and stored."""
@@ -376,6 +378,7 @@ class Dispatcher:
         name = old.spec.name
         call = self.threads.call
         run = old
+        self._discarded.append(old.id)
         try:
             self._persist(name, lambda: call(restarts.discard, self.store, old, self.records[name]))
             run = self._persist(
