@@ -9,8 +9,11 @@ from mapreduce.data.outputs.parts import Part
 from mapreduce.errors import JobError
 
 
-def record_for(columns: Sequence[str], parts: Iterable[Part]) -> dict[str, str]:
-    """Return the kind of each partition column, or raise `JobError` if its values have none."""
+def record_for(columns: Sequence[str], parts: Sequence[Part]) -> dict[str, str]:
+    """Return the kind of each partition column.
+
+    Raises `JobError` if a column's values have no common kind, or if a value has two spellings.
+    """
     kinds = _kinds_in(parts)
     record = {}
     for name in columns:
@@ -22,7 +25,25 @@ def record_for(columns: Sequence[str], parts: Iterable[Part]) -> dict[str, str]:
                 f"row[{name!r}] is None else str(row[{name!r}])}})"
             )
         record[name] = kind
+    strings = {name for name in kinds if "str" in kinds[name]}
+    if twins := _twins(set(), _described_folders(parts), strings):
+        name = hive.columns_in(f"{twins[0]}/")[-1]
+        converted = _one_form(record[name], name)
+        raise JobError(
+            f"the job would put {twins[0]} beside {twins[1]}, so the output would have that "
+            f"partition twice: give the values of {name!r} one form first, as with map(lambda row: "
+            f"row | {{{name!r}: None if row[{name!r}] is None else {converted}}})"
+        )
     return record
+
+
+def _one_form(kind: str, name: str) -> str:
+    """Return an expression that gives equal values of a partition column the same spelling."""
+    if kind.startswith("datetime"):
+        return f"row[{name!r}].astimezone(datetime.UTC)"
+    if kind == "decimal":
+        return f"decimal.Decimal(row[{name!r}]).normalize() + 0"
+    return f"row[{name!r}] + 0.0"
 
 
 def after_update(
@@ -40,8 +61,13 @@ def after_update(
         for name in kinds
         if "str" in kinds[name] or (not kinds[name] and recorded.get(name) == "str")
     }
-    described = (part.name for part in parts if part.partition_kinds)
-    _check_spelling(table, _folders_of(kept), _folders_of(described), strings)
+    if twins := _twins(_folders_of(kept), _described_folders(parts), strings):
+        name = hive.columns_in(f"{twins[0]}/")[-1]
+        raise JobError(
+            f"the job would put {twins[0]} beside {twins[1]} in {table}, so the table would have "
+            f"that partition twice: write the value as the table does. For rows that you read "
+            f"from the table, leave {name!r} out of `types`"
+        )
     record = dict(recorded)
     for name, kind in recorded.items():
         if not kind:
@@ -73,19 +99,19 @@ def _python_name(kind: str) -> str:
     return modules.get(kind.partition("[")[0], kind)
 
 
-def _check_spelling(table: str, old: set[str], new: set[str], strings: Collection[str]) -> None:
-    """Refuse a new folder such as month=5 beside month=05, which would hold the month twice."""
+def _twins(old: set[str], new: set[str], strings: Collection[str]) -> tuple[str, str] | None:
+    """Return a new folder and another folder with an equal value, such as month=5 and month=05."""
     if not (added := sorted(new - old)):
-        return
+        return None
     known = {hive.likely_values(folder, strings): folder for folder in sorted(old)}
     for folder in added:
-        if other := known.get(hive.likely_values(folder, strings)):
-            name = hive.columns_in(f"{other}/")[-1]
-            raise JobError(
-                f"the job would put {folder} beside {other} in {table}, so the table would have "
-                f"that partition twice: write the value as the table does. For rows that you read "
-                f"from the table, leave {name!r} out of `types`"
-            )
+        if (other := known.setdefault(hive.likely_values(folder, strings), folder)) != folder:
+            return folder, other
+    return None
+
+
+def _described_folders(parts: Iterable[Part]) -> set[str]:
+    return _folders_of(part.name for part in parts if part.partition_kinds)
 
 
 def _folders_of(names: Iterable[str]) -> set[str]:

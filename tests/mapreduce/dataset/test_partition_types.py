@@ -1,6 +1,7 @@
 """Partition values come back with the types that were written."""
 
 import json
+import sys
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
@@ -204,6 +205,27 @@ def test_second_spelling_of_a_value_is_refused(old, new, has_record, how):
     with pytest.raises(REFUSED, match=r"would put by=\S+ beside by="):
         write([new], **how)
     assert [path for path in sorted(Path("t").rglob("*")) if path.name != "_LOCK"] == before
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [1, 1.0],
+        [0.0, -0.0],
+        [Decimal("10.0"), Decimal("10.00"), 10],
+        [datetime(2023, 1, 5, 1, tzinfo=OSLO), datetime(2023, 1, 5, tzinfo=UTC)],
+    ],
+)
+def test_two_spellings_in_one_job_are_refused_and_the_remedy_works(values):
+    rows = Dataset.from_items([{"n": 1, "by": value} for value in [*values, None]], per_task=1)
+    with pytest.raises(REFUSED, match=r"would put by=\S+ beside by=") as raised:
+        rows.write("t", format="jsonlines", partition_by="by", **HERE)
+    assert not list(Path("t").glob("by=*/*"))
+    remedy = str(raised.value).partition("as with ")[2].splitlines()[0]
+    modules = {name: sys.modules[name] for name in ("datetime", "decimal")}
+    rows = eval(f"rows.{remedy}", {"rows": rows, **modules})
+    rows.write("t", format="jsonlines", partition_by="by", **HERE)
+    assert len(list(Path("t").glob("by=*"))) == 2
 
 
 def test_strings_that_spell_one_number_are_different_partitions():

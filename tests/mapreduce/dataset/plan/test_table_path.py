@@ -67,7 +67,7 @@ def test_delta_table_is_processed_without_conversion_to_rows(without_rows):
     assert pq.read_table("out.parquet").to_pylist() == [SALES[1], SALES[2], SALES[0]]
 
 
-@pytest.mark.parametrize("values", [[0.0, -0.0, None], [True, None, True], ["a/b", "", "é"]])
+@pytest.mark.parametrize("values", [[1.0, -0.0, None], [True, None, True], ["a/b", "", "é"]])
 def test_partition_by_writes_same_files_from_tables_as_from_rows(values):
     rows = stored("in", {"v": values, "n": pa.array([1, None, 3], "int8")})
 
