@@ -17,7 +17,7 @@ from mapreduce.dataset.base.fields import function_of
 from mapreduce.dataset.options import ActionOptions, ToJobOptions, WriteOptions
 from mapreduce.dataset.plan import explanation, filtered_joins, sizes, sources
 from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union
-from mapreduce.dataset.running import actions, frames, iteration, taking
+from mapreduce.dataset.running import actions, computing, frames, iteration, taking
 from mapreduce.dataset.shuffles import aggregation
 from mapreduce.dataset.verbs import batches, summaries
 from mapreduce.errors import JobError
@@ -63,7 +63,7 @@ class Computable(Generic[T_co]):
 
     def _result(self, options: actions.Options) -> Iterable[Any]:
         """Run the job, print its warnings and profile, and return its items."""
-        result = actions.compute(self._node, options)
+        result = computing.compute(self._node, options)
         report(result)
         return result
 
@@ -498,7 +498,7 @@ class Computable(Generic[T_co]):
 
     def _batches(self, options: actions.Options) -> list[Batch]:
         """Run the job and return its output in batches, without converting tables to rows."""
-        result = actions.compute(self._node, options, None, actions.WITH_TABLES)
+        result = computing.compute(self._node, options, None, actions.WITH_TABLES)
         report(result)
         return list(result._frames())
 
@@ -564,7 +564,7 @@ class Computable(Generic[T_co]):
             settings["partition_by"] = partition_by
         if not (path := os.fspath(output)):
             raise JobError("write needs the name of a folder")
-        result = actions.compute(self._node, settings, path, format)
+        result = computing.compute(self._node, settings, path, format)
         warn(result)
         return result
 

@@ -47,7 +47,7 @@ from mapreduce.dataset.plan.nodes import (
     Union,
     split_salts,
 )
-from mapreduce.dataset.running import actions, frames
+from mapreduce.dataset.running import computing, frames
 from mapreduce.dataset.shuffles import aggregation, directions, joins, positions
 from mapreduce.dataset.shuffles.portions import GroupsAsItems
 from mapreduce.dataset.shuffles.whole_groups import MapWholeGroups
@@ -1344,7 +1344,7 @@ class Dataset(Computable[T_co]):
             (4, 9)
         """
         settings = merge_options(runner, cluster, processes, reuse, options)
-        return Dataset(actions.persisted(self._node, settings))
+        return Dataset(computing.persisted(self._node, settings))
 
 
 def _node_of(other: object) -> Node:

@@ -1,15 +1,14 @@
-"""Runs the job of a dataset."""
+"""Builds the job of an action on a dataset."""
 
 import importlib.util
 import inspect
 from collections.abc import Callable, Iterable, Mapping
-from pathlib import Path
 from typing import Any
 
 from dynamo.store import Store
 from mapreduce.api import JOB_INPUTS, Step
 from mapreduce.data.formats import FILES, by_ending
-from mapreduce.data.locations import KEYS, SCAN
+from mapreduce.data.locations import KEYS
 from mapreduce.dataset.base import records
 from mapreduce.dataset.base.operations import (
     Operation,
@@ -29,16 +28,13 @@ from mapreduce.dataset.plan import (
     type_guards,
 )
 from mapreduce.dataset.plan.lineage import Lineage
-from mapreduce.dataset.plan.nodes import Node, Source, after_table_functions, in_order, split_salts
+from mapreduce.dataset.plan.nodes import Node, Source, in_order
 from mapreduce.dataset.running import results
 from mapreduce.dataset.verbs import writers
-from mapreduce.engine.plan.notes import LOSS
 from mapreduce.engine.plan.options import suggestion
-from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.usercode.current import REJECTED
 from mapreduce.errors import JobError
 from mapreduce.job import Job
-from mapreduce.runners.result import RunResult, report
 
 Options = Mapping[str, Any]
 """Keyword arguments for `Job` and for `Job.run`, together."""
@@ -172,55 +168,6 @@ def earlier_rejects(last: Node) -> tuple[Mapping[str, int], ...]:
 def _earlier_key_inputs(last: Node) -> tuple[str, ...]:
     persisted = (node for node in in_order(last) if isinstance(node, Source))
     return tuple(dict.fromkeys(path for node in persisted for path in node.earlier_key_inputs))
-
-
-def _key_inputs(last: Node) -> list[str]:
-    origins = (path for node in in_order(last) if isinstance(node, Source) for path in node.origins)
-    paths = (str(origin) for origin in origins if isinstance(origin, str | Path))
-    return [path for path in paths if path.startswith((KEYS, SCAN))]
-
-
-def compute(
-    last: Node,
-    options: Options,
-    output: str | None = None,
-    output_format: str | None = "pickle",
-) -> RunResult:
-    """Run a dataset's job. Without an `output`, the result holds the items as Python objects."""
-    job, how = prepared(last, options, output or "", output_format)
-    check_has_inputs(last)
-    if output and output.startswith(KEYS) and how.get("runner") != "cluster":
-        raise JobError(f'the output {output!r} names keys of the store: give runner="cluster"')
-    return job.run(output=output, **how)
-
-
-def persisted(last: Node, options: Options) -> Source:
-    """Run the job, and return the source that reads its items."""
-    job, how = prepared(last, options, "", WITH_TABLES)
-    check_has_inputs(last)
-    job.needs_folder = True
-    with job.with_types((), None, how) as job:
-        result = job.run(**how)
-    report(result)
-    modules: tuple[str, ...] = ()
-    # Modules need recording only if they are shipped by value. Otherwise later tasks can
-    # import all of them except `__main__`.
-    if how.get("runner") in ("cluster", "spark") or job.modules_by_value:
-        modules = job.own_modules()
-    rejects = rejects_in(result.counters)
-    return Source(
-        parents=(),
-        origins=(result,),
-        runs_with={"runner": None, **how},
-        modules=modules,
-        earlier_depth=last.depth,
-        earlier_rejects=(*job.earlier_rejects, rejects) if rejects else job.earlier_rejects,
-        earlier_loss=next((note.text for note in result.notes if note.topic == LOSS), ""),
-        earlier_key_inputs=(*job.earlier_key_inputs, *_key_inputs(last)),
-        earlier_split_salts=split_salts(last),
-        has_earlier_table_function=last in after_table_functions(last),
-        earlier_lineage=job.lineage if job.lineage != Lineage() else None,
-    )
 
 
 def check_has_inputs(last: Node) -> None:

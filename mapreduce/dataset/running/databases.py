@@ -12,7 +12,7 @@ from mapreduce.data.databases.loading import Destination
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.remembered import Remember
 from mapreduce.dataset.plan.nodes import Node, Source
-from mapreduce.dataset.running import actions
+from mapreduce.dataset.running import actions, computing
 from mapreduce.dataset.verbs.field_types import COLUMN_TYPES
 from mapreduce.engine.plan.reject_limit import rejects_in
 from mapreduce.engine.usercode.shipping import loading, staged_items
@@ -69,7 +69,7 @@ def write(
     with databases.using(connection) as database:
         destination = Destination(database, table, overwrite=overwrite, append=append)
         destination.check()
-        result = actions.compute(last, options)
+        result = computing.compute(last, options)
         report(result)
         has_rejects = rejects_in(result.counters) or actions.earlier_rejects(last)
         if overwrite and has_rejects and options.get("max_rejects") is None:

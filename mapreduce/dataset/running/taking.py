@@ -18,7 +18,7 @@ from mapreduce.dataset.base.operations import (
     KeepsRows,
     Operation,
 )
-from mapreduce.dataset.plan import sources
+from mapreduce.dataset.plan import column_search, sources
 from mapreduce.dataset.plan.chains import Chain
 from mapreduce.dataset.plan.nodes import Node
 from mapreduce.dataset.running import actions
@@ -31,6 +31,8 @@ MORE = 8
 """The factor by which `take` raises a limit when a job has returned too few items."""
 GAP = b"\0mapreduce gap"
 """The key of a record that marks truncated output. Its value names the limit that was hit."""
+_OF_READING = "name", "input_format", "env", "requirements", "labels", "priority"
+"""The options of an action that a job may need in order to read the same input."""
 
 
 class Limits(NamedTuple):
@@ -47,18 +49,36 @@ class Limits(NamedTuple):
 def taken(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:
     """Return the first `count` items, and the result of the run that produced them."""
     actions.check_has_inputs(last)
+    check_columns(last, options, is_taken=True)
+    items, result = _first_items(last, count, options)
+    report(result)
+    return items, result
+
+
+def check_columns(last: Node, options: actions.Options, *, is_taken: bool = False) -> None:
+    """Check the names in `columns=` of the inputs that `limit` or `take` reads only in part.
+
+    The action's own job can't tell a misspelled name from one that only later files have. So this
+    function reads on until it has seen each name, and fails as a job on the whole input would.
+    """
+    how = {**actions.run_options(last, options), "progress": False}
+    how |= {name: options[name] for name in _OF_READING if name in options}
+    for names, readers in column_search.partly_read(last, is_taken=is_taken).items():
+        unseen = names
+        while unseen and (found := _first_items(column_search.of(readers, unseen), 1, how)[0]):
+            unseen = tuple(name for name in unseen if name not in found[0])
+
+
+def _first_items(last: Node, count: int, options: actions.Options) -> tuple[list[Any], RunResult]:
     options = actions.with_inferred_types(last, options)  # once for all jobs
     limits = Limits(splits=1, first_bytes=FIRST_BYTES, surplus=1)
     while True:
         result = _run(last, count, limits, options)
         pairs = records.packed(itertools.islice(result, count))
         try:
-            items = list(records.unpacked(_up_to_gap(pairs)))
+            return list(records.unpacked(_up_to_gap(pairs))), result
         except _Gap as gap:
             limits = limits._replace(**{gap.limit: getattr(limits, gap.limit) * MORE})
-        else:
-            report(result)
-            return items, result
 
 
 def _run(last: Node, count: int, limits: Limits, options: actions.Options) -> RunResult:

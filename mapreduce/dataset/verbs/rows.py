@@ -134,7 +134,8 @@ class SelectOrNone(Select):
         required = frozenset(names)
         for item in items:
             row = item if type(item) is dict else as_row(item)
-            if not (row.keys() >= required and check.is_complete) and not is_known(row):
+            # An empty row is evidence too: it comes from a file that has none of the columns.
+            if not (row.keys() >= required and check.is_complete) and not (row and is_known(row)):
                 check.look_at(row)
             yield {name: row.get(name) for name in names}
 

@@ -198,8 +198,35 @@ def test_column_that_no_file_has_is_refused_but_one_file_is_enough(ending, count
     with pytest.raises(REFUSED, match="no file has the field 'cost'"):
         rows.write("out", **HERE)
     assert not Path("out/_SUCCESS").exists()
+    with pytest.raises(REFUSED, match="no file has the field 'cost'"):
+        Dataset.read(f"*.{ending}", columns=["cost"]).collect(**HERE)
     save_rows(f"b.{ending}", {"id": 1, "cost": 5})
     assert rows.sum("cost", task_per_file=True, **HERE) == 5
+
+
+EARLY_STOPS = {
+    "take": lambda rows: rows.take(1, task_per_file=True, **HERE),
+    "limit": lambda rows: rows.limit(1).collect(**HERE),
+    "persist": lambda rows: rows.map(dict).limit(1).persist(**HERE).collect(**HERE),
+}
+
+
+@pytest.mark.parametrize("ending", ["csv", "parquet", "jsonl"])
+@pytest.mark.parametrize("action", EARLY_STOPS)
+def test_early_stop_refuses_a_column_unless_a_later_file_has_it(action, ending):
+    for name in "ab":
+        save_rows(f"{name}.{ending}", {"id": 1, "costs": 2}, 3)
+    rows = Dataset.read(f"*.{ending}", columns=["id", "cost"])
+    with pytest.raises(REFUSED, match="no file has the field 'cost'"):
+        EARLY_STOPS[action](rows)
+    save_rows(f"c.{ending}", {"id": 1, "cost": 5})
+    assert EARLY_STOPS[action](rows) == [{"id": 1, "cost": None}]
+
+
+def test_early_stop_accepts_a_column_that_another_input_with_the_same_columns_has():
+    save({"old.csv": "id\n1\n2\n", "new.csv": "id,cost\n3,5\n"})
+    old, new = (Dataset.read(path, columns=["id", "cost"]) for path in ("old.csv", "new.csv"))
+    assert old.union(new).take(1, **HERE) == [{"id": 1, "cost": None}]
 
 
 def test_columns_accepts_a_header_without_rows_an_empty_input_and_an_early_stop():

@@ -48,7 +48,8 @@ def test_columns_that_no_operation_uses_are_not_read(tmp_path, format):
     assert rows.aggregate("a", b=("b", "sum")).collect(**INLINE) == [{"a": 1, "b": 2.5}]
     assert rows.count_by(["a", "day"]).collect(**INLINE) == [((1, 1), 2)]
     assert rows.sum("a", **INLINE) == rows.sum("day", **INLINE) == 2
-    assert Dataset.read(tmp_path, columns=["new"]).collect(**INLINE) == [{"new": None}] * 2
+    with pytest.raises(JobFailed, match="no file has the field 'new'"):
+        Dataset.read(tmp_path, columns=["new"]).collect(**INLINE)
     damage(path, 0)
     damage(path, 1)
     assert rows.count(**INLINE) == 2

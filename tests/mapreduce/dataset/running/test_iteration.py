@@ -21,7 +21,7 @@ def numbers_in(batch):
 def test_iterating_over_a_dataset_yields_its_items(monkeypatch):
     assert list(Dataset.range(5).map(str)) == list("01234")
     persisted = Dataset.from_items([("a", 1), 2]).persist(**INLINE)
-    monkeypatch.setattr("mapreduce.dataset.running.actions.compute", None)
+    monkeypatch.setattr("mapreduce.dataset.running.computing.compute", None)
     assert list(persisted) == [("a", 1), 2]
     assert list(persisted.iter_batches(1)) == [[("a", 1)], [2]]
 

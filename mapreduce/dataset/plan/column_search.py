@@ -1,0 +1,61 @@
+"""A pipeline that searches an input for the fields that `Dataset.read(columns=)` names."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from mapreduce.api import Context
+from mapreduce.data.formats.tabular import as_row
+from mapreduce.data.formats.wanted import Wanted
+from mapreduce.dataset.base.operations import Items, Operation
+from mapreduce.dataset.plan.nodes import Apply, Node, Shuffle, Source, Union, in_order
+from mapreduce.dataset.verbs.column_names import ColumnCheck
+from mapreduce.dataset.verbs.rows import SelectOrNone
+
+Names = tuple[str, ...]
+
+
+def partly_read(last: Node, *, is_taken: bool) -> dict[Names, list[Source]]:
+    """Return each list of `columns` whose input may be read only in part, with its sources.
+
+    Sources with the same list are checked together, as they are in a job that reads everything.
+    """
+    nodes = in_order(last)
+    stopped = set(nodes) if is_taken else set()
+    for node in reversed(nodes):
+        has_limit = isinstance(node, Apply) and any(op.stops_early for op in node.operations)
+        if has_limit or (node in stopped and not isinstance(node, Shuffle)):
+            stopped.update(node.parents)
+    by_names = defaultdict(list)
+    for source in (node for node in nodes if isinstance(node, Source)):
+        for operation in source.conversions:
+            if isinstance(operation, SelectOrNone) and operation.is_checked:
+                by_names[operation.names].append(source)
+    return {names: each for names, each in by_names.items() if not stopped.isdisjoint(each)}
+
+
+def of(sources: Sequence[Source], names: Names) -> Node:
+    """Return a pipeline with an item for each row that has any of the fields: a list of them."""
+    search = (_PresentNames(names),)
+    return Union(tuple(replace(each, conversions=search, infer_types=False) for each in sources))
+
+
+@dataclass(frozen=True)
+class _PresentNames(Operation):
+    names: Names
+
+    @property
+    def label(self) -> str:
+        return SelectOrNone(self.names).label
+
+    def wanted(self, following: Wanted) -> Wanted:
+        return SelectOrNone(self.names).wanted(following)
+
+    def apply(self, items: Items, context: Context) -> Iterator[list[str]]:
+        check = ColumnCheck(self.names, context)
+        for row in map(as_row, items):
+            if not (row and check.known.issuperset(row)):
+                check.look_at(row)
+            if present := [name for name in self.names if name in row]:
+                yield present
+        yield from check.finish()
