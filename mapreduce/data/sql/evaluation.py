@@ -61,21 +61,22 @@ def result_type(expression: Expression, schema: Columns) -> str:
     return vague if vague in used.values() else placeholders.usually(kind)
 
 
-def depends_on_null_type(expression: Expression, name: str, vague: str) -> bool:
-    """Return whether a field's zone or decimal places change the result for a missing value."""
+def depends_on_null_type(expression: Expression, name: str, kind: str) -> bool:
+    """Return whether a missing `kind` of value gives another result with a zone or more places."""
     rule = dict(expression.null_rules).get((lower(name),))
     if rule in (nulls.PRESENCE, nulls.ANY_TYPE):
         return False
     if rule == "string" and len(expression.fields) > 1:
         return True  # `coalesce` casts the string, and the other fields would hide that below
 
-    def result_for(kind: str) -> Any:
-        column = pyarrow.nulls(1, FieldType(name, [{name: placeholders.usually(kind)}]).of_nulls)
+    def result_for(of_null: str) -> Any:
+        column = pyarrow.nulls(1, FieldType(name, [{name: placeholders.usually(of_null)}]).of_nulls)
         return values(evaluate(expression, {name: column}, 1))[0]
 
     try:
-        guessed = result_for(placeholders.GUESSES[vague])
-        return guessed is not None and bool(guessed != result_for(_OTHER_GUESSES[vague]))
+        guessed = result_for(kind)
+        other = _OTHER_GUESSES[placeholders.vague_for(kind)]
+        return guessed is not None and bool(guessed != result_for(other))
     except (JobError, *UNFIT):  # the evaluation of the real values reports what is wrong
         return False
 

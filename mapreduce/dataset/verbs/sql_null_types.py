@@ -2,16 +2,18 @@
 
 Without a sample, a task that has read no value of a field must guess its zone or decimal places.
 The guess matters only to expressions such as `coalesce(closed, '2030-01-01')`. For those, the run
-fails if the values in another task contradict the guess.
+fails if the values in another task contradict the guess. Values with more places than the sample
+had contradict it in the same way.
 """
 
 import functools
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from decimal import Decimal
 
 from mapreduce.api import Context, placeholders
 from mapreduce.api.exact_columns import unite
 from mapreduce.api.kind_conflicts import Seen
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes
+from mapreduce.api.known_types import ColumnTypes
 from mapreduce.api.sightings import Sighting
 from mapreduce.data import sql
 from mapreduce.data.sql.expression import Expression
@@ -25,30 +27,39 @@ class NullTypeReport:
         self._subject = subject
         self._expressions = expressions
         self._context = context
-        self._reported = NO_TYPES
+        self._reported: set[tuple[int, str, str]] = set()
         self._matters = functools.cache(self._depends_on_null_type)
 
-    def add(self, known: ColumnTypes) -> None:
-        """Report the types with which a batch is about to be evaluated."""
-        if known is self._reported:
-            return
-        self._reported = known
-        for name, kind in unite(known.rows).items():
-            for number in (
-                range(len(self._expressions)) if placeholders.is_placeholder(kind) else ()
-            ):
-                if self._matters(number, name, placeholders.vague_for(kind)):
-                    self._report(number, name, kind)
+    def add(self, known: ColumnTypes, values_of: Callable[[str], Iterable[object]]) -> None:
+        """Report the types with which a batch is about to be evaluated, and those of its values.
 
-    def _depends_on_null_type(self, number: int, name: str, vague: str) -> bool:
+        `values_of` returns the values that a field has in the batch.
+        """
+        for name, placeholder in unite(known.rows).items():
+            if not placeholders.is_placeholder(placeholder):
+                continue
+            vague = placeholders.vague_for(placeholder)
+            for number in range(len(self._expressions)):
+                if self._matters(number, name, placeholders.GUESSES[vague]):
+                    self._report(number, name, placeholder)
+                    if vague == placeholders.ANY_DECIMAL:
+                        (widest,) = placeholders.merged({placeholder, *_decimals(values_of(name))})
+                        self._report(number, name, widest)
+
+    def _depends_on_null_type(self, number: int, name: str, kind: str) -> bool:
         expression = self._expressions[number]
         is_used = lower(name) in expression.fields
-        return is_used and sql.evaluation.depends_on_null_type(expression, name, vague)
+        return is_used and sql.evaluation.depends_on_null_type(expression, name, kind)
 
     def _report(self, number: int, name: str, placeholder: str) -> None:
         kind = placeholders.GUESSES.get(placeholder, placeholders.usual_type(placeholder))
+        if (number, name, kind) in self._reported:
+            return
+        self._reported.add((number, name, kind))
         if kind.startswith("decimal"):
-            seen = f"decimal with {placeholders.places(kind)} places"
+            # The places may differ, provided that none are too few.
+            places = placeholders.places(kind) if self._matters(number, name, kind) else "more"
+            seen = f"decimal with {places} places"
             cast = "decimal(18, 6)"
         else:
             seen = "datetime with a zone" if "tz=" in kind else "datetime"
@@ -63,3 +74,7 @@ class NullTypeReport:
                 f"with_columns({columns})"
             ),
         ).add_to(self._context.sightings, f"null types of {self._subject}.{number}.{lower(name)}")
+
+
+def _decimals(values: Iterable[object]) -> set[str]:
+    return placeholders.of_values(value for value in values if isinstance(value, Decimal))

@@ -1,7 +1,8 @@
 """`filter` and `with_columns` with expressions in SQL (`mapreduce.data.sql`)."""
 
+import functools
 import itertools
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -12,7 +13,7 @@ from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.formats.contract import shown
-from mapreduce.data.formats.tabular import as_row
+from mapreduce.data.formats.tabular import Row, as_row
 from mapreduce.data.formats.wanted import ALL, Wanted
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
@@ -80,9 +81,11 @@ class UsesSql(batches.MakesTimes):
                 reported = known
             return sql.doubtful_types.schemas_and_names(known)
 
-        def inputs_of_batch() -> tuple[Sequence[Columns], Collection[str]]:
+        def inputs_of_batch(
+            values_of: Callable[[str], Iterable[object]],
+        ) -> tuple[Sequence[Columns], Collection[str]]:
             if self.checks_null_types:
-                null_types.add(types.before.value)
+                null_types.add(types.before.value, values_of)
             return inputs()
 
         def warn(text: str) -> None:
@@ -91,7 +94,7 @@ class UsesSql(batches.MakesTimes):
 
         def of_table(table: ItemTable) -> ItemTable:
             names.look_at_columns(table.row())
-            schemas, doubtful = inputs_of_batch()
+            schemas, doubtful = inputs_of_batch(functools.partial(_first_value, table))
             with names.suggesting():
                 results = [
                     sql.evaluation.of_table(expr, table, schemas, doubtful)
@@ -103,7 +106,7 @@ class UsesSql(batches.MakesTimes):
             for batch in _batches(items):
                 rows = list(map(as_row, batch))
                 names.look_at_rows(rows)
-                schemas, doubtful = inputs_of_batch()
+                schemas, doubtful = inputs_of_batch(functools.partial(_values_in, rows))
                 with names.suggesting():
                     results = [
                         sql.by_rows.evaluate(
@@ -211,6 +214,16 @@ class WithColumns(UsesSql):
     def _table_with(self, table: ItemTable, results: Sequence[Column]) -> ItemTable:
         new = columnar.arrays.carried_row(dict(zip(self.names, results)), in_pandas=self.in_pandas)
         return table.with_layout(table.row() | new)
+
+
+def _first_value(table: ItemTable, name: str) -> Iterable[object]:
+    """Return a list with a column's first value, which has the type of all its values."""
+    row = table.row()
+    return columnar.arrays.first_matches(row[name], ()) if name in row else []
+
+
+def _values_in(rows: Iterable[Row], name: str) -> Iterable[object]:
+    return (row.get(name) for row in rows)
 
 
 def _batches(items: Items) -> Items:

@@ -204,3 +204,26 @@ def test_late_decimal_of_a_frame_decides_the_places():
     prices = pandas.DataFrame({"p": [Decimal(1)] * 70 + [Decimal("1.25"), None]})
     rows = Dataset.from_pandas(prices).with_columns({"p": "coalesce(p, '9.99')"}).collect(**INLINE)
     assert rows[-1] == {"p": Decimal("9.99")}
+
+
+def prices_with_late_places(tmp_path, ending, first, late):
+    """Return prices of which only the last, beyond any sample, is `late`. The first is missing."""
+    prices = [None, *[first] * 70, late]
+    path = tmp_path / f"in.{ending}"
+    if ending == "csv":
+        path.write_text("id,price\n" + "".join(f"1,{price or ''}\n" for price in prices))
+    else:
+        path.write_text("".join(json.dumps({"price": price}) + "\n" for price in prices))
+    return Dataset.read(path, types={"price": Decimal})
+
+
+@pytest.mark.parametrize("ending", ["csv", "jsonl"])
+def test_places_beyond_the_sample_never_round_a_default(ending, tmp_path, monkeypatch):
+    monkeypatch.setattr("mapreduce.data.inputs.csv_sample.SAMPLE_BYTES", 64)
+    monkeypatch.setattr("mapreduce.data.inputs.csv_sample.EXTRA_BYTES", 16)
+    filled = {"price": "coalesce(price, '9.99')"}
+    too_few = prices_with_late_places(tmp_path, ending, "1.5", "2.25").with_columns(filled)
+    with pytest.raises(JobFailed, match=r"1 places and decimal with more places.*::decimal"):
+        too_few.collect(**INLINE)
+    enough = prices_with_late_places(tmp_path, ending, "1.50", "2.125").with_columns(filled)
+    assert enough.collect(**INLINE)[0]["price"] == Decimal("9.99")
