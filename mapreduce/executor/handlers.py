@@ -11,6 +11,7 @@ from msgspec.structs import asdict, replace
 from dynamo.store import Store
 from mapreduce.api.sightings import heavy_loss
 from mapreduce.data.inputs import Files
+from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.locations import is_url
 from mapreduce.data.outputs import open_output
 from mapreduce.engine.plan.reject_limit import rejects_in
@@ -84,8 +85,9 @@ def _run_map_or_reduce(
         current_folder(),
         keeps_pieces=subjob.spec.reuses,
     )
+    sources = Sources(host.store, environment.folder)
     with (
-        loaded.code.task(subjob, task_spec) as program,
+        loaded.code.task(subjob, task_spec, sources) as program,
         attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
         task.context.hide_secrets = functools.partial(masking.masked, env=env)
@@ -96,6 +98,7 @@ def _run_map_or_reduce(
             loaded.reloads.measuring() as reload_seconds,
         ):
             done = attempts.run_attempt(task, functools.partial(masking.counter_name, env=env))
+        loaded.loader.check()
         reads = replace(reads_of(task.context), has_rejects=bool(rejects_in(done.counters)))
         # Never reuse a task that rejected every item, because a service may have been down.
         if operations := task.context.rejecting_all:

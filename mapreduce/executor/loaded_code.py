@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from dynamo.store import Store
 from mapreduce.data.inputs import Files
@@ -28,6 +28,14 @@ if TYPE_CHECKING:
     from mapreduce.features.own_modules.comparison import Comparison
 
 
+class Loader(NamedTuple):
+    """Loads a job's code, with the program's module variables."""
+
+    load: Callable[[], loading.Program]
+    check: Callable[[], None] = lambda: None
+    """Raises `JobError` if the task that is ending has used other values than the program has."""
+
+
 @dataclass
 class Loaded:
     """The run whose code is loaded in this process."""
@@ -36,6 +44,7 @@ class Loaded:
     code: TaskCode
     side_files: SideFiles
     recorder: Recorder
+    loader: Loader
     comparison: "Comparison | None" = None
 
     def warnings(self) -> tuple[Note, ...]:
@@ -74,15 +83,12 @@ def comparison_for(spec: JobSpec) -> "Comparison | None":
 @contextlib.contextmanager
 def loader_for(
     spec: JobSpec, code: bytes, run: str, scratch: Path, *, beside_program: bool = False
-) -> Iterator[Callable[[], loading.Program]]:
-    """Yield the function that loads a job's code, with the program's module variables.
-
-    During the block, the process pools of tasks can load the code too.
-    """
+) -> Iterator[Loader]:
+    """Yield the loader of a job's code. During the block, tasks' process pools can load it too."""
     load = functools.partial(loading.load, spec, code, run, beside_program=beside_program)
     if not (path := spec.code.compared.values):
         with pools.code_importable(spec, code, run, scratch):
-            yield load
+            yield Loader(load)
         return
     from mapreduce.features.own_modules import task_values  # many jobs have no modules of their own
 
@@ -92,7 +98,7 @@ def loader_for(
         pools.code_importable(spec, code, run, scratch, in_pool),
         contextlib.closing(task_values.ProgramValues(path)) as values,
     ):
-        yield functools.partial(values.load, load)
+        yield Loader(functools.partial(values.load, load), values.check_tables)
 
 
 def with_requirements(
@@ -170,18 +176,21 @@ class CodeLoader:
             modules = side_files.modules()
             self._check_versions(modules)
             imports.enter_context(sidefiles.importable(modules))
-            load = imports.enter_context(loader_for(spec, code, run, self._scratch))
+            loader = imports.enter_context(loader_for(spec, code, run, self._scratch))
             imports.callback(forget_modules, set(sys.modules))
             recorder = Recorder(spec, self._scratch)
             try:
-                task_code = TaskCode(spec, lambda: recorder.load(load), side_files, keep=self._keep)
+                load = functools.partial(recorder.load, loader.load)
+                task_code = TaskCode(spec, load, side_files, keep=self._keep)
             except Exception as error:
                 if run in self._loaded_before or self._has_earlier_runs:
                     raise LoadedOnce(str(error)) from error
                 raise
             self._loaded_before.add(run)
             imports.callback(task_code.close)
-            self._loaded = Loaded(run, task_code, side_files, recorder, comparison_for(spec))
+            self._loaded = Loaded(
+                run, task_code, side_files, recorder, loader, comparison_for(spec)
+            )
             self._imports = imports.pop_all()
         return self._loaded
 

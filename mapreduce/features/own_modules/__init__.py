@@ -18,6 +18,7 @@ checksums            computes a checksum that is the same in the program and in 
 comparison           compares the checksums with the values in a task process
 edits                detects files that have changed since the program imported them
 env_reads            finds the environment variables that a module reads at import
+assignments          finds the program's changes to objects that are computed from `env`
 env_watch            notices, in a task process, the reads that the source does not show
 second_import        lets the inline runner import modules that the program has already imported
 """

@@ -22,7 +22,7 @@ from mapreduce.features.own_modules.env_watch import Position
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 _ADDED_LINES = 2
-"""How many lines `_tree` puts before a file's text."""
+"""How many lines `tree_of` puts before a file's text."""
 
 
 def warn(modules: Iterable[ModuleType], env: Mapping[str, str]) -> None:
@@ -166,9 +166,14 @@ def _derived_in(
 def _tree(module: ModuleType, variables: Iterable[str]) -> ast.Module:
     """Parse a module's file. Return an empty tree if it is invalid or names no such variable."""
     text = "".join(linecache.getlines(vars(module).get("__file__") or ""))
+    return tree_of(text if any(name in text for name in variables) else "")
+
+
+def tree_of(source: str) -> ast.Module:
+    """Parse source code. Return an empty tree if it is invalid."""
     try:
         # Two extra lines disable any encoding declaration, since the text is now UTF-8.
-        return parsed(f"#\n#\n{text}".encode() if any(name in text for name in variables) else b"")
+        return parsed(f"#\n#\n{source}".encode())
     except (SyntaxError, ValueError):
         return parsed(b"")
 

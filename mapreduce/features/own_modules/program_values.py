@@ -12,6 +12,7 @@ from typing import Any, BinaryIO
 
 from mapreduce.engine.usercode.shipping.ownership import is_own
 from mapreduce.features.own_modules import env_reads, value_file
+from mapreduce.features.own_modules.assignments import Assignments, Target
 from mapreduce.features.own_modules.checksums import attributes_of, checksum
 from mapreduce.features.own_modules.search import Search, comes_with_use, function_in
 from mapreduce.features.own_modules.value_file import (
@@ -43,21 +44,29 @@ def write(file: BinaryIO, search: Search, env: Mapping[str, str]) -> set[str]:
     from_env = env_reads.derived(env)
     writer = _Writer(file, search, from_env)
     variables = defaultdict(list)
+    assignments = Assignments() if env_reads.changed(env) else None
+    assigned: list[tuple[str, Target, Slot]] = []
     for place, (value, total) in found.items():
         name = place.partition(":")[2].rpartition(".")[2]
         prefix = place.removesuffix(name)
-        if not search.is_namespace(prefix) or env_reads.includes(from_env, place):
+        if not search.is_namespace(prefix) or value_file.is_of_library(name, value):
             continue
-        if not value_file.is_of_library(name, value):
+        for *path, key in assignments.below(place.partition(":")[0], name) if assignments else ():
+            if key in (entries := value_file.entries_at(value, path)):
+                slot = writer.slot(key, ".".join(map(str, [place, *path, key])), entries[key])
+                assigned.append((prefix, (name, *path), slot))
+        if not env_reads.includes(from_env, place):
             variables[prefix].append(writer.slot(name, place, value, total=total))
     writer.write_pickles()
     offset = file.tell()
     contents = Contents(
         variables=dict(variables),
+        assigned=assigned,
         values=writer.values,
         late_modules=sorted(search.late_modules),
         changed_together=search.changed_together(),
         flags=search.flags(),
+        filled_once=search.filled_once(),
         env_names=env_reads.changed(env),
         pid=os.getpid(),
     )

@@ -5,7 +5,7 @@ The place of a variable is written like "package.module:Class.attribute".
 
 import functools
 import sys
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum
 from types import CodeType, FunctionType, ModuleType
@@ -161,6 +161,12 @@ class Search:
         """Return the names that the job's code may set to True or 1."""
         blocks = (block for code in self._called() for block in writes.blocks_of(code))
         return {name for block in blocks for name in block.flags}
+
+    def filled_once(self) -> set[str]:
+        """Return the names that only one block of the job's code changes, unlike a cache."""
+        blocks = (block for code in self._called() for block in writes.blocks_of(code))
+        counts = Counter(name for block in blocks for name in block.own)
+        return {name for name, count in counts.items() if count == 1}
 
     def _called(self) -> Iterator[CodeType]:
         for function in self._functions:

@@ -2,10 +2,11 @@
 
 These variables keep the task's own value:
 
-- what the module has computed from `env`;
+- what the module has computed from `env`, except the parts that the program assigns;
 - a value that differs from the program's only by the process id;
 - a lazy client or a ready flag, which the tasks' code sets when it needs to, and the empty
-  variables that the same block of code fills.
+  variables that the same block of code fills. A task fails if it fills a table behind a ready flag
+  with other contents than the program has.
 
 Locks, connections and other values that can't be pickled are compared only by their outline.
 """
@@ -42,6 +43,7 @@ class ProgramValues:
         offset = int.from_bytes(self._content[-OFFSET_BYTES:])
         self._contents: Contents = pickle.loads(self._content[offset:-OFFSET_BYTES])
         self._env = EnvWatch(self._contents.env_names)
+        self._setter: _Setter | None = None
 
     def close(self) -> None:
         self._content.close()
@@ -58,8 +60,14 @@ class ProgramValues:
                     importlib.import_module(name)
         setter = _Setter(self._content, self._contents, env_reads.derived_from(self._env.reads))
         setter.set_all()
+        self._setter = setter
         # The job's pickle may name a function that has now been replaced.
         return load_code() if setter.has_replaced_definition else loaded
+
+    def check_tables(self) -> None:
+        """Raise `JobError` if the task that is ending has used another table than the program."""
+        if self._setter:
+            self._setter.check_tables()
 
 
 def load_in_pool(path: str, load_code: Callable[[], Loaded]) -> Loaded:
@@ -75,6 +83,7 @@ class _Setter:
         self.has_replaced_definition = False
         self._content = content
         self._contents = contents
+        self._values = contents.values
         self._from_env = {place.replace(":", ".", 1) for place in from_env}
         """The labels of the slots that the program could not see to be computed from `env`."""
         self._settled: dict[int, Any] = {}
@@ -85,6 +94,8 @@ class _Setter:
         """The slots of the kind "data", which are set last because they refer to the others."""
         self._empty: list[tuple[Any, Slot]] = []
         """The slots that are empty here, and that the job's code may fill."""
+        self._guarded: list[tuple[Any, Slot]] = []
+        """The slots of the tables that were left empty, because a ready flag guards them."""
 
     def set_all(self) -> None:
         left = dict(self._contents.variables)
@@ -93,10 +104,33 @@ class _Setter:
             for prefix, owner in zip(imported, list(map(_namespace, imported)), strict=True):
                 for slot in left.pop(prefix):
                     self._visit(owner, slot)
-            while self._empty or self._waiting:
-                self._fill_empty()
-                while self._waiting:
-                    self._set(*self._waiting.pop())
+            self._set_postponed()
+        for prefix, path, slot in self._contents.assigned:
+            owner = value_file.part_at(_namespace(prefix), path)
+            if issubclass(type(owner), dict) or attributes_of(owner):
+                self._visit(owner, slot)
+        self._set_postponed()
+
+    def _set_postponed(self) -> None:
+        while self._empty or self._waiting:
+            self._fill_empty()
+            while self._waiting:
+                self._set(*self._waiting.pop())
+
+    def check_tables(self) -> None:
+        for owner, slot in self._guarded:
+            own = _entries(owner).get(slot.key)
+            value = self._values[slot.value]
+            is_table = hasattr(type(own), "__len__") and type(own) not in ATOMS
+            if not is_table or _is_empty(own) or self._is_equal(value, own):
+                continue
+            if checksum(own, {}) != value.checksum:
+                raise JobError(
+                    f"{slot.label} has other contents in the program than in tasks, which fill it "
+                    "anew because a flag guards it: fill it when its module is imported, or pass "
+                    "the program's table to the function, as with functools.partial. If it may "
+                    "differ between processes, create it in a function with @mapreduce.per_process"
+                )
 
     def _visit(self, owner: Any, slot: Slot) -> None:
         if slot.label in self._from_env:
@@ -111,16 +145,27 @@ class _Setter:
         """Set the empty slots, except those that the tasks fill when they create a client."""
         empty, self._empty = self._empty, []
         together = self._contents.changed_together
-        lazy = {name for _, slot in empty if self._is_lazy(slot) for name in together[slot.name]}
+        slots = [slot for _, slot in empty]
+        by_flags = {name for slot in filter(self._is_flag, slots) for name in together[slot.name]}
+        by_clients = {
+            name for slot in filter(self._is_client, slots) for name in together[slot.name]
+        }
         for owner, slot in empty:
-            if slot.name not in lazy:
+            if slot.name in by_clients:
+                continue
+            if slot.name not in by_flags:
                 self._set_in_turn(owner, slot)
+            elif (
+                slot.name in self._contents.filled_once and self._values[slot.value].kind == "data"
+            ):
+                self._guarded.append((owner, slot))
 
-    def _is_lazy(self, slot: Slot) -> bool:
-        """Return whether the program's value is a ready flag, or belongs to its process."""
-        values = self._contents.values
-        if slot.name in self._contents.flags and values[slot.value].outline in ("True", 1):
-            return True
+    def _is_flag(self, slot: Slot) -> bool:
+        return slot.name in self._contents.flags and self._values[slot.value].outline in ("True", 1)
+
+    def _is_client(self, slot: Slot) -> bool:
+        """Return whether the program's value belongs to its process."""
+        values = self._values
         reached = [slot.value]
         for index in reached:
             if values[index].kind == "opaque" or values[index].outline == self._contents.pid:
@@ -129,14 +174,14 @@ class _Setter:
         return False
 
     def _set_in_turn(self, owner: Any, slot: Slot) -> None:
-        if self._contents.values[slot.value].kind == "data":
+        if self._values[slot.value].kind == "data":
             self._waiting.append((owner, slot))
         else:
             self._set(owner, slot)
 
     def _set(self, owner: Any, slot: Slot) -> None:
         own = _entries(owner).get(slot.key, _MISSING)
-        value = self._contents.values[slot.value]
+        value = self._values[slot.value]
         if slot.value in self._settled:
             new = self._settled[slot.value]
             if value.kind == "opaque" and own is not new and not _is_unset(own):
@@ -217,7 +262,7 @@ class _Setter:
     def _shared_object(self, referrer: Slot, index: int) -> Any:
         if index not in self._settled:  # the task has not imported the object's module
             slot = Slot(referrer.key, referrer.label, index)
-            self._settled[index] = self._like(slot, self._contents.values[index], _MISSING)
+            self._settled[index] = self._like(slot, self._values[index], _MISSING)
         return self._settled[index]
 
     def _unsendable(self, slot: Slot, own: Any) -> Any:

@@ -14,7 +14,7 @@ import io
 import os
 import sys
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from types import FunctionType, ModuleType
 from typing import Any, BinaryIO, Literal, NamedTuple
@@ -83,6 +83,11 @@ class Contents(NamedTuple):
 
     variables: dict[str, list[Slot]]
     """The slots of each module or class, by the prefix of their places, such as "cfg:Base."."""
+    assigned: list[tuple[str, tuple[object, ...], Slot]]
+    """The slots that the program assigns within variables: see `assignments`.
+
+    Each has the prefix of its variable, and the path from there to the slot's owner.
+    """
     values: list[Value]
     late_modules: list[str]
     """The modules that tasks would import only while they run."""
@@ -90,6 +95,8 @@ class Contents(NamedTuple):
     """For each name that the job's code changes, all names that the same block changes."""
     flags: set[str]
     """The names that the job's code may set to True or 1."""
+    filled_once: set[str]
+    """The names that only one block of the job's code changes."""
     env_names: list[str]
     """The variables that the job's `env` sets to other values than the program has."""
     pid: int
@@ -113,6 +120,19 @@ class Sink:
         except OSError as error:
             self.error = error
             raise
+
+
+def entries_at(value: Any, path: Iterable[object]) -> Mapping[Any, Any]:
+    """Return the attributes or entries of the part of `value` at `path`, or {} if there is none."""
+    owner = part_at(value, path)
+    return dict.copy(owner) if issubclass(type(owner), dict) else attributes_of(owner)
+
+
+def part_at(value: Any, path: Iterable[object]) -> Any:
+    """Follow attribute names and dict keys from `value`. Return None if one of them is missing."""
+    for step in path:
+        value = entries_at(value, ()).get(step)
+    return value
 
 
 def shared(index: int) -> Any:

@@ -8,7 +8,7 @@ import functools
 import tempfile
 import traceback
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.store import MemoryStore
@@ -25,7 +25,13 @@ from mapreduce.engine.usercode.shipping.sidefiles import SideFiles
 from mapreduce.errors import JobFailed
 from mapreduce.executor import handlers
 from mapreduce.executor.child import describe
-from mapreduce.executor.loaded_code import Loaded, comparison_for, loader_for, with_requirements
+from mapreduce.executor.loaded_code import (
+    Loaded,
+    Loader,
+    comparison_for,
+    loader_for,
+    with_requirements,
+)
 from mapreduce.features.diagnostics.metering import Meter
 from mapreduce.features.environments import variables
 from mapreduce.features.environments.masked_output import masked_output
@@ -77,22 +83,22 @@ def run(
                 stack.enter_context(imported_anew())
             stack.enter_context(sidefiles.importable(side_files.modules()))
             code = stored_code.fetched(spec, code, side_files.find)
-            loader: contextlib.AbstractContextManager[Callable[[], Program]] = (
+            loading: contextlib.AbstractContextManager[Loader] = (
                 loader_for(driver.spec, code, spec.name, work, beside_program=imports_anew)
                 if program is None
-                else contextlib.nullcontext(lambda: program)
+                else contextlib.nullcontext(Loader(lambda: program))
             )
 
             def load() -> Program:
                 with _mask_errors(spec):
-                    return load_code()
+                    return loader.load()
 
             recorder = Recorder(driver.spec, work)
             recorded_load = functools.partial(recorder.load, load)
             is_running = program is not None
             with (
                 driver,
-                loader as load_code,
+                loading as loader,
                 randomness.kept(),
                 contextlib.closing(
                     TaskCode(spec, recorded_load, side_files, is_running=is_running)
@@ -100,7 +106,7 @@ def run(
                 driver.keep_work_on_error(),
             ):
                 comparison = None if is_running else comparison_for(spec)
-                loaded = Loaded(spec.name, task_code, side_files, recorder, comparison)
+                loaded = Loaded(spec.name, task_code, side_files, recorder, loader, comparison)
                 _run_tasks(driver, loaded, store, work)
     return driver.result()
 

@@ -1,8 +1,10 @@
 """Tasks on the program's machine see the values that the program has set in its modules."""
 
 import contextlib
+import linecache
 import os
 import sqlite3
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -268,6 +270,64 @@ SET_BY_BOTH = {
 def test_variable_that_both_the_program_and_tasks_set(notebook, case):
     source, change, expected = SET_BY_BOTH[case]
     assert in_task_of(notebook, source, change) == expected
+
+
+BEHIND_A_FLAG = """
+is_ready, RATES, CACHE, loaded_at = False, {}, None, None
+def load(rate=1):
+    global is_ready, CACHE, loaded_at
+    RATES.update(eur=rate, names={"a", "b", "c"})
+    is_ready, CACHE, loaded_at = True, {}, os.urandom(8)
+def f(key="a"):
+    if not is_ready: load()
+    CACHE[key] = 1
+    return RATES["eur"]
+"""
+
+
+@pytest.mark.parametrize("change", ["m.load(2)", "m.f(); m.RATES['eur'] = 2"])
+def test_changed_table_behind_a_ready_flag_is_named(notebook, change):
+    with pytest.raises((JobError, JobFailed), match=r"m\.RATES has other contents in the program"):
+        in_task_of(notebook, BEHIND_A_FLAG, change)
+
+
+def test_table_that_the_program_has_only_used_is_filled_anew(notebook):
+    assert in_task_of(notebook, BEHIND_A_FLAG, "m.f('b')") == 1
+
+
+FROM_ENV = """
+import os, types
+class Settings:
+    def __init__(self):
+        self.host, self.limit = {**os.environ}.get("M_HOST"), 1
+        self.pool = types.SimpleNamespace(size=1)
+def read(): return {"host": os.environ.get("M_HOST"), "limit": 1}
+settings, OPTIONS = Settings(), read()
+def f(_): return settings.host, settings.limit, settings.pool.size, OPTIONS
+"""
+ASSIGNING = """
+import m
+from m import settings
+settings.limit = m.OPTIONS["limit"] = 5
+m.settings.pool.size += 1
+"""
+LIVE = {"M_HOST": "live"}
+EXPECTED = ("live", 5, 2, {"host": "live", "limit": 5})
+
+
+def test_cell_may_assign_parts_of_objects_that_are_computed_from_env(notebook, monkeypatch):
+    cell = "<ipython-input-1-a1b2>"
+    monkeypatch.setitem(linecache.cache, cell, (1, None, ASSIGNING.splitlines(True), cell))
+    assert in_task_of(notebook, FROM_ENV.replace("(_)", "()"), ASSIGNING, env=LIVE) == EXPECTED
+
+
+@pytest.mark.slow
+def test_script_may_assign_parts_of_objects_that_are_computed_from_env(tmp_path):
+    (tmp_path / "m.py").write_text(FROM_ENV)
+    action = f"print(mapreduce.Dataset.range(1).map(m.f).collect(env={LIVE})[0])"
+    (tmp_path / "main.py").write_text(f"import mapreduce{ASSIGNING}{action}")
+    output = subprocess.check_output([sys.executable, "main.py"], cwd=tmp_path, text=True)
+    assert output == f"{EXPECTED}\n"
 
 
 @pytest.mark.parametrize("opener", [open, sqlite3.connect])
