@@ -1,11 +1,10 @@
 """Reads an INI file: its sections and keys, with their line numbers.
 
 configparser keeps no line numbers, so this module finds them with configparser's own expressions.
-It accepts what editors write: UTF-8 or UTF-16, any line endings, indented keys. It raises
+It accepts what editors write: byte-order marks, any line endings, indented keys. It raises
 `ConfigError` with the file and the line of a mistake.
 """
 
-import codecs
 import configparser
 import re
 from collections.abc import Collection, Mapping
@@ -14,7 +13,6 @@ from typing import NamedTuple
 
 from dynamo.errors import ConfigError
 
-_UTF_16 = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 _COMMENT = re.compile(r"(^|\s)[#;].*")
 
 
@@ -104,14 +102,13 @@ def _text(path: Path) -> str:
         ) from None
     except OSError as error:
         raise ConfigError(f"{path}: can't be read: {error.strerror}") from None
-    encoding = "UTF-16" if data.startswith(_UTF_16) else "UTF-8"
     try:
-        text = data.decode(encoding)
+        text = data.decode()
     except UnicodeDecodeError as error:
         line = len(re.findall(rb"\r\n?|\n", data[: error.start])) + 1
         raise ConfigError(
-            f"{path}:{line}: not valid {encoding} (byte {error.start:,}); save it as UTF-8"
+            f"{path}:{line}: not valid UTF-8 (byte {error.start:,}); save it as UTF-8"
         ) from None
     if "\0" in text:
-        raise ConfigError(f"{path}: not valid {encoding}, it has zero bytes; save it as UTF-8")
+        raise ConfigError(f"{path}: not valid UTF-8, it has zero bytes; save it as UTF-8")
     return re.sub(r"\r\n?", "\n", text.replace("\ufeff", ""))

@@ -13,8 +13,11 @@ from typing import Any
 
 from mapreduce.errors import JobError
 
-_YES = ("1", "true", "yes", "y", "on")
-_NO = ("", "0", "false", "no", "n", "off")
+BOOLEANS = {
+    **dict.fromkeys(("yes", "y", "true", "on", "1"), True),
+    **dict.fromkeys(("no", "n", "false", "off", "0"), False),
+}
+"""The spellings of a boolean in options and parameters, in lower case."""
 
 
 def as_flag(value: object) -> bool:
@@ -23,7 +26,7 @@ def as_flag(value: object) -> bool:
     >>> as_flag(1), as_flag(None), as_flag("False")
     (True, False, False)
     """
-    return value.lower() not in _NO if isinstance(value, str) else bool(value)
+    return BOOLEANS.get(value.lower(), bool(value)) if isinstance(value, str) else bool(value)
 
 
 def as_strict_flag(value: object, rule: str) -> bool:
@@ -31,7 +34,7 @@ def as_strict_flag(value: object, rule: str) -> bool:
 
     If a misspelled `overwrite="partitions"` were true, it would delete the other partitions.
     """
-    if isinstance(value, str) and value.lower() not in (*_YES, *_NO):
+    if isinstance(value, str) and value and value.lower() not in BOOLEANS:
         raise JobError(f"{rule}, not {value!r}")
     return as_flag(value)
 

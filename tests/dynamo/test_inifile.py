@@ -28,8 +28,6 @@ ssh_options = -p 2222
 """
 EDITOR_VARIANTS = {
     "with a byte-order mark": codecs.BOM_UTF8 + PLAIN.encode(),
-    "UTF-16 of Windows": codecs.BOM_UTF16_LE + PLAIN.encode("utf-16-le"),
-    "UTF-16 of others": codecs.BOM_UTF16_BE + PLAIN.encode("utf-16-be"),
     "two files joined, each with a mark": codecs.BOM_UTF8
     + PLAIN.replace("[node n1]", "\ufeff[node n1]").encode(),
     "line ends of Windows": PLAIN.replace("\n", "\r\n").encode(),
@@ -62,7 +60,7 @@ def test_encoding_and_formatting_do_not_change_the_parsed_config(
 
 UNREADABLE = {
     "an old code page": (PLAIN.encode("latin-1"), r":1: not valid UTF-8 \(byte 8\); save it"),
-    "half a character": (codecs.BOM_UTF16_LE + b"[\0c", r":1: not valid UTF-16"),
+    "UTF-16": (PLAIN.encode("utf-16"), r":1: not valid UTF-8 \(byte 0\); save it as UTF-8"),
     "UTF-16 without a mark": (b"[\0c\0]\0", r"it has zero bytes; save it as UTF-8"),
     "quotes": (b"[node a]\raddress = '127.0.0.1:1'\r", r":2: .*; write it without quotes"),
 }

@@ -4,7 +4,6 @@
 The file counts its own changes, so that an outdated copy can be recognized.
 """
 
-import codecs
 import re
 import shutil
 import time
@@ -116,17 +115,14 @@ def is_newer(key: KeyFile, other: KeyFile) -> bool:
 def add_setting(path: Path) -> None:
     """Add `SETTING` to the [cluster] section of a cluster.ini, preserving all other bytes."""
     path = path.resolve()
-    data = path.read_bytes()
-    encoding = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}.get(
-        data[:2], "utf-8"
-    )
-    lines = re.findall(r"[^\r\n]*(?:\r\n?|\n|$)", data.decode(encoding))
+    clusters = read_sections(path)["cluster"]
+    lines = re.findall(r"[^\r\n]*(?:\r\n?|\n|$)", path.read_bytes().decode())
     (line_end,) = re.findall(r"[\r\n]+", lines[0]) or ["\n"]
-    if clusters := read_sections(path)["cluster"]:
+    if clusters:
         header = clusters[0].line - 1
         lines[header] = lines[header].rstrip("\r\n") + f"{line_end}{SETTING}{line_end}"
     else:
         lines.append(f"{line_end}[cluster]{line_end}{SETTING}{line_end}")
     with atomic.replacing(path) as partial:
-        partial.write_bytes("".join(lines).encode(encoding))
+        partial.write_bytes("".join(lines).encode())
         shutil.copymode(path, partial)

@@ -57,17 +57,16 @@ def elsewhere(
         NODE: f"{NODE}\n[cluster]\nkeys = keys\n",
     }.items(),
 )
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_keys_init_changes_only_one_line_of_cluster_ini(
     tmp_path: Path, before: str, after: str, encoding: str
 ) -> None:
-    mark = "\ufeff" if encoding == "utf-16-be" else ""
     path = tmp_path / "cluster.ini"
-    path.write_bytes((mark + before).encode(encoding))
+    path.write_bytes(before.encode(encoding))
     path.chmod(0o640)
     command = ("keys", "init", "--config", str(path))
     assert "`mapreduce down`, then `mapreduce up`" in done(mapreduce(*command)).stdout
-    assert path.read_bytes() == (mark + after).encode(encoding)
+    assert path.read_bytes() == after.encode(encoding)
     assert path.stat().st_mode & 0o777 == 0o640
     assert load(path).keys == tmp_path / "keys"
     secret = (tmp_path / "keys" / "server.key").read_bytes()

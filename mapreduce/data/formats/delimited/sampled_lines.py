@@ -35,13 +35,11 @@ class SampledLines(NamedTuple):
 def sampled_lines(line_format: LineFormat, path: str, head: bytes) -> SampledLines:
     """Return the first lines in `head`, which is the beginning of a file.
 
-    A line that continues past `head` is omitted, unless it is the first. A binary file yields
-    no lines, and its error is raised later, when it is read.
+    A line that continues past `head` is omitted, unless it is the first. Raises `BadRecord` for
+    a binary file, whose lines would otherwise be mistaken for a title or a header.
     """
     texts: list[str] = []
     positions = [0]
-    if binary_files.is_binary(head):
-        return SampledLines(texts, positions)
     # Replace invalid bytes, because `head` may end in the middle of a character.
     lenient = dataclasses.replace(line_format, errors="replace")
     for block in lenient.blocks(whole_file(path), BlocksReader(iter([head]))):
@@ -54,6 +52,8 @@ def sampled_lines(line_format: LineFormat, path: str, head: bytes) -> SampledLin
         texts += lines
         if len(texts) >= SAMPLE_LINES:
             break
+    if line_format.errors == "strict" and binary_files.is_binary(texts):
+        raise binary_files.refusal(repr(path), head, is_beginning=True)
     return SampledLines(texts, positions)
 
 

@@ -1,59 +1,33 @@
-"""Recognizes files that are not text, so that an error can say what they are.
+"""Recognizes binary files and unmarked UTF-16 by their zero bytes, for errors with a remedy."""
 
-File signatures are checked only after decoding has failed, because some signatures are
-ordinary letters with which a text file could begin.
-"""
+from collections.abc import Sequence
 
 from mapreduce.errors import BadRecord
 
-_AS_BYTES = (
-    "read each such file as one record with the format whole:bytes=yes, or leave it out of the "
-    "input"
-)
-_KINDS = {
-    "a PNG picture": (b"\x89PNG\r",),
-    "a JPEG picture": (b"\xff\xd8\xff",),
-    "a GIF picture": (b"GIF87a", b"GIF89a"),
-    "a TIFF picture": (b"II*\0", b"MM\0*"),
-    "a PDF document": (b"%PDF-",),
-    "a numpy array": (b"\x93NUMPY",),
-    "a pickle": (b"\x80\x02", b"\x80\x03", b"\x80\x04\x95", b"\x80\x05\x95"),
-    "an HDF5 file": (b"\x89HDF\r",),
-    "an SQLite database": (b"SQLite format 3\0",),
-    "a program": (b"\x7fELF",),
-}
-_TABLES = {
-    "an Arrow (Feather) file": (b"ARROW1\0", b"FEA1\0"),
-    "an Arrow stream": (b"\xff\xff\xff\xff",),
-    "an Avro file": (b"Obj\x01",),
-    "an ORC file": (b"ORC\n", b"ORC\0"),
-    "an Excel or other Office file": (b"\xd0\xcf\x11\xe0",),
-}
 _SAMPLE_BYTES = 256
+_NOT_TEXT = {"\0", "\ufffd"}
 
 
-def is_binary(beginning: bytes) -> bool:
-    """Return whether a file begins with the signature of a known binary format."""
-    return bool(_kind(beginning))
+def is_binary(lines: Sequence[str]) -> bool:
+    """Return whether a file's first lines, decoded with errors=replace, are binary data.
 
-
-def refusal(place: str, data: bytes, *, is_beginning: bool) -> BadRecord | None:
-    """Return an error that explains what kind of file the undecodable `data` comes from.
-
-    Returns None if the data may be text in a single-byte encoding. `is_beginning` is True if
-    `data` is the start of the file.
+    The first line must be affected, so that a text file with a damaged line is not mistaken.
     """
-    if is_beginning and (kind := _kind(data)):
-        convert = "save it as Parquet or CSV, " if kind in _TABLES else ""
-        return BadRecord(f"{place}: the file is not text but {kind}: {convert}{_AS_BYTES}")
+    return bool(lines and _NOT_TEXT & set(lines[0])) and set("".join(lines)) >= _NOT_TEXT
+
+
+def refusal(place: str, data: bytes, *, is_beginning: bool) -> BadRecord:
+    """Return the error for `data` that can't be decoded, and contains zero bytes.
+
+    `is_beginning` is True if `data` is the start of the file.
+    """
     if is_beginning and (encoding := _utf16_of(data)):
         return _is_utf16(place, encoding)
-    if b"\0" in data:
-        return BadRecord(
-            f"{place}: not text but binary data, with zero bytes: {_AS_BYTES}; for damaged text "
-            "use the option errors=replace"
-        )
-    return None
+    return BadRecord(
+        f"{place}: not text but binary data, with zero bytes: read each such file as one record "
+        "with the format whole:bytes=yes, or leave it out of the input; for damaged text use the "
+        "option errors=replace"
+    )
 
 
 def check_not_utf16(path: str, beginning: bytes) -> None:
@@ -81,8 +55,3 @@ def _utf16_of(beginning: bytes) -> str:
         if len(high) > 1 and 0 not in low and 2 * high.count(0) > len(high):
             return encoding
     return ""
-
-
-def _kind(beginning: bytes) -> str:
-    known = (_KINDS | _TABLES).items()
-    return next((kind for kind, magic in known if beginning.startswith(magic)), "")

@@ -124,14 +124,13 @@ def as_text(
 
 def not_text(place: str, encoding: str, error: UnicodeDecodeError, start: int) -> BadRecord:
     """Return the error for undecodable bytes in a block that begins at offset `start`."""
-    if has_plain_newlines(encoding):  # in encodings such as UTF-16, zero bytes are normal
-        refusal = binary_files.refusal(place, error.object, is_beginning=start == 0)
-        if refusal is not None:
-            return refusal
+    # In encodings such as UTF-16, zero bytes are normal.
+    if has_plain_newlines(encoding) and b"\0" in error.object:
+        return binary_files.refusal(place, error.object, is_beginning=start == 0)
     name = "UTF-8" if encoding == UTF8 else encoding
     invalid = error.object[error.start : error.start + 4].hex(" ")
     return BadRecord(
         f"{place}: not {name} ({invalid}); name the file's encoding, as in text:encoding=latin-1 "
         "or csv:encoding=cp1252, or read it with the option errors=replace, ignore or "
-        "surrogateescape"
+        "surrogateescape; if the file is not text, use the format whole:bytes=yes"
     )

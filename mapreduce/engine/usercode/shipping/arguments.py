@@ -6,16 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from types import NoneType, UnionType
 from typing import Annotated, Any
 
-_BOOLEANS = {"yes": True, "no": False, "True": True, "False": False}
-"""The spellings of a `bool`. "True" and "False" come from `Job(params=...)`."""
-_OTHER_BOOLEANS = {
-    **dict.fromkeys(("yes", "y", "true", "on", "1"), True),
-    **dict.fromkeys(("no", "n", "false", "off", "0"), False),
-}
-"""The spellings for an annotation such as `bool | None`, in lower case.
+from mapreduce.api.option_values import BOOLEANS
 
-Up to release 0.7.0, such a parameter received the string, so commands may use any word for true.
-"""
 _NAMES = {int: "int", float: "float", bool: "yes or no", NoneType: "None"}
 """The types that are converted, in the order in which they are tried, and their names in errors."""
 
@@ -37,7 +29,7 @@ def converted(text: str, annotation: Any) -> Any:
     if str in allowed or kinds in ([], [NoneType]):
         return text
     parsers: Mapping[type, Callable[[str], Any]] = {
-        bool: _BOOLEANS.__getitem__ if annotation is bool else _other_boolean,
+        bool: lambda word: BOOLEANS[word.lower()],
         NoneType: {"None": None, "": None}.__getitem__,
     }
     for kind in kinds:
@@ -46,10 +38,6 @@ def converted(text: str, annotation: Any) -> Any:
     if any(kind not in kinds for kind in allowed):
         return text
     raise ValueError(" or ".join(_NAMES[kind] for kind in kinds))
-
-
-def _other_boolean(text: str) -> bool:
-    return _OTHER_BOOLEANS[text.lower()]
 
 
 def _alternatives(annotation: Any) -> Iterator[Any]:

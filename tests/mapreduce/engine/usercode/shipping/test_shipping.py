@@ -173,7 +173,7 @@ def test_job_function_parameters_are_converted_to_their_annotated_types(
         ({"rounds": "3", "set_by": "hand"}, "unexpected keyword argument 'set_by'"),
         ({"rounds": "3.5"}, r"job.py: the parameter rounds of job\(.*\) must be int, not '3.5'"),
         ({"rounds": "3", "damping": ""}, "damping of .* must be float, not ''"),
-        ({"rounds": "3", "quick": "1"}, "quick of .* must be yes or no, not '1'"),
+        ({"rounds": "3", "quick": "2"}, "quick of .* must be yes or no, not '2'"),
     ],
 )
 def test_invalid_job_function_parameters_are_refused(params: dict[str, str], message: str) -> None:
