@@ -27,6 +27,11 @@ MOVED = {
         for module in modules.split()
     },
     "aggregates": "values.aggregates",
+    "api.exact_columns": "columns.exact_columns",
+    "api.kind_conflicts": "columns.kind_conflicts",
+    "api.known_types": "columns.known_types",
+    "api.placeholders": "columns.placeholders",
+    "api.sightings": "columns.sightings",
     "canonical": "values.canonical",
     "checks": "features.checks",
     "data.borders": "engine.shuffle.borders",

@@ -1,14 +1,13 @@
 """`Context`, through which mappers and reducers interact with their task."""
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from mapreduce.api.known_types import KnownTypes
-from mapreduce.api.sightings import Sighting
+from mapreduce.api.engine_state import EngineState
 from mapreduce.errors import JobError, ParameterMissing
 from mapreduce.values.snapshots import IMMUTABLE, snapshot
 
@@ -68,55 +67,14 @@ class Context:
 
     Your code may set it. By default the engine measures how much of the input has been processed.
     """
-    measured: Callable[[], float] | None = field(default=None, repr=False)
-    """Internal: returns the progress measured by the engine."""
+    _: KW_ONLY
     file_names: Sequence[str] = ()
     """The names of the job's side files."""
     scratch: Path | None = None
     """A local folder for temporary files, deleted when the task ends."""
     ending: ExitStack = field(default_factory=ExitStack, repr=False)
     """Resources to close when the task ends, also when it fails."""
-    find_file: Callable[[str], Path] | None = field(default=None, repr=False)
-    """Internal: implements `file`."""
-    find_broadcast: Callable[..., Mapping[Any, tuple[Any, ...]]] | None = field(
-        default=None, repr=False
-    )
-    """Internal: implements `broadcast`."""
-    write_named: Callable[[str, Any, Any], None] | None = field(default=None, repr=False)
-    """Internal: implements `emit` for named outputs."""
-    emitted: list[Pair] = field(default_factory=list, repr=False)
-    """Internal: emitted pairs that the caller of the user's method has not collected yet."""
-    where: Callable[[bool], str] | None = field(default=None, repr=False)
-    """Internal: describes the running user method for errors; with True, also its record."""
-    is_async: bool = field(default=False, repr=False)
-    """Internal: True once the engine has found the task's mapper to be async."""
-    warnings: list[str] = field(default_factory=list, repr=False, kw_only=True)
-    """Internal: warnings for the user, from the engine and from `Dataset` operations."""
-    sightings: dict[str, Sighting] = field(default_factory=dict, repr=False, kw_only=True)
-    """Internal: which of the fields that SQL expressions name the task has seen."""
-    reader_drops: int | None = field(default=None, repr=False, kw_only=True)
-    """Internal: how many bad records a `Dataset.read` has dropped, or None if it never does."""
-    input_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
-    """Internal: the column types of what the task has read so far."""
-    returned_types: KnownTypes = field(default_factory=KnownTypes, repr=False, compare=False)
-    """Internal: the column types of the tables that the user's code has returned so far."""
-    output_types: KnownTypes | None = field(default=None, repr=False)
-    """Internal: the column types of the task's output, if tracked, as they are for a `Dataset`."""
-    memory_bytes: int = field(default=256 << 20, repr=False, compare=False, kw_only=True)
-    """Internal: how much the task may buffer before it spills to disk, as set on the `Job`."""
-    reasons_for_rows: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
-    """Internal: the reasons why this task had to convert a `Dataset`'s Arrow tables to rows."""
-    rejecting_all: set[str] = field(default_factory=set, repr=False, compare=False, kw_only=True)
-    """Internal: the operations of a `Dataset` that have rejected all their items in this task."""
-    gate_at: Callable[[int], Callable[[Any], bool]] | None = field(
-        default=None, repr=False, compare=False, kw_only=True
-    )
-    """Internal: returns the item filter for a position (from 1) in a `Dataset`'s operation chain.
-
-    The filters implement `skip_bad_records`. This field is None if the attempt processes all items.
-    """
-    hide_secrets: Callable[[str], str] = field(default=str, repr=False, compare=False, kw_only=True)
-    """Internal: removes the values of the job's `env` from an error message."""
+    _engine: EngineState = field(default_factory=EngineState, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         if type(self.params) is dict:
@@ -135,11 +93,11 @@ class Context:
             if type(key) not in IMMUTABLE or type(value) not in IMMUTABLE:
                 key = snapshot(key)
                 value = snapshot(value)
-            self.emitted.append((key, value))
-        elif self.write_named is None:
+            self._engine.emitted.append((key, value))
+        elif self._engine.write_named is None:
             raise JobError(f"the named output {to!r} can't be written here")
         else:
-            self.write_named(to, key, value)
+            self._engine.write_named(to, key, value)
 
     def count(self, name: str, by: int = 1) -> None:
         """Add to one of the job's counters, which appear in `RunResult.counters`.
@@ -161,9 +119,9 @@ class Context:
         Raises:
             JobError: The job has no such file.
         """
-        if self.find_file is None:
+        if self._engine.find_file is None:
             raise JobError(f"the job has no side file {name!r}: add it with files=[...]")
-        return self.find_file(name)
+        return self._engine.find_file(name)
 
     def broadcast(self, index: int = 0) -> Mapping[Any, tuple[Any, ...]]:
         """Return the output of a broadcast step as a lookup table.
@@ -178,6 +136,6 @@ class Context:
             `mapreduce.values.canonical.canonical(key)`, which is the key itself for strings,
             numbers and tuples of these.
         """
-        if self.find_broadcast is None:
+        if self._engine.find_broadcast is None:
             raise JobError("broadcast() works only in the process of a task")
-        return self.find_broadcast(index)
+        return self._engine.find_broadcast(index)

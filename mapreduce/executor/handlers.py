@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from msgspec.structs import asdict, replace
 
 from dynamo.store import Store
-from mapreduce.api.sightings import heavy_loss
+from mapreduce.columns.sightings import heavy_loss
 from mapreduce.data.inputs import Files
 from mapreduce.data.inputs.reader import Sources
 from mapreduce.data.locations import is_url
@@ -90,7 +90,7 @@ def _run_map_or_reduce(
         loaded.code.task(subjob, task_spec, sources) as program,
         attempts.open_attempt(subjob, task_spec, program, environment, selection) as task,
     ):
-        task.context.hide_secrets = functools.partial(masking.masked, env=env)
+        task.context._engine.hide_secrets = functools.partial(masking.masked, env=env)
         with (
             loaded.recorder.task(subjob, task_spec, host.scratch) as reads_of,
             _report_progress(host.reporter, task),
@@ -101,7 +101,7 @@ def _run_map_or_reduce(
         loaded.loader.check()
         reads = replace(reads_of(task.context), has_rejects=bool(rejects_in(done.counters)))
         # Never reuse a task that rejected every item, because a service may have been down.
-        if operations := task.context.rejecting_all:
+        if operations := task.context._engine.rejecting_all:
             reads = replace(reads, never=f"{min(operations)} rejected all items of a task")
         elif subjob.spec.protects_output and (loss := heavy_loss(done.sightings.values())):
             reads = replace(reads, never=masking.masked(loss, env))

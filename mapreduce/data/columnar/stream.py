@@ -93,7 +93,7 @@ class TableStream(Iterator[Any]):
 
         Larger tables are faster because each kernel call has a fixed cost.
         """
-        budget_bytes = min(MAX_TABLE_BYTES, self.context.memory_bytes // share)
+        budget_bytes = min(MAX_TABLE_BYTES, self.context._engine.memory_bytes // share)
 
         def cut(table: ItemTable) -> tuple[Iterable[ItemTable], ItemTable | None]:
             return table.divide(2 * budget_bytes), None
@@ -153,7 +153,7 @@ class TableStream(Iterator[Any]):
         return TableStream(parts(), self.context, has_rows_last=True)
 
     def _back_to_rows(self, taken: list[Part], reason: NeedsRows) -> Items:
-        self.context.reasons_for_rows.update(reason.args)
+        self.context._engine.reasons_for_rows.update(reason.args)
         if self._has_rows_last and len(taken) == 1 and isinstance(taken[0], Iterator):
             return taken[0]  # unwrapped, to preserve an iterator class such as `Copies`
         return itertools.chain.from_iterable(itertools.chain(taken, self.parts))

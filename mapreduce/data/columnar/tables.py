@@ -7,7 +7,7 @@ The *layout* of a table looks like one of its items:
 
 So code that transforms a table looks like code that transforms an item. Only a column's
 Python values matter, not its Arrow type: the output types are tracked separately, as they are
-for rows (`mapreduce.api.known_types`).
+for rows (`mapreduce.columns.known_types`).
 """
 
 import functools

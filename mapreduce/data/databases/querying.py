@@ -9,7 +9,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
-from mapreduce.api import placeholders
+from mapreduce.columns import placeholders
 from mapreduce.data import batching
 from mapreduce.data.databases.contract import Database
 from mapreduce.data.formats.tabular import Row

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from datetime import date, datetime
 from typing import Any, NamedTuple
 
-from mapreduce.api.placeholders import ANY_DATETIME
+from mapreduce.columns.placeholders import ANY_DATETIME
 from mapreduce.data.fields.notations import THOUSANDS
 
 FIRST_NULLS = ("N/A", "NA", "NULL", "NaN", "null")
@@ -46,7 +46,7 @@ class StrictType(NamedTuple):
     parse: Callable[[str], Any]
     """Convert a string, or raise `ValueError`."""
     column_type: str
-    """The type in `mapreduce.api.exact_columns`."""
+    """The type in `mapreduce.columns.exact_columns`."""
     source: str
     """The type as a program spells it in `types=`."""
     grammar: str = ""

@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Literal, Protocol
 import msgspec
 
 from mapreduce.api import Pair
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes
 from mapreduce.data import codecs
 from mapreduce.data.batching import Batcher, fitting
 from mapreduce.data.codecs import Codec, Compressor

@@ -22,8 +22,9 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from mapreduce.api import Pair, exact_columns
-from mapreduce.api.known_types import ColumnTypes
+from mapreduce.api import Pair
+from mapreduce.columns import exact_columns
+from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.data import columnar, formats
 from mapreduce.data.formats import partition_types
 from mapreduce.data.formats.contract import Batch, ReadFormat, TableBatch, shown

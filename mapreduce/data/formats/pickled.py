@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 
 from dynamo.crc import crc32
 from mapreduce.api import Pair
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import codecs, columnar
 from mapreduce.data.columnar import tables
 from mapreduce.data.columnar.tables import ItemTable

@@ -1,10 +1,10 @@
-"""Chooses encoders that preserve a task's column types; see `mapreduce.api.known_types`."""
+"""Chooses encoders that preserve a task's column types; see `mapreduce.columns.known_types`."""
 
 import functools
 from collections.abc import Callable
 from typing import Any
 
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import formats
 from mapreduce.data.formats.pickled import TypedEncoder, WritePickle
 

@@ -18,7 +18,7 @@ from typing import Any
 import pyarrow
 
 import mapreduce.data.sql.nulls as nulls
-from mapreduce.api.exact_columns import Columns
+from mapreduce.columns.exact_columns import Columns
 from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import column_building, columns

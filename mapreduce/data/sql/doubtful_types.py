@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 import pyarrow
 
-from mapreduce.api.exact_columns import NO_TYPE, OTHERS, Columns
-from mapreduce.api.known_types import ColumnTypes
+from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
+from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.data.columnar.tables import Column
 
 MAX_ATTEMPTS = 256

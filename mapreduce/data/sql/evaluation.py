@@ -14,8 +14,8 @@ from pyarrow import types
 import mapreduce.data.sql.comparisons as comparisons
 import mapreduce.data.sql.doubtful_types as doubtful_types
 import mapreduce.data.sql.nulls as nulls
-from mapreduce.api import placeholders
-from mapreduce.api.exact_columns import NO_TYPE, Columns
+from mapreduce.columns import placeholders
+from mapreduce.columns.exact_columns import NO_TYPE, Columns
 from mapreduce.data.columnar.tables import Column, ItemTable
 from mapreduce.data.formats.arrow import intervals
 from mapreduce.data.formats.arrow.column_casts import UNFIT, as_lists, cast, map_leaves

@@ -1,6 +1,6 @@
 """Chooses each field's SQL type: from the input's schema if known, or else from its value.
 
-A placeholder types only the missing values of its field; see `mapreduce.api.placeholders`.
+A placeholder types only the missing values of its field; see `mapreduce.columns.placeholders`.
 """
 
 import contextlib
@@ -10,15 +10,15 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from mapreduce.api.exact_columns import (
+from mapreduce.columns.exact_columns import (
     NO_TYPE,
     OTHERS,
     UNREAD,
     Columns,
     distinct_types,
 )
-from mapreduce.api.known_types import Hint
-from mapreduce.api.placeholders import GUESSES, is_placeholder, usual_type
+from mapreduce.columns.known_types import Hint
+from mapreduce.columns.placeholders import GUESSES, is_placeholder, usual_type
 from mapreduce.data.columnar.tables import Column, NeedsRows
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast

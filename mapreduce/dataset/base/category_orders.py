@@ -7,7 +7,7 @@ categories, if the sources disagree on the order, or if the column is a partitio
 import contextlib
 from typing import Any
 
-from mapreduce.api.known_types import Hint
+from mapreduce.columns.known_types import Hint
 from mapreduce.data.formats import tabular
 from mapreduce.errors import JobError
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE, Columns
+from mapreduce.columns.exact_columns import NO_TYPE, Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemLayout, ItemTable
 from mapreduce.data.formats import tabular
@@ -85,8 +85,8 @@ def warn_of_near_misses(
     for name in names:
         if name not in row and (cause := near_miss(name, row)):
             warning = f"{option} names the field {name!r}, which a row lacks{cause}"
-            if warning not in context.warnings:
-                context.warnings.append(warning)
+            if warning not in context._engine.warnings:
+                context._engine.warnings.append(warning)
 
 
 def function_of(key: Callable[[Any], Any] | Sequence[str] | None) -> Any:

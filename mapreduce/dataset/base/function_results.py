@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE
-from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
+from mapreduce.columns.exact_columns import NO_TYPE
+from mapreduce.columns.known_types import ColumnTypes, Hint, KnownTypes
 from mapreduce.data.formats import tabular
 from mapreduce.dataset.base.operations import Operation
 from mapreduce.values.snapshots import IMMUTABLE
@@ -57,8 +57,8 @@ class ConvertsResults(Operation):
             f"{self.label} has yielded or listed a {table_class.__name__}, which counts as one "
             "item: to get its rows, return a single table, for example from pandas.concat"
         )
-        if warning not in context.warnings:
-            context.warnings.append(warning)
+        if warning not in context._engine.warnings:
+            context._engine.warnings.append(warning)
 
     def _table_items(
         self,

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, NoReturn
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import UNKNOWN, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.exact_columns import UNKNOWN, Columns
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable
 from mapreduce.data.formats import tabular
@@ -244,7 +244,7 @@ def fail(
 
 def shown_as_read(item: Any, context: Context) -> str:
     """Format an item for a message, omitting unread fields, which would look like None values."""
-    unread = context.input_types.value.unread
+    unread = context._engine.input_types.value.unread
     if type(item) is not dict or item.keys().isdisjoint(unread):
         return shown(item)
     read = {name: item[name] for name in item if name not in unread or item[name] is not None}

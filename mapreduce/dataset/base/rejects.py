@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context
-from mapreduce.api.sightings import Sighting
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data.formats.contract import shown
 from mapreduce.engine.usercode import current, frames
 from mapreduce.engine.usercode.isolation.per_process import Scope, current_scope
@@ -40,12 +40,12 @@ def without_rejections(
 ) -> Iterator[tuple[Any, Any]]:
     """Yield the successful calls of an operation, and record its rejections.
 
-    `context.sightings` reports whether any call has succeeded in this task. The run fails if
+    The task's sightings report whether any call has succeeded in this task. The run fails if
     the operation has received items, and no task has seen a success. It also reports how many
     items were dropped.
     """
     subject = f"a result of {operation}"
-    context.sightings[subject] = Sighting()  # unknown if `take` cuts the input short
+    context._engine.sightings[subject] = Sighting()  # unknown if `take` cuts the input short
     has_succeeded = False
     complaint = ""
     passed = 0
@@ -54,7 +54,7 @@ def without_rejections(
     def report_drops() -> None:
         if passed or dropped:
             counts = Sighting(items=passed + dropped, dropped=dropped, name=operation)
-            context.sightings[f"drops of {operation}"] = counts
+            context._engine.sightings[f"drops of {operation}"] = counts
 
     context.ending.callback(report_drops)  # a later `limit` may not read to the end
     for outcome in outcomes:
@@ -62,17 +62,17 @@ def without_rejections(
             passed += outcome[2]
             if not has_succeeded:
                 has_succeeded = True
-                context.sightings[subject] = Sighting(is_found=True)
-                context.rejecting_all.discard(operation)
+                context._engine.sightings[subject] = Sighting(is_found=True)
+                context._engine.rejecting_all.discard(operation)
             yield outcome[:2]
             continue
         dropped += 1
         reason = type(outcome.error).__name__
-        message = context.hide_secrets(_message_of(outcome.error))[:MAX_MESSAGE_CHARACTERS]
+        message = context._engine.hide_secrets(_message_of(outcome.error))[:MAX_MESSAGE_CHARACTERS]
         _print_first_traceback(outcome, operation)
         current.reject_for_error(outcome.item, reason, message)
         if not (has_succeeded or complaint):
-            context.rejecting_all.add(operation)
+            context._engine.rejecting_all.add(operation)
             complaint = (
                 f"{operation} has rejected every item, so check the function and what it depends "
                 f"on. One of its errors was {reason}: {' '.join(message.split()):.200}"
@@ -80,9 +80,9 @@ def without_rejections(
     if has_succeeded:
         return
     if complaint:
-        context.sightings[subject] = Sighting(is_ruled_out=True, complaint=complaint)
+        context._engine.sightings[subject] = Sighting(is_ruled_out=True, complaint=complaint)
     else:
-        del context.sightings[subject]  # the task had no items
+        del context._engine.sightings[subject]  # the task had no items
 
 
 def _message_of(error: Exception) -> str:

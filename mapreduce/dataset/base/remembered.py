@@ -1,11 +1,11 @@
-"""Helpers with which operations update column type hints; see `mapreduce.api.known_types`."""
+"""Helpers with which operations update column type hints; see `mapreduce.columns.known_types`."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import Columns
-from mapreduce.api.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
+from mapreduce.columns.exact_columns import Columns
+from mapreduce.columns.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
 from mapreduce.dataset.base.operations import (
     Items,
     KeepsRows,

@@ -213,8 +213,8 @@ class Retrier:
                 "or socket, which the failed call may have consumed already: make the path or URL "
                 "the item, and open it inside the function"
             )
-            if warning not in self.context.warnings:
-                self.context.warnings.append(warning)
+            if warning not in self.context._engine.warnings:
+                self.context._engine.warnings.append(warning)
         return self._copy(step.argument)[0]
 
     def _copy(self, argument: Any) -> tuple[Any, bool]:

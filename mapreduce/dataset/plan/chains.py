@@ -122,14 +122,14 @@ class _Method(OwnMethod):
         """Apply all but the first `begun` operations, whose results are `items`."""
         context = self._task.context
         key = self.__self__.key_fields, self.__self__.key_subject
-        types = key_kinds.reporting_columns(context.input_types, *key, context)
+        types = key_kinds.reporting_columns(context._engine.input_types, *key, context)
         aliasing = Aliasing.NONE
         operations = _for_task(self.__self__.operations, self.wanted)
         wanted_after = self.__self__.wanted_after
         knows_input = any(first.reads_files for first in operations[:1])
         current.set_input_known(knows_input)
         if any(map(_rejects_records, operations)):
-            context.reader_drops = 0
+            context._engine.reader_drops = 0
         split_at = 0
         if self.__self__.feeds_split:
             random_before_split.watch_task(operations, context)
@@ -138,8 +138,8 @@ class _Method(OwnMethod):
         for at, operation in enumerate(operations):
             if split_at and at == split_at:
                 items = random_before_split.watch_split(operations, at, items, context)
-            if context.gate_at:
-                items = gates.with_gate(operations, at, items, context.gate_at)
+            if context._engine.gate_at:
+                items = gates.with_gate(operations, at, items, context._engine.gate_at)
             if knows_input and _mixes_files(operation):
                 items = _input_known_before(items)
                 knows_input = False
@@ -151,11 +151,11 @@ class _Method(OwnMethod):
                 items = _run(operations, at, items, around, context)
                 types = around.after
             aliasing = max(aliasing, operation.aliasing)
-        context.output_types = types
+        context._engine.output_types = types
         # Reading `types.value` runs the checks in `column_flow`. Do that for each new input
         # schema, so its columns are checked before any operation receives such a row.
-        context.input_types.on_growth = lambda: types.value
-        context.input_types.on_growth()
+        context._engine.input_types.on_growth = lambda: types.value
+        context._engine.input_types.on_growth()
         return items
 
 

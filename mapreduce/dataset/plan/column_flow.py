@@ -1,7 +1,7 @@
 """Propagates column types through a task's operations, and checks each one's input columns."""
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.formats.wanted import ONLY_NAMES, Wanted
 from mapreduce.dataset.base import remembered
 from mapreduce.dataset.base.operations import (
@@ -30,10 +30,10 @@ def types_around(
                 raise _was_not_read(name, operation)
         has_keys_already = types.left or types.right  # the rows are a side of `join(on=)`
         if isinstance(operation, MakesKeys) and not has_keys_already:
-            context.warnings += [
+            context._engine.warnings += [
                 warning
                 for name, warning in time_strings_in(types).items()
-                if operation.compares.includes(name) and warning not in context.warnings
+                if operation.compares.includes(name) and warning not in context._engine.warnings
             ]
         if assumed := remembered.assumed_after(types, operation.columns_after):
             # This hint is not returned, because `types_after` drops the hints of new columns.

@@ -7,7 +7,7 @@ from datetime import datetime
 from decimal import Decimal
 from typing import Any
 
-from mapreduce.api import placeholders
+from mapreduce.columns import placeholders
 from mapreduce.data.fields import notations, readings, remedies, strict_types
 from mapreduce.data.fields.readings import Reading, Unclear
 from mapreduce.data.fields.remedies import Conversion

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN, UNREAD, Columns, unite
-from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
+from mapreduce.columns.exact_columns import NO_TYPE, UNKNOWN, UNREAD, Columns, unite
+from mapreduce.columns.known_types import ColumnTypes, Hint, KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -168,7 +168,7 @@ class _AllFieldNames(_FieldNames):
         for nulls in super().run(items, types, context):
             known = types.before.value.complete_columns
             if not nulls and (not known or NO_TYPE in known.values()):
-                context.warnings.append(
+                context._engine.warnings.append(
                     "a side of a join has no rows, so its fields or their types are unknown, and "
                     "are missing from the result: declare them, as with read(columns=..., "
                     "types=...)"

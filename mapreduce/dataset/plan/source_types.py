@@ -38,7 +38,7 @@ class FieldType(msgspec.Struct, frozen=True, array_like=True):
     problem: str = ""
     """For an unclear or unsampled field, the cause and the remedy."""
     placeholder: str = ""
-    """For times and decimals, the column's type; see `mapreduce.api.placeholders`."""
+    """For times and decimals, the column's type; see `mapreduce.columns.placeholders`."""
 
     @property
     def is_converted(self) -> bool:

@@ -3,9 +3,9 @@
 import sys
 import traceback
 
-from mapreduce.api import exact_columns
-from mapreduce.api.known_types import ColumnTypes
 from mapreduce.api.option_values import as_count
+from mapreduce.columns import exact_columns
+from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.data import databases
 from mapreduce.data.databases import querying
 from mapreduce.data.databases.loading import Destination

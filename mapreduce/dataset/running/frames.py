@@ -8,9 +8,10 @@ from datetime import date, datetime
 from decimal import Decimal
 from typing import Any
 
-from mapreduce.api import Pair, placeholders
-from mapreduce.api.exact_columns import NO_TYPE, UNKNOWN
-from mapreduce.api.known_types import ColumnTypes
+from mapreduce.api import Pair
+from mapreduce.columns import placeholders
+from mapreduce.columns.exact_columns import NO_TYPE, UNKNOWN
+from mapreduce.columns.known_types import ColumnTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import Batch, tabular

@@ -17,9 +17,10 @@ from datetime import date, timedelta
 from typing import Any, NamedTuple
 
 import mapreduce.values.aggregates as aggregates
-from mapreduce.api import Context, Pair, placeholders
-from mapreduce.api.exact_columns import NO_TYPE, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.api import Context, Pair
+from mapreduce.columns import placeholders
+from mapreduce.columns.exact_columns import NO_TYPE, Columns
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
 from mapreduce.data.formats import tabular

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import IO, Any, Literal
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.exact_columns import UNKNOWN, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.exact_columns import UNKNOWN, Columns
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.batching import Batcher, batches
 from mapreduce.data.columnar.stream import TableStream
@@ -228,8 +228,8 @@ class LookupJoin(UsesSmallSide, InJoin):
         return KnownTypes(types, column_types)
 
     def _small_side(self, context: Context) -> Any:
-        if self.may_spill and context.find_broadcast is not None:
-            return context.find_broadcast(self.index, BROADCAST_BYTES)
+        if self.may_spill and context._engine.find_broadcast is not None:
+            return context._engine.find_broadcast(self.index, BROADCAST_BYTES)
         return context.broadcast(self.index)
 
     def apply(self, items: Items, context: Context) -> Iterator[Pair]:
@@ -257,7 +257,7 @@ class LookupJoin(UsesSmallSide, InJoin):
             return self.apply(items, context)
         small = self._small_side(context)
         pairs: ItemTable | None = getattr(small, "pairs", None)
-        budget_bytes = portion_bytes(context.memory_bytes)
+        budget_bytes = portion_bytes(context._engine.memory_bytes)
 
         def join(table: ItemTable) -> Iterable[ItemTable]:
             others = pairs

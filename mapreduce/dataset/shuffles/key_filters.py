@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import cast
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import Part, TableStream, has_kernels
 from mapreduce.data.columnar.tables import ItemTable

@@ -1,6 +1,6 @@
 """Reports the kinds of a shuffle's keys, so that the run fails if they can't match or be ordered.
 
-See `mapreduce.api.kind_conflicts` for the decision.
+See `mapreduce.columns.kind_conflicts` for the decision.
 """
 
 import datetime
@@ -13,10 +13,17 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.kind_conflicts import NUMBER, SPELLED_DATE, SPELLED_NUMBER, STRING, UNKNOWN, Seen
-from mapreduce.api.known_types import ColumnTypes, KnownTypes
-from mapreduce.api.placeholders import usual_type
-from mapreduce.api.sightings import Sighting
+from mapreduce.columns.kind_conflicts import (
+    NUMBER,
+    SPELLED_DATE,
+    SPELLED_NUMBER,
+    STRING,
+    UNKNOWN,
+    Seen,
+)
+from mapreduce.columns.known_types import ColumnTypes, KnownTypes
+from mapreduce.columns.placeholders import usual_type
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemLayout, ItemTable, Made, NeedsRows, Same
@@ -133,7 +140,7 @@ class _Report:
         remedy = "convert the keys of one side, as with read(types=...) or with_columns"
         seen = Seen(place, kind, self._operation.side)
         sighting = Sighting(kinds=(seen,), name=self._operation.call, remedy=remedy)
-        sighting.add_to(self._context.sightings, self._operation.subject)
+        sighting.add_to(self._context._engine.sightings, self._operation.subject)
 
 
 def _shape_of(key: Any) -> object:
@@ -179,7 +186,7 @@ def reporting_columns(
             "as with read(types=...) or with_columns"
         )
         sighting = Sighting(kinds=tuple(sorted(kinds)), name="a sort or grouping", remedy=remedy)
-        sighting.add_to(context.sightings, subject)
+        sighting.add_to(context._engine.sightings, subject)
         return known
 
     return KnownTypes(types, change=report) if key_fields and subject else types

@@ -64,7 +64,7 @@ class Measure(Operation):
     def _size(self, items: Items, context: Context) -> tuple[int, int]:
         if self.writer is None:
             return sum(1 for _ in items), 0
-        make = typed_output.encoder_factory(self.output_format, context.input_types)
+        make = typed_output.encoder_factory(self.output_format, context._engine.input_types)
         encoder = make() if make else formats.writing(self.output_format).encoder(False)
         pairs = self.writer.apply(items, context)
         count = 0

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.formats import tabular

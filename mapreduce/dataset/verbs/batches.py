@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.exact_columns import NO_TYPE
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import batching, columnar
 from mapreduce.data.columnar.stream import Part, TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows
@@ -86,7 +86,7 @@ class MakesTimes(Operation):
         columns = row_tables().exact_columns_of(table, hint)
         vague = {name: kind for name, kind in like.vague.items() if columns.get(name) == NO_TYPE}
         types.add(ColumnTypes([hint], rows=[{**columns, **vague}]))
-        context.returned_types.add(ColumnTypes([hint]))
+        context._engine.returned_types.add(ColumnTypes([hint]))
 
     def _part_of(self, table: Any, context: Context) -> Part:
         """Wrap a non-empty Arrow table as an `ItemTable` if possible; else iterate its rows."""
@@ -94,7 +94,7 @@ class MakesTimes(Operation):
         try:
             return columnar.arrays.rows_in(table, in_pandas=self.in_pandas)
         except NeedsRows as reason:
-            context.reasons_for_rows.update(reason.args)
+            context._engine.reasons_for_rows.update(reason.args)
             rows: Items = row_tables().rows_of(table, in_pandas=self.in_pandas)
             return rows
 

@@ -1,7 +1,7 @@
 """Detects misspelled names in `Dataset.read(columns=)`.
 
 Older files may lack a column, so only all tasks together can tell that no file has it: see
-`mapreduce.api.sightings`.
+`mapreduce.columns.sightings`.
 """
 
 import difflib
@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import OTHERS
-from mapreduce.api.sightings import Sighting
+from mapreduce.columns.exact_columns import OTHERS
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data.formats.wanted import squeezed
 from mapreduce.errors import JobError
 
@@ -34,7 +34,7 @@ class ColumnCheck:
         self._has_input = False
         self._subject = f"columns {zlib.crc32(ascii(names).encode()):08x}"
         # A task that stops early rules nothing out.
-        context.sightings |= {self._subject_of(name): Sighting() for name in names}
+        context._engine.sightings |= {self._subject_of(name): Sighting() for name in names}
 
     def look_at(self, fields: Collection[Any]) -> None:
         """Note the fields of a row or file. Raise `JobError` if one misspells a name."""
@@ -44,7 +44,7 @@ class ColumnCheck:
                 continue
             if field in self._unseen:
                 self._unseen.remove(field)
-                self._context.sightings[self._subject_of(field)] = Sighting(is_found=True)
+                self._context._engine.sightings[self._subject_of(field)] = Sighting(is_found=True)
             name = self._by_squeezed.get(squeezed(field)) if isinstance(field, str) else None
             if name is None or field in self._names:
                 if len(self.known) < MAX_KNOWN:
@@ -59,18 +59,20 @@ class ColumnCheck:
 
     def finish(self) -> Iterator[Any]:
         """Report the names that are still unseen when this empty generator is reached."""
-        for schema in self._context.input_types.value.rows if self._unseen else ():
+        for schema in self._context._engine.input_types.value.rows if self._unseen else ():
             # A file without rows has only its schema. Its spelling changes no value.
             self._has_input |= OTHERS not in schema
             self.known.update(schema)
         for name in self._unseen:
             subject = self._subject_of(name)
             if name in self.known:
-                self._context.sightings[subject] = Sighting(is_found=True)
+                self._context._engine.sightings[subject] = Sighting(is_found=True)
             elif self._has_input:
-                self._context.sightings[subject] = Sighting(False, True, self._complaint(name))
+                self._context._engine.sightings[subject] = Sighting(
+                    False, True, self._complaint(name)
+                )
             else:
-                del self._context.sightings[subject]
+                del self._context._engine.sightings[subject]
         yield from ()
 
     def _subject_of(self, name: str) -> str:

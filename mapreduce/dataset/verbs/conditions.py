@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable
@@ -106,6 +106,6 @@ class Where(KeepsRows):
 
     def _mask_of(self, table: Any, size: int, context: Context) -> Column:
         for risk in columnar.filters.risks_of(self.condition, table):
-            if (warning := f"{self.label} {risk}") not in context.warnings:
-                context.warnings.append(warning)
+            if (warning := f"{self.label} {risk}") not in context._engine.warnings:
+                context._engine.warnings.append(warning)
         return columnar.filters.mask_of(self.condition, table, size)

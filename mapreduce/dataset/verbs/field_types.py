@@ -9,8 +9,8 @@ from decimal import Decimal, InvalidOperation
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE, OTHERS, Columns
-from mapreduce.api.placeholders import ANY_DATETIME, ANY_DECIMAL, GUESSES
+from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
+from mapreduce.columns.placeholders import ANY_DATETIME, ANY_DECIMAL, GUESSES
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
 from mapreduce.data.fields import notations, remedies

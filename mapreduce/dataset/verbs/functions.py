@@ -12,7 +12,7 @@ from types import CoroutineType, GeneratorType
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.known_types import ColumnTypes, Hint
+from mapreduce.columns.known_types import ColumnTypes, Hint
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.wanted import ALL
 from mapreduce.dataset.base.category_orders import known_orders

@@ -9,8 +9,8 @@ from typing import Any
 
 import mapreduce.values.aggregates as aggregates
 from mapreduce.api import Context, Pair, Reducer
-from mapreduce.api.exact_columns import UNKNOWN, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.exact_columns import UNKNOWN, Columns
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable

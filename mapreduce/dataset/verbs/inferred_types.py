@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import TEXT, UNTYPED, Columns
+from mapreduce.columns.exact_columns import TEXT, UNTYPED, Columns
 from mapreduce.data import columnar, formats
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows

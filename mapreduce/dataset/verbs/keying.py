@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.exact_columns import UNKNOWN, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.exact_columns import UNKNOWN, Columns
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.tables import ItemTable, Same
 from mapreduce.data.formats.wanted import Wanted

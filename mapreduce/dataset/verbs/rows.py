@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from mapreduce.api import Context, Pair
-from mapreduce.api.exact_columns import NO_TYPE, Columns
-from mapreduce.api.known_types import KnownTypes
+from mapreduce.columns.exact_columns import NO_TYPE, Columns
+from mapreduce.columns.known_types import KnownTypes
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows, Same

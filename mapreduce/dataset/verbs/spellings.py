@@ -14,7 +14,7 @@ from datetime import date, datetime
 from typing import Any, Literal, NamedTuple
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE, UNREAD, Columns
+from mapreduce.columns.exact_columns import NO_TYPE, UNREAD, Columns
 from mapreduce.data.fields.notations import DECIMAL_COMMA
 from mapreduce.data.formats.delimited.batch_columns import FieldName
 from mapreduce.data.formats.wanted import Wanted

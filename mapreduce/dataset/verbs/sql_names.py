@@ -1,6 +1,6 @@
 """Detects misspelt fields in SQL expressions, by reporting which fields each task has seen.
 
-See `mapreduce.api.sightings` for how the reports of all tasks are combined.
+See `mapreduce.columns.sightings` for how the reports of all tasks are combined.
 """
 
 import contextlib
@@ -8,8 +8,8 @@ import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import NO_TYPE, OTHERS, Columns
-from mapreduce.api.sightings import Sighting
+from mapreduce.columns.exact_columns import NO_TYPE, OTHERS, Columns
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data import sql
 from mapreduce.data.columnar.tables import Column
 from mapreduce.data.formats.tabular import Row
@@ -30,7 +30,7 @@ class NameCheck:
         self._search = Search(self._named_by)
         self.subject = f"{zlib.crc32(ascii(subject).encode()):08x}"
         self._context = context
-        context.sightings |= {self._subject_of(path): Sighting() for path in self._named_by}
+        context._engine.sightings |= {self._subject_of(path): Sighting() for path in self._named_by}
 
     def look_at_rows(self, rows: Sequence[Row]) -> None:
         sought = list(self._search.missing)
@@ -38,7 +38,9 @@ class NameCheck:
         for path in sought:
             is_found = path not in self._search.missing
             complaint = "" if is_found else self._complaint(path)
-            self._context.sightings[self._subject_of(path)] = Sighting(is_found, False, complaint)
+            self._context._engine.sightings[self._subject_of(path)] = Sighting(
+                is_found, False, complaint
+            )
 
     def look_at_columns(self, columns: Mapping[str, Column]) -> None:
         if self._search.missing:
@@ -54,11 +56,11 @@ class NameCheck:
             search = Search([path])
             search.look_at(telling)
             if not search.missing:
-                self._context.sightings[self._subject_of(path)] = Sighting(is_found=True)
+                self._context._engine.sightings[self._subject_of(path)] = Sighting(is_found=True)
             elif telling:
                 self._search.missing[path] |= search.missing[path]
                 sighting = Sighting(False, len(telling) == len(schemas), self._complaint(path))
-                self._context.sightings[self._subject_of(path)] = sighting
+                self._context._engine.sightings[self._subject_of(path)] = sighting
 
     @contextlib.contextmanager
     def suggesting(self) -> Iterator[None]:

@@ -10,11 +10,12 @@ import functools
 from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
 
-from mapreduce.api import Context, placeholders
-from mapreduce.api.exact_columns import unite
-from mapreduce.api.kind_conflicts import Seen
-from mapreduce.api.known_types import ColumnTypes
-from mapreduce.api.sightings import Sighting
+from mapreduce.api import Context
+from mapreduce.columns import placeholders
+from mapreduce.columns.exact_columns import unite
+from mapreduce.columns.kind_conflicts import Seen
+from mapreduce.columns.known_types import ColumnTypes
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data import sql
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
@@ -73,7 +74,9 @@ class NullTypeReport:
                 "missing values don't show their type, so give the field one type first, as with "
                 f"with_columns({columns})"
             ),
-        ).add_to(self._context.sightings, f"null types of {self._subject}.{number}.{lower(name)}")
+        ).add_to(
+            self._context._engine.sightings, f"null types of {self._subject}.{number}.{lower(name)}"
+        )
 
 
 def _decimals(values: Iterable[object]) -> set[str]:

@@ -8,9 +8,9 @@ for each file. Integers of all widths are one kind, because they give equal valu
 from collections.abc import Iterable
 
 from mapreduce.api import Context
-from mapreduce.api.kind_conflicts import Seen
-from mapreduce.api.known_types import ColumnTypes
-from mapreduce.api.sightings import Sighting
+from mapreduce.columns.kind_conflicts import Seen
+from mapreduce.columns.known_types import ColumnTypes
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data.sql.expression import Expression
 from mapreduce.data.sql.paths import lower
 
@@ -27,7 +27,7 @@ def report(
                 kinds=tuple(Seen(repr(name), kind) for kind in sorted(kinds)),
                 name=f"`{expression}`",
                 remedy=f"give the field one type first, as with with_columns({_cast(name, kinds)})",
-            ).add_to(context.sightings, f"types of {subject}.{number}.{lower(name)}")
+            ).add_to(context._engine.sightings, f"types of {subject}.{number}.{lower(name)}")
 
 
 def _cast(name: str, kinds: set[str]) -> dict[str, str]:

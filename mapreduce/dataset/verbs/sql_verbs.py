@@ -7,8 +7,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mapreduce.api import Context
-from mapreduce.api.exact_columns import OTHERS, UNREAD, Columns
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.exact_columns import OTHERS, UNREAD, Columns
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import columnar, sql
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import Column, ItemTable, NeedsRows
@@ -89,8 +89,8 @@ class UsesSql(batches.MakesTimes):
             return inputs()
 
         def warn(text: str) -> None:
-            if text not in context.warnings:
-                context.warnings.append(text)
+            if text not in context._engine.warnings:
+                context._engine.warnings.append(text)
 
         def of_table(table: ItemTable) -> ItemTable:
             names.look_at_columns(table.row())

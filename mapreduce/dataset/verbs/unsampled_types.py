@@ -8,8 +8,8 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from mapreduce.api import placeholders
-from mapreduce.api.exact_columns import Columns
+from mapreduce.columns import placeholders
+from mapreduce.columns.exact_columns import Columns
 from mapreduce.data import columnar
 from mapreduce.data.columnar.stream import TableStream
 from mapreduce.data.columnar.tables import ItemTable

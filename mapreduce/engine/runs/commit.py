@@ -15,8 +15,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from dynamo.errors import DynamoError
-from mapreduce.api import kind_conflicts
-from mapreduce.api.sightings import heavy_loss, merge_all
+from mapreduce.columns import kind_conflicts
+from mapreduce.columns.sightings import heavy_loss, merge_all
 from mapreduce.data.formats import partition_types
 from mapreduce.data.locations import KEYS
 from mapreduce.data.outputs import Part, is_main, partition_checks

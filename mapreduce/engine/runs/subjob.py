@@ -11,7 +11,7 @@ from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from mapreduce.api.sightings import Sighting, merge_all
+from mapreduce.columns.sightings import Sighting, merge_all
 from mapreduce.data.inputs import Split
 from mapreduce.data.outputs import Part, is_main
 from mapreduce.engine.plan import store_keys

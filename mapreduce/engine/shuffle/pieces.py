@@ -47,7 +47,7 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     is_table: bool = False
     attached: tuple[bytes, ...] = ()
     column_types: str = ""
-    """The encoded `api.known_types.ColumnTypes` of the mapper's tables or rows.
+    """The encoded `columns.known_types.ColumnTypes` of the mapper's tables or rows.
 
     A reduce task receives each distinct string only once (see `map_output.for_reducer`).
     """

@@ -75,7 +75,7 @@ def group_in_ranges(
     grouping = GroupingOptions(**options)
     if not _are_tables(pieces):
         if any(piece.is_table for piece in pieces):
-            context.reasons_for_rows.add("some map tasks have sent rows")
+            context._engine.reasons_for_rows.add("some map tasks have sent rows")
         return group_by_key(pieces, fetch, **options)
     blocks = grouping.progress.reading(read_ahead(pieces, fetch))
     return TableStream(

@@ -57,7 +57,7 @@ class Selection:
     index in all attempts.
     """
     gate_at: Callable[[int], Callable[[Any], bool]] | None = None
-    """See `Context.gate_at`."""
+    """See `EngineState.gate_at`."""
 
     @property
     def is_done(self) -> bool:

@@ -14,7 +14,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from mapreduce.api import Pair, Reducer, check_partition_reducer, is_partition_reducer
-from mapreduce.api.sightings import Sighting
+from mapreduce.api.engine_state import EngineState
+from mapreduce.columns.sightings import Sighting
 from mapreduce.data import outputs
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
@@ -110,7 +111,7 @@ def run_attempt(
         counters[rename(name)] += count
     _count_output(task.task_spec, counters, parts)
     _report_drops(task)
-    task.context.warnings += other_programs.warnings(parts)
+    task.context._engine.warnings += other_programs.warnings(parts)
     return TaskResult(
         pieces=pieces,
         parts=parts,
@@ -119,19 +120,20 @@ def run_attempt(
         waited_seconds=task.waited_s,
         notes=tuple(output_types.warnings(task, parts))
         + notes.distinct(task.notes)
-        + notes.for_row_fallbacks(task.context.reasons_for_rows)
-        + notes.from_warnings(task.context.warnings),
-        is_async=task.context.is_async,
-        sightings=task.context.sightings,
+        + notes.for_row_fallbacks(task.context._engine.reasons_for_rows)
+        + notes.from_warnings(task.context._engine.warnings),
+        is_async=task.context._engine.is_async,
+        sightings=task.context._engine.sightings,
     )
 
 
 def _report_drops(task: AttemptContext) -> None:
     """Report how many records the task's reader has dropped. The inputs of a mapper share one."""
-    if (dropped := task.context.reader_drops) is not None:
+    if (dropped := task.context._engine.reader_drops) is not None:
         name = f"the reader of {task.input.path!r}"
         counts = Sighting(items=task.counters["map_input_records"], dropped=dropped, name=name)
-        task.context.sightings[f"drops of reader {task.subjob.step}.{task.input.mapper}"] = counts
+        subject = f"drops of reader {task.subjob.step}.{task.input.mapper}"
+        task.context._engine.sightings[subject] = counts
 
 
 def make_context(
@@ -153,11 +155,13 @@ def make_context(
         split=task_spec.share_name,
         file_names=[file.name for file in subjob.spec.files if not file.name.startswith(OUR_FILES)],
         scratch=environment.scratch,
-        find_file=environment.side_files.find,
-        find_broadcast=functools.partial(broadcast.table, subjob, environment),
-        write_named=output.emit,
-        gate_at=selection.gate_at,
-        memory_bytes=subjob.spec.memory_bytes,
+        _engine=EngineState(
+            find_file=environment.side_files.find,
+            find_broadcast=functools.partial(broadcast.table, subjob, environment),
+            write_named=output.emit,
+            gate_at=selection.gate_at,
+            memory_bytes=subjob.spec.memory_bytes,
+        ),
     )
     return AttemptContext(subjob, task_spec, program, environment, context, output, selection)
 
@@ -201,10 +205,11 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     )
 
     def check(pair: Any, output: str = "") -> None:
-        if output == error.output and not locations and is_about(pair) and again.context.where:
-            locations.append(again.context.where(True))
+        where = again.context._engine.where
+        if output == error.output and not locations and is_about(pair) and where:
+            locations.append(where(True))
 
-    again.context.write_named = lambda name, key, value: check((key, value), name)
+    again.context._engine.write_named = lambda name, key, value: check((key, value), name)
     # Ignore errors, because user code may behave differently the second time.
     with again.context.ending, contextlib.suppress(Exception):
         for pair in mapping.map_split(again):

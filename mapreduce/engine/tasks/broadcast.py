@@ -20,7 +20,7 @@ from typing import IO, Any, NamedTuple
 
 from dynamo.errors import FileMissing
 from mapreduce.api import Pair
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, KnownTypes
 from mapreduce.data import columnar, outputs
 from mapreduce.data.batching import size_of
 from mapreduce.data.columnar.tables import ItemTable, NeedsRows

@@ -31,7 +31,7 @@ def map_split(task: AttemptContext) -> Iterator[Pair]:
     mapper = make_mapper(task)
     own = calling.own_method(mapper)
     if own is not None:
-        task.context.warnings += partition_values.warnings(task.map_task.split.slices, own)
+        task.context._engine.warnings += partition_values.warnings(task.map_task.split.slices, own)
     # Skipping bad records and `limit` both count and display whole records, so the reader
     # must not drop fields or rows.
     needs_rows = task.selection.may_leave_out or task.map_task.limit is not None
@@ -86,7 +86,7 @@ def read_batches(
     Sets `context.input` to the current file. With `as_tables` each batch is a `TableBatch`.
     """
     input_format = task.input.format
-    wanted = wanted and wanted._replace(note=task.context.reasons_for_rows.update)
+    wanted = wanted and wanted._replace(note=task.context._engine.reasons_for_rows.update)
     whole = task.map_task.split
     if wanted and wanted.as_tables:
         from mapreduce.data.formats.delimited import item_tables  # few jobs need it
@@ -99,7 +99,7 @@ def read_batches(
     is_pickle = input_format == INTERMEDIATE_FORMAT
     untrusted = pickled_input.protect(task, split.slices, sources) if is_pickle else ()
     progress = ProgressReader(AnyReader(sources), read_split.size_bytes)
-    task.context.measured = None if split.is_scan else progress.progress
+    task.context._engine.measured = None if split.is_scan else progress.progress
     progress.prepare(split.slices)  # fetches the manifests of the files
     reader: Reader = Fetched(progress, fetched) if fetched else progress
     last_name = ""
@@ -125,7 +125,7 @@ def read_batches(
             task.context.input = file.path
             for batch in read_file(file, file_reader):
                 if batch.column_types:
-                    task.context.input_types.add(batch.column_types)
+                    task.context._engine.input_types.add(batch.column_types)
                     if not batch.size:
                         continue
                 if file is not part:

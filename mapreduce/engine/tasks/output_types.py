@@ -1,4 +1,4 @@
-"""Determines the column types of a task's output (see `mapreduce.api.known_types`).
+"""Determines the column types of a task's output (see `mapreduce.columns.known_types`).
 
 Dataset operations track the types. A plain `Job` does not, so the types of its Parquet output
 are taken from the tables that `map_table` returned, or else from the job's first input file.
@@ -32,8 +32,8 @@ from typing import Any
 import msgspec
 
 from mapreduce.api import REDUCERS, Listed, Mapper, Max, Min, Pair, Reducer
-from mapreduce.api.exact_columns import NO_TYPE
-from mapreduce.api.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
+from mapreduce.columns.exact_columns import NO_TYPE
+from mapreduce.columns.known_types import NO_HINT, ColumnTypes, Hint, KnownTypes
 from mapreduce.data import formats, inputs
 from mapreduce.data.codecs import archive_of, codec_of
 from mapreduce.data.formats import typed_output
@@ -56,27 +56,29 @@ _AS_STRINGS = (
 
 def encoder_factory(task: AttemptContext) -> Callable[[], formats.Encoder] | None:
     """Return a factory for output encoders that preserve the known column types, or None."""
-    known = task.context.output_types
+    known = task.context._engine.output_types
     if known is None and (form := _untyped_parquet(task)):
         is_map = isinstance(task.task_spec, MapTask)
         reducer = None if is_map or form.types else task.step.reducer
         of_file = _first_file(task, form)
         change = functools.partial(_job_output_types, form, reducer, of_file)
-        known = KnownTypes(task.context.input_types, change=change)
+        known = KnownTypes(task.context._engine.input_types, change=change)
     return None if known is None else typed_output.encoder_factory(task.subjob.output_format, known)
 
 
 def for_reducers(task: AttemptContext) -> KnownTypes | None:
     """Return the column types that a map task sends to the reducers with its pairs."""
     context = task.context
-    if context.output_types is not None or not _untyped_parquet(task):
-        return context.output_types
-    return KnownTypes(context.returned_types, KnownTypes(context.input_types, change=_only_times))
+    if context._engine.output_types is not None or not _untyped_parquet(task):
+        return context._engine.output_types
+    return KnownTypes(
+        context._engine.returned_types, KnownTypes(context._engine.input_types, change=_only_times)
+    )
 
 
 def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
     """Pass on the pairs of a map task, and record the types of its tables as they are read."""
-    is_job = task.context.output_types is None
+    is_job = task.context._engine.output_types is None
     if not (is_job and isinstance(pairs, Results) and _untyped_parquet(task)):
         return pairs
     from mapreduce.data.formats.arrow.tables import TablePairs  # these need pyarrow
@@ -85,7 +87,7 @@ def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
     def note(result: Iterable[Pair]) -> Iterable[Pair]:
         if isinstance(result, TablePairs) and result.table:
             schema = result.table.rename_columns(["key", "value"]).schema
-            task.context.returned_types.add(ColumnTypes([hint_for(schema)]))
+            task.context._engine.returned_types.add(ColumnTypes([hint_for(schema)]))
         return result
 
     return Results(map(note, pairs.results))
@@ -94,15 +96,15 @@ def record_types(task: AttemptContext, pairs: Iterable[Pair]) -> Iterable[Pair]:
 def warnings(task: AttemptContext, parts: Iterable[Part]) -> Iterator[Note]:
     """Yield warnings about dataset columns that lost type information or have unknown types."""
     context = task.context
-    if context.output_types is None:
+    if context._engine.output_types is None:
         return
-    seen = KnownTypes(context.input_types, context.returned_types)
+    seen = KnownTypes(context._engine.input_types, context._engine.returned_types)
     for name, loss in sorted(_merged(seen.value).losses.items()):
         yield Note(topic="warning", text=f"the column {name!r} {loss}")
     empty = [part for part in parts if is_main(part.name) and not part.records]
     is_published = not task.subjob.spec.updates_table  # empty files are not added to a table
     if empty and is_published and (form := _untyped_parquet(task)):
-        has_names = form.columns or context.output_types.value.complete_columns
+        has_names = form.columns or context._engine.output_types.value.complete_columns
         yield from _unknown_types(empty[0].schema, has_names=bool(has_names))
 
 
@@ -141,8 +143,8 @@ def with_hints(task: AttemptContext) -> Iterator[None]:
         yield
     except TypeError as error:
         context = task.context
-        if context.output_types is not None:
-            seen = KnownTypes(context.input_types, context.returned_types)
+        if context._engine.output_types is not None:
+            seen = KnownTypes(context._engine.input_types, context._engine.returned_types)
             for warning in time_strings_in(seen.value).values():
                 error.add_note(warning)
         raise

@@ -81,8 +81,8 @@ class ProgressReporter:
     ) -> None:
         status = str(context.status)[:STATUS_CHARACTERS]
         progress = context.progress
-        if progress is None and context.measured:
-            progress = context.measured()
+        if progress is None and context._engine.measured:
+            progress = context._engine.measured()
         usage = Usage(records=records())
         report = AttemptProgress(
             attempt=attempt,

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from mapreduce.api import Context, Pair, Step
-from mapreduce.api.known_types import ColumnTypes, KnownTypes
+from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.columnar.stream import TableStream, has_kernels
 from mapreduce.engine.plan.specs import ReduceTask
 from mapreduce.engine.shuffle import blocks, contract
@@ -145,7 +145,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
     )
     fetched = task.context.ending.enter_context(pieces)
     for column_types in {piece.column_types for piece in fetched.pieces}:
-        task.context.input_types.add(ColumnTypes.decode(column_types))
+        task.context._engine.input_types.add(ColumnTypes.decode(column_types))
     with_pairs = (piece for piece in fetched.pieces if piece.records or not piece.column_types)
     fetched = fetched._replace(pieces=tuple(with_pairs))
     task.context.ending.enter_context(reporting_all_losses(fetched.pieces, fetched.fetch))
@@ -154,7 +154,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
         reduce_input_bytes=sum(piece.size_bytes for piece in fetched.pieces),
     )
     task.progress.records = task.counters["reduce_input_records"]
-    task.context.measured = task.progress.fraction
+    task.context._engine.measured = task.progress.fraction
     groups = gather(
         fetched.pieces,
         fetched.fetch,

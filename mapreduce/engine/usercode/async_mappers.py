@@ -79,7 +79,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch], concurrency: int) -> Iterat
     """
     name = check_methods(mapper, Mapper)
     method_checks.check_async_mapper(name, getattr(mapper, name))
-    mapper.context.is_async = True
+    mapper.context._engine.is_async = True
     results = _Task(mapper, name, concurrency or CONCURRENCY).results(batches)
     return (
         Results(results) if name == "map_table" else (pair for pairs in results for pair in pairs)
@@ -180,11 +180,12 @@ class _Task:
     def _results(self, calls: Iterable[_Call]) -> Iterator[Iterable[Pair]]:
         context = self._context
         for call in awaiting.mapped(_performed, calls, self._concurrency, context.ending):
-            context.where = call.where  # Errors about the following pairs should name this call.
+            # Errors about the following pairs should name this call.
+            context._engine.where = call.where
             for name, key, value in call.named:
                 context.emit(key, value, to=name)
             yield from (call.pairs, call.returned, calling.take_emitted(context))
-            context.where = functools.partial(_where_without_record, call)
+            context._engine.where = functools.partial(_where_without_record, call)
 
 
 def _where_without_record(call: _Call, with_record: bool) -> str:

@@ -109,7 +109,7 @@ def map_pairs(mapper: Any, batches: Iterable[Batch]) -> Iterator[Pair]:
     method = getattr(mapper, name)
     check_takes(method, *ARGUMENTS[name])
     current: list[Batch] = []
-    context.where = functools.partial(where_in_batch, method, context, current)
+    context._engine.where = functools.partial(where_in_batch, method, context, current)
     _set_up(mapper)
 
     of_values = method.of_values if isinstance(method, OwnMethod) else None
@@ -217,7 +217,7 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
     method = getattr(reducer, name)
     check_takes(method, *ARGUMENTS[name])
     current: list[Any] = []
-    context.where = functools.partial(where_in_group, method, current)
+    context._engine.where = functools.partial(where_in_group, method, current)
     _set_up(reducer)
     is_default = returns_values(reducer)
     is_own = isinstance(method, OwnMethod)
@@ -241,10 +241,10 @@ def reduce_pairs(reducer: Any, groups: Iterable[Group], counters: Counter[str]) 
         results = groups.pairs(counters)
     elif name == "reduce_all":
         if isinstance(groups, TableStream):
-            context.where = lambda _: where_in_group(method, current, with_record=False)
+            context._engine.where = lambda _: where_in_group(method, current, with_record=False)
             returned = call(groups)
         elif is_own and method.of_pairs and isinstance(groups, SortedGroups):
-            context.where = lambda _: where_in_group(method, current, with_record=False)
+            context._engine.where = lambda _: where_in_group(method, current, with_record=False)
             pairs = itertools.chain.from_iterable(groups.pairs(counters))
             returned = _wrap_method(method.of_pairs, context)(pairs)
         else:
@@ -292,7 +292,7 @@ def _wrap_method(
     """Wrap a user's method to always return an iterable, of the emitted and the returned pairs."""
     if is_generator(method):
         return method  # type: ignore[return-value]  # a generator is an iterable
-    emitted = context.emitted
+    emitted = context._engine.emitted
 
     def call(*arguments: Any) -> Iterable[Pair]:
         try:
@@ -339,16 +339,16 @@ def _table_to_pairs(returned: Any) -> Iterable[Pair]:
 
 def take_emitted(context: Context) -> list[Pair]:
     """Remove and return the pairs that were emitted so far."""
-    emitted = context.emitted.copy()
-    del context.emitted[: len(emitted)]  # a thread may have emitted more meanwhile
+    emitted = context._engine.emitted.copy()
+    del context._engine.emitted[: len(emitted)]  # a thread may have emitted more meanwhile
     return emitted
 
 
 def _check_yielded(method: Callable[..., Any], context: Context) -> None:
     """Raise `BadPair` if a generator method has also emitted pairs: the order would be unclear."""
-    if context.emitted and is_generator(method):
+    if (emitted := context._engine.emitted) and is_generator(method):
         raise BadPair(
-            f"the pair {shown(context.emitted[0])} was emitted by a method that also has a yield: "
+            f"the pair {shown(emitted[0])} was emitted by a method that also has a yield: "
             "use either yield key, value or emit for all its pairs"
         ).late()
 

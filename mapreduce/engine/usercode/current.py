@@ -232,7 +232,8 @@ def reject_for_error(item: Any, reason: str, message: str) -> None:
 def reject_record(record: Any, reason: str) -> None:
     """Reject a bad record for the running task's reader."""
     own = context()
-    own._task.reader_drops = (own._task.reader_drops or 0) + 1
+    engine = own._task._engine
+    engine.reader_drops = (engine.reader_drops or 0) + 1
     own._reject(record, reason)
 
 

@@ -25,13 +25,13 @@ _SHOWN_CHARACTERS = 120
 @contextlib.contextmanager
 def during(method: Callable[..., Any], context: Context) -> Iterator[None]:
     """Name `method` in errors, for methods that are called without a record."""
-    where = context.where
-    context.where = lambda _: f"in {place_of(method)}"
+    where = context._engine.where
+    context._engine.where = lambda _: f"in {place_of(method)}"
     try:
         yield
     except StopIteration as error:
         raise stopped(error) from None
-    context.where = where
+    context._engine.where = where
 
 
 @contextlib.contextmanager
@@ -47,17 +47,17 @@ def with_error_context(
     try:
         yield
     except BadPair as error:
-        if context.where is not None:
+        if context._engine.where is not None:
             location = "" if error.is_current or locate is None else locate(error)
-            error.args = (f"{error}\n  {location or context.where(error.is_current)}",)
+            error.args = (f"{error}\n  {location or context._engine.where(error.is_current)}",)
         raise
     except Exception as error:
         if isinstance(error, StopIteration):
             error = stopped(error)
         # Methods of `Context` raise plain `JobError`s, which come from user code too.
         is_users = type(error) is JobError or not isinstance(error, DynamoError)
-        if context.where is not None and is_users and not is_placed(error):
-            error.add_note(context.where(True))
+        if context._engine.where is not None and is_users and not is_placed(error):
+            error.add_note(context._engine.where(True))
         if isinstance(error, ImportError):
             error.add_note(NO_MODULE)
         if isinstance(error, FileNotFoundError) and str(error.filename) in context.file_names:

@@ -68,16 +68,16 @@ class CombinerWithCleanup:
     def _try_cleanup(self) -> list[Pair]:
         """Return the pairs from `cleanup`, without changing the job's counters or outputs."""
         context = self._context
-        saved = context.counters, context.write_named, context.where
+        saved = context.counters, context._engine.write_named, context._engine.where
         pairs: list[Pair] = []
         context.counters = Counter()
-        context.write_named = lambda _, key, value: pairs.append((key, value))
+        context._engine.write_named = lambda _, key, value: pairs.append((key, value))
         # A reducer's summary may fail in a map task, such as the mean of no keys.
         with contextlib.suppress(Exception):
             pairs.extend(self._clean_up())
-        pairs.extend(context.emitted)  # the pairs that were emitted before an error
-        context.emitted.clear()
-        context.counters, context.write_named, context.where = saved
+        pairs.extend(context._engine.emitted)  # the pairs that were emitted before an error
+        context._engine.emitted.clear()
+        context.counters, context._engine.write_named, context._engine.where = saved
         return pairs
 
     def _error(self, shown_key: str) -> JobError:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from mapreduce.api import Context, Pair
+from mapreduce.api.engine_state import EngineState
 from mapreduce.errors import JobError
 
 _DESCRIPTION = (
@@ -61,12 +62,12 @@ class RunningContext(Context):
         self.is_copied = False
         """Whether the context was forked or pickled. Reads in other processes are not recorded."""
         self._counting = threading.RLock()
-        if self.write_named is not None:
-            self.write_named = _add_lock(self.write_named)
-        if self.find_file is not None:
-            self.find_file = _add_lock(self.find_file)
-        if self.find_broadcast is not None:
-            self.find_broadcast = _add_lock(self.find_broadcast)
+        if self._engine.write_named is not None:
+            self._engine.write_named = _add_lock(self._engine.write_named)
+        if self._engine.find_file is not None:
+            self._engine.find_file = _add_lock(self._engine.find_file)
+        if self._engine.find_broadcast is not None:
+            self._engine.find_broadcast = _add_lock(self._engine.find_broadcast)
         _contexts[id(self)] = self
 
     def count(self, name: str, by: int = 1) -> None:
@@ -86,7 +87,9 @@ class RunningContext(Context):
 
     def make_read_only(self) -> None:
         """Make `emit` and `count` fail, by replacing their targets so that they need no check."""
-        self.emitted, self.counters, self.write_named = _NoPairs(), _NoCounts(), _refuse
+        self.counters = _NoCounts()
+        self._engine.emitted = _NoPairs()
+        self._engine.write_named = _refuse
         self._counting = threading.RLock()  # Another thread may have held the old lock at the fork.
 
 
@@ -94,7 +97,8 @@ def for_combiner(context: Context) -> Context:
     """Copy a map task's context, without the mapper's emitted pairs and error location."""
     # Pass these fields explicitly, because reads by `replace` would be recorded and prevent reuse.
     description = {name: vars(context)[name] for name in _DESCRIPTION}
-    copy = dataclasses.replace(context, **description, emitted=[], where=None)
+    engine = dataclasses.replace(context._engine, emitted=[], where=None)
+    copy = dataclasses.replace(context, **description, _engine=engine)
     if isinstance(context, RunningContext):
         vars(copy).update(noticed=context.noticed)
     return copy
@@ -111,7 +115,7 @@ def _add_lock(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _copy(description: Mapping[str, Any], files: Mapping[str, Path]) -> Context:
-    context = RunningContext(**description, find_file=files.__getitem__)
+    context = RunningContext(**description, _engine=EngineState(find_file=files.__getitem__))
     context.make_read_only()
     return context
 

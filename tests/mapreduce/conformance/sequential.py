@@ -24,6 +24,7 @@ import pyarrow.parquet
 
 from mapreduce import JOB_INPUTS, Input, Job, PartitionReducer, Step
 from mapreduce.api import Context, Mapper, Pair, is_partition_reducer
+from mapreduce.api.engine_state import EngineState
 from mapreduce.values.portable_hash import order, partition_of, written
 
 
@@ -154,8 +155,8 @@ def _each_record(context: Context, given: LoadedInput) -> Iterator[Pair]:
 def _produced_pairs(context: Context, pairs: Iterable[Pair] | None) -> list[Pair]:
     """Return the pairs that a user's method has emitted, followed by the pairs it returned."""
     returned = [] if pairs is None else [(key, value) for key, value in pairs]
-    emitted = list(context.emitted)
-    context.emitted.clear()
+    emitted = list(context._engine.emitted)
+    context._engine.emitted.clear()
     return emitted + returned
 
 
@@ -170,8 +171,7 @@ def _context(job: Job, number: int, kind: str, task: int, expected: Expected) ->
         step=number,
         params=job.params,
         counters=expected.counters,
-        find_file=files.__getitem__,
-        write_named=emit,
+        _engine=EngineState(find_file=files.__getitem__, write_named=emit),
     )
 
 

@@ -20,7 +20,7 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from mapreduce.api.exact_columns import (
+from mapreduce.columns.exact_columns import (
     QUOTED,
     Columns,
     format_fields,

@@ -10,8 +10,8 @@ from typing import Any
 
 import pyarrow
 
-from mapreduce.api.known_types import ColumnTypes
-from mapreduce.api.placeholders import ANY_DATETIME
+from mapreduce.columns.known_types import ColumnTypes
+from mapreduce.columns.placeholders import ANY_DATETIME
 
 _NAIVE = pyarrow.timestamp("us")
 

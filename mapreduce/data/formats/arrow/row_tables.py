@@ -15,8 +15,8 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from mapreduce.api.exact_columns import NO_TYPE, Columns
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes, Hint
+from mapreduce.columns.exact_columns import NO_TYPE, Columns
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, Hint
 from mapreduce.data.formats import tabular
 from mapreduce.data.formats.arrow import (
     assumed_types,

@@ -1,6 +1,6 @@
 """Creates and applies the type hints with which columns regain their Arrow types.
 
-A `mapreduce.api.known_types.Hint` describes a table whose rows became Python objects.
+A `mapreduce.columns.known_types.Hint` describes a table whose rows became Python objects.
 
 **A known type never changes a value.** A column of the same name gets it only if the column then
 gives the same values again: a time keeps its zone, and a string becomes a time only if it was one.
@@ -14,8 +14,8 @@ from typing import Any
 
 import pyarrow
 
-from mapreduce.api.exact_columns import NO_TYPE, UNREAD, Columns
-from mapreduce.api.known_types import ColumnTypes, Hint
+from mapreduce.columns.exact_columns import NO_TYPE, UNREAD, Columns
+from mapreduce.columns.known_types import ColumnTypes, Hint
 from mapreduce.data.formats.arrow import categories, columns, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast

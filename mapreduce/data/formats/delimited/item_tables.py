@@ -11,7 +11,7 @@ import functools
 import importlib.util
 from collections.abc import Sequence
 
-from mapreduce.api.exact_columns import UNREAD, UNTYPED, Columns
+from mapreduce.columns.exact_columns import UNREAD, UNTYPED, Columns
 from mapreduce.data import columnar
 from mapreduce.data.codecs import codec_of
 from mapreduce.data.columnar.stream import has_kernels

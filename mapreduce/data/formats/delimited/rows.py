@@ -29,8 +29,9 @@ from typing import Any, ClassVar, Literal, Self
 
 import msgspec
 
-from mapreduce.api import Pair, exact_columns
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes
+from mapreduce.api import Pair
+from mapreduce.columns import exact_columns
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes
 from mapreduce.data.dicts import dicts_of
 from mapreduce.data.formats import INPUT_FORMATS, hive
 from mapreduce.data.formats.contract import (

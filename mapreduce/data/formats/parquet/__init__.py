@@ -26,7 +26,7 @@ own schema.
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from mapreduce.api.known_types import Hint, KnownTypes
+from mapreduce.columns.known_types import Hint, KnownTypes
 from mapreduce.data.formats.contract import (
     Encoder,
     ReadFormat,

@@ -4,14 +4,14 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from typing import Any
 
-from mapreduce.api.exact_columns import UNREAD
-from mapreduce.api.known_types import ColumnTypes, Hint
+from mapreduce.columns.exact_columns import UNREAD
+from mapreduce.columns.known_types import ColumnTypes, Hint
 from mapreduce.data.formats.arrow import categories
 from mapreduce.data.formats.arrow.travelling_types import hint_for, hinted_columns
 
 
 class FileTypes:
-    """The known types (`mapreduce.api.known_types`) of a `pyarrow.parquet.ParquetFile`.
+    """The known types (`mapreduce.columns.known_types`) of a `pyarrow.parquet.ParquetFile`.
 
     `row_type` is a struct of the selected columns, and `texts` names those whose times become
     strings. `unread` names the columns that are skipped and filled with None. `is_whole` is

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, NamedTuple
 
 from mapreduce.api import Pair
-from mapreduce.api.known_types import NO_TYPES
+from mapreduce.columns.known_types import NO_TYPES
 from mapreduce.data import columnar
 from mapreduce.data.batching import fitting
 from mapreduce.data.columnar.tables import NeedsRows, Same

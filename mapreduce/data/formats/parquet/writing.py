@@ -12,7 +12,7 @@ import pyarrow
 import pyarrow.parquet
 
 from mapreduce.api import Pair
-from mapreduce.api.known_types import Hint, KnownTypes
+from mapreduce.columns.known_types import Hint, KnownTypes
 from mapreduce.data.formats.arrow import assumed_types, categories, naive_utc
 from mapreduce.data.formats.arrow.column_building import Fit, array, field_names
 from mapreduce.data.formats.arrow.column_casts import UNFIT, cast, cast_fields

@@ -74,7 +74,7 @@ class ExecutableTask:
 
     def _pairs(self, role: Role, texts: Iterator[bytes]) -> LinePairs:
         self._role = role
-        self.context.where = lambda _: f"in the output of {self._description}"
+        self.context._engine.where = lambda _: f"in the output of {self._description}"
         return LinePairs(texts, self._command.form)
 
     def _reduced(self, feed: Iterator[bytes]) -> Iterator[bytes]:
@@ -180,8 +180,8 @@ class ExecutableTask:
             )
         )
         for name in context.file_names:
-            assert context.find_file is not None
-            _link_side_file(folder, name, context.find_file(name), self._command.words)
+            assert context._engine.find_file is not None
+            _link_side_file(folder, name, context._engine.find_file(name), self._command.words)
         return folder
 
     @property

@@ -7,9 +7,9 @@ from dataclasses import fields
 
 import pytest
 
-from mapreduce.api import known_types
-from mapreduce.api.exact_columns import UNKNOWN
-from mapreduce.api.known_types import NO_TYPES, ColumnTypes, Hint, KnownTypes
+from mapreduce.columns import known_types
+from mapreduce.columns.exact_columns import UNKNOWN
+from mapreduce.columns.known_types import NO_TYPES, ColumnTypes, Hint, KnownTypes
 from mapreduce.data.formats.pickled import WritePickle
 from mapreduce.errors import BadRecord
 from tests.support.lengths import seeds
@@ -146,7 +146,7 @@ def test_hints_are_decoded_and_changed_without_pyarrow():
     program = """
 import sys
 sys.modules["pyarrow"] = None
-from mapreduce.api.known_types import ColumnTypes
+from mapreduce.columns.known_types import ColumnTypes
 types = ColumnTypes.decode("a:int8,b:list<int8>\\t")
 print(types.map_hints(lambda hint: hint.renamed({"b": "a"})).encode())
 """

@@ -6,7 +6,7 @@ original tables are sent along as `ColumnTypes`, which contain two kinds of entr
 - A `Hint` restores a column's type if its values still fit that type. Hints are kept across a
   user's function, and don't say which fields exist.
 - *Exact columns* supply the fields and types when there are no values to infer them from: see
-  `mapreduce.api.exact_columns`.
+  `mapreduce.columns.exact_columns`.
 
 Types are given by name, so this module needs no pyarrow. Pieces, the frames of pickled files and
 stored operations contain them as text, with one line for each entry:
@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from mapreduce.api.exact_columns import (
+from mapreduce.columns.exact_columns import (
     NO_TYPE,
     OTHERS,
     TEXT,
@@ -37,7 +37,7 @@ from mapreduce.api.exact_columns import (
     parse_fields,
     unite,
 )
-from mapreduce.api.placeholders import GUESSES, usual_type
+from mapreduce.columns.placeholders import GUESSES, usual_type
 
 _Entry = TypeVar("_Entry")
 _EMPTY = FrozenColumns({})

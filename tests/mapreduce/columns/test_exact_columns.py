@@ -1,7 +1,7 @@
 """Frozen columns are formatted only once, because a task may collect thousands of schemas."""
 
-from mapreduce.api.exact_columns import format_fields
-from mapreduce.api.known_types import ColumnTypes, Hint, KnownTypes
+from mapreduce.columns.exact_columns import format_fields
+from mapreduce.columns.known_types import ColumnTypes, Hint, KnownTypes
 
 
 def test_earlier_hints_are_not_formatted_again_when_types_grow():

@@ -1,7 +1,7 @@
 """Exact columns: the names and types of the fields that rows have.
 
-`mapreduce.api.known_types` keeps them for each schema that a task has read. Operations that name
-their fields, such as `select`, update them. After a user's function they are `UNKNOWN`.
+`mapreduce.columns.known_types` keeps them for each schema that a task has read. Operations that
+name their fields, such as `select`, update them. After a user's function they are `UNKNOWN`.
 """
 
 import functools
@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import ItemsView, Iterable, Iterator, Mapping, ValuesView
 
-import mapreduce.api.placeholders as placeholders
+import mapreduce.columns.placeholders as placeholders
 
 Columns = Mapping[str, str]
 """Maps the field names of rows, in order, to the names of their types or `placeholders`."""

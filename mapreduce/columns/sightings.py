@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from mapreduce.api.kind_conflicts import Seen
+from mapreduce.columns.kind_conflicts import Seen
 
 
 class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
