@@ -351,7 +351,7 @@ class Job:
             output_path = str(temp_folder or output)
             imports_here = bool(self.modules) if runner == "inline" else runner != "spark"
             with contextlib.ExitStack() as run_ends:
-                spec, code = self.pickled(
+                spec, code = self._pickled(
                     *inputs,
                     output=output_path,
                     as_objects=output is None,
@@ -370,18 +370,18 @@ class Job:
                 temp_folder.rmdir()
             raise
         if temp_folder is not None:
-            result.remove_with_me(temp_folder)
+            result._remove_with_me(temp_folder)
         warn_of_modules(result)
         return result
 
-    def spec(
+    def _spec(
         self, code: Code, inputs: Iterable[Given], output: str, input_format: str | None = None
     ) -> JobSpec:
-        """Internal: return the `JobSpec` that a runner needs to run this job.
+        """Return the `JobSpec` that a runner needs to run this job.
 
         If `inputs` is empty, the job's own inputs are used. `input_format` overrides both the
         job's format and the formats of these inputs.
-        """  # noqa: D401
+        """
         sources = self._inputs(inputs)
         if input_format is not None:
             sources = tuple(
@@ -393,7 +393,7 @@ class Job:
         names = input_format or self.input_format, self.output_format
         return self._with_files(self._build_spec(code, sources, output, *names), sources)
 
-    def pickled(
+    def _pickled(
         self,
         *inputs: Given,
         output: str,
@@ -401,12 +401,12 @@ class Job:
         same_machine: bool = False,
         _run_ends: contextlib.ExitStack | None = None,
     ) -> tuple[JobSpec, bytes]:
-        """Internal: return the job's `JobSpec` and its pickled code.
+        """Return the job's `JobSpec` and its pickled code.
 
         With `as_objects`, the job writes pickled pairs, whatever its own output format is. With
         `_run_ends`, tasks receive the variables of the modules that they import, through a file
         that exists until that stack is closed.
-        """  # noqa: D401
+        """
         sources = self._inputs(inputs)
         env = variables.resolved(self.env)
         imports_all = same_machine and not self.modules_by_value
@@ -460,7 +460,7 @@ class Job:
             needed={
                 name
                 for sent_items in items.paths_of(self.steps, sources)
-                for name in sent_items.names
+                for name in sent_items._names
             },
             is_strict=self.modules_by_value,
             compare=functools.partial(_compared, sent=sent, env=env, run_ends=run_ends),

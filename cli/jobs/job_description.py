@@ -86,12 +86,12 @@ def describe(
                 if scan := next(filter(is_scan, inputs), None):
                     pipeline["_scan"] = scan
                 job = loading.compiled(job, msgspec.structs.replace(code_spec, pipeline=pipeline))
-            spec = job.spec(code_spec, inputs, output, flags.get("input_format"))
+            spec = job._spec(code_spec, inputs, output, flags.get("input_format"))
             with _copying_pipes(spec, name, flags) if store is None else nullcontext():
                 pipeline = pipeline | job._inference_options(store, measured)
             code_spec = msgspec.structs.replace(code_spec, pipeline=pipeline)
             if (typed := job._compiled_with(pipeline)) is not job:
-                spec = typed.spec(code_spec, inputs, output, flags.get("input_format"))
+                spec = typed._spec(code_spec, inputs, output, flags.get("input_format"))
             spec = msgspec.structs.replace(spec, code=code_spec)
         flags["modules"] = absolute_modules
     else:

@@ -58,7 +58,7 @@ def check(read: bool, as_json: bool, config: ClusterConfig) -> None:
             _blame_corruption(store, error, as_json)
             raise
         damaged = _read_files(store) if read else {}
-        corrupt = damage.unreadable(store, store.corrupt_keys())
+        corrupt = damage.unreadable(store, store._corrupt_keys())
         missing = scan.damaged(store, findings.incomplete)
         for path, problems in _files_with(store, corrupt).items():
             damaged.setdefault(path, {}).update(problems)
@@ -89,7 +89,7 @@ def _blame_corruption(store: Store, error: DynamoError, as_json: bool) -> None:
     A small value without an intact copy makes every listing that includes it fail.
     """
     try:
-        corrupt = damage.unreadable(store, store.corrupt_keys())
+        corrupt = damage.unreadable(store, store._corrupt_keys())
     except DynamoError:  # the caller reports the original error
         return
     if not corrupt:

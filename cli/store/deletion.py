@@ -129,7 +129,7 @@ def _nothing_to_delete(store: Store, path: str) -> RequestError:
 def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> None:
     from dynamo.net.client import Client
 
-    if isinstance(store, Client) and not store.log_deletion(path, count, size_bytes, purge):
+    if isinstance(store, Client) and not store._log_deletion(path, count, size_bytes, purge):
         click.echo("warning: no node has logged this delete", err=True)
 
 

@@ -32,7 +32,7 @@ def public_names() -> dict[str, str]:
     return {
         one.name: one.parameters
         for one in names.present()
-        if not one.is_internal and re.fullmatch(r"[\w.]+", one.name)  # skip commands and settings
+        if re.fullmatch(r"[\w.]+", one.name)  # skip commands and settings
     }
 
 

@@ -137,25 +137,25 @@ class Comparison:
             wanted[entry.key] = file
             # If both manifests have digests, those were already compared. Otherwise check the
             # store's chunks against the digests of the backup's chunks.
-            if not (file.is_sealed and saved.is_sealed):
+            if not (file._is_sealed and saved._is_sealed):
                 flat = _flat(file, self._from_store)
                 digests = self._digests(entry, saved)
                 wanted[entry.key] = msgspec.structs.replace(flat, digests=digests)
                 if flat.size_bytes != saved.size_bytes or (
-                    file.is_sealed and flat.digests != digests
+                    file._is_sealed and flat.digests != digests
                 ):
                     differing.add(entry.key)
         problems = damage.by_reading(self._store, wanted)
         for entry, file in present.items():
             is_changed = damage.Problem.CHANGED in problems.get(entry.key, {}).values()
-            if is_changed and not file.is_sealed:
+            if is_changed and not file._is_sealed:
                 differing.add(entry.key)
         return dict.fromkeys(problems, Found.NOTHING) | dict.fromkeys(differing, Found.OTHER)
 
     def _digests(self, entry: SavedKey, saved: Manifest) -> bytes:
         """Return the chunk digests of a file in the backup, computing them if necessary."""
         flat = _flat(saved, self._from_folder)
-        if saved.is_sealed:
+        if saved._is_sealed:
             return flat.digests
         objects = [] if format.is_inline(saved) else [e for e in flat.extents if e.chunk_keys]
         extents = map(self._folder.extent, map(format.extent_name, objects))
@@ -183,5 +183,5 @@ def _flat(manifest: Manifest, load: index.Load) -> Manifest:
     if not manifest.depth:
         return manifest
     extents = list(index.extents(manifest, load))
-    digests = b"".join(digests for _, digests in extents) if manifest.is_sealed else b""
+    digests = b"".join(digests for _, digests in extents) if manifest._is_sealed else b""
     return of_extents([extent for extent, _ in extents], digests)

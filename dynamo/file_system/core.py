@@ -494,7 +494,7 @@ class DynamoFileSystem(FileTree):
             files.newest(path, reading).size_bytes for path, reading in readings.items()
         )
         store = self.store
-        if isinstance(store, Client) and not store.log_deletion(
+        if isinstance(store, Client) and not store._log_deletion(
             folder, len(readings), size_bytes, purge
         ):
             log.warning("no node has logged the delete of %r", folder)

@@ -139,7 +139,7 @@ class Selector:
         The result is empty for a single path, and for other file systems.
         """
         if len(paths) > 1 and isinstance(self.fs, FileTree):
-            return _types(self.fs.file_infos(paths))
+            return _types(self.fs._file_infos(paths))
         return {}
 
     def _matches(self, pattern: str) -> dict[str, str]:

@@ -174,7 +174,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         if maxdepth is not None:
             return super().find(path, maxdepth, withdirs, detail, **options)
         path = self._strip_protocol(path)
-        infos = self.file_infos([path]) if path != "/" else {}
+        infos = self._file_infos([path]) if path != "/" else {}
         below, _ = self._settled_listing(path.rstrip("/") + "/")
         infos = infos | below
         if withdirs:
@@ -216,8 +216,8 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         self._listed = began_at, infos
         return infos, [name for name in listed if name not in infos]
 
-    def file_infos(self, names: Iterable[str]) -> dict[str, Info]:
-        """Internal: return the `info` of those of `names` that are files, in few round trips."""  # noqa: D401
+    def _file_infos(self, names: Iterable[str]) -> dict[str, Info]:
+        """Return the `info` of those of `names` that are files, in few round trips."""
         began_at = time.monotonic()
         readings = self.store.multi_get(names)
         infos = {

@@ -27,7 +27,7 @@ class Expected(NamedTuple):
 def expected_of(manifest: Manifest) -> list[Expected]:
     """Return the chunks that a manifest lists directly, in order, without following its index."""
     keyed = (pair for extent in manifest.extents for pair in extent.keyed_chunks)
-    return [Expected(key, chunk, manifest.digest(i)) for i, (key, chunk) in enumerate(keyed)]
+    return [Expected(key, chunk, manifest._digest(i)) for i, (key, chunk) in enumerate(keyed)]
 
 
 def read_chunks(store: Store, chunks: Mapping[str, Chunk]) -> dict[str, Reading]:

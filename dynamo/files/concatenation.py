@@ -73,7 +73,7 @@ def concatenate(manifests: Iterable[Manifest]) -> Manifest:
         )
         size_bytes += file.size_bytes
     extents[-1:] = [msgspec.structs.replace(last, ends_record=True) for last in extents[-1:]]
-    is_sealed = all(file.is_sealed for file in manifests)
+    is_sealed = all(file._is_sealed for file in manifests)
     digests = b"".join(file.digests for file in manifests) if is_sealed else b""
     return of_extents(extents, digests, manifests[0].writer if manifests else "")
 

@@ -78,7 +78,7 @@ class Builder:
         extent = Extent(
             self._keep(data), first.offset, section.size_bytes, last.ends_record, chunks
         )
-        self._add(depth + 1, extent, digest_of(data) if section.is_sealed else b"")
+        self._add(depth + 1, extent, digest_of(data) if section._is_sealed else b"")
 
     def _manifest(self, depth: int) -> Manifest:
         extents = [extent for extent, _ in self._levels[depth]]
@@ -141,4 +141,4 @@ def extents(manifest: Manifest, load: Load) -> Iterator[tuple[Extent, bytes]]:
     """Yield a file's data extents in order, with their digests, skipping lost index sections."""
     for section in tree(manifest, load):
         if not section.depth:
-            yield from section.sealed_extents
+            yield from section._sealed_extents

@@ -17,7 +17,7 @@ from dynamo.store import Store, entries_of
 from dynamo.values.groups import group_of
 
 Tag = Literal["version", "etag", "none"]
-"""Which content identifier a summary includes: `Manifest.version`, `Manifest.entity_tag` or none.
+"""Which content identifier a summary includes: `Manifest.version`, `Manifest._entity_tag` or none.
 
 It is optional because computing it doubles the cost of a summary.
 """
@@ -49,7 +49,7 @@ def summary_of(key: str, value: bytes | memoryview, tag: str) -> Summary:
         return Summary(len(value))
     identifier = ""
     if tag == "etag":
-        identifier = file.entity_tag
+        identifier = file._entity_tag
     elif tag == "version":
         identifier = file.version
     return Summary(file.size_bytes, file.modified_at, file.writer, identifier)

@@ -101,9 +101,9 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     modified_at: float
     """When the file was written, in seconds since 1970."""
     extents: tuple[Extent, ...]
-    """Internal: the file's chunks, in groups that are stored on the same nodes."""
+    """The file's chunks, in groups that are stored on the same nodes."""
     digests: bytes = b""
-    """Internal: the concatenated SHA-256 digests of all chunks; empty in older releases' files."""
+    """The concatenated SHA-256 digests of all chunks; b"" if the file was stored without them."""
     writer: str = ""
     """The name of the user who wrote the file, or "" if that is not known.
 
@@ -111,18 +111,18 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     `_SUCCESS` file names "server" instead.
     """
     etag: str = ""
-    """Internal: the file's ETag if an S3 client wrote it, and otherwise ""."""
+    """The file's ETag if an S3 client wrote it, and otherwise ""."""
     headers: Headers = ()
-    """Internal: the HTTP headers that an S3 client stored with the file."""
+    """The HTTP headers that an S3 client stored with the file."""
     depth: Annotated[int, msgspec.Meta(ge=0, le=MAX_DEPTH)] = 0
-    """Internal: the number of index levels below this manifest.
+    """The number of index levels below this manifest.
 
     If it is not 0, the extents refer to index sections instead of file contents.
     """
 
     @property
-    def sealed_extents(self) -> Iterator[tuple[Extent, bytes]]:
-        """Internal: each extent with its chunks' digests, which are b"" if the file has none."""
+    def _sealed_extents(self) -> Iterator[tuple[Extent, bytes]]:
+        """Each extent with its chunks' digests, which are b"" if the file has none."""
         start = 0
         for extent in self.extents:
             stop = start + len(extent.chunks) * DIGEST_BYTES
@@ -131,19 +131,19 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
 
     @property
     def chunk_keys(self) -> list[str]:
-        """Internal: the chunk keys listed directly. `catalog.contents` also follows the index."""
+        """The chunk keys listed directly. `catalog.contents` also follows the index."""
         return [key for extent in self.extents for key in extent.chunk_keys]
 
     @property
-    def is_sealed(self) -> bool:
-        """Internal: whether the chunks have digests, so that readers detect any change to them."""
+    def _is_sealed(self) -> bool:
+        """Whether the chunks have digests, so that readers detect any change to them."""
         return bool(self.digests) or not self.extents
 
-    def digest(self, index: int) -> bytes | None:
-        """Internal: return the digest of the chunk at `index`, counting across all extents.
+    def _digest(self, index: int) -> bytes | None:
+        """Return the digest of the chunk at `index`, counting across all extents.
 
         Returns None if the file has no digests.
-        """  # noqa: D401
+        """
         start = index * DIGEST_BYTES
         return self.digests[start : start + DIGEST_BYTES] if self.digests else None
 
@@ -154,7 +154,7 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
         If the manifest contains the digests of the chunks, the string also identifies the
         contents.
         """
-        if self.is_sealed:
+        if self._is_sealed:
             described = msgspec.msgpack.encode((self.size_bytes, self.extents, self.digests))
             described += bytes(self.depth)
             return SEALED + hashlib.sha256(described).hexdigest()[:32]
@@ -166,15 +166,15 @@ class Manifest(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
         return hashlib.sha256(" ".join(uploads).encode()).hexdigest()
 
     @property
-    def entity_tag(self) -> str:
-        """Internal: the file's ETag for S3 clients, without quotes.
+    def _entity_tag(self) -> str:
+        """The file's ETag for S3 clients, without quotes.
 
         The MD5 is only known if an S3 client wrote the file. Other files have an ETag in the
         format of a multipart upload, which clients don't mistake for an MD5.
         """
         if self.etag:
             return self.etag
-        contents = self.digests if self.is_sealed else self.version.encode()
+        contents = self.digests if self._is_sealed else self.version.encode()
         return f"{hashlib.sha256(contents).hexdigest()[:32]}-1"
 
 

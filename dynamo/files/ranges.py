@@ -54,7 +54,7 @@ def chunks_between(
         for number, chunk in enumerate(extent.chunks):
             if offset < stop and offset + chunk.size_bytes > start:
                 digest = digests[number * DIGEST_BYTES :][:DIGEST_BYTES]
-                is_sealed = digest or manifest.is_sealed
+                is_sealed = digest or manifest._is_sealed
                 yield (
                     offset,
                     Expected(extent.chunk_key(number), chunk, digest if is_sealed else None),
@@ -69,14 +69,14 @@ def extents_between(
 
     Only the necessary index sections are read. Raises `CorruptData` if one of them is lost.
     """
-    for extent, digests in manifest.sealed_extents:
+    for extent, digests in manifest._sealed_extents:
         if extent.offset >= stop or extent.offset + extent.size_bytes <= start:
             continue
         if not manifest.depth:
             yield extent, digests
             continue
         for key, chunk in extent.keyed_chunks:
-            wanted = Expected(key, chunk, digests if manifest.is_sealed else None)
+            wanted = Expected(key, chunk, digests if manifest._is_sealed else None)
             section = _section(weakref.ref(store), wanted, manifest.depth - 1)
             yield from extents_between(store, section, start, stop)
 

@@ -21,7 +21,7 @@ DEFAULT_TYPE = "binary/octet-stream"
 
 def etag_of(manifest: Manifest) -> str:
     """Return the file's ETag in double quotes, as HTTP requires."""
-    return f'"{manifest.entity_tag}"'
+    return f'"{manifest._entity_tag}"'
 
 
 def stored_headers(headers: Mapping[str, str]) -> Headers:

@@ -36,8 +36,8 @@ def condition_of(headers: Mapping[str, str]) -> Iterator[Condition | None]:
 def _refusal(headers: Mapping[str, str], file: Manifest | None) -> S3Error | None:
     if MATCH in headers and file is None:
         return S3Error("NoSuchKey", "the key has no file that If-Match could match")
-    if MATCH in headers and file and not is_among(file.entity_tag, headers[MATCH]):
-        return _failed("If-Match", f'the ETag is "{file.entity_tag}"')
+    if MATCH in headers and file and not is_among(file._entity_tag, headers[MATCH]):
+        return _failed("If-Match", f'the ETag is "{file._entity_tag}"')
     if NONE_MATCH in headers and file:
         return _failed("If-None-Match", "the key exists")
     return None

@@ -167,7 +167,7 @@ class PartitionReducer(TaskObject, ABC):
         """Yield the pairs of the result. The task calls this once, after the last piece."""
 
     def reduce_all(self, pieces: Iterator[tuple[str, Iterator[Pair]]]) -> Iterable[Pair] | None:
-        """Internal: call `reduce` for each (map task name, pairs) in `pieces`, then `output`."""  # noqa: D401
+        """Call `reduce` for each (map task name, pairs) in `pieces`, then `output`."""
         for task, pairs in pieces:
             map_output = list(pairs)
             try:

@@ -48,16 +48,16 @@ class Items:
         self.count = len(listed)
         """The number of items."""
         self.per_task = per_task or max(1, -(-self.count // TASKS))
-        self.has_chosen_tasks = per_task is not None
-        """Internal: True if the user has given `per_task`."""
-        self.names: set[tuple[str, str]] = set()
-        """Internal: the classes and functions that the items need, as (module, name)."""
+        self._has_chosen_tasks = per_task is not None
+        """True if the user has given `per_task`."""
+        self._names: set[tuple[str, str]] = set()
+        """The classes and functions that the items need, as (module, name)."""
         starts = range(0, self.count, self.per_task)
         blocks = [self._pickled(listed[start : start + self.per_task]) for start in starts]
-        self.content = b"".join([block_index(list(map(len, blocks))), *blocks])
-        """Internal: the bytes of the side file that carries the pickled items to the tasks."""
-        self.digest = hashlib.sha256(self.content).hexdigest()[:32]
-        """Internal: a hash of `content`, which identifies the side file."""
+        self._content = b"".join([block_index(list(map(len, blocks))), *blocks])
+        """The bytes of the side file that carries the pickled items to the tasks."""
+        self._digest = hashlib.sha256(self._content).hexdigest()[:32]
+        """A hash of `_content`, which identifies the side file."""
 
     def __repr__(self) -> str:
         return f"<Items: {self.count:,}, {self.per_task:,} per task>"
@@ -65,7 +65,7 @@ class Items:
     def _pickled(self, block: list[Any]) -> bytes:
         file = io.BytesIO()
         try:
-            _Pickler(file, self.names).dump(block)
+            _Pickler(file, self._names).dump(block)
         except Exception as error:  # an object's own methods may raise anything
             raise JobError(
                 f"the items can't be pickled: {error}; use plain data, or objects of classes that "
@@ -83,7 +83,7 @@ def block_index(block_sizes: list[int]) -> bytes:
 
 
 def seek_block(file: BinaryIO, index: int) -> None:
-    """Move to the beginning of a block in a file with `Items.content`."""
+    """Move to the beginning of a block in a file with `Items._content`."""
     file.seek(index * OFFSET_BYTES)
     file.seek(int.from_bytes(file.read(OFFSET_BYTES)))
 

@@ -53,7 +53,7 @@ class Computable(Generic[T_co]):
     """The base class of `Dataset`, with its actions."""
 
     def __init__(self, node: Node) -> None:
-        """Internal: use `read`, `from_items`, `from_pandas` or `range` to make a dataset."""  # noqa: D401
+        """Use `read`, `from_items`, `from_pandas` or `range` to make a dataset."""
         if not isinstance(node, Node):
             raise JobError("make a dataset with Dataset.read(path) or Dataset.from_items(items)")
         self._node = node

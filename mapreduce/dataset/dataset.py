@@ -277,7 +277,7 @@ class Dataset(Computable[T_co]):
         if per_task is not None:
             per_task = as_count("per_task", per_task, 1)
         blocks = sources.EncodedTables(blocks_of(table, per_task), per_task=1)
-        blocks.has_chosen_tasks = per_task is not None
+        blocks._has_chosen_tasks = per_task is not None
         return Dataset(Source((), (blocks,), conversions=(batches.FromArrow(), batches.ToRows())))
 
     @staticmethod

@@ -67,8 +67,8 @@ class TaskContext:
     def __init__(self, context: Context, settings: Settings, user: str) -> None:
         self.context = context
         """The task's `mapreduce.Context`, which gives access to side files, for example."""
-        self.settings = settings
-        """Internal: the job's key, value, partitioner and comparator classes."""
+        self._settings = settings
+        """The job's key, value, partitioner and comparator classes."""
         self.current_key: Any = None
         """The key of the current record or group."""
         self._user = user
@@ -126,19 +126,19 @@ class TaskContext:
     def progress(self) -> None:
         """Do nothing. Unlike in Hadoop, a task need not report progress to stay alive."""
 
-    def taken(self) -> list[Pair]:
-        """Internal: remove and return the buffered pairs."""  # noqa: D401
+    def _taken(self) -> list[Pair]:
+        """Remove and return the buffered pairs."""
         pairs = self._pairs.copy()
         self._batcher.clear()
         del self._pairs[: len(pairs)]  # a thread may have written more meanwhile
         return pairs
 
-    def streamed(self, run: Callable[["TaskContext"], object]) -> Generator[Pair, None, None]:
-        """Internal: call `run(self)` in a greenlet, and yield the pairs that it writes.
+    def _streamed(self, run: Callable[["TaskContext"], object]) -> Generator[Pair, None, None]:
+        """Call `run(self)` in a greenlet, and yield the pairs that it writes.
 
         `run` is paused while the caller processes each batch. If the generator is closed early,
         an exception is raised in `run`, and any pairs that it writes afterwards are lost.
-        """  # noqa: D401
+        """
         running = greenlet.greenlet(run)
         running.gr_context = contextvars.copy_context()  # a greenlet inherits no context variables
         thread = threading.get_ident()
@@ -155,7 +155,7 @@ class TaskContext:
                     running.switch()
                 else:
                     running.switch(self)
-                yield from self.taken()
+                yield from self._taken()
         finally:
             self._pause = None
             if running:
@@ -163,7 +163,7 @@ class TaskContext:
 
     def _writes_output(self) -> None:
         """Make `write` produce the job's final output instead of pairs for the shuffle."""
-        settings = self.settings
+        settings = self._settings
         self._declare("output", settings.output_key, settings.output_value)
         if settings.as_objects:
             self._pair_of = _copied
@@ -220,7 +220,6 @@ class MapContext(TaskContext):
     def __init__(
         self, context: Context, settings: Settings, user: str, records: Iterable[Pair]
     ) -> None:
-        """Internal: only tasks create contexts."""  # noqa: D401
         super().__init__(context, settings, user)
         self.current_value: Any = None
         """The value of the current record."""
@@ -263,7 +262,6 @@ class ReduceContext(TaskContext):
         *,
         combines: bool = False,
     ) -> None:
-        """Internal: only tasks create contexts."""  # noqa: D401
         super().__init__(context, settings, user)
         self.values: Iterator[Any] = iter(())
         """An iterator over the values of the current group. They need not fit into memory."""
@@ -322,7 +320,7 @@ class MultipleOutputs:
 
     def write(self, name: str, key: Any, value: Any) -> None:
         """Write a pair of any Writables to the output `name`, in files such as `NAME-r-00000`."""
-        settings = self._context.settings
+        settings = self._context._settings
         fields = [field for field in (key, value) if not isinstance(field, NullWritable)]
         if len(fields) == 2 or name not in settings.line_outputs:
             pair_of = _as_text if name in settings.text_outputs else _as_values

@@ -116,7 +116,7 @@ class _Task(TaskObject):
 
         `run` is stopped when the task ends, even if the task fails outside the user's code.
         """
-        pairs = context.streamed(self.user().run)
+        pairs = context._streamed(self.user().run)
         self.context.ending.callback(pairs.close)
         return pairs
 
@@ -163,7 +163,7 @@ class CombineTask(_Task):
         self._combiner = self.user()
         self._setup_context = self._context_for([])
         self._combiner.setup(self._setup_context)
-        self._setup_context.taken()  # a combiner can write only to the key that it is combining
+        self._setup_context._taken()  # a combiner can write only to the key that it is combining
 
     def _with_partition(self, key: Any, values: Iterator[Any]) -> list[Pair]:
         partition, key = key
@@ -177,7 +177,7 @@ class CombineTask(_Task):
         if method(context.current_key, context.values, context) is not None:
             raise _returned(method)
         # Hadoop passes one context to all methods, so a combiner may have kept that of `setup`.
-        return context.taken() + self._setup_context.taken()
+        return context._taken() + self._setup_context._taken()
 
     def _context_for(self, groups: Iterable[tuple[Any, Iterable[Any]]]) -> ReduceContext:
         return ReduceContext(

@@ -197,13 +197,13 @@ class _Box(WritableComparable):
     """A Writable that wraps one value of a built-in type, with Hadoop's `get` and `set`."""
 
     __slots__ = ("value",)
-    default: ClassVar[Any] = None
-    """Internal: the value to wrap if the constructor receives none."""
-    holds: ClassVar[type] = object
-    """Internal: the exact type that the wrapped value must have."""
+    _default: ClassVar[Any] = None
+    """The value to wrap if the constructor receives none."""
+    _holds: ClassVar[type] = object
+    """The exact type that the wrapped value must have."""
 
     def __init__(self, value: Any = None) -> None:
-        self.value = self.default if value is None else value
+        self.value = self._default if value is None else value
 
     def get(self) -> Any:
         """Return the wrapped value."""
@@ -214,8 +214,8 @@ class _Box(WritableComparable):
         self.value = value
 
     def write(self) -> Any:
-        if type(self.value) is not self.holds:
-            self._raise_wrong_value(f"a {self.holds.__name__}")
+        if type(self.value) is not self._holds:
+            self._raise_wrong_value(f"a {self._holds.__name__}")
         return self.value
 
     @classmethod
@@ -256,16 +256,16 @@ class Text(_Box):
     """
 
     __slots__ = ()
-    default = ""
-    holds = str
+    _default = ""
+    _holds = str
 
 
 class LongWritable(_Box):
     """A signed 64-bit integer."""
 
     __slots__ = ()
-    default = 0
-    holds = int
+    _default = 0
+    _holds = int
     _limit: ClassVar[int] = 1 << 63
 
     def write(self) -> Any:
@@ -295,8 +295,8 @@ class DoubleWritable(_Box):
     """A float. Text formats write it as Python does: 1e+16, not Java's 1.0E16."""
 
     __slots__ = ()
-    default = 0.0
-    holds = float
+    _default = 0.0
+    _holds = float
 
     def __float__(self) -> float:
         return float(self.value)
@@ -306,8 +306,8 @@ class BooleanWritable(_Box):
     """A bool. Text formats write it as true or false."""
 
     __slots__ = ()
-    default = False
-    holds = bool
+    _default = False
+    _holds = bool
 
     def output(self) -> Any:
         return str(self)
@@ -320,15 +320,15 @@ class BytesWritable(_Box):
     """A byte string."""
 
     __slots__ = ()
-    default = b""
-    holds = bytes
+    _default = b""
+    _holds = bytes
 
 
 class NullWritable(_Box):
     """A placeholder for an absent key or value. Text formats omit it and its separator."""
 
     __slots__ = ()
-    holds = type(None)
+    _holds = type(None)
 
     @staticmethod
     def get() -> "NullWritable":
@@ -354,7 +354,7 @@ def text_output(writable: Writable) -> Any:
 _NULL = NullWritable()
 
 _FOR: dict[type, type[Writable]] = {
-    kind.holds: kind
+    kind._holds: kind
     for kind in (Text, LongWritable, DoubleWritable, BooleanWritable, BytesWritable, NullWritable)
 }
 

@@ -82,7 +82,6 @@ class RunResult:
         files: ResultFiles | None = None,
         folder: Output | None = None,
     ) -> None:
-        """Internal: runners create results."""  # noqa: D401
         self.output = output
         """The output folder."""
         self._absolute_output = _absolute(output)
@@ -217,8 +216,8 @@ class RunResult:
             return title
         return "\n".join([title, *rows, *([f"and {more:,} more"] if more else [])])
 
-    def remove_with_me(self, folder: Path) -> None:
-        """Internal: delete `folder` when this result is garbage-collected, or else at exit."""  # noqa: D401
+    def _remove_with_me(self, folder: Path) -> None:
+        """Delete `folder` when this result is garbage-collected, or else at exit."""
         self._is_temporary = True
         weakref.finalize(self, _remove_folder, folder, os.getpid())
 

@@ -41,12 +41,8 @@ def public_methods(cls):
     return {
         name: member
         for name, member in members.items()
-        if is_function(member) and not name.startswith("_") and not is_internal(member)
+        if is_function(member) and not name.startswith("_")
     }
-
-
-def is_internal(function):
-    return inspect.getdoc(function).startswith(names.INTERNAL)
 
 
 def has_example(value):
@@ -86,7 +82,7 @@ def test_each_method_has_an_example(cls):
 @pytest.mark.parametrize("cls", MAIN_CLASSES)
 def test_each_method_documents_exactly_its_arguments(cls):
     documented = public_methods(cls)
-    if not is_internal(cls.__init__):
+    if cls.__name__ not in names.RETURNED_ONLY:
         documented[cls.__name__] = cls
     problems = []
     for name, value in documented.items():

@@ -35,7 +35,7 @@ def test_every_public_name_is_recorded(present):
     assert not added, "\n".join(
         [
             "a public name is a promise. To make it, run `python -m tests.public.names` and commit "
-            "the record. Otherwise begin the name with _, or its docstring with 'Internal:'.",
+            "the record. Otherwise begin the name with _.",
             *map("".join, added.items()),
         ]
     )
@@ -77,9 +77,8 @@ def test_signature_change_is_compatible_if_all_old_calls_mean_the_same(old, new,
 
 
 def test_removed_and_added_public_names_are_detected():
-    record = {"gone": "", "grown": "(a)", "shrunk": "(a, b)", "same": "()", "old": "()"}
+    record = {"gone": "", "grown": "(a)", "shrunk": "(a, b)", "same": "()"}
     now = [Name("grown", "(a, b=...)"), Name("shrunk", "(a)"), Name("same", "()"), Name("new")]
-    now += [Name("old", "()", is_internal=True), Name("plumbing", is_internal=True)]
     assert names.breaks(record, now) == ["gone is gone", "shrunk(a, b) has become shrunk(a)"]
     assert names.additions(record, now) == {"grown": "(a, b=...)", "shrunk": "(a)", "new": ""}
 
@@ -95,7 +94,7 @@ def test_recording_refuses_breaking_api_changes_and_accepts_additions(tmp_path, 
     record = names.recorded()
     assert record["mapreduce.Cluster.drain"] == "(worker, undo=...)"
     assert {"mapreduce.Cluster.store", "$ mapreduce up --ssh", "[cluster] replicas"} < set(record)
-    assert {"mapreduce.Job.pickled", "mapreduce.hadoop.Configuration.pop"}.isdisjoint(record)
+    assert {"mapreduce.Job._pickled", "mapreduce.hadoop.Configuration.pop"}.isdisjoint(record)
 
 
 # The signature of Job ----------------------------------------------------------------------------

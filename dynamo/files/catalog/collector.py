@@ -114,7 +114,7 @@ class GarbageCollector:
     def _end_silent_leases(self) -> int:
         beats = self._records(keys.BEATS)
         held = self._records(keys.LEASES)
-        seen = self._store.sightings() if held else Sightings(set(), set())
+        seen = self._store._sightings() if held else Sightings(set(), set())
         now = time.monotonic()
         # Cap the elapsed time: after a long gap between rounds, the cluster may have been down,
         # so that no heartbeat could arrive.

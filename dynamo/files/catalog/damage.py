@@ -99,7 +99,7 @@ def suspects(store: Store, manifests: Mapping[str, Manifest]) -> set[str]:
     if not keys:
         return set()
     lost = sharing.missing_chunks(store, manifests.values())
-    lost |= unreadable(store, keys & store.corrupt_keys())
+    lost |= unreadable(store, keys & store._corrupt_keys())
     return {path for path, file in manifests.items() if contents.names_any(store, file, lost)}
 
 

@@ -46,7 +46,7 @@ class Holder(msgspec.Struct, frozen=True):
     host: str = ""
     pid: int = 0
     client: str = ""
-    """The id under which nodes watch the uploader's connections; see `Store.stay_connected`."""
+    """The id under which nodes watch the uploader's connections; see `Store._stay_connected`."""
     witnesses: tuple[str, ...] = ()
     nonce: str = ""
     """A random string that makes each heartbeat differ from the previous heartbeat."""
@@ -57,7 +57,7 @@ class _Held:
     store: "weakref.ref[Store]"
     taken_at: tuple[float, float]
     client: str | None = None
-    """The client id from `Store.stay_connected`, or None until that call has returned."""
+    """The client id from `Store._stay_connected`, or None until that call has returned."""
     has_beat: bool = False
 
     @property
@@ -115,7 +115,7 @@ def take(store: Store, lease: str, *, wait: bool = True) -> None:
     """
     held = _process.held[lease] = _Held(weakref.ref(store), (time.monotonic(), time.time()))
     try:
-        held.client = store.stay_connected(partial(_has_leases, held.store), wait=wait)
+        held.client = store._stay_connected(partial(_has_leases, held.store), wait=wait)
         store.put(keys.LEASES + lease, _encode_holder(store, held.client))
     except BaseException:
         abandon([lease])
@@ -128,7 +128,7 @@ def _has_leases(store: "weakref.ref[Store]") -> bool:
 
 
 def _encode_holder(store: Store, client: str) -> bytes:
-    me = Holder(socket.gethostname(), os.getpid(), client, store.witnesses(), secrets.token_hex(8))
+    me = Holder(socket.gethostname(), os.getpid(), client, store._witnesses(), secrets.token_hex(8))
     return msgspec.json.encode(me)
 
 

@@ -226,15 +226,15 @@ class Client(Store):
             lambda: statuses_of(self._addresses, timeout_s, self._context, "last_hour")
         )
 
-    def log_deletion(self, path: str, files: int, size_bytes: int, purge: bool) -> bool:
-        """Internal: ask the nodes to log that this user is about to delete the folder `path`.
+    def _log_deletion(self, path: str, files: int, size_bytes: int, purge: bool) -> bool:
+        """Ask the nodes to log that this user is about to delete the folder `path`.
 
         Returns whether any node has logged it.
-        """  # noqa: D401
+        """
         arguments = self._addresses, self._context, path, files, size_bytes, purge
         return self._hub.call(lambda: tell_nodes(*arguments))
 
-    def stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
+    def _stay_connected(self, is_needed: Callable[[], bool], *, wait: bool) -> str:
         presence = self._router.presence
         id = self._sessions.here().id
         self._hub.post(partial(presence.keep, is_needed))
@@ -243,10 +243,10 @@ class Client(Store):
             self._hub.call(presence.wait)
         return id
 
-    def witnesses(self) -> tuple[str, ...]:
+    def _witnesses(self) -> tuple[str, ...]:
         return tuple(self._router.presence.witnesses)
 
-    def sightings(self) -> Sightings:
+    def _sightings(self) -> Sightings:
         arguments = self._addresses, self._timeout_s, self._context, "sightings"
         sightings = Sightings(set(), set())
         for address, answer in self._hub.call(lambda: statuses_of(*arguments)).items():
@@ -256,7 +256,7 @@ class Client(Store):
             sightings.stopped.update(answer["stopped"])
         return sightings
 
-    def corrupt_keys(self) -> set[str]:
+    def _corrupt_keys(self) -> set[str]:
         arguments = self._addresses, 2.0, self._context, "corrupt_keys"
         answers = self._hub.call(lambda: statuses_of(*arguments)).values()
         return {key for answer in answers if not isinstance(answer, str) for key in answer}

@@ -366,7 +366,7 @@ def check_pairs(pairs: list[Any]) -> list[Pair]:
 def _pair(item: Any) -> Pair:
     if not is_pair(item):
         # Pairs are checked in bulk, so the user code that emitted this item has moved on.
-        raise NotAPair(item).late()
+        raise NotAPair(item)._late()
     return item[0], item[1]
 
 

@@ -60,7 +60,7 @@ class RangeSource:
 
 
 def path_of(items: Items, number: int) -> str:
-    return f"items:{items.count}:each={items.per_task}:{items.digest}-{number}"
+    return f"items:{items.count}:each={items.per_task}:{items._digest}-{number}"
 
 
 def parsed(path: str) -> Numbers:

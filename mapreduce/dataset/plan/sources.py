@@ -69,10 +69,10 @@ def range_input(count: int, per_task: int | None) -> str:
     return f"{RANGE}{count}:each={per_task or max(1, usual, -(-count // MAX_TASKS))}"
 
 
-def has_chosen_tasks(origin: Origin) -> bool:
+def _has_chosen_tasks(origin: Origin) -> bool:
     """Return whether the user has set `per_task` for a source of items or numbers."""
     if isinstance(origin, Items):
-        return origin.has_chosen_tasks
+        return origin._has_chosen_tasks
     return _is_range(origin) and origin != range_input(parsed(str(origin)).size, None)
 
 
@@ -171,7 +171,7 @@ def known_bytes(source: Source) -> float:
 
 def _known_bytes(origin: Origin) -> float:
     if isinstance(origin, EncodedTables):
-        return len(origin.content)
+        return len(origin._content)
     if isinstance(origin, StagedItems):
         return max(origin.size_bytes, origin.count * ITEM_BYTES)
     if isinstance(origin, Items):

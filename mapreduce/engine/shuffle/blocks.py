@@ -431,7 +431,7 @@ def _check_fits(packed: bytes, key: Any) -> None:
             f"a single pair of {len(packed):,} bytes, compressed, is over the limit of "
             f"{VALUE_LIMIT_BYTES:,}; its key is {str(key)[:60]!r}: write large values to "
             "files, and yield their names"
-        ).late(lambda pair: len(pickle.dumps(pair, protocol=5)) > VALUE_LIMIT_BYTES)
+        )._late(lambda pair: len(pickle.dumps(pair, protocol=5)) > VALUE_LIMIT_BYTES)
 
 
 def pickled(columns: Columns) -> bytes:
@@ -454,7 +454,7 @@ def unpicklable(key: Any, value: Any) -> BadPair:
         f"the pair ({repr(key)[:60]}, {repr(value)[:60]}) can't be sent to its reducer: "
         f"{reason}; keys and values have to be picklable: yield plain data, or objects of "
         "classes at the top level of a module"
-    ).late(lambda pair: not _is_picklable(pair))
+    )._late(lambda pair: not _is_picklable(pair))
 
 
 def _is_picklable(value: Any) -> bool:

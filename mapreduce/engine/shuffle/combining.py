@@ -76,7 +76,7 @@ def fold_failed(
         f"the key {repr(key)[:60]}: {error}"
     )
     bad_pair.__suppress_context__ = True
-    return bad_pair.of_key(key) if is_late else bad_pair
+    return bad_pair._of_key(key) if is_late else bad_pair
 
 
 def combined(combine: Combine, key: Any, values: Iterable[Any]) -> list[Any]:
@@ -106,10 +106,10 @@ def value_of(pair: Any, key: Any, combine: Combine) -> Any:
         raise BadPair(
             f"the combiner {place_of(combine)} gave {repr(pair)[:60]}, which is not a pair: "
             "yield key, value"
-        ).of_key(key) from None
+        )._of_key(key) from None
     if new_key is not key and canonical(new_key) != canonical(key):
         raise BadPair(
             f"the combiner {place_of(combine)} made a pair with the key {repr(new_key)[:60]} "
             f"from values of {repr(key)[:60]}: a combiner must keep the key it is given"
-        ).of_key(key)
+        )._of_key(key)
     return value

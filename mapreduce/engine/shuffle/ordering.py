@@ -125,7 +125,7 @@ class Ordering(NamedTuple):
         return BadPair(
             f"the keys {shown(key)} and {shown(other)} can't be compared: {error}; use comparable "
             "keys, or give the Job a `sort_key` function that returns comparable values"
-        ).of_key(other)
+        )._of_key(other)
 
 
 PLAIN = Ordering()

@@ -59,7 +59,7 @@ class Partitioning(NamedTuple):
         except TypeError as error:
             group_of = group_key or (lambda key: key)
             bad_pair = BadPair(str(error))
-            raise bad_pair.late(lambda pair: not has_partition(group_of(pair[0]))) from error
+            raise bad_pair._late(lambda pair: not has_partition(group_of(pair[0]))) from error
 
     def _call_partitioner(self, keys: Collection[Any], function: Partition) -> list[int]:
         each = getattr(function, "each", None)
@@ -74,7 +74,7 @@ class Partitioning(NamedTuple):
                 raise BadPair(
                     f"the partitioner {place_of(function)} gave {repr(number)[:60]} for the key "
                     f"{repr(key)[:60]}: it must give an int from 0 to {partitions - 1}"
-                ).of_key(key)
+                )._of_key(key)
         return numbers
 
 
@@ -113,9 +113,9 @@ class HashPartitioner:
             raise BadPair(
                 f"do_hash, {place_of(self.do_hash)}, gave {repr(number)[:60]} for the key "
                 f"{repr(key)[:60]}: it must return an int"
-            ).of_key(key) from None
+            )._of_key(key) from None
 
 
 def _refuse_nan(keys: Collection[Any]) -> None:
     if not is_plain(shape_of(keys)) and any(map(has_nan, keys)):
-        raise BadPair(NAN_KEY).late(lambda pair: has_nan(pair[0]))
+        raise BadPair(NAN_KEY)._late(lambda pair: has_nan(pair[0]))

@@ -125,7 +125,7 @@ class AttemptOutput:
                 name = portion_name(self._attempt.task.index, self._split, number)
                 self._write_part(name, portion, make_encoder)
         except BadPair as error:
-            if not error.output:
+            if not error._output:
                 error.args = (
                     f"{error}\n  `per_task` stores a function's items and results, so they must "
                     "be picklable",
@@ -291,11 +291,11 @@ class _PartStream:
         try:
             data = self._encoder.add(batch)
         except BadPair as error:
-            error.output = self._output
+            error._output = self._output
             raise
         except BadRecord as error:  # the format can't represent one of the pairs
-            bad_pair = BadPair(str(error)).late(self._make_refusal_test())
-            bad_pair.output = self._output
+            bad_pair = BadPair(str(error))._late(self._make_refusal_test())
+            bad_pair._output = self._output
             raise bad_pair from error
         self._write(data, len(batch))
 

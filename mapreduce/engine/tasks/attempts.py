@@ -191,7 +191,7 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
     slowing every task by tracking origins, the split is mapped again up to the first matching
     pair. Returns "" for reduce tasks, and if the pair does not recur or can't be recognised.
     """
-    is_about = error.is_about
+    is_about = error._is_about
     locations = list[str]()
     if is_about is None or task.task_spec.attempt.task.kind != "map":
         return ""
@@ -206,7 +206,7 @@ def _locate_record(task: AttemptContext, error: BadPair) -> str:
 
     def check(pair: Any, output: str = "") -> None:
         where = again.context._engine.where
-        if output == error.output and not locations and is_about(pair) and where:
+        if output == error._output and not locations and is_about(pair) and where:
             locations.append(where(True))
 
     again.context._engine.write_named = lambda name, key, value: check((key, value), name)

@@ -162,7 +162,7 @@ def reporting_all_losses(pieces: Iterable[Piece], fetch: Fetch) -> Iterator[None
     try:
         yield
     except PieceLost as error:
-        lost = error.map_indexes
+        lost = error._map_indexes
         with contextlib.suppress(DynamoError):  # unreachable pieces are not lost
             for window in windows(piece for piece in pieces if piece.map_index not in lost):
                 for (piece, _), data in zip(window, fetch(window)):

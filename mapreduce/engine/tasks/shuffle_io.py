@@ -119,7 +119,7 @@ def _make_collector(
 
 def _preserves_form(combiner: Any, form: LineForm) -> bool:
     """Return True if there is no combiner, or it writes lines in the same format as it reads."""
-    return combiner is None or (isinstance(combiner, Executable) and combiner.form == form)
+    return combiner is None or (isinstance(combiner, Executable) and combiner._form == form)
 
 
 def named_reducer(task: AttemptContext) -> str | None:

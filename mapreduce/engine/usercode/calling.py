@@ -350,7 +350,7 @@ def _check_yielded(method: Callable[..., Any], context: Context) -> None:
         raise BadPair(
             f"the pair {shown(emitted[0])} was emitted by a method that also has a yield: "
             "use either yield key, value or emit for all its pairs"
-        ).late()
+        )._late()
 
 
 def _set_up(user: Any) -> None:

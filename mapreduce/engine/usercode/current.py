@@ -28,7 +28,6 @@ class FunctionContext:
     def __init__(
         self, task: Context, *, keeps_rejected: bool, limit: RejectLimit | None = None
     ) -> None:
-        """Internal: call `mapreduce.context()`."""  # noqa: D401
         self._task = task
         self._keeps_rejected = keeps_rejected
         self._limit = limit

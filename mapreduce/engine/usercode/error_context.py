@@ -48,8 +48,8 @@ def with_error_context(
         yield
     except BadPair as error:
         if context._engine.where is not None:
-            location = "" if error.is_current or locate is None else locate(error)
-            error.args = (f"{error}\n  {location or context._engine.where(error.is_current)}",)
+            location = "" if error._is_current or locate is None else locate(error)
+            error.args = (f"{error}\n  {location or context._engine.where(error._is_current)}",)
         raise
     except Exception as error:
         if isinstance(error, StopIteration):

@@ -35,7 +35,7 @@ class Submittable(Protocol):
 
     name: str
 
-    def pickled(self, *inputs: Any, output: str, as_objects: bool) -> tuple[JobSpec, bytes]:
+    def _pickled(self, *inputs: Any, output: str, as_objects: bool) -> tuple[JobSpec, bytes]:
         """Return the job's spec and its pickled code."""
 
     def _inference_options(self, store: Store, inputs: Sequence[Any]) -> dict[str, str]: ...
@@ -164,7 +164,7 @@ class Cluster:
         name = name or unnamed.new_name(job.name)
         folder = unnamed.folder_of(name) if output is None else str(output)
         job = job._compiled_with(job._inference_options(self.store, inputs))
-        spec, code = job.pickled(*inputs, output=folder, as_objects=output is None)
+        spec, code = job._pickled(*inputs, output=folder, as_objects=output is None)
         spec = recursion.with_import_sites(spec)
         edits.warn(spec.code.compared.modules)
         spec = msgspec.structs.replace(

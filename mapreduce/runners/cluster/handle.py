@@ -62,7 +62,7 @@ class JobHandle:
     """
 
     def __init__(self, name: str, to: Connections) -> None:
-        """Internal: call `Cluster.submit` or `Cluster.job`."""  # noqa: D401
+        """Use `Cluster.submit` or `Cluster.job` to obtain a handle."""
         self.name = name
         """The name of the job, for `Cluster.job` and for commands."""
         self._to = to

@@ -72,7 +72,7 @@ INDEPENDENT_OPTIONS = [
 @each(INDEPENDENT_OPTIONS)
 def test_job_option_is_stored_from_python_and_from_the_command_line(option, source):
     value, words = other_value(option)
-    in_python = stored(Job("job", **{option.name: value}).spec(Code(), ["in"], "out"))
+    in_python = stored(Job("job", **{option.name: value})._spec(Code(), ["in"], "out"))
     for spec in (
         in_python,
         from_command(words, source),
@@ -101,7 +101,10 @@ def test_step_option_is_stored_from_the_command_line(option, source):
 def test_step_option_is_stored_from_python_and_for_executables(option):
     value, words = other_value(option)
     job = Job("job", reducer=Reducer, **{option.name: value})
-    for spec in (job.spec(Code(), ["in"], "out"), from_command([*words, "--reducer", "cat"], None)):
+    for spec in (
+        job._spec(Code(), ["in"], "out"),
+        from_command([*words, "--reducer", "cat"], None),
+    ):
         assert getattr(stored(spec).steps[0], option.name) == value
 
 

@@ -34,7 +34,7 @@ def test_site_check_reports_dead_links_and_resources_from_other_hosts(html, prob
 
 @pytest.mark.slow
 def test_site_check_reports_missing_and_private_names_in_the_reference(tmp_path):
-    names = {*api.public_names(), "mapreduce.Job.pickled"} - {"mapreduce.Dataset.collect"}
+    names = {*api.public_names(), "mapreduce.Job._pickled"} - {"mapreduce.Dataset.collect"}
     titles = {
         commands.name_of(one) for name in commands.PROGRAMS for one in commands.contexts(name)
     }
@@ -51,5 +51,5 @@ def test_site_check_reports_missing_and_private_names_in_the_reference(tmp_path)
         "the reference lacks `mapreduce.Dataset.collect`",
         "the search does not find `mapreduce.Dataset.collect`",
         "the reference lacks `mapreduce keys add`",
-        "the reference shows `mapreduce.Job.pickled`, which is not public",
+        "the reference shows `mapreduce.Job._pickled`, which is not public",
     ]

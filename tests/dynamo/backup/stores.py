@@ -101,5 +101,5 @@ class StoreWithUnreadableKeys(MemoryStore):
             raise BatchFailed("get", done, dict.fromkeys(failed, self.error))
         return done
 
-    def corrupt_keys(self):
+    def _corrupt_keys(self):
         return set(self.known)

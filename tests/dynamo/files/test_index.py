@@ -92,7 +92,7 @@ def joined(store):
 def test_range_reads_are_correct_at_every_index_depth(store, size_bytes, depth):
     data, moved, chance = DATA[:size_bytes], [], random.Random(size_bytes)
     file = files.write(store, "/a", io.BytesIO(data), progress=moved.append)
-    assert (file.depth, file.is_sealed, sum(moved)) == (depth, True, size_bytes)
+    assert (file.depth, file._is_sealed, sum(moved)) == (depth, True, size_bytes)
     assert smallfiles.read_many(store, {"/a": file}) == {"/a": data}
     with FileReader(store, file) as reader:
         for start, stop in (sorted(chance.choices(range(size_bytes + 9), k=2)) for _ in range(9)):

@@ -514,7 +514,7 @@ def test_concatenation_lacks_digests_if_any_source_lacks_them(store: MemoryStore
     large = msgspec.structs.replace(stored(store, lines(CHUNK_BYTES)), digests=b"")
     small = files.of_small_file(b"text")
     merged = files.concatenate([small, large])
-    assert [one.is_sealed for one in (small, large, merged)] == [True, False, False]
+    assert [one._is_sealed for one in (small, large, merged)] == [True, False, False]
 
 
 def test_file_without_digests_cannot_forge_the_version_of_a_file_with_digests() -> None:

@@ -76,5 +76,5 @@ def test_joined_file_contains_the_bytes_of_its_source_ranges(ranges, middle):
         return files.concatenate(joining.as_files(pieces, store_again))
 
     assert contents(joined(ranges)) == b"".join(data[start:stop] for start, stop in ranges)
-    assert joined(ranges).is_sealed
+    assert joined(ranges)._is_sealed
     assert joined([(0, middle), (middle, 12)]).version == source.version

@@ -137,7 +137,7 @@ def test_collector_deletes_killed_upload_but_keeps_slow_and_paused_uploads(clust
         send(killed, DATA)
         wait_until(lambda: len(uploads(store)) == 4, "the chunks of the upload to kill")
         with stopped(piped, opened, killed):
-            wait_until(lambda: len(store.sightings().stopped) >= 3, "the nodes to notice")
+            wait_until(lambda: len(store._sightings().stopped) >= 3, "the nodes to notice")
             restart(processes, servers(config)[:1])
             killed.kill()
             wait_for_uploads(store, lambda left: left <= staying, "the end of the killed upload")

@@ -93,7 +93,7 @@ def test_nodes_do_not_track_the_connection_of_a_client_with_the_reader_role(
 ) -> None:
     with cluster.client(cluster.add("watched", Role.READER)) as store:
         store.get("colour")
-        store.stay_connected(lambda: True, wait=True)
+        store._stay_connected(lambda: True, wait=True)
         wait_until(lambda: store._router.presence._first_tries, "an answer")
         assert not any(store._router.presence._first_tries)
 

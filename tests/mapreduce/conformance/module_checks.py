@@ -95,4 +95,4 @@ def check_large_value(notebook, **where):
     notebook.cell("def size(n): return len(TABLE[n])")
     sizes = Dataset.range(2, per_task=1).map(notebook.names["size"])
     assert sizes.collect(**where) == [1_000_000] * 2
-    assert sizes.to_job().pickled(output="out", as_objects=True)[1] == b""
+    assert sizes.to_job()._pickled(output="out", as_objects=True)[1] == b""

@@ -256,7 +256,7 @@ def test_job_file_of_plan_version_4_keeps_its_glob_and_its_absent_column():
             defined = {}
             exec(JOB_FILE, defined)
             job = loading.compiled(defined["job"], code)
-        return list(inline.run(job.spec(code, (), f"out-{version}"), JOB_FILE))
+        return list(inline.run(job._spec(code, (), f"out-{version}"), JOB_FILE))
 
     assert run(4) == [{"id": 1, "absent": None}]
     with pytest.raises(REFUSED, match="no file has the field 'absent'"):

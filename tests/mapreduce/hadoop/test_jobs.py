@@ -326,7 +326,7 @@ def test_cleanup_runs_after_map_or_reduce_fails_and_the_first_error_is_raised(
 def test_mapper_cleanup_runs_when_its_output_iterator_is_closed_early(tmp_path: Path) -> None:
     given = {"notes": str(tmp_path / "notes"), "then": "too late"}
     context = context_over(((n, "be") for n in itertools.count()), given)
-    pairs = context.streamed(type("Ends", (LogsCleanup, Words), {})().run)
+    pairs = context._streamed(type("Ends", (LogsCleanup, Words), {})().run)
     next(pairs)
     pairs.close()
     assert (tmp_path / "notes").read_text() == "Ends"
@@ -349,7 +349,7 @@ def test_mapper_run_streams_its_output_and_stops_when_the_iterator_is_closed() -
             ended.append(True)
 
     endless = ((read.append(n), n) for n in itertools.count())
-    pairs = context_over(endless).streamed(run)
+    pairs = context_over(endless)._streamed(run)
     assert list(itertools.islice(pairs, 3 * BATCH_PAIRS)) == [("a", 1)] * (3 * BATCH_PAIRS)
     assert BATCH_PAIRS <= len(read) <= 4 * BATCH_PAIRS
     assert not ended
@@ -363,7 +363,7 @@ def test_mutating_a_writable_after_context_write_does_not_change_the_output() ->
     context.write(word, IntWritable(1))
     word.set("be")
     context.write(word, IntWritable(1))
-    assert context.taken() == [("to", 1), ("be", 1)]
+    assert context._taken() == [("to", 1), ("be", 1)]
 
 
 WRONG_WRITES: dict[str, tuple[Callable[[Any], None], str]] = {

@@ -61,7 +61,7 @@ def test_two_identical_list_inputs_are_both_read() -> None:
 
 def test_input_path_of_items_is_determined_by_their_content() -> None:
     def paths(items: list[int]) -> list[str]:
-        spec, _ = Job("copy").pickled(items, output="out", as_objects=True)
+        spec, _ = Job("copy")._pickled(items, output="out", as_objects=True)
         return [one.path for one in spec.inputs]
 
     assert paths([1, 2]) == paths([1, 2]) != paths([1, 3])

@@ -695,7 +695,7 @@ def test_error_names_the_other_python_version_that_pickled_the_job(
 ) -> None:
     job = Job("wrong", mapper=Words, reducer=Sum, max_attempts=1)
     code, data = pickling.pickle_program(loading.Program((Words,), job.steps), same_machine=True)
-    spec = job.spec(code, [text], str(tmp_path / "out"))
+    spec = job._spec(code, [text], str(tmp_path / "out"))
     older = msgspec.structs.replace(spec, python="3.4")
     with pytest.raises((JobError, JobFailed), match=r"pickled by Python 3\.4.*source file"):
         runner(older, data)

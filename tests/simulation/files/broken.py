@@ -39,7 +39,7 @@ def scan_of_one_replica(self):
     return scan.run()
 
 
-def connect_later(store, is_needed, *, wait, connect=SimulatedStore.stay_connected):
+def connect_later(store, is_needed, *, wait, connect=SimulatedStore._stay_connected):
     return connect(store, is_needed, wait=False)
 
 
@@ -68,8 +68,8 @@ BROKEN = {
     "the scan reads one replica": [(GarbageCollector, "_scan", scan_of_one_replica)],
     "no lease ever ends": [(GarbageCollector, "_end_silent_leases", nothing)],
     "a stopped process loses its lease": [(GarbageCollector, "_is_stopped", nothing)],
-    "a witness that has restarted is believed": [(SimulatedStore, "witnesses", lambda _: ())],
-    "no upload waits for its connections": [(SimulatedStore, "stay_connected", connect_later)],
+    "a witness that has restarted is believed": [(SimulatedStore, "_witnesses", lambda _: ())],
+    "no upload waits for its connections": [(SimulatedStore, "_stay_connected", connect_later)],
     "an upload has no heartbeat": [(leases, "beat", nothing)],
     "a connection keeps all leases": [(SimulatedStore, "_seems_stopped", is_connected)],
     "a small upload is not repeated": [(files.Writer, "publish", publish_once)],

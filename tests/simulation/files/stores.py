@@ -41,7 +41,7 @@ class SimulatedStore(Store):
         """The processes that have connected to witness nodes, by name."""
         self._restarts = Counter()
 
-    def stay_connected(self, is_needed, *, wait):
+    def _stay_connected(self, is_needed, *, wait):
         process = current()
 
         def keep():
@@ -70,10 +70,10 @@ class SimulatedStore(Store):
     def restart_witnesses(self):
         self._restarts.update(self._nodes(up=True))
 
-    def witnesses(self):
+    def _witnesses(self):
         return tuple(sorted(current().witnesses))
 
-    def sightings(self):
+    def _sightings(self):
         self.before_call()
         if self._nodes(up=False):
             raise Unreachable("a node is down")

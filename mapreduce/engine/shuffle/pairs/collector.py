@@ -157,7 +157,7 @@ class PairCollector:
             elif len(held):
                 self._write_pieces()
         except BadPair as error:
-            error.late()
+            error._late()
             raise
         del self._held
 

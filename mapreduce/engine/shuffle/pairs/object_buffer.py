@@ -97,7 +97,7 @@ def refusal(pair: Any, error: Exception) -> Exception:
         f"{repr(pair[0])[:60]} can't be a key: {error}; a key must be hashable, such as a string, "
         "a number, or a tuple of these"
     )
-    bad_pair.is_about = lambda other: not _is_hashable(other[0])
+    bad_pair._is_about = lambda other: not _is_hashable(other[0])
     return bad_pair
 
 

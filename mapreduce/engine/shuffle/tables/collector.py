@@ -116,7 +116,7 @@ class TableCollector:
         try:
             return numpy.array(self.partitioning.numbers(list(keys)))
         except BadPair as error:
-            error.late()
+            error._late()
             raise
 
 

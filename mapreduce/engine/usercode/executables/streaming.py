@@ -99,8 +99,8 @@ class Executable:
         return self.command if isinstance(self.command, str) else shlex.join(self.command)
 
     @property
-    def form(self) -> LineForm:
-        """Internal: the separator and key field count of the program's output lines."""
+    def _form(self) -> LineForm:
+        """The separator and key field count of the program's output lines."""
         return LineForm(self.output_separator.encode(), self.key_fields)
 
     def __call__(self) -> "ExecutableTask":
@@ -110,7 +110,7 @@ class Executable:
         separator = self.input_separator.encode()
         return running.ExecutableTask(
             running.Command(
-                self.__name__, self.words, separator, self.form, self.reads_keys, self.whole_files
+                self.__name__, self.words, separator, self._form, self.reads_keys, self.whole_files
             )
         )
 

@@ -35,18 +35,18 @@ def paths_of(steps: Sequence[Step], job_inputs: Sequence[Input]) -> dict[Items, 
     equals: Counter[str] = Counter()
     paths = {}
     for items in dict.fromkeys(i.path for i in inputs if isinstance(i.path, Items)):
-        equals[items.digest] += 1
-        paths[items] = numbers.path_of(items, equals[items.digest])
+        equals[items._digest] += 1
+        paths[items] = numbers.path_of(items, equals[items._digest])
     return paths
 
 
 def side_files(all_items: Iterable[Items]) -> Iterator[SideFile]:
     """Yield one side file for each distinct content."""
-    for digest, items in {items.digest: items for items in all_items}.items():
+    for digest, items in {items._digest: items for items in all_items}.items():
         if isinstance(items, StagedItems):
             yield SideFile(name=ITEMS_FILE + digest, path=str(items.path))
         else:
-            yield SideFile(name=ITEMS_FILE + digest, path="", content=items.content)
+            yield SideFile(name=ITEMS_FILE + digest, path="", content=items._content)
 
 
 class ReadItems(ReadFormat):

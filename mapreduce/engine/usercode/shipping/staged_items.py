@@ -1,4 +1,4 @@
-"""Stages a long stream of items in a temporary file, which has the layout of `Items.content`."""
+"""Stages a long stream of items in a temporary file, which has the layout of `Items._content`."""
 
 import hashlib
 import itertools
@@ -31,12 +31,12 @@ def staged(stream: Iterator[Any], per_task: int | None) -> Items:
     # which would prevent reuse.
     default = 1 << (batching.fitting(len(head), MAX_HELD_BYTES, TASK_BYTES) - 1).bit_length()
     items = StagedItems(itertools.chain(head, following, stream), per_task or default)
-    items.has_chosen_tasks = per_task is not None
+    items._has_chosen_tasks = per_task is not None
     return items
 
 
 class StagedItems(Items):
-    """Items whose side file is at `path`, not in `content`. It is deleted with this object."""
+    """Items whose side file is at `path`, not in `_content`. It is deleted with this object."""
 
     def __init__(self, stream: Iterator[Any], per_task: int) -> None:
         super().__init__((), per_task)
@@ -67,7 +67,7 @@ class StagedItems(Items):
             shutil.copyfileobj(blocks, file)
             self.size_bytes = file.tell()
             file.seek(0)
-            self.digest = hashlib.file_digest(file, "sha256").hexdigest()[:32]
+            self._digest = hashlib.file_digest(file, "sha256").hexdigest()[:32]
 
 
 def _remove(folder: str, lock: int, owner_pid: int) -> None:

@@ -91,7 +91,7 @@ class StoreCache:
         try:
             for manifest in map(_manifest, parts):
                 for block in files.read_range(self._store, manifest, 0, manifest.size_bytes):
-                    if self._run.ending or not manifest.is_sealed:
+                    if self._run.ending or not manifest._is_sealed:
                         return False
                     left_bytes -= len(block)
                     self._count(done=len(block))

@@ -134,7 +134,7 @@ def test_small_file_awaits_liveness_connections_only_on_a_repeated_upload(
         return publish(*arguments)
 
     monkeypatch.setattr(naming, "publish", pause_once)
-    store.stay_connected = lambda is_needed, wait: waits.append(wait) or ""
+    store._stay_connected = lambda is_needed, wait: waits.append(wait) or ""
     with FileWriter(store, "/a") as file:
         file.write(ONE)
     advance(2 * LEASE_S)

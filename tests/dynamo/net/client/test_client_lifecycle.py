@@ -200,7 +200,7 @@ def test_close_gives_up_on_a_blocked_client(unused_address, monkeypatch, caplog)
 
 
 @pytest.mark.parametrize(
-    "call", [Client.status, Client.sightings, lambda store: store.log_deletion("/a", 0, 0, False)]
+    "call", [Client.status, Client._sightings, lambda store: store._log_deletion("/a", 0, 0, False)]
 )
 def test_close_aborts_a_request_to_an_unresponsive_node(call):
     with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor(1) as thread:

@@ -110,17 +110,17 @@ def test_client_keeps_liveness_connections_only_while_needed(client):
     keepers, needs = client._router.presence._keepers, []
     for wait in (True, False, True):
         needs.append(True)
-        client.stay_connected(lambda: bool(needs), wait=wait)
+        client._stay_connected(lambda: bool(needs), wait=wait)
         if not wait:
             wait_until(lambda: len(keepers) == 3, "the connections")
         assert len(keepers) == 3
-        wait_until(lambda: set(client.witnesses()) == client.sightings().witnesses, "their ids")
+        wait_until(lambda: set(client._witnesses()) == client._sightings().witnesses, "their ids")
         needs.clear()
         wait_until(lambda: not len(keepers), "the end of the connections")
-        assert client.witnesses() == ()
+        assert client._witnesses() == ()
 
 
 def test_query_for_paused_clients_fails_while_a_node_is_unreachable(cluster):
     nodes = [*addresses(cluster), f"127.0.0.1:{free_ports(1)[0]}"]
     with Client(nodes) as client, pytest.raises(Unreachable, match="may know a stopped client"):
-        client.sightings()
+        client._sightings()

@@ -97,7 +97,7 @@ def test_listing_includes_file_size_time_and_tag_without_extra_gets(tag):
     file = files.write(store, "/a", io.BytesIO(bytes(9000)))
     store.put("/plain", b"12345")
     store.counts.clear()
-    known_by = file.entity_tag if tag == "etag" else file.version
+    known_by = file._entity_tag if tag == "etag" else file.version
     assert dict(listing.described(store, "/", tag)) == {
         "/a": listing.Summary(9000, file.modified_at, "", known_by),
         "/plain": listing.Summary(5),

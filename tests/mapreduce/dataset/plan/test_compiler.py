@@ -79,7 +79,7 @@ def test_compiling_twice_gives_the_same_specification() -> None:
     def specification() -> Any:
         pairs = Dataset.from_items([1, 2]).map(lambda n: (n, n)).sample(0.5)
         joined = pairs.join(pairs).join(pairs, "outer").reduce_by_key(lambda one, _: one)
-        return joined.to_job().pickled(output="out", as_objects=False)[0]
+        return joined.to_job()._pickled(output="out", as_objects=False)[0]
 
     assert specification() == specification()
 
@@ -242,5 +242,5 @@ def test_async_functions_run_at_the_same_time_and_keep_the_order() -> None:
     pairs = Dataset.range(4, per_task=4).map(waiting_for_the_next, concurrency=4)
     numbers = pairs.filter(is_odd).map_values(negated).flat_map(twice)
     assert numbers.map_batches(summed, size=3).collect(**INLINE) == [-5, -3]
-    spec, _ = pairs.to_job().pickled(output="out", as_objects=False)
+    spec, _ = pairs.to_job()._pickled(output="out", as_objects=False)
     assert not spec.has_backups(spec.steps[0])

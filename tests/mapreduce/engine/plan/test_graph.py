@@ -84,7 +84,7 @@ def test_job_at_the_step_limit_can_be_planned_and_its_steps_hashed_and_printed()
     steps = [Step(), Step()]
     while len(steps) < checks.STEPS_LIMIT:
         steps.append(Step(inputs=steps[-2:]))
-    spec, _ = Job("long", steps=steps).pickled("/in", output="/out", as_objects=True)
+    spec, _ = Job("long", steps=steps)._pickled("/in", output="/out", as_objects=True)
     assert ExecutionPlan(spec).needs(999) == (997, 998)
     assert steps[-1] in {steps[-1]}
     assert len(repr(steps[-1])) < 300
@@ -151,7 +151,7 @@ def test_command_line_inputs_replace_job_inputs_but_not_step_inputs(tmp_path, mo
 
 
 def test_spec_of_a_linear_job_stores_no_explicit_step_inputs():
-    spec = Job("chain", steps=[Step(), Step()]).spec(Code(), ["/in"], "/out")
+    spec = Job("chain", steps=[Step(), Step()])._spec(Code(), ["/in"], "/out")
     assert [step.reads for step in spec.steps] == [None, None]
 
 

@@ -28,7 +28,7 @@ async def once(word):
 
 def stored(name, value):
     """Return an option's value as a task process decodes it."""
-    spec = Job("job", mapper=once, reducer="sum", **{name: value}).spec(Code(), ["in"], "out")
+    spec = Job("job", mapper=once, reducer="sum", **{name: value})._spec(Code(), ["in"], "out")
     spec = msgspec.msgpack.decode(msgspec.msgpack.encode(spec), type=JobSpec)
     return getattr(spec if hasattr(spec, name) else spec.steps[0], name)
 
@@ -121,7 +121,7 @@ def test_params_with_other_keys_than_strings_work_only_inline():
 def test_single_path_names_one_file_or_module(kind, tmp_path):
     path = tmp_path / "towns.py"
     path.write_text("# Oslo")
-    spec = Job("job", modules=kind(path)).spec(Code(), ["in"], "out")
+    spec = Job("job", modules=kind(path))._spec(Code(), ["in"], "out")
     assert [module.name for module in spec.modules] == ["towns.py"]
     texts = Dataset.from_items(["towns.py"]).map(lambda name: context().file(name).read_text())
     assert texts.collect(files=kind(path), runner="inline") == ["# Oslo"]

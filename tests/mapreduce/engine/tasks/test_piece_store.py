@@ -128,7 +128,7 @@ def test_piece_corrupt_on_all_replicas_is_reported_lost_with_its_map_task(tmp_pa
 def lost_maps(store: Store, pieces: list[Piece], tmp_path: Path) -> set[int]:
     with pytest.raises(PieceLost) as caught, reporting_all_losses(pieces, make_fetch(store, "job")):
         reduced(store, pieces, tmp_path)
-    return caught.value.map_indexes
+    return caught.value._map_indexes
 
 
 def test_all_missing_and_damaged_pieces_are_found_in_few_calls(tmp_path: Path) -> None:

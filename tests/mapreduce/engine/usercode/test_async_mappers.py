@@ -263,7 +263,7 @@ def test_steps_with_async_mappers_have_no_backups_by_default(backups, expected):
     first, second = Step(mapper=functools.partial(Picky)), Step(mapper=Mapper)
     third = Step(inputs=[first, Input(second, mapper=Picky)])
     job = Job("steps", steps=[first, second, third], backups=backups)
-    spec, _ = job.pickled("range:1", output="out", as_objects=True, same_machine=True)
+    spec, _ = job._pickled("range:1", output="out", as_objects=True, same_machine=True)
     run = Run("steps-1", spec, Scheduler(), "store", "/work")
     assert [run.started(subjob).backups for subjob in run.subjobs.values()] == expected
 
@@ -310,7 +310,7 @@ def test_the_first_result_of_an_async_mapper_turns_backups_off(
     job = Job("made", mapper=lambda: kind(), backups=backups)
     job.run("range:1", runner="inline")
 
-    spec, _ = job.pickled("range:2:each=1", output="/out", as_objects=True, same_machine=True)
+    spec, _ = job._pickled("range:2:each=1", output="/out", as_objects=True, same_machine=True)
     scheduler = Scheduler()
     run, tracker = Run("made-1", spec, scheduler, "store", "/work"), Tracker(scheduler)
     effects.plan_first(MemoryStore(), run)
@@ -377,7 +377,7 @@ def test_async_dataset_map_is_called_once_per_item_without_backups():
         )
         assert answers.collect(processes=1) == ANSWERS
     assert (service.calls, service.most_at_once) == (Counter(WORDS), 50)
-    spec, _ = answers.to_job().pickled(output="out", as_objects=True, same_machine=True)
+    spec, _ = answers.to_job()._pickled(output="out", as_objects=True, same_machine=True)
     assert not spec.has_backups(spec.steps[0])
 
 

@@ -57,7 +57,7 @@ class Notebook:
         self._runs += 1
         job = Job("cell", mapper=self.names["mapper"], max_attempts=1, **options)
         output = str(self._outputs / str(self._runs))
-        spec, code = job.pickled("range:1", output=output, as_objects=True, same_machine=True)
+        spec, code = job._pickled("range:1", output=output, as_objects=True, same_machine=True)
         program = job._program(job._inputs(["range:1"])) if is_warm else None
         ((process, value),) = local.run(spec, code, processes=1, program=program)
         return process, value

@@ -37,7 +37,7 @@ class SimulatedJob:
 
     def __init__(self, job: Job | Dataset, *, taken_slots: int = 0) -> None:
         job = job.to_job() if isinstance(job, Dataset) else job
-        spec, _ = job.pickled(output="out", as_objects=True, same_machine=True)
+        spec, _ = job._pickled(output="out", as_objects=True, same_machine=True)
         self.now, self.scheduler = 0, one_worker.scheduler()
         self.watch = IdleWatch(self.scheduler)
         self.run = Run("job", spec, self.scheduler, "local", "work")

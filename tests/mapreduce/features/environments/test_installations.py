@@ -75,7 +75,7 @@ def test_installation_in_use_is_not_deleted_regardless_of_age():
         return [(0, cached())]
 
     job = Job("long", mapper=trims, requirements=["greet"])
-    name = installations.key_of(job.pickled("range:1", output="out", as_objects=True)[0])
+    name = installations.key_of(job._pickled("range:1", output="out", as_objects=True)[0])
     installed(name)
     assert list(job.run("range:1", runner="inline")) == [(0, [name])]
     installations.trim(cache_folder())

@@ -47,7 +47,7 @@ def model(tmp_path, monkeypatch):
 def warns(model, capsys):
     def warns(**options):
         job = Job("scores", mapper=lambda key, _: [(key, model.score(key))], reducers=0, **options)
-        spec, _ = job.pickled("range:1", output="out", as_objects=True, same_machine=True)
+        spec, _ = job._pickled("range:1", output="out", as_objects=True, same_machine=True)
         edits.warn(spec.code.compared.modules)
         return WARNING in capsys.readouterr().err
 

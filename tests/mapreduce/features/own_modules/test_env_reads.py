@@ -17,7 +17,7 @@ def said(notebook, monkeypatch, capsys):
         notebook.write(notebook.home / "cfg.py", f"import os\n{text}")
         notebook.cell(f"import cfg\n{cell}\ndef mapper(key, value): yield cfg.__name__, 1")
         job = Job("job", mapper=notebook.names["mapper"], env={"REGION": value}, **options)
-        job.pickled("range:1", output="out", as_objects=True, same_machine=same_machine)
+        job._pickled("range:1", output="out", as_objects=True, same_machine=same_machine)
         return capsys.readouterr().err
 
     return pickle
@@ -76,4 +76,4 @@ def test_os_environ_is_not_pickled_with_the_job(notebook, monkeypatch, cell):
     notebook.cell(cell)
     assert notebook.run("get('REGION')", env={"REGION": "there"})[1] == "there"
     job = Job("job", mapper=notebook.names["mapper"])
-    assert b"open sesame" not in job.pickled("range:1", output="out", as_objects=True)[1]
+    assert b"open sesame" not in job._pickled("range:1", output="out", as_objects=True)[1]

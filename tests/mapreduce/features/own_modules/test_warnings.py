@@ -17,12 +17,12 @@ IMPORTING = {"runner": "inline", "modules": ["cfg.py"]}
 def action(notebook, capsys, monkeypatch):
     """Return a function that runs a notebook cell and a dataset action, and returns stderr."""
     set_up(notebook)
-    pickled = Job.pickled
+    pickled = Job._pickled
 
     def without_values(job, *inputs, _run_ends=None, **options):
         return pickled(job, *inputs, **options)
 
-    monkeypatch.setattr(Job, "pickled", without_values)  # as for a cluster
+    monkeypatch.setattr(Job, "_pickled", without_values)  # as for a cluster
 
     def run(cell, value, options=IMPORTING):
         notebook.cell(f"{cell}\nfunction = lambda _: bool([{value}])")
@@ -121,7 +121,7 @@ def test_module_variable_checksum_does_not_depend_on_secrets_in_env(action, note
         job = Job(
             "job", mapper=notebook.names["mapper"], modules=["cfg.py"], env={"CFG_KEY": token}
         )
-        return job.pickled("range:1", output="out", as_objects=True)[0].code.compared.checksums
+        return job._pickled("range:1", output="out", as_objects=True)[0].code.compared.checksums
 
     assert compared("sesame") == compared("open up") != {}
 

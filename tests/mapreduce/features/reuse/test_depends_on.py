@@ -60,7 +60,7 @@ def test_changed_value_in_depends_on_reruns_the_tasks(old, new, name):
 
 def test_pickled_job_checks_its_depends_on_paths_at_run_time():
     job = Job("stored", reuse=True, overwrite=True, depends_on=Path("tables"))
-    spec, code = job.pickled("range:1", output="out", as_objects=True)
+    spec, code = job._pickled("range:1", output="out", as_objects=True)
 
     def said():
         return str(inline.run(spec, code, program=job._program(["range:1"])).notes)

@@ -301,7 +301,7 @@ def test_a_program_with_another_python_is_refused_before_any_upload(cluster, tmp
 
 def test_the_master_refuses_a_pickle_of_another_python_but_not_a_source_file(cluster):
     job = Job("foreign", mapper=Words, reducer=Sum)
-    spec, code = job.pickled("/books", output="/out/foreign", as_objects=False)
+    spec, code = job._pickled("/books", output="/out/foreign", as_objects=False)
     spec = msgspec.structs.replace(spec, python="3.4")
     with pytest.raises(JobError, match=r"pickled by Python 3\.4"):
         cluster._master.submit_job(spec, code)
@@ -312,7 +312,9 @@ def test_the_master_refuses_a_pickle_of_another_python_but_not_a_source_file(clu
 
 @pytest.mark.parametrize("pythons", [[], [""], ["3.4.1", "3.5.0"], ["3.5.0", ""]])
 def test_a_pickle_is_accepted_if_some_worker_may_load_it(pythons):
-    spec, _ = Job("mixed", mapper=Words, reducer=Sum).pickled("/in", output="/out", as_objects=True)
+    spec, _ = Job("mixed", mapper=Words, reducer=Sum)._pickled(
+        "/in", output="/out", as_objects=True
+    )
     checks.check_python(msgspec.structs.replace(spec, python="3.4"), pythons)
 
 

@@ -116,7 +116,7 @@ def test_unsent_submission_leaves_no_side_files_in_the_store(direct, link, proxi
 
 def test_submission_is_idempotent_and_a_different_job_of_that_name_is_refused(direct):
     job = Job("twice", mapper=Gated, reducers=0, max_attempts=1)
-    spec, code = job.pickled("/in", output="/out/twice", as_objects=True)
+    spec, code = job._pickled("/in", output="/out/twice", as_objects=True)
     spec = msgspec.structs.replace(spec, submission="first")
     with ThreadPoolExecutor(4) as threads:
         runs = set(threads.map(lambda _: direct._master.submit_job(spec, code)["run"], range(4)))

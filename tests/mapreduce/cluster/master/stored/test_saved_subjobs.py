@@ -17,7 +17,7 @@ from mapreduce.features.report.reporter import FullSubjobResult
 
 @pytest.mark.slow
 def test_step_result_with_the_maximum_number_of_splits_fits_in_one_value():
-    spec, _ = Dataset.range(1).to_job().pickled(output="/out", as_objects=True)
+    spec, _ = Dataset.range(1).to_job()._pickled(output="/out", as_objects=True)
     run, store = Run("job", spec, Scheduler(), "store", "/work"), MemoryStore()
     draw = random.Random(1)
     names = [portion_name(index, f"map {index}", 0) for index in range(SPLITS_LIMIT)]

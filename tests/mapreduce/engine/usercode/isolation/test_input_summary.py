@@ -64,7 +64,7 @@ def test_task_keeps_its_numbers_if_only_other_items_change():
 def test_job_of_plan_version_4_keeps_its_seeds_and_may_draw_before_a_split():
     def numbers(rate):
         job = rates(rate).map(draw).split([1.0])[0].to_job()
-        spec, code = job.pickled(output=f"out-{rate}", as_objects=True)
+        spec, code = job._pickled(output=f"out-{rate}", as_objects=True)
         old = msgspec.structs.replace(spec.code, pipeline={plan_version.KEY: "4"})
         return list(inline.run(msgspec.structs.replace(spec, code=old), code))
 

@@ -58,7 +58,7 @@ class Sent:
         items = self.items
         start = number * items.per_task
         stop = min(start + items.per_task, items.count)
-        part = Slice(numbers.path_of(items, 1), start, stop, version=items.digest, source="range")
+        part = Slice(numbers.path_of(items, 1), start, stop, version=items._digest, source="range")
         [batch] = ReadItems(self.side_files).read(part, None)
         return [item for _, item in batch.pairs]
 
@@ -88,7 +88,7 @@ def test_reading_the_whole_file_between_blocks_fetches_nothing_twice(tmp_path: P
     rows = random_rows(400, 1000)
     sent = Sent(Items(rows, 40), tmp_path)
     assert sent.block(3) == rows[120:160]
-    assert sent.side_files.find(sent.spec.files[0].name).read_bytes() == sent.items.content
+    assert sent.side_files.find(sent.spec.files[0].name).read_bytes() == sent.items._content
     assert sent.block(7) == rows[280:320]
     assert sent.store.fetched_bytes == sum(sent.whole_bytes)
     sent.side_files.forget()
@@ -132,7 +132,7 @@ def test_replaced_items_are_refused(tmp_path: Path, change: str) -> None:
     other = Sent(Items(rows[::-1], 40), tmp_path)
     contents = [b"".join(files.read(other.store, side.path)) for side in other.spec.files]
     if change == "truncated":
-        contents[0] = sent.items.content[:100_000]
+        contents[0] = sent.items._content[:100_000]
     for side, content in zip(sent.spec.files, contents[: 2 if "index" in change else 1]):
         files.write(sent.store, side.path, io.BytesIO(content))
     with pytest.raises(JobError, match="not the one that was sent with the job"):

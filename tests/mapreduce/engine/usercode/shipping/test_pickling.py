@@ -131,7 +131,7 @@ def test_functions_with_functools_caches_work_after_pickling(tmp_path: Path, mod
     send = """
 from mapreduce import Job
 expected = list(ask())
-spec, data = Job("job", mapper=ask).pickled("range:1", output="out", as_objects=True)
+spec, data = Job("job", mapper=ask)._pickled("range:1", output="out", as_objects=True)
 import pickle, sys; pickle.dump((spec, data, expected), sys.stdout.buffer)
 """
     load = """
@@ -397,6 +397,6 @@ def test_secret_argument_of_a_mapper_is_not_stored_in_its_name() -> None:
 
     token = "open" + str(12345)
     job = Job("ask", mapper=functools.partial(Ask, token), env={"TOKEN": token})
-    spec, _ = job.pickled("in", output="out", as_objects=False)
+    spec, _ = job._pickled("in", output="out", as_objects=False)
     assert "Ask" in spec.steps[0].mapper
     assert token not in repr(spec.steps)

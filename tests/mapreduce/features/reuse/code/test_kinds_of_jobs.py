@@ -38,7 +38,7 @@ class Sum(mapreduce.Reducer):
     def reduce(self, key, values):
         yield key, sum(values)
 job = mapreduce.Job("job", mapper=Words, reducer=Sum)
-sent = [job.pickled("in", output="o", as_objects=False, same_machine=one) for one in (True, False)]
+sent = [job._pickled("in", output="o", as_objects=False, same_machine=one) for one in (True, False)]
 print(msgspec.json.encode([of_job(*one)[0] for one in sent]).decode())
 """
 

@@ -171,7 +171,7 @@ if __name__ == "__main__":
     for name, text in FILES.items():
         Path(name).write_text(text)
     jobs = {
-        name: job.pickled(output="out", as_objects=False) for name, job in pickled_jobs().items()
+        name: job._pickled(output="out", as_objects=False) for name, job in pickled_jobs().items()
     }
     jobs = {name: recorded(*job) for name, job in (jobs | described_jobs()).items()}
     inputs = {name: text for name, text in FILES.items() if name != "job.py"}
