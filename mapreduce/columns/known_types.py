@@ -14,7 +14,7 @@ stored operations contain them as text, with one line for each entry:
     hint    = fields TAB fields [TAB JSON [TAB fields [TAB fields]]]    the parts of `Hint`
     columns = ("=" / "<" / ">") JSON                                    `rows`, `left` or `right`
 
-Readers skip all other lines, as releases up to 0.3.0 skip the exact columns.
+Readers skip all other lines.
 """
 
 import functools

@@ -266,7 +266,7 @@ class Compressor:
 
 
 _COMPRESSORS: Mapping[Codec, Callable[[], Any]] = {
-    # zlib-ng is faster, but would write other bytes than earlier releases did.
+    # zlib-ng is faster, but would change the bytes of a job's output.
     "gzip": lambda: zlib.compressobj(wbits=16 + zlib.MAX_WBITS),
     "bzip2": bz2.BZ2Compressor,
     "xz": lambda: lzma.LZMACompressor(lzma.FORMAT_XZ),

@@ -184,7 +184,6 @@ class TaskContext:
         ):
             if type(written) is not declared:
                 kind = type(written).__name__
-                # An example in the manual of 0.1.0 expects exactly this message.
                 raise JobError(
                     f"{self._user} wrote the {part} {repr(written)[:80]}, {kind}, "
                     f"and the job's {self._which} {part} class is {declared.__name__}: write that, "

@@ -52,8 +52,8 @@ class Format(
 ):
     """A record with the folder's format version, which precedes all records in that format.
 
-    Release 0.1.0 does not know this record, and exits with an error that quotes the tag. That
-    is why the tag is a message for the user.
+    A reader that does not know this record exits with an error that quotes the tag. That is why
+    the tag is a message for the user.
     """
 
     number: int
@@ -93,7 +93,7 @@ class Contents(NamedTuple):
     damage: str = ""
     """A description of the file's corruption, or "" if the log is intact."""
     format: int = 0
-    """The log's format version, or 0 if it was written by release 0.1.0."""
+    """The log's format version, or 0 if the log has no `Format` record."""
 
 
 Change = Format | Appended | Kept | Vote

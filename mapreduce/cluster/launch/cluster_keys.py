@@ -106,7 +106,7 @@ def is_newer(key: KeyFile, other: KeyFile) -> bool:
     """Return whether the server key `key` is known to be a later revision of `other`.
 
     A higher count is not enough, because `other` may belong to another cluster, or may have been
-    rotated by 0.7.0, which drops the count.
+    stored without its count.
     """
     has_used_other = other.public in (key.public, *key.replaced)
     return key.revision > other.revision and has_used_other and lineage(key) >= lineage(other)

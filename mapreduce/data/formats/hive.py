@@ -156,9 +156,9 @@ def _spellings(values: Any) -> Iterator[Any]:
             yield int(value)  # pyarrow and deltalake name the folder without ".0"
         elif type(value).__name__ == "datetime64":
             yield str(value)  # a month's folder may be named 2024-05
-            yield value.item()  # before 0.7.0, a timestamp in nanoseconds was named as an integer
+            yield value.item()  # older folders name a timestamp in nanoseconds as an integer
         elif type(value).__name__ == "NaTType":
-            yield "NaT"  # before 0.7.0, a `Job` did not treat pandas.NaT as a missing value
+            yield "NaT"  # older folders of a `Job` spell pandas.NaT like this
 
 
 class _Moment(NamedTuple):

@@ -45,7 +45,7 @@ def reads_folders() -> bool:
 
 @contextlib.contextmanager
 def reading_folders(is_on: bool) -> Iterator[None]:
-    """Set `reads_folders` during the block. It is off for the jobs that 0.8.0 has stored."""
+    """Set `reads_folders` during the block. It is off for plan versions before 5."""
     token = _reads_folders.set(is_on)
     try:
         yield

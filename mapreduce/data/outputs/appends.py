@@ -5,7 +5,7 @@ reader that knows which appends have overlapped its listing can leave their file
 starting again. For that purpose each append records a `Log` in `_SUCCESS`. While `_SUCCESS` is
 absent during the commit, `_PUBLISHING` contains the same record.
 
-Any other commit, and an append of release 0.7.0 or earlier, writes both files without the record.
+Any other commit writes both files without the record, and older tables lack it too.
 That ends the log, and a reader then waits and lists again (`dynamo.files.publishing`).
 """
 

@@ -13,8 +13,8 @@ Lustre's `localflock`.
     unlocked, of another      unknown       are kept but ignored, so a requeued job can start
     missing                   unknown       are kept, and the folder is considered in use
 
-Claims of 0.4.0 name no host, and are treated as this host's, as they were then. Standing
-clusters and earlier releases create no claims, and some file systems have no locks.
+A stored claim that names no host is treated as this host's. Standing clusters create no claims,
+and some file systems have no locks.
 """
 
 import contextlib

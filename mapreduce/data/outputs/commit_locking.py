@@ -28,10 +28,7 @@ class Begun(msgspec.Struct, frozen=True):
     schemas: dict[str, list[str]] = {}
     """The table's schemas after the update, each with the tags of the files that have it."""
     replacing: _Run = ""
-    """The run that replaces the whole output, set instead of `run`.
-
-    It is a separate field because earlier releases can't undo a replacement.
-    """
+    """The run that replaces the whole output, set instead of `run`."""
 
     @property
     def writer(self) -> str:

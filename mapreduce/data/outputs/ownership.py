@@ -87,7 +87,7 @@ def encode_merged(merged: str) -> bytes:
 
 
 def decode_merged(marker: bytes) -> str | None:
-    """Reverse `encode_merged`. Return None for the empty marker of releases up to 0.6.0.
+    """Reverse `encode_merged`. Return None for an empty marker, which is its older form.
 
     >>> [decode_merged(marker) for marker in (encode_merged("merged.csv"), encode_merged(""), b"")]
     ['merged.csv', '', None]

@@ -238,8 +238,8 @@ class TreeOutput(Output):
     def _clear_temporary(self, *, with_unclaimed: bool) -> None:
         """Delete this run's temporary files.
 
-        Our files outside any run's subfolder are deleted too, because release 0.3.0 may have begun
-        the run. `with_unclaimed`, which only a commit sets, also deletes the folders of other
+        Our files outside any run's subfolder are deleted too, because older runs have left them
+        there. `with_unclaimed`, which only a commit sets, also deletes the folders of other
         runs that have no lock file.
         """
         self.check_leader()

@@ -1,4 +1,4 @@
-"""`filter` with a `pyarrow.compute.Expression`, as in release 0.3.0. SQL has replaced it."""
+"""`filter` with a `pyarrow.compute.Expression`, as an alternative to SQL."""
 
 import itertools
 import pickle

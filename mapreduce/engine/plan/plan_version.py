@@ -5,7 +5,7 @@ compiled by the rules with which it was created, and `Code.pipeline` records the
 Since version 4 it does so for every kind of job, because the version also decides how a sort
 samples its input, and thereby which part file receives a row.
 
-1. Releases up to 0.6.0, which recorded no version.
+1. A stored job that records no version.
 2. `shuffle` has a second pass, and joins of pairs send the left keys along with their values.
 3. SQL operations blank the columns that nothing uses after them.
 4. The paths of one `Dataset.read` share a mapper, so a file that several match is read once.

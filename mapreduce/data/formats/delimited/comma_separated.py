@@ -175,7 +175,7 @@ class ReadCsv(ReadRows):
     def with_late_delimiter(self, part: Slice, lines: list[str]) -> Self:
         if self.delimiter is not None:
             return self
-        # The comma wins a tie, because earlier releases read all such files with commas.
+        # The comma wins a tie, because it is the default delimiter.
         delimiters = self._delimiters_in(part, lines)
         return self._with_only(part, [","] if "," in delimiters else delimiters)
 
