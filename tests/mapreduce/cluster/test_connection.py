@@ -29,7 +29,7 @@ class Master:
     server: Server
 
     def leader(self) -> dict[str, object]:
-        return {"leads": True, "protocols": release.PROTOCOLS}
+        return {"leads": True, "version": release.VERSION, "protocols": release.PROTOCOLS}
 
     def list_jobs(self, query: object) -> dict[str, object]:
         return {"jobs": [], "after": None, "counts": None}

@@ -6,8 +6,8 @@ from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any
 
+import mapreduce.moved_names as moved_names
 from dynamo.system import lookup
-from mapreduce import moved_names
 from mapreduce.api.items import seek_block
 from mapreduce.data.inputs import numbers
 from mapreduce.engine.plan.specs import ITEMS_FILE, OUR_FILES, SideFile

@@ -94,11 +94,11 @@ def test_upload_with_an_expired_lease_fails_and_keeps_the_old_file(store, advanc
 def test_lease_lasts_longer_if_all_nodes_watching_the_writer_have_restarted(
     store, advance, live, leases_long
 ):
-    store.witnesses = lambda: ("replaced",)
+    store._witnesses = lambda: ("replaced",)
     manifest = uploaded(store, ONE)
-    store.witnesses = lambda: ("a", "b")
+    store._witnesses = lambda: ("a", "b")
     advance(10)
-    store.sightings = lambda: Sightings(live, stopped=set())
+    store._sightings = lambda: Sightings(live, stopped=set())
     advance(leases_long * LEASE_S - 10, beating=False)
     assert set(store.list(keys.LEASES))
     advance(30, beating=False)

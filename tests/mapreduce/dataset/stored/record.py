@@ -22,12 +22,12 @@ from unittest import mock
 
 import msgspec
 import pandas
-from mapreduce.dataset.operations import Operation
 from packaging.version import Version
 from pyarrow.compute import field
 
 import mapreduce
 from mapreduce import Dataset
+from mapreduce.dataset.base.operations import Operation
 from mapreduce.runners.local import inline
 
 # Each key is the `Dataset` method or the minimum version that its pipelines require.
