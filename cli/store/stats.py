@@ -129,7 +129,7 @@ def _view(answers: Mapping[str, Any]) -> Iterator[str | show.Table]:
         yield table
         yield ""
     for name, status in node_view.answered(answers).items():
-        bulk = status.get("bulk_work")  # nodes of release 0.3.0 don't report this
+        bulk = status.get("bulk_work")
         if bulk and (bulk["yields"] or bulk["waiting"]):
             yield (
                 f"{name}: bulk work yields to an application whose last requests took up to "

@@ -6,7 +6,7 @@ The folder may be a mount point, so it is never renamed, and nothing is created 
     values/                    its large records: see `dynamo.disk.value_files`
     LOCK                       locked by the process that has the database open
     damaged-TIME/              a database that could not be opened
-    RECORDS-LOST               a marker: see `dynamo.disk.losses`
+    RECORDS-LOST, TWO-LOGS     markers: see `dynamo.disk.losses`
     OUTDATED                   a marker: see `dynamo.disk.outdated`
     CORRUPT-BLOCK              a marker: the database has a block that can't be read
     orphaned-TIME/             value files whose records were lost
@@ -31,6 +31,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from dynamo.disk import value_files
+from dynamo.disk.markers import Marker
 from dynamo.disk.value_files import ValueFiles, sync_folder
 from dynamo.errors import NodeFailed
 from dynamo.system import lookup
@@ -39,7 +40,7 @@ log = logging.getLogger("dynamo.disk")
 
 CURRENT = "CURRENT"
 LOCK = "LOCK"
-CORRUPT_BLOCK = "CORRUPT-BLOCK"
+CORRUPT_BLOCK = Marker("CORRUPT-BLOCK")
 CONVERTING = "converting"
 CONVERTED = "converted"
 ARRIVING = "arriving"
@@ -47,7 +48,7 @@ DATA_SUFFIXES = (".ldb", ".sst", ".log")
 """Suffixes of an engine's sorted files and logs."""
 _DATABASE_NAMES = re.compile(
     rf"{value_files.FOLDER}|CURRENT|IDENTITY|LOG(\.old.*)?|(MANIFEST|OPTIONS)-\d+(\.dbtmp)?"
-    rf"|\d+\.(ldb|sst|log|dbtmp)|rocksdict-config\.json|{CORRUPT_BLOCK}"
+    rf"|\d+\.(ldb|sst|log|dbtmp)|rocksdict-config\.json|{CORRUPT_BLOCK.name}"
 )
 
 

@@ -15,12 +15,15 @@ from pathlib import Path
 
 from dynamo.disk.folder import CURRENT, database_files, new_subfolder
 from dynamo.disk.free_space import mib
-from dynamo.disk.value_files import ValueFiles, sync_folder
+from dynamo.disk.markers import Marker
+from dynamo.disk.value_files import ValueFiles
 from dynamo.system import lookup
 
 log = logging.getLogger("dynamo.disk")
 
-MARKER = "RECORDS-LOST"
+MARKER = Marker("RECORDS-LOST")
+GAP = Marker("TWO-LOGS")
+"""Keeps the finding of `may_have_gap` until the saved hash trees are invalidated."""
 _BEING_CREATED = b"MANIFEST-000001\n"
 """The contents of CURRENT in a new database. Both engines change it after creating the log."""
 
@@ -37,18 +40,14 @@ def missing_part(folder: Path, files: ValueFiles) -> str:
     return ""
 
 
-def remember(folder: Path) -> None:
-    (folder / MARKER).touch()
-    sync_folder(folder)
+def may_have_gap(folder: Path) -> bool:
+    """Return whether a power failure may have lost commits that precede surviving commits.
 
-
-def is_remembered(folder: Path) -> bool:
-    return lookup.exists(folder / MARKER)
-
-
-def forget(folder: Path) -> None:
-    (folder / MARKER).unlink(missing_ok=True)
-    sync_folder(folder)
+    Neither engine syncs its log when it begins the next log. LevelDB never syncs the old log again,
+    and RocksDB does so with the next synced commit. The lost commits were not durable, so the node
+    need not bootstrap. But the saved hash trees may include them, and hide them from anti-entropy.
+    """
+    return sum(path.suffix == ".log" for path in database_files(folder)) > 1
 
 
 def set_aside(folder: Path, files: ValueFiles, numbers: Collection[int]) -> None:

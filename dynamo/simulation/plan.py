@@ -179,7 +179,7 @@ class Plan:
     """The values of N that the operator may switch to. Each switch also changes node capacities."""
     outages: int = 0
     restarts: int = 0
-    """The number of restarts in which a node may lose its saved hash trees, as in a downgrade.
+    """The number of restarts in which a node may lose its saved hash trees.
 
     If there are any, nodes build their trees at startup, because most faults happen before
     anti-entropy would first build them.

@@ -123,7 +123,7 @@ class Machine:
         return self._random.getrandbits(38)
 
     def forget_saved_trees(self) -> None:
-        """Invalidate a stopped node's saved hash trees, as running an earlier release does."""
+        """Invalidate a stopped node's saved hash trees, as a disk with two logs does."""
         if not self.disk.refuses:
             self.disk.commit([Write(TREES_MARKER, None)], sync=True, use_reserve=True)
             self.note("loses its saved hash trees")

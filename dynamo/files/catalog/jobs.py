@@ -33,7 +33,7 @@ CACHE_ENTRIES = "piece:cache:entry:"
 CACHE_USES = "piece:cache:use:"
 CACHE_RUNS = "piece:cache:run:"
 HAS_HOLD = b"hold"
-"""Distinguishes a deleted hold from a hold that was never stored, as by release 0.6."""
+"""Distinguishes a deleted hold from a hold that was never stored, as in data of release 0.6."""
 
 _BACKUP = re.compile(r"job:[^:]+\.backup:.+", re.DOTALL)
 
@@ -68,7 +68,7 @@ def _is_running(run: str, value: bytes) -> bool:
 
 def hold_key(run: str) -> str:
     """Return the key of a run's hold, whose value is empty."""
-    # The key has the form of a use, so that backups by release 0.6 don't take it for user data.
+    # The key has the form of a use, so backups don't take it for user data.
     return f"{CACHE_USES}{run}:{'0' * 16}"
 
 

@@ -69,12 +69,12 @@ def test_damage_before_an_intact_write_makes_the_database_outdated(
 
 def test_new_database_is_not_outdated_even_if_the_marker_is_left(engine, tmp_path):
     folder = crashed(engine, tmp_path)
-    outdated.remember(folder)
+    outdated.MARKER.create(folder)
     for path in database_files(folder):
         path.unlink()
     with closing(engine(folder)) as disk:
         assert not disk.is_outdated
-    assert not outdated.is_remembered(folder)
+    assert not outdated.MARKER.is_in(folder)
 
 
 def test_cluster_state_is_synced_even_without_fsync(engine, tmp_path):
@@ -104,7 +104,7 @@ def test_corrupt_block_is_reported_until_the_database_is_replaced(engine, tmp_pa
     with closing(engine(tmp_path)) as disk:
         assert disk.usage().damaged
     for path in database_files(tmp_path):
-        if path.name != CORRUPT_BLOCK:
+        if path.name != CORRUPT_BLOCK.name:
             path.unlink()
     for _ in range(2):
         with closing(engine(tmp_path)) as disk:

@@ -143,7 +143,7 @@ def test_only_replica_starts_without_its_log(start):
     done(mapreduce("down"))
     delete_log(config.node("n1"))
     done(mapreduce("up"))
-    assert not outdated.is_remembered(config.node("n1").data)
+    assert not outdated.MARKER.is_in(config.node("n1").data)
 
 
 def test_up_leaves_the_nodes_running_for_give_up(start, monkeypatch):
