@@ -20,6 +20,7 @@ from pathlib import Path
 from benchmarks.support.cluster import Running
 from dynamo.disk import record
 from dynamo.disk.contract import INDEXED, Disk, Write, copy_key, index_key
+from dynamo.disk.conversion import ALL
 from dynamo.disk.engines import default_engine, disk_class, engine_of
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.net.client import Client
@@ -53,6 +54,7 @@ def fill(parent: Path, keys: int, engine: str = "") -> Path:
         shutil.rmtree(unfinished, ignore_errors=True)
         with contextlib.closing(disk_class(engine)(unfinished, fsync=False)) as disk:
             write(disk, keys, key_of, lambda number: VALUE)
+            disk._compact(*ALL)  # otherwise the nodes would compact during the measurement
         unfinished.rename(folder)
     return folder
 
