@@ -7,10 +7,12 @@ Single puts and gets of many callers are coalesced: requests that arrive togethe
 each caller gets its own reply. For a node a put in a batch takes a third of the time of a single
 one. Puts are coalesced if their keys have the same owners, gets if their keys are of one partition:
 whether a node can answer a get depends on the partition (`dynamo.protocol.replica.bootstrap`).
+Of several puts of one key, only the last value is sent, and all share its outcome.
 A node refuses puts whose owners differ by its own ring state; then each is sent alone.
 """
 
 from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Sequence
+from itertools import chain
 
 import msgspec
 
@@ -33,7 +35,7 @@ Values that are read a few at a time may be large, and the size of a reply is li
 """
 SMALL_BYTES = 4096
 """The maximum value size of a put that is coalesced. Larger values gain nothing in a batch."""
-BATCH_MEMBERS = BATCH_BYTES // SMALL_BYTES
+BATCH_ITEMS = BATCH_BYTES // SMALL_BYTES
 LARGE_BATCH = 100
 """A batch of at least this many operations gains little from sharing a call with others."""
 LATER_S = 0.1
@@ -126,7 +128,7 @@ class CoalescedOperation(Operation):
         return len(self.members) >= LARGE_BATCH
 
     def writer_of(self, key: str) -> Operation:
-        # Nodes write only the last of the batch's puts for a key.
+        # The request contains only the last of the batch's puts for a key.
         self._writers = self._writers or {member.key: member for member in self.members}
         return self._writers[key]
 
@@ -182,17 +184,32 @@ def coalesce(
 
     `n` is the cluster's default number of replicas.
     """
-    groups: dict[Hashable, list[Operation]] = {}
+    groups: dict[Hashable, dict[Hashable, list[Operation]]] = {}
     for operation in operations:
         group = _group_of(operation, ring, n)
         if group is None:
             yield operation
         else:
-            groups.setdefault(group, []).append(operation)
-    for members in groups.values():
-        for start in range(0, len(members), BATCH_MEMBERS):
-            batch = members[start : start + BATCH_MEMBERS]
+            # The puts of one key share an item, but each get needs its own part of the reply.
+            item = operation.key if type(operation.request) is Put else operation
+            groups.setdefault(group, {}).setdefault(item, []).append(operation)
+    for items in groups.values():
+        for batch in _cut_group(items.values()):
             yield batch[0] if len(batch) == 1 else CoalescedOperation(next_id(), batch)
+
+
+def _cut_group(items: Iterable[list[Operation]]) -> Iterator[list[Operation]]:
+    """Yield the members of each batch. `items` lists the operations of each item, oldest first."""
+    sharing = []
+    for operations in items:
+        # The timestamp of another key's put could move a followed put past the write that follows
+        # it. And a timestamp that is ahead of the clock must not spread to other keys.
+        if operations[-1].is_followed or any(put.is_ahead for put in operations):
+            yield operations
+        else:
+            sharing.append(operations)
+    for start in range(0, len(sharing), BATCH_ITEMS):
+        yield list(chain.from_iterable(sharing[start : start + BATCH_ITEMS]))
 
 
 def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
@@ -210,11 +227,8 @@ def _group_of(operation: Operation, ring: Ring, n: int) -> Hashable | None:
         return None
     kind = request.durable, request.expires_at, request.ephemeral, request.first_try
     owners = frozenset(ring.preference_list(item.key, min(request.n or n, n)))
-    # The timestamp of another key's put could move a followed put past the write that follows it.
-    # And a timestamp that is ahead of the clock must not spread to other keys.
-    only_key = item.key if operation.is_ahead or operation.is_followed else None
     # A batch's puts of one key share their outcome, and a blocking put can't await a follower.
-    return *common, owners, request.n, request.w, kind, only_key, operation.is_awaited
+    return *common, owners, request.n, request.w, kind, operation.is_awaited
 
 
 def _batch_request(id: int, members: Sequence[Operation]) -> Put | Get:
@@ -228,6 +242,6 @@ def _batch_request(id: int, members: Sequence[Operation]) -> Put | Get:
     return msgspec.structs.replace(
         first,
         id=id,
-        items=tuple([put.items[0] for put in puts]),
+        items=tuple({put.key: put.items[0] for put in puts}.values()),
         written_at=max([put.written_at for put in puts]),
     )

@@ -8,7 +8,7 @@ with newer puts, and when it is rewritten after it has met a newer write
 1. A new write receives a later timestamp than the client's earlier writes of the key, and than the
    writes that those have met.
 2. An asynchronous put is *followed* once the next write of its key has begun. A followed put keeps
-   its timestamp.
+   its timestamp, unless a batch replaces its value by that of a later put.
 3. So a followed put may be unable to replace a write that came from a faster clock. It then waits,
    and succeeds only when a later write of the client does.
 

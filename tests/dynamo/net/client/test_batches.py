@@ -52,17 +52,9 @@ def single_batch(*operations: Operation) -> CoalescedOperation:
     return batch
 
 
-def test_coalesced_puts_keep_their_order_and_use_the_latest_timestamp() -> None:
+def test_coalesced_puts_send_the_last_value_of_each_key_with_the_latest_timestamp() -> None:
     batch = single_batch(put(1, "a", 5.0), put(2, "b", 7.0), put(3, "a", 6.0))
-    assert batch.request == Put(
-        100,
-        (
-            Item("a", b"v1"),
-            Item("b", b"v2"),
-            Item("a", b"v3"),
-        ),
-        7.0,
-    )
+    assert batch.request == Put(100, (Item("a", b"v3"), Item("b", b"v2")), 7.0)
 
 
 def test_gets_for_the_same_partition_are_coalesced() -> None:

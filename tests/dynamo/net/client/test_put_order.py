@@ -7,11 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 
 import pytest
+from msgspec.structs import replace
 
 from dynamo.errors import OutcomeUnknown, RequestError
 from dynamo.net.client.batches import SMALL_BYTES, CoalescedOperation, coalesce
 from dynamo.net.client.calls import Call, Operation
-from dynamo.net.client.put_order import PutOrder
+from dynamo.net.client.put_order import KeyOrder, PutOrder
 from dynamo.protocol.messages import Item, Overtaker, Put, PutReply
 from dynamo.values.ring import Ring
 from tests.dynamo.net.client.faults import clock_ahead, sent_together
@@ -206,3 +207,59 @@ def test_later_put_has_a_later_timestamp_even_if_the_clock_was_set_back():
     order = PutOrder()
     first = ordered_put(order, "a", 100.0, 1)
     assert ordered_put(order, "a", 50.0, 2).request.written_at > first.request.written_at
+
+
+def batched(puts):
+    """Return the timestamp and the members of each request that carries these puts."""
+    requests = coalesce(puts, Ring(("n1",)), 1, count(100).__next__)
+    return [(sent.request.written_at, list(getattr(sent, "members", [sent]))) for sent in requests]
+
+
+def test_followed_puts_join_the_batch_of_their_follower():
+    order = PutOrder()
+    puts = [ordered_put(order, key, 100.0 + turn, turn) for turn, key in enumerate("ababca", 1)]
+    for put in puts:
+        put.request = replace(put.request, items=(Item(put.key, b"%d" % put.turn),))
+    [batch] = coalesce(puts, Ring(("n1",)), 1, lambda: 7)
+    assert batch.request.items == (Item("a", b"6"), Item("b", b"4"), Item("c", b"5"))
+    assert set(batch.members) == set(puts)
+
+
+@pytest.mark.parametrize("follower", ["not yet routed", "with other options", "large"])
+def test_puts_keep_their_timestamp_if_their_follower_travels_apart(follower):
+    order = PutOrder()
+    first, second, last, other = (
+        ordered_put(order, key, 100.0 + turn, turn) for turn, key in enumerate("aaab", 1)
+    )
+    change = {"items": (Item("a", LARGE),)} if follower == "large" else {"w": 3}
+    last.request = replace(last.request, **change)
+    puts = [first, second, other] if follower == "not yet routed" else [first, second, last, other]
+    assert (102.0, [first, second]) in batched(puts)
+
+
+def test_followed_put_fails_with_the_follower_that_has_replaced_its_value(client):
+    client.put("ordinary", b"before", w=3)
+    with sent_together(client):
+        puts = [client.put_async("ordinary", v, ephemeral=True, ttl_s=60) for v in (b"1", b"2")]
+    assert all(isinstance(put.exception(), RequestError) for put in puts)
+
+
+def test_waiting_put_succeeds_only_through_a_later_write():
+    order = KeyOrder()
+    for turn in 1, 2, 3:
+        order.begin(turn, 100.0 + turn)
+    order.wait(2)
+    assert order.end(2, None) == []
+    assert order.end(1, PutReply(1, ("n1",))) == []
+    assert order.end(3, None) == [(2, None)]
+
+
+def test_waiting_put_is_not_decided_by_a_write_that_succeeded_before_it_began_to_wait():
+    order = KeyOrder()
+    for turn in 1, 2, 3:
+        order.begin(turn, 100.0 + turn)
+    order.end(1, PutReply(1, ("n1",)))
+    order.wait(2)
+    assert order.end(2, None) == []
+    later = PutReply(3, ("n2",))
+    assert order.end(3, later) == [(2, later)]
