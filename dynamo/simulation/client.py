@@ -16,6 +16,7 @@ from dynamo.protocol.messages import (
     ClientRequest,
     Envelope,
     ErrorReason,
+    ErrorReply,
     Get,
     GetReply,
     Item,
@@ -148,6 +149,13 @@ class VirtualClient:
         if operation.kind in ("list", "scan"):
             self._ask_for_page(operation, "")
             return
+        if operation.batch:
+            gets = [Operation("get", key, client=self.name) for key in operation.batch]
+            for get in gets:
+                if get.key in world.plan.key_names:
+                    world.history.begin(get, world.clock.now, self._clock.ahead_s)
+            self._ask_for_batch([*gets, operation])
+            return
         if operation.with_neighbour:
             # The checked key comes last, to catch a node that treats a batch like its first key.
             neighbour = world.neighbour_of(operation.key, same_partition=operation.kind == "get")
@@ -168,6 +176,25 @@ class VirtualClient:
             condition=operation.condition,
             first_try=True,
         )
+
+    def _ask_for_batch(self, gets: list[Operation]) -> None:
+        request = Get(next(self._ids), tuple(get.key for get in gets))
+        self._call(gets[-1], request, partial(self._take_batch, gets))
+
+    def _take_batch(self, gets: list[Operation], reply: calls.Outcome) -> None:
+        """Record the copies in `reply`, and ask again for the keys that did not fit into it."""
+        *others, last = gets
+        if not isinstance(reply, GetReply):
+            self._end(last, reply)
+            return
+        for get, copy in zip(others, reply.siblings):
+            get.succeeded = True
+            get.ended_at = self._world.clock.now
+            get.siblings = copy
+        if unanswered := gets[len(reply.siblings) :]:
+            self._ask_for_batch(unanswered)
+        else:
+            self._end(last, GetReply(reply.id, reply.siblings[-1:], reply.nodes))
 
     def _ask_for_page(self, operation: Operation, after: str) -> None:
         id = next(self._ids)
@@ -220,7 +247,7 @@ class VirtualClient:
         self._end(operation, page)
 
     def _end(self, operation: Operation, outcome: calls.Outcome) -> None:
-        operation.succeeded = not isinstance(outcome, DynamoError)
+        operation.succeeded = not isinstance(outcome, DynamoError | ErrorReply)
         operation.ended_at = self._world.clock.now
         if isinstance(outcome, GetReply):
             operation.siblings = self.readings[operation.key] = outcome.siblings[0]

@@ -42,8 +42,13 @@ class FewCopies:
     def _read(self) -> None:
         world = self._world
         is_changing = world.cluster.ring_state.phase is not Phase.STABLE
-        if self._stored and (is_changing or self._random.random() < 0.1):
-            put = self._random.choice(self._stored)
+        if is_changing and world.plan.settings.n == 1:
+            chosen = self._stored  # the old owner soon delivers a value that the new owner lacks
+        elif self._stored and (is_changing or self._random.random() < 0.1):
+            chosen = [self._random.choice(self._stored)]
+        else:
+            chosen = []
+        for put in chosen:
             self._send(Get(next(self._ids), put.keys, n=put.n))
         world.clock.after(INTERVAL_S, self._read)
 

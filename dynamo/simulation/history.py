@@ -38,6 +38,8 @@ class Operation:
     """The maximum number of keys in each page of a listing."""
     with_neighbour: bool = False
     """Whether the client uses a second key with the same owners at once, to exercise batches."""
+    batch: tuple[str, ...] = ()
+    """The keys of the same partition that a get reads in the same request, before its own key."""
     is_awaited: bool = True
     """Whether the client waits for the operation. A put that it does not wait for must be blind."""
     has_waited: bool = False

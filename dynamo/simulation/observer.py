@@ -37,10 +37,17 @@ class Observer:
             return
         stored = self._last_stored.get(operation.key, operation)
         if operation.has_waited:
+            if stored.number <= operation.number:
+                text = f"{operation} waited, and succeeded although no later write has"
+                self._world.violations.append(Violation("unfounded success", operation.key, text))
             operation.nodes = stored.nodes
             operation.lists = stored.lists
             operation.durable = stored.durable
-        elif stored.number <= operation.number:
+            return
+        if not operation.nodes:  # a batch has sent a later put of the key instead
+            operation.nodes = outcome.nodes
+            operation.lists = self._world.write_lists(operation.key)
+        if stored.number <= operation.number:
             self._last_stored[operation.key] = operation
 
     def on_request(self, envelope: Envelope) -> None:
@@ -55,10 +62,10 @@ class Observer:
             self._request = request
 
     def on_put(self, put: Message) -> None:
-        """Record the timestamp of each write that `put` would store: the last of each key."""
+        """Record the timestamp of each write that `put` would store."""
         if isinstance(put, Put):
-            for key, value in {item.key: item.value for item in put.items}.items():
-                if write := self._writes.get((key, value)):
+            for item in put.items:
+                if write := self._writes.get((item.key, item.value)):
                     self._world.history.move(write, put.written_at)
 
     def on_reply(self, envelope: Envelope) -> None:

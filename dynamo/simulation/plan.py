@@ -4,6 +4,7 @@ import math
 from dataclasses import dataclass, replace
 from random import Random
 
+from dynamo.disk.contract import LARGE_BYTES
 from dynamo.protocol.settings import Settings
 from dynamo.values.domains import Site
 
@@ -70,6 +71,10 @@ STREAMS_EVERY = 4
 """One seed in this many has streams of puts and skewed clocks, unless it reaps tombstones."""
 SLOW_CLIENTS_EVERY = 6
 """One seed in this many has a client with a slow link, unless it reaps tombstones."""
+LARGE_VALUES_EVERY = 2
+"""One seed in this many treats some or all records as large."""
+ONE_REPLICA_EVERY = 12
+"""One seed in this many has a single replica of large values, unless its faults need more."""
 LARGE_EVERY = 19
 """One seed in this many has more than ten nodes, unless it reaps tombstones or loses hosts."""
 
@@ -136,6 +141,10 @@ class Plan:
     """Whether nodes answer reads of their own copies between steps and during commits."""
     scans: float = 0.0
     """The fraction of operations that scan a partition."""
+    batch_gets: float = 0.0
+    """The fraction of gets that also read other keys of their partition, in one request."""
+    large_bytes: int = LARGE_BYTES
+    """The size from which the disks treat a record as large, and omit its values from outlines."""
     ephemeral_keys: int = 0
     """Number of additional keys with ephemeral values."""
     pieces: int = 0
@@ -214,9 +223,14 @@ class Plan:
             plan = plan.with_tiny_limits()
         if seed % BAD_BLOCKS_EVERY == 0 and not (plan.lost_domains or plan.absent_disks):
             plan = plan.with_bad_blocks()
+        if seed % LARGE_VALUES_EVERY == 0:
+            plan = replace(plan, large_bytes=stream(seed, "large values").choice((0, 0, 60)))
+        needs_replicas = plan.hosts or plan.absent_disks or plan.bad_blocks or plan.late_losses
+        if seed % ONE_REPLICA_EVERY == 4 and not needs_replicas:
+            plan = plan.with_one_replica()
         pieces = 12 if plan.changes else 0
         plan = replace(plan, pieces=pieces, few_copies=pieces, cut_handoffs=pieces > 0)
-        return replace(plan, immediate_reads=True, scans=0.04, inspections=4)
+        return replace(plan, immediate_reads=True, scans=0.04, batch_gets=0.25, inspections=4)
 
     @classmethod
     def _with_brief_faults(cls, seed: int) -> "Plan":
@@ -346,6 +360,12 @@ class Plan:
         """Return a variant in which one disk has corrupt blocks while the members change."""
         plan = replace(self, bad_blocks=4, keys=30, changes=max(self.changes, 1))
         return replace(plan, bit_flips=0, old_disks=0).scrubbed()  # no other disk may lose data
+
+    def with_one_replica(self) -> "Plan":
+        """Return a variant in which large values move, and no other replica can hide their loss."""
+        settings = replace(self.settings, n=1, r=1, w=1)
+        plan = replace(self, keys=30, changes=3, large_bytes=0, settings=settings)
+        return replace(plan, bit_flips=0, old_disks=0)
 
     def in_domains(self) -> "Plan":
         """Return a variant in which whole hosts or zones are lost while members and N change."""

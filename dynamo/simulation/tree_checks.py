@@ -9,15 +9,19 @@ from collections.abc import Iterable, Iterator
 
 from dynamo.disk.contract import (
     INDEX,
+    SAVED_TREES,
+    TREES_MARKER,
     Disk,
     Write,
     index_range,
+    leaf_key,
     partition_of,
     segment_and_key_of_index,
 )
 from dynamo.protocol.node import Node
+from dynamo.protocol.replica.saved_trees import IN_USE, decode_list
 from dynamo.simulation.writes import Violation
-from dynamo.values.hashtree import SEGMENTS, HashTree, hash_of
+from dynamo.values.hashtree import NO_KEYS, SEGMENTS, HashTree, hash_of
 
 
 def check_all(node: Node, disk: Disk) -> Iterator[Violation]:
@@ -29,14 +33,23 @@ def check_all(node: Node, disk: Disk) -> Iterator[Violation]:
 
 
 def check_commit(node: Node, disk: Disk, writes: Iterable[Write]) -> Iterator[Violation]:
-    """Check the hash tree segments (leaves) that the committed `writes` have changed."""
+    """Check the leaves, in memory and on disk, that the committed `writes` have changed."""
     for disk_key in (write.key for write in writes if write.key.startswith(INDEX[0])):
         partition = partition_of(disk_key)
         (segment, _) = segment_and_key_of_index(disk_key)
-        if tree := _checkable_tree(node, partition):
-            entries = _entries(disk, partition, segment, segment + 1).get(segment, [])
-            if tree.get(segment) != hash_of(entries):
-                yield _violation(node, partition)
+        leaf = hash_of(_entries(disk, partition, segment, segment + 1).get(segment, []))
+        tree = _checkable_tree(node, partition)
+        if tree and tree.get(segment) != leaf:
+            yield _violation(node, partition)
+        saved_leaf = disk.get(leaf_key(partition, segment)) or NO_KEYS
+        if saved_leaf != leaf and partition in _saved_partitions(disk):
+            text = f"{node.name} lists an outdated tree of partition {partition} as saved"
+            yield Violation("wrong saved tree", "", text)
+
+
+def _saved_partitions(disk: Disk) -> list[int]:
+    """Return the partitions whose trees a node would load from `disk`."""
+    return decode_list(disk.get(SAVED_TREES)) if disk.get(TREES_MARKER) == IN_USE else []
 
 
 def _checkable_tree(node: Node, partition: int) -> HashTree | None:

@@ -6,6 +6,7 @@ from itertools import count
 from random import Random
 
 from dynamo.protocol.messages import Condition
+from dynamo.protocol.requests.quorum import MIN_HASHED_KEYS
 from dynamo.simulation.application import Application
 from dynamo.simulation.client import Readings, VirtualClient
 from dynamo.simulation.endless_faults import EndlessFaults
@@ -18,6 +19,7 @@ from dynamo.simulation.pieces import Pieces
 from dynamo.simulation.plan import Plan, stream
 from dynamo.simulation.world import World
 from dynamo.values.cluster import RingState
+from dynamo.values.ring import Ring
 
 REST_S = 20.0
 """When faults have ended, all replicas must be equal within this time."""
@@ -51,6 +53,7 @@ def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
     special = stream(plan.seed, f"special {client.name}")
     reads = stream(plan.seed, f"reads {client.name}")
     streams = stream(plan.seed, f"streams {client.name}")
+    batches = stream(plan.seed, f"batches {client.name}")
     for number in range(1, plan.operations + 1):
         ephemeral = plan.ephemeral_keys and special.random() < EPHEMERAL_SHARE
         key = random.choice(plan.ephemeral_names if ephemeral else plan.non_ephemeral_names)
@@ -67,9 +70,19 @@ def random_script(plan: Plan, client: VirtualClient) -> Iterator[Operation]:
             # tombstone, after which the key rejects ephemeral puts.
             chosen.kind = "put"
             chosen.value = f"{client.name}.{number}".encode()
+        if chosen.kind == "get" and batches.random() < plan.batch_gets:
+            chosen.batch = _batch_for(key, plan)
         if chosen.kind == "put":
             _add_options(chosen, special, plan, ephemeral=bool(ephemeral))
         yield chosen
+
+
+def _batch_for(key: str, plan: Plan) -> tuple[str, ...]:
+    """Return the other keys of `key`'s partition, and enough absent keys for a read by digest."""
+    partition_of = Ring(("",) * plan.partitions).partition_of
+    others = [k for k in plan.key_names if k != key and partition_of(k) == partition_of(key)]
+    absent = [f"{{{key}}}absent{number}" for number in range(MIN_HASHED_KEYS - len(others) - 1)]
+    return (*others, *absent)
 
 
 def _stream_of_puts(random: Random, key: str, label: str, plan: Plan) -> Iterator[Operation]:

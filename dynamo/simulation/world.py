@@ -14,7 +14,15 @@ from dynamo.disk.write_batch import WriteBatch
 from dynamo.protocol.cluster.disk_watch import DiskWatch
 from dynamo.protocol.cluster.gossip import load
 from dynamo.protocol.cluster.view import View
-from dynamo.protocol.messages import Envelope, ErrorReason, Progress, Put, Request
+from dynamo.protocol.messages import (
+    Envelope,
+    ErrorReason,
+    FetchCopies,
+    FetchCopiesReply,
+    Progress,
+    Put,
+    Request,
+)
 from dynamo.protocol.node import Node, StepResult
 from dynamo.simulation import read_checks, tree_checks
 from dynamo.simulation.bad_blocks import BadBlocks
@@ -50,6 +58,7 @@ class Machine:
     def __init__(self, name: str, world: "World") -> None:
         self.name = name
         self.disk = MemoryDisk()
+        self.disk.large_bytes = world.plan.large_bytes
         self.bad_blocks = BadBlocks(self.disk)
         self.commits = 0
         self.wall_error_s = 0.0
@@ -83,6 +92,8 @@ class Machine:
         self._fsync_s = 0.0
         self._hung_in: StepResult | None = None
         """The step whose commit is stuck in a hanging fsync, if any."""
+        self._lenient_fetches: set[tuple[str, int]] = set()
+        """The sender and id of each `FetchCopies` that accepts an incomplete partition."""
         self._watch: DiskWatch | None = None
         self._full = False
         self._read_only = False
@@ -272,6 +283,8 @@ class Machine:
                 return
             if isinstance(message, Put):
                 self._world.put_arrived(self.name, message)
+            if isinstance(message, FetchCopies) and message.even_if_incomplete:
+                self._lenient_fetches.add((envelope.sender, message.id))
         self._inbox.append(envelope)
 
     def _turn_away(self, request: Envelope) -> bool:
@@ -357,6 +370,7 @@ class Machine:
         if self._watch:
             step = self._watch.with_probe(step, self._now)
         self._note_members_down(self.node)
+        self._check_fetches(self.node, step)
         self._work_s = self.work_s(envelopes, step)
         self.node.admission.on_step(self._work_s, self._now)
         if step.writes or self._work_s:
@@ -364,6 +378,15 @@ class Machine:
         else:
             self.send(step.envelopes)
             self._plan_wake()
+
+    def _check_fetches(self, node: Node, step: StepResult) -> None:
+        replies = (e for e in step.envelopes if isinstance(e.message, FetchCopiesReply))
+        for reply in replies:
+            call = reply.receiver, reply.message.id
+            request = self._unanswered.get(call)
+            fetch = request.message if request else None
+            if isinstance(fetch, FetchCopies) and call not in self._lenient_fetches:
+                self._world.violations += read_checks.check_fetch(node, self.disk, fetch)
 
     def _refuse(self) -> None:
         """Stop and mark the disk, as the real server does if the node finds the disk outdated."""

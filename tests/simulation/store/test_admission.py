@@ -139,7 +139,7 @@ def test_repair_and_transfers_finish_under_constant_application_load(seeds: rang
 @pytest.mark.long
 def test_missed_latency_target_does_not_delay_detection_of_replica_differences() -> None:
     """In this seed one owner reaps a value just after its partition was hashed."""
-    run = simulate(replace(Plan.of_seed(1175), restarts=0))
+    run = simulate(replace(Plan.of_seed(1175), restarts=0, batch_gets=0.0))
     assert run.plan.application
     assert not run.violations, report(run)
 

@@ -1,8 +1,10 @@
-"""The ordinary seeds detect bugs in the client, in direct reads and in the relay.
+"""The ordinary seeds detect bugs in the client, in reads, in saved trees and in repair.
 
 Each bug lists a seed of `test_run.py` that exposes it. If a change of the protocol hides the bug
 from that seed, the test goes on to the other seeds; put the one that it finds into the list.
 """
+
+from heapq import heappop
 
 import msgspec
 import pytest
@@ -10,9 +12,14 @@ import pytest
 from dynamo.disk.write_batch import WriteBatch
 from dynamo.net.client import direct_reads, router
 from dynamo.net.client.calls import Operation
+from dynamo.net.client.put_order import KeyOrder
+from dynamo.protocol.messages import FetchCopiesReply
 from dynamo.protocol.node import Node
 from dynamo.protocol.repair import relay
+from dynamo.protocol.repair.exchange import Exchange
 from dynamo.protocol.replica.replica import Replica
+from dynamo.protocol.replica.saved_trees import SavedTrees
+from dynamo.protocol.replica.trees import Trees
 from dynamo.protocol.requests import coordinator
 from dynamo.simulation.run import simulate
 
@@ -73,6 +80,52 @@ def relay_drops_a_record_that_nobody_has_stored(patch):
     patch.setattr(relay._Delivery, "has_succeeded", property(careless))
 
 
+def forgotten_tree_stays_saved(patch):
+    forget = Trees.forget
+
+    def careless(trees, partition):
+        with pytest.MonkeyPatch.context() as meanwhile:
+            meanwhile.setattr(SavedTrees, "discard", lambda *arguments: None)
+            forget(trees, partition)
+
+    patch.setattr(Trees, "forget", careless)
+
+
+def bootstrapping_node_answers_by_digest(patch):
+    on_fetch = Replica._on_fetch
+
+    def hasty(replica, envelope, now):
+        request = envelope.message
+        if request.digest and request.digest == replica._digest_of_batch(request.keys):
+            return [envelope.reply(FetchCopiesReply(request.id, (), is_same=True))]
+        return on_fetch(replica, envelope, now)
+
+    patch.setattr(Replica, "_on_fetch", hasty)
+
+
+def waiting_put_succeeds_through_an_earlier_write(patch):
+    end = KeyOrder.end
+
+    def hasty(order, turn, reply):
+        decided = end(order, turn, reply)
+        while order._waiting and order._stored_reply:
+            decided.append((heappop(order._waiting), None))
+        return [(waiting, order._stored_reply) for waiting, _ in decided]
+
+    patch.setattr(KeyOrder, "end", hasty)
+
+
+def copying_skips_the_comparison(patch):
+    on_copies = Exchange._on_copies
+
+    def hasty(exchange, reply):
+        on_copies(exchange, reply)
+        if reply.is_last:
+            exchange._walk.nodes = []
+
+    patch.setattr(Exchange, "_on_copies", hasty)
+
+
 BUGS = [
     (followed_put_ignores_newer_writes, "resurrected", 35),
     (followed_put_takes_a_later_timestamp, "reordered put", 3),
@@ -81,6 +134,10 @@ BUGS = [
     (direct_read_ignores_uncommitted_changes, "uncommitted read", 1),
     (bootstrapping_node_answers_direct_reads, "incomplete read", 13),
     (relay_drops_a_record_that_nobody_has_stored, "lost piece", 19),
+    (forgotten_tree_stays_saved, "wrong saved tree", 11),
+    (bootstrapping_node_answers_by_digest, "incomplete fetch", 3),
+    (waiting_put_succeeds_through_an_earlier_write, "unfounded success", 35),
+    (copying_skips_the_comparison, "hidden copy", 4),
 ]
 
 

@@ -121,6 +121,21 @@ def test_the_comparison_fetches_what_the_copying_leaves_out():
     assert all(n1.copy(key).values == (b"v",) for key in KEYS)
 
 
+def test_copying_alone_does_not_count_as_a_comparison_with_the_peer():
+    benches = filled()
+    large = "{one partition} large"
+    benches.hold(large, blind(b"x" * LARGE_BYTES), "n2")
+    benches.down.add("n3")
+    begin_bootstrap(benches)
+    benches.drops = lambda e: e.sender == "n2" and isinstance(e.message, GetTreeRoots)
+    n1, partition = benches["n1"], benches.ring.partition_of(large)
+    while not n1.node.bootstrap.has_fetched(partition):
+        assert benches.now < 30.0
+        benches.run(0.001)
+    assert benches.carried["ReadCopies"]
+    assert n1.copy(large).values == (b"x" * LARGE_BYTES,)
+
+
 def test_another_peer_continues_where_a_failed_peer_stopped():
     benches = filled()
 

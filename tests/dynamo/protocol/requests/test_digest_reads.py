@@ -3,7 +3,15 @@
 import pytest
 
 from dynamo.disk.contract import copy_key
-from dynamo.protocol.messages import FetchCopiesReply, Get, GetReply, Item, Put
+from dynamo.protocol.messages import (
+    ErrorReason,
+    ErrorReply,
+    FetchCopiesReply,
+    Get,
+    GetReply,
+    Item,
+    Put,
+)
 from dynamo.values.versions import EMPTY, NOTHING_SEEN, update
 from tests.dynamo.protocol.bench import SETTINGS
 from tests.dynamo.protocol.benches import Benches, version
@@ -56,6 +64,15 @@ def test_a_corrupt_copy_never_counts_as_equal(benches):
     sent = benches["n3"].step(request).envelopes
     [reply] = [e.message for e in sent if isinstance(e.message, FetchCopiesReply)]
     assert (len(reply.siblings), reply.is_same) == (7, False)
+
+
+def test_bootstrapping_replica_refuses_even_if_its_copies_are_equal(benches):
+    benches["n3"].node.antientropy.start_bootstrap(range(8), is_lost=True)
+    requests = benches["n1"].hears(Get(2, KEYS, r=3))
+    [request] = [e for e in requests if e.receiver == "n3" and e.message.digest]
+    sent = benches["n3"].step(request).envelopes
+    [reply] = [e.message for e in sent if isinstance(e.message, FetchCopiesReply | ErrorReply)]
+    assert isinstance(reply, ErrorReply) and reply.reason is ErrorReason.BOOTSTRAPPING
 
 
 def test_large_batches_are_not_hashed(benches):
