@@ -13,7 +13,7 @@ from dynamo import foreign
 from dynamo.backup import format
 from dynamo.backup.format import BACKUPS, EXTENTS, SEGMENTS, Backup, SavedKey
 from dynamo.errors import CorruptData, DynamoError, RequestError
-from dynamo.system import atomic, private
+from dynamo.system import atomic, lookup, private
 
 LOCKS = "locks"
 PARTIAL = ".partial"
@@ -26,6 +26,9 @@ _OWN_NAMES = (
 )
 _OURS = re.compile(rf"({'|'.join(_OWN_NAMES)})(\.[0-9a-f]{{8}}\{PARTIAL})?")
 """Matches the names of the files that backups create. Other files are never read or deleted."""
+
+_CANNOT_SYNC = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.ENOTSUP)
+"""The errors for a parent folder that is not readable, and for a share that syncs no folders."""
 
 Result = TypeVar("Result")
 
@@ -57,13 +60,17 @@ class Folder:
         self._root = root.rstrip("/")
         self._kind = kind
 
+    @property
+    def is_local(self) -> bool:
+        return self._kind == "local"
+
     def create(self) -> None:
         with self._explained("created"):
-            if self._kind == "local":  # keep the folder private: it holds all the cluster's data
+            if self.is_local:  # keep the folder private: it holds all the cluster's data
                 Path(self._root).mkdir(mode=0o700, parents=True, exist_ok=True)
             for folder in (BACKUPS, SEGMENTS, EXTENTS, LOCKS) if self._kind != "bucket" else ():
                 self._fs.makedirs(self._path(folder), exist_ok=True)
-                if self._kind == "local":  # the root may be a mount point that others use too
+                if self.is_local:  # the root may be a mount point that others use too
                     private.restrict(Path(self._path(folder)))
 
     # Backups and their objects -------------------------------------------------------------------
@@ -176,13 +183,19 @@ class Folder:
 
     def sync(self, *folders: str) -> None:
         """Sync these local folders to disk, so that their entries survive a power failure."""
-        for folder in folders if self._kind == "local" else ():
-            with suppress(PermissionError):  # the parent folder may not be readable
-                descriptor = os.open(self._path(folder), os.O_RDONLY)
+        for folder in folders if self.is_local else ():
+            with self._explained("synced"):
                 try:
-                    os.fsync(descriptor)
-                finally:
-                    os.close(descriptor)
+                    _sync_locally(self._path(folder))
+                except OSError as error:
+                    if error.errno not in _CANNOT_SYNC:
+                        raise
+
+    def written_at(self, name: str) -> float:
+        """Return the Unix time of a local file's last write, or 0 if the file is missing."""
+        with self._explained("read"):
+            status = lookup.status(Path(self._path(name)))
+        return status.st_mtime if status else 0.0
 
     @contextmanager
     def _explained(self, participle: str, *expected: type[Exception]) -> Iterator[None]:
@@ -200,6 +213,14 @@ class Folder:
 
     def _path(self, name: str) -> str:
         return f"{self._root}/{name}"
+
+
+def _sync_locally(folder: str) -> None:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def _write_locally(partial: Path, path: Path, parts: Iterable[bytes]) -> None:

@@ -4,6 +4,9 @@ A backup reuses files of earlier backups, so nobody may delete them while it run
 writes its own file in locks/ and then looks for others, so if two start together, at least one
 sees the other. A lock file left by a dead process indicates an unfinished backup, and the next
 process removes it.
+
+A full disk must not prevent dropping a backup. So if a local lock file can't be written, an empty
+file takes its place, whose modification time is the time of its renewal.
 """
 
 import os
@@ -60,6 +63,14 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
         holder = Holder(socket.gethostname(), os.getpid(), renewed_at, _pid_namespace())
         folder.write(name, msgspec.json.encode(holder))
 
+    def hold() -> None:
+        try:
+            write(time.time())
+        except DynamoError:
+            if not folder.is_local:
+                raise
+            folder.write(name, b"")
+
     def confirm() -> None:
         if name not in folder.names(LOCKS):
             raise DynamoError(
@@ -71,9 +82,9 @@ def locked(folder: Folder) -> Iterator[Callable[[], None]]:
         while not ended.wait(RENEW_S):
             with suppress(DynamoError):  # the main thread will run into the same error
                 confirm()
-                write(time.time())
+                hold()
 
-    write(time.time())
+    hold()
     _take_over(folder, name)
     renewer = threading.Thread(target=renew, name="backup-lock")
     renewer.start()
@@ -100,15 +111,16 @@ def _take_over(folder: Folder, own: str) -> None:
     for name in others:
         if (holder := _holder_of(folder, name)) and holder.is_active:
             folder.delete([own])
+            process = f"process {holder.pid} on {holder.host}" if holder.pid else "another process"
             raise DynamoError(
-                f"process {holder.pid} on {holder.host} is writing to {folder.url}; wait until it "
-                f"has finished. If it was killed, its lock expires after {STALE_S:g} s"
+                f"{process} is writing to {folder.url}; wait until it has finished. "
+                f"If it was killed, its lock expires after {STALE_S:g} s"
             )
     folder.delete(others)
 
 
 def _holder_of(folder: Folder, name: str) -> Holder | None:
-    """Read a lock file, and return None if it is missing or can't be decoded.
+    """Read a lock file, and return None if it is missing, or is remote and can't be decoded.
 
     Decoding is retried once, because on some file systems the file is incomplete during renewal.
     """
@@ -120,7 +132,7 @@ def _holder_of(folder: Folder, name: str) -> Holder | None:
             return None
         except UNDECODABLE:
             continue
-    return None
+    return Holder("", 0, folder.written_at(name)) if folder.is_local else None
 
 
 def _pid_namespace() -> str:

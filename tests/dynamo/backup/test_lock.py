@@ -1,5 +1,6 @@
 """When a process may take the lock of a backup folder."""
 
+import os
 import shutil
 import subprocess
 import sys
@@ -8,8 +9,11 @@ import time
 import msgspec
 import pytest
 
-from dynamo.backup import lock
+from dynamo.backup import lock, maintenance
 from dynamo.errors import DynamoError
+from dynamo.store import MemoryStore
+from tests.dynamo.backup.stores import back_up, local, write
+from tests.support.volumes import Volume, mounted
 from tests.support.waiting import DEADLINE_S
 
 LOCK_AND_EXIT = """
@@ -74,5 +78,33 @@ def test_a_lock_that_is_being_written_is_read_again(folder, monkeypatch):
         patched.setattr(folder, "read", lambda name: next(reads))
         with pytest.raises(DynamoError, match="on far is writing"), lock.locked(folder):
             pass
-    with lock.locked(folder):  # a lock file that stays empty is stale
+
+
+def test_empty_lock_file_is_held_until_it_expires(folder, monkeypatch):
+    monkeypatch.setattr(lock, "REREAD_S", 0.0)
+    folder.write(OTHER_LOCK, b"")
+    with pytest.raises(DynamoError, match="another process is writing"), lock.locked(folder):
+        pass
+    long_ago = time.time() - lock.STALE_S - 1
+    os.utime(f"{folder.url}/{OTHER_LOCK}", (long_ago, long_ago))
+    with lock.locked(folder):
         assert OTHER_LOCK not in folder.names("locks")
+
+
+@pytest.fixture
+def volume(tmp_path):
+    yield from mounted(Volume, tmp_path / "volume")
+
+
+def test_backup_is_dropped_under_a_lock_on_a_full_disk(volume, monkeypatch):
+    monkeypatch.setattr(lock, "REREAD_S", 0.0)
+    store, backups = MemoryStore(), local(volume.folder)
+    for day in b"1", b"2":
+        write(store, "/day", day * 100_000)
+        back_up(store, backups)
+    volume.fill(but_bytes=0)
+    with lock.locked(backups) as confirm:
+        with pytest.raises(DynamoError, match="another process is writing"), lock.locked(backups):
+            pass
+        maintenance.drop(backups, [1], confirm)
+    assert (backups.numbers(), backups.names("locks")) == ([2], [])

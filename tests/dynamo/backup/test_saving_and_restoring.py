@@ -5,6 +5,7 @@ import itertools
 import os
 import random
 import re
+import stat
 import threading
 import time
 from pathlib import Path
@@ -290,6 +291,22 @@ def test_full_disk_is_reported_and_leaves_the_last_backup_intact(full, folder, m
     assert not list(Path(folder.url).glob("*/*.partial"))
     back_up(full, folder)
     assert restored(folder) == contents(full)
+
+
+@pytest.mark.parametrize("code", [errno.EINVAL, errno.ENOTSUP, errno.EIO])
+def test_failed_sync_of_a_folder_is_an_error_unless_it_is_unsupported(folder, monkeypatch, code):
+    def fsync(descriptor):
+        if stat.S_ISDIR(os.fstat(descriptor).st_mode):
+            raise OSError(code, os.strerror(code))
+
+    monkeypatch.setattr(os, "fsync", fsync)
+    write(store := MemoryStore(), "/a", b"text")
+    if code == errno.EIO:
+        with pytest.raises(DynamoError, match="can't be synced: Input/output error"):
+            back_up(store, folder)
+    else:
+        back_up(store, folder)
+        assert restored(folder) == {"/a": b"text"}
 
 
 def test_interrupted_restore_writes_no_success_marker_and_can_be_resumed(full, folder):
