@@ -58,12 +58,14 @@ def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator
     if any(folder.is_relative_to(real) for folder in above):
         click.echo(f"warning: skipped {source}, a link to a folder that contains it", err=True)
         return
-    for path in sorted(source.iterdir()):
+    for path in lookup.entries(source):
         if lookup.is_file(path):
             yield _upload(path, f"{target}/{path.name}")
         elif lookup.is_dir(path):
             yield from _folder(path, f"{target}/{path.name}", (*above, real))
-        elif not lookup.exists(path) and lookup.lexists(path):
+        elif not lookup.lexists(path):
+            continue  # it was deleted just now
+        elif not lookup.exists(path):
             raise RequestError(
                 f"nothing was stored: {path} is a link to {path.readlink()}, which is missing; "
                 "restore its target, or remove the link"
@@ -74,7 +76,8 @@ def _folder(source: Path, target: str, above: tuple[Path, ...] = ()) -> Iterator
 
 def _upload(source: Path, path: str) -> Upload:
     files.check_path(path)
-    return Upload(source, path, source.stat().st_size)
+    status = lookup.status(source)  # the upload reports a file that has been deleted
+    return Upload(source, path, status.st_size if status else 0)
 
 
 def _check(uploads: Sequence[Upload]) -> None:
@@ -82,7 +85,7 @@ def _check(uploads: Sequence[Upload]) -> None:
     for upload in uploads:
         if (other := sources.setdefault(upload.path, upload.source)) != upload.source:
             raise RequestError(f"{other} and {upload.source} would both become {upload.path}")
-        if not os.access(upload.source, os.R_OK):
+        if not os.access(upload.source, os.R_OK) and lookup.exists(upload.source):
             raise RequestError(f"{upload.source} can't be read: check its permissions")
 
 

@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import FIRST_EXCEPTION, wait
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from threading import Event
@@ -11,9 +12,10 @@ from typing import BinaryIO, TypeVar
 import msgspec
 
 from dynamo import files
-from dynamo.errors import BatchFailed, DynamoError
+from dynamo.errors import BatchFailed, DynamoError, RequestError
 from dynamo.files import Manifest, Progress, outputs
 from dynamo.files.catalog import folders
+from dynamo.files.catalog.calls import Errors
 from dynamo.files.downloads import read_blocks
 from dynamo.files.paths import check_writable
 from dynamo.files.publishing import successes_last
@@ -106,16 +108,16 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
     """Store all files, with a progress bar if `shown`; small files are sent in batches.
 
     If some files can't be stored, the others are, and the error names the failed ones. After a
-    batch of which no file could be stored, no more are sent: all remaining files fail with its
-    error. A `_SUCCESS` is stored last, and only if all other files are; the one that it replaces is
-    deleted first.
+    batch of which the store has accepted no file, no more are sent: all remaining files fail with
+    its error. A `_SUCCESS` is stored last, and only if all other files are; the one that it
+    replaces is deleted first.
     """
     folders.check(store, [file.path for file in uploads])
     check_writable(store, [file.path for file in uploads])
     outlasting(partial(outputs.remove_outdated, store, [file.path for file in uploads]))
     others, successes = successes_last(uploads, lambda file: file.path)
     done: set[str] = set()
-    failed: dict[str, DynamoError] = {}
+    failed: Errors = {}
     fatal: list[DynamoError] = []
 
     def store_batch(batch: Sequence[Upload], report: Progress) -> None:
@@ -123,7 +125,7 @@ def upload(store: Store, uploads: Sequence[Upload], shown: bool = True) -> None:
             failed.update({upload.path: fatal[0] for upload in batch})
             return
         try:
-            done.update(_store(store, batch, report))
+            done.update(_store(store, batch, report, failed))
         except BatchFailed as error:
             done.update(error.done)
             failed.update(error.failed)
@@ -163,8 +165,25 @@ def blocks_of(
     return read_blocks(store, manifest, report, partial(outlasting, report=report))
 
 
-def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
-    contents = {file.path: file.read() for file in batch}
+@contextmanager
+def _reading(file: Upload, unreadable: Errors) -> Iterator[None]:
+    """Add `file` to `unreadable` if the block fails to read it."""
+    try:
+        yield
+    except InterruptedError:  # the transfer has ended
+        raise
+    except OSError as error:
+        reason = error.strerror or str(error)
+        unreadable[file.path] = RequestError(f"{file.source} can't be read: {reason}")
+
+
+def _store_small(
+    store: Store, batch: Sequence[Upload], report: Progress, unreadable: Errors
+) -> Iterable[str]:
+    contents = {}
+    for file in batch:
+        with _reading(file, unreadable):
+            contents[file.path] = file.read()
     done: dict[str, object] = {}
 
     def store_the_rest() -> None:
@@ -182,12 +201,17 @@ def _store_small(store: Store, batch: Sequence[Upload], report: Progress) -> Ite
     return contents.keys()
 
 
-def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[str]:
-    """Upload a batch and return its paths. Raises `BatchFailed` with the paths that failed."""
+def _store(
+    store: Store, batch: Sequence[Upload], report: Progress, unreadable: Errors
+) -> Iterable[str]:
+    """Upload a batch, and return the stored paths.
+
+    Files that can't be read are added to `unreadable`. Raises `BatchFailed` for other failures.
+    """
     if len(batch) > 1:
-        return _store_small(store, batch, report)
+        return _store_small(store, batch, report, unreadable)
     (file,) = batch
-    with file.open() as source:
+    with _reading(file, unreadable), file.open() as source:
         try:
             files.write(
                 store,
@@ -198,4 +222,4 @@ def _store(store: Store, batch: Sequence[Upload], report: Progress) -> Iterable[
             )
         except DynamoError as error:
             raise BatchFailed("put", {}, {file.path: error}, "files") from error
-    return [file.path]
+    return [] if file.path in unreadable else [file.path]

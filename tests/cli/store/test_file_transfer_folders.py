@@ -5,8 +5,10 @@ import os
 
 import pytest
 
+from dynamo.cli.store import file_transfer
 from tests.cli.conftest import done, failed
 from tests.dynamo.file_system.file_systems import contents, local_contents
+from tests.support.interleaving import after_first_call
 
 
 @pytest.fixture
@@ -83,3 +85,16 @@ def test_download_never_writes_outside_its_target_folder(dynamo, store, tmp_path
     done(dynamo("get", key, "-o", "saved"))  # the error message suggests this command
     done(dynamo("delete", key))
     done(dynamo("get", "-r", "/d", "-o", "down"))
+
+
+@pytest.mark.parametrize("size_bytes", [1, 2 << 20])
+@pytest.mark.parametrize("after", [(file_transfer, "_upload"), (file_transfer, "_check")])
+def test_upload_stores_the_other_files_if_one_is_deleted_meanwhile(
+    dynamo, store, tree, monkeypatch, size_bytes, after
+):
+    expected = local_contents(tree)
+    (tree / "_SUCCESS").touch()
+    (tree / "0.tmp").write_bytes(bytes(size_bytes))
+    after_first_call(monkeypatch, *after, (tree / "0.tmp").unlink)
+    failed(dynamo("put", "-r", "tree", "/"), 1, "tree/0.tmp can't be read: No such file")
+    assert contents(store) == expected
