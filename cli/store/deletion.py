@@ -4,9 +4,10 @@ For a folder, `undelete` restores the most recently deleted file, and the other 
 existed at the same time. It assumes that each file was in the folder from its modification time
 until it was deleted. Moving a file does not change its modification time. So a file that was
 written on Monday and moved into the folder on Friday is treated as if it had been there since
-Monday.
+Monday, unless a recursive delete in between shows otherwise.
 """
 
+import shlex
 import sys
 import time
 from collections.abc import Iterable, Iterator
@@ -70,7 +71,7 @@ def delete_files(
             _log(store, path, len(readings), size_bytes, purge)
         for records in batches_of(older):
             trash.drop(store, records)
-        purged = _delete(store, readings, purge, path.rstrip("/") + "/" if recursive else "")
+        purged = _delete(store, readings, purge, [path] if recursive else [])
         if purge:
             live = (
                 file for _, reading in readings.items() for file in manifests_among(reading.values)
@@ -133,17 +134,20 @@ def _log(store: Store, path: str, count: int, size_bytes: int, purge: bool) -> N
         click.echo("warning: no node has logged this delete", err=True)
 
 
-def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -> int:
+def _delete(store: Store, readings: ByPath[Reading], purge: bool, folders: list[str]) -> int:
     """Delete files, and return how many were purged instead of being kept for `undelete`.
 
     All files get the same deletion time, so that `undelete` restores them together.
     """
     purged = 0
+    checksums = trash.checksums_of(folders, readings.items())
     now = time.time()
     with counting("deleted") as counter:
         counter.set_size(len(readings))
         for batch in chain.from_iterable(map(batches_of, successes_first(readings))):
-            gone, failed = naming.remove(store, batch, purge=purge, deleted_at=now, folder=folder)
+            gone, failed = naming.remove(
+                store, batch, purge=purge, deleted_at=now, checksums=checksums
+            )
             calls.raise_failed("delete", batch, failed)
             purged += len(gone)
             counter.relative_update(len(batch))
@@ -153,7 +157,7 @@ def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -
 @click.command()
 @click.argument("path")
 @click.option("-l", "--list", "only_list", is_flag=True, help="Only show what can be restored.")
-@click.option("--version", type=click.IntRange(min=1), default=1,
+@click.option("--version", type=click.IntRange(min=1),
               help="The version of PATH to restore; 1, the default, is the latest.")  # fmt: skip
 @click.option("--replace", is_flag=True,
               help="For a folder: also restore files and job outputs that newer ones have "
@@ -164,7 +168,7 @@ def _delete(store: Store, readings: ByPath[Reading], purge: bool, folder: str) -
 def undelete(
     path: str,
     only_list: bool,
-    version: int,
+    version: int | None,
     replace: bool,
     recursive: bool,
     as_json: bool,
@@ -190,7 +194,9 @@ def undelete(
         if only_list:
             _list_deleted(versions, as_json)
             return
-        plan = _restoration(store, versions, path, version, replace)
+        plan = _restoration(store, versions, path, version or 1, replace)
+        if plan.is_ambiguous and not version:
+            raise _ambiguity(path, replace)
         restored = [record.path for _, record in plan.restored]
         check_rules(store, restored)
         paths.check_writable(store, restored)
@@ -216,6 +222,15 @@ def undelete(
         if names:
             click.echo(note.format(show.number_of(len(names), unit)), err=True)
     _name_earlier(plan)
+
+
+def _ambiguity(path: str, replace: bool) -> RequestError:
+    command = shlex.join(["dynamo", "undelete", path, *["--replace"] * replace])
+    return RequestError(
+        f"nothing was restored: the last deletes in {path!r} may have removed two versions of a "
+        f"folder. `{command} --version 1` restores the later files, and `--version 2` the earlier "
+        "files. If they belong together, restore version 1 twice"
+    )
 
 
 def _renewed(plan: Restoration) -> list[Kept]:

@@ -4,18 +4,22 @@ When a job's output is moved, all of its files are copied to the target before a
 the source.
 """
 
-from collections.abc import Iterable
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
 from itertools import chain
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
 from dynamo.cli.common_options import hide_s3_option, json_option
 from dynamo.cli.options import config_option, open_store
-from dynamo.cli.store.file_counter import counting
+from dynamo.cli.store.file_counter import FileCounter, counting
 from dynamo.cli.views import show
 from dynamo.config import ClusterConfig
-from dynamo.errors import FileMissing, IsAFolder
+from dynamo.errors import DynamoError, FileMissing, IsAFolder
 from dynamo.file_system.core import DynamoFileSystem
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.files import listing, paths
@@ -24,7 +28,7 @@ from dynamo.store import Store
 
 
 class _Files(DynamoFileSystem):
-    """The file system of an open store, so that commands and fsspec follow the same rules."""
+    """The file system of an open store, with fsspec's rules except for patterns."""
 
     cachable = False
 
@@ -35,6 +39,9 @@ class _Files(DynamoFileSystem):
     @property
     def store(self) -> Store:
         return self._open_store
+
+    def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:
+        return super()._plan(replace(selector, keeps_names=True), source, target)
 
     def _warn(self, text: str) -> None:
         click.echo(f"warning: {text}", err=True)
@@ -59,6 +66,36 @@ def _arguments(sources: Iterable[str], target: str) -> tuple[Any, Any]:
     return names, [f"{target.rstrip('/')}/{name.rpartition('/')[2]}" for name in names]
 
 
+def _completing_arguments(fs: _Files, sources: Sequence[str], target: str) -> list[str]:
+    """Return the arguments that complete a copy or move. Call this before anything is written.
+
+    The same arguments would put a single folder inside its incomplete copy.
+    """
+    source, *others = sources
+    if others or source.endswith("/") or not fs.isdir(source):
+        return [*sources, target]
+    if target.endswith("/") or fs.isdir(target):
+        target = f"{target.rstrip('/')}/{source.rpartition('/')[2]}"
+    return [f"{source}/", target]
+
+
+@contextmanager
+def _resumable(verb: str, words: Sequence[str], hint: str = "") -> Iterator[FileCounter]:
+    """Count files. If the block stops after it has begun to write, name the command `words`."""
+    context = click.get_current_context()
+    if context.get_parameter_source("config") is ParameterSource.COMMANDLINE:
+        words = [*words, "--config", str(context.params["config"].path)]
+    with counting(verb) as counter:
+        try:
+            yield counter
+        except (KeyboardInterrupt, DynamoError) as error:
+            if counter.total > 1:
+                command = shlex.join(["dynamo", *words])
+                error.add_note(f"some files may not be {verb} yet; finish with `{command}`{hint}")
+            raise
+    click.echo(counter, err=True)
+
+
 @click.command()
 @click.argument("sources", nargs=-1, required=True, metavar="SOURCE...")
 @click.argument("target")
@@ -68,17 +105,21 @@ def mv(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterCo
     """Move or rename files and folders in the store. Their contents are not copied.
 
     SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. If SOURCE ends with
-    /, the folder's contents are moved; use this to resume an interrupted move. Files at the target
-    are replaced; `dynamo undelete` restores them.
+    /, the folder's contents are moved. The matches of a quoted pattern go into TARGET. Files at the
+    target are replaced; `dynamo undelete` restores them.
 
     \b
     Examples:
       dynamo mv /books/emma.txt /books/austen/
       dynamo mv /out/wc /results/wc-monday
     """
-    with open_store(config) as store, counting("moved") as counter:
-        _Files(store).mv(*_arguments(sources, target), recursive=True, callback=counter)
-    click.echo(counter, err=True)
+    source, to = _arguments(sources, target)
+    with open_store(config) as store:
+        fs = _Files(store)
+        words = ["mv", *_completing_arguments(fs, sources, target)]
+        hint = ", without the sources that are gone" if len(sources) > 1 else ""
+        with _resumable("moved", words, hint) as counter:
+            fs.mv(source, to, recursive=True, callback=counter)
 
 
 @click.command()
@@ -93,21 +134,23 @@ def cp(
     """Copy files in the store. A copy takes no space: it shares the contents of its source.
 
     SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. If SOURCE ends with
-    /, the folder's contents are copied. Files at the target are replaced; `dynamo undelete`
-    restores them.
+    /, the folder's contents are copied. The matches of a quoted pattern go into TARGET. Files at
+    the target are replaced; `dynamo undelete` restores them.
 
     \b
     Examples:
       dynamo cp /books/emma.txt /books/emma-draft.txt
       dynamo cp -r /books /books-2024
     """
-    with open_store(config) as store, counting("copied") as counter:
+    source, to = _arguments(sources, target)
+    with open_store(config) as store:
         fs = _FilesWithoutS3(store) if hide_s3 else _Files(store)
-        source, to = _arguments(sources, target)
         for folder in () if recursive else filter(fs.isdir, sources):
             raise IsAFolder(f"{folder!r} is a folder: copy it with `dynamo cp -r`")
-        fs.copy(source, to, recursive=recursive, on_error="raise", callback=counter)
-    click.echo(counter, err=True)
+        flags = ["-r"] * recursive + ["--hide-s3"] * hide_s3
+        words = ["cp", *flags, *_completing_arguments(fs, sources, target)]
+        with _resumable("copied", words) as counter:
+            fs.copy(source, to, recursive=recursive, on_error="raise", callback=counter)
 
 
 # du ----------------------------------------------------------------------------------------------

@@ -15,16 +15,17 @@ class FileCounter:
     def __init__(self, verb: str) -> None:
         self.verb = verb
         self.done = 0
-        self._of = ""
+        self.total = 0
 
     def set_size(self, total: int) -> None:
-        self._of = f" of {total:,}"
+        self.total = total
 
     def relative_update(self, count: int = 1) -> None:
         thousands = self.done // 1000
         self.done = self.done + count
         if self.done // 1000 > thousands and sys.stderr.isatty():
-            click.echo(f"\r{self.verb} {self.done:,}{self._of} files", err=True, nl=False)
+            of_total = f" of {self.total:,}" if self.total else ""
+            click.echo(f"\r{self.verb} {self.done:,}{of_total} files", err=True, nl=False)
 
     def __str__(self) -> str:
         return f"{self.verb} {show.number_of(self.done, 'file')}"

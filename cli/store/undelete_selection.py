@@ -5,6 +5,9 @@ its upload, or from the end of the previous file at its path, until it is delete
 Going back from the latest deletion, files belong to the same state until we reach a file that
 was deleted before one of them was created, or before an enclosing folder was deleted.
 
+A moved file keeps its time, so it may seem to have survived a recursive delete of its new folder.
+The delete's checksum shows whether the file was really there.
+
 Existing files change only if `replace` is true. Restored files then overwrite the files at their
 paths. In a job's output, the parts of other runs are also deleted, because `_SUCCESS` promises that
 all parts come from one run. A commit gives all its files the same time, which identifies the run.
@@ -43,6 +46,8 @@ class Restoration(NamedTuple):
     """Paths that are not restored because they belong to another version of the folder."""
     renewed: frozenset[str] = frozenset()
     """Restored table parts that replace newer parts. Their time is reset to make them newest."""
+    is_ambiguous: bool = False
+    """Whether the latest state may also include the files of the state before it."""
 
 
 class _Stay(NamedTuple):
@@ -53,6 +58,8 @@ class _Stay(NamedTuple):
     began_at: float
     ended_at: float
     kept: Kept | None
+    began_at_earliest: float
+    """Earlier than `began_at` if it is unknown whether the file survived a recursive delete."""
 
     @property
     def folder(self) -> str:
@@ -77,6 +84,7 @@ def restoration(
     only if `replace` is true.
     """
     stays = [stay for path in {*versions, *present} for stay in _stays(path, versions, present)]
+    stays = _after_recursive_deletes(stays)
     outputs = _Outputs(stays)
     gone = [stay for stay in stays if stay.kept]
     tables = Tables((record for kept in versions.values() for _, record in kept), present)
@@ -98,12 +106,14 @@ def restoration(
     removed = removed.union(*set(successors.values()))
     restorable = {stay.path for stay in free}
     unchanged = versions.keys() - {record.path for _, record in restored}
+    with_doubts = (stay._replace(began_at=stay.began_at_earliest) for stay in free)
     return Restoration(
         restored,
         sorted(removed) if replace else [],
         sorted(unchanged - restorable),
         sorted(unchanged & restorable),
         frozenset(path for path, later in successors.items() if later),
+        is_ambiguous=next(_periods(with_doubts)) != periods[0],
     )
 
 
@@ -121,8 +131,37 @@ def _stays(path: str, versions: Versions, present: Mapping[str, Manifest]) -> It
     free_at = -math.inf
     for _, equal in groupby(ends, key=lambda end: end[0]):
         *_, (manifest, ended_at, kept) = equal
-        yield _Stay(path, manifest, max(free_at, manifest.modified_at), ended_at, kept)
+        began_at = max(free_at, manifest.modified_at)
+        yield _Stay(path, manifest, began_at, ended_at, kept, began_at)
         free_at = ended_at
+
+
+def _after_recursive_deletes(stays: list[_Stay]) -> list[_Stay]:
+    """Let deleted files begin after each earlier delete of their folder that did not find them."""
+    deletes: dict[tuple[float, str, int], list[_Stay]] = defaultdict(list)
+    inside: dict[str, list[int]] = defaultdict(list)
+    for index, stay in enumerate(stays):
+        if stay.kept:
+            for folder in trash.folders_around(stay.path):
+                inside[folder].append(index)
+            if stay.folder:
+                deletes[stay.ended_at, stay.folder, stay.kept[1].folder_checksum].append(stay)
+    stays = stays.copy()
+    for (at, folder, found), removed in sorted(deletes.items(), reverse=True):
+        candidates = ((index, stays[index]) for index in inside[folder])
+        survivors = {i: stay for i, stay in candidates if stay.began_at < at < stay.ended_at}
+        # An interrupted delete has found the survivors too.
+        if not survivors or _checksum([*removed, *survivors.values()]) == found:
+            continue
+        is_complete = _checksum(removed) == found
+        for index, stay in survivors.items():
+            earliest = at if is_complete else stay.began_at_earliest
+            stays[index] = stay._replace(began_at=at, began_at_earliest=earliest)
+    return stays
+
+
+def _checksum(stays: Iterable[_Stay]) -> int:
+    return trash.checksum((stay.path, stay.manifest) for stay in stays)
 
 
 def _periods(gone: Iterable[_Stay]) -> Iterator[tuple[float, float]]:

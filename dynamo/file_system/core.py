@@ -7,6 +7,7 @@ import os
 import posixpath
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -219,9 +220,8 @@ class DynamoFileSystem(FileTree):
         if mode == "rb":
             return FileReader(self.store, self._manifest(path))
         self._check_not_made(path)
-        return FileWriter(
-            self.store, path, mode, autocommit=autocommit, published=self.invalidate_cache
-        )
+        published = partial(self._note_stored, [path])
+        return FileWriter(self.store, path, mode, autocommit=autocommit, published=published)
 
     def pipe_file(self, path: str, value: Any, mode: str = "overwrite", **options: Any) -> None:
         """Write the bytes `value` as a file. `mode="create"` refuses to replace one."""
@@ -259,7 +259,7 @@ class DynamoFileSystem(FileTree):
     def _write(self, path: str, source: BinaryIO, progress: files.Progress | None = None) -> None:
         self._check_not_made(path)
         files.write(self.store, path, source, progress=progress)
-        self.invalidate_cache()
+        self._note_stored([path])
 
     def _manifest(self, path: str) -> files.Manifest:
         try:
@@ -318,7 +318,7 @@ class DynamoFileSystem(FileTree):
             outputs.remove_outdated(self.store, file_targets)
             self.invalidate_cache()
         others, successes = successes_last(pairs, lambda pair: pair.target)
-        pairs = others + successes
+        pairs = sorted(others, key=lambda pair: not pair.is_folder) + successes
         sources = [pair.source for pair in pairs]
         targets = [pair.target for pair in pairs]
         super().put(sources, targets, callback=callback, **options)
@@ -386,6 +386,8 @@ class DynamoFileSystem(FileTree):
             outputs.move(self.store, links, callback.relative_update)
         finally:
             self._forget(folders.keys() - folders.values())
+        self._note_stored(links)
+        self._note_removed(_source_files(pairs))
         for warning in rules_left_behind(self.store, folders):
             self._warn(warning)
 
@@ -457,13 +459,14 @@ class DynamoFileSystem(FileTree):
     def _copy_made_folders(self, pairs: Sequence[Pair]) -> None:
         for source, target, is_folder in pairs:
             # A folder created by `makedirs` may be empty, so no copied file would create it.
-            if is_folder and source in self._made:
+            if is_folder and (source in self._made or source in self._filled):
                 self.makedirs(target)
 
     def rm_file(self, path: str) -> None:
         """Delete one file. `path` is never a pattern."""
-        files.remove(self.store, self._strip_protocol(path))
-        self.invalidate_cache()
+        path = self._strip_protocol(path)
+        files.remove(self.store, path)
+        self._note_removed([path])
 
     def rm(
         self, path: Any, recursive: bool = False, maxdepth: int | None = None, purge: bool = False
@@ -484,9 +487,12 @@ class DynamoFileSystem(FileTree):
             readings = Spool(calls.read_all(self.store, names))
             if readings and "directory" in selected.values():
                 self._log_deletion(selected, readings, purge)
-            outputs.remove(self.store, readings, purge=purge)
+            folders = (name for name, kind in selected.items() if kind == "directory")
+            whole_folders = () if maxdepth else folders
+            outputs.remove(self.store, readings, purge=purge, folders=whole_folders)
         finally:
             self._forget(selected)
+        self._note_removed(selected)
 
     def _log_deletion(self, paths: Iterable[str], readings: Spool[Reading], purge: bool) -> None:
         folder = posixpath.commonpath(list(paths))
@@ -514,6 +520,7 @@ class _Copies:
             outputs.copy(self._fs.store, self._links, self._callback.relative_update)
         finally:
             self._fs.invalidate_cache()
+        self._fs._note_stored(self._links)
 
     def discard(self) -> None:
         """Do nothing, because nothing is written before `commit`."""

@@ -36,6 +36,11 @@ class Selector:
     maxdepth: int | None
     missing_ok: bool = False
     """Whether some names of a list may be missing."""
+    keeps_names: bool = False
+    """Whether a pattern's matches keep their paths from the first name with a wildcard on.
+
+    fsspec instead drops whatever all matches have in common, even the name of a single folder.
+    """
 
     def __post_init__(self) -> None:
         if self.maxdepth is not None and self.maxdepth < 1:
@@ -77,6 +82,8 @@ class Selector:
 
         Raises `RequestError` if two sources would become the same file.
         """
+        if isinstance(source, os.PathLike):
+            source = os.fspath(source)
         if isinstance(target, str | os.PathLike):
             pairs = self._to_one(source, os.fspath(target), target_fs)
         else:
@@ -98,7 +105,10 @@ class Selector:
         is_list = not isinstance(source, str)
         if is_list or self.pattern(path := self.fs._strip_protocol(source)):
             types = self._copied(self.select(source))
-            if types:
+            if self.keeps_names and not is_list:
+                literal = (folder for folder in parents(path) if not self.pattern(folder))
+                yield from self._renamed(types, max(literal, key=len, default="/"), to)
+            elif types:
                 targets = other_paths(list(types), to, exists=len(types) == 1, flatten=is_list)
                 for name, copy in zip(types, targets):
                     yield Pair(name, copy or "/", types[name] == "directory")

@@ -1,12 +1,14 @@
 """The paths of a store as a tree of files and folders.
 
 In the store, a folder exists only while it contains files. But programs create a folder and then
-list it, or move files into it. So each process remembers the folders that it has created.
+list it, or move files into it. So each process remembers the folders that it has created. But
+once it has stored a file in such a folder, the store decides whether the folder exists, because
+another process may delete it.
 """
 
 import errno
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from datetime import UTC, datetime
@@ -30,6 +32,7 @@ Libraries often list a folder and then call `info` up to four times for each fil
 """
 
 _made_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()
+_filled_folders: WeakKeyDictionary[Store, set[str]] = WeakKeyDictionary()
 _is_deleting = ContextVar("is_deleting", default=False)
 
 
@@ -52,6 +55,11 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         """The folders that this process has made, with their parents. Threads share the set."""
         return _made_folders.setdefault(self.store, set())
 
+    @property
+    def _filled(self) -> set[str]:
+        """The folders that have left `_made`, because this process has stored files in them."""
+        return _filled_folders.setdefault(self.store, set())
+
     def mkdir(self, path: str, create_parents: bool = True, **options: Any) -> None:
         """Create a folder and its parents, like `makedirs`. `create_parents` is ignored."""
         self.makedirs(path)
@@ -65,7 +73,8 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         """
         path = self._strip_protocol(path)
         if path != "/" and path not in self._made:
-            paths.check_writable(self.store, [], folders=[path])
+            if path not in self._filled:
+                paths.check_writable(self.store, [], folders=[path])
             self._made.update([path, *paths.parents(path)])
             self.invalidate_cache()
 
@@ -76,10 +85,26 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
             raise OSError(errno.ENOTEMPTY, "not an empty folder; use rm(recursive=True)", path)
         self._forget([path])
 
-    def _forget(self, folders: Iterable[str]) -> None:
+    def _note_stored(self, names: Iterable[str]) -> None:
+        """Record that this process has stored the files `names`."""
+        if made := self._made:
+            filled = made & _parents_of(names)
+            self._filled.update(filled)
+            made -= filled
+        self.invalidate_cache()
+
+    def _note_removed(self, names: Iterable[str]) -> None:
+        """Keep the folders that this process has made, and has emptied by removing `names`."""
+        for folder in self._filled & _parents_of(names):
+            if not any(self.store.list(folder + "/", limit=1)):
+                self._made.add(folder)
+        self.invalidate_cache()
+
+    def _forget(self, folders: Collection[str]) -> None:
         """Forget that this process created `folders`, except for parents of remaining folders."""
+        self._filled.difference_update(folders)
         if gone := self._made.intersection(folders):
-            kept = {parent for folder in self._made - gone for parent in paths.parents(folder)}
+            kept = _parents_of(self._made - gone)
             self._made.difference_update(gone - kept)
         self.invalidate_cache()
 
@@ -178,8 +203,7 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         below, _ = self._settled_listing(path.rstrip("/") + "/")
         infos = infos | below
         if withdirs:
-            parents = {folder for name in infos for folder in paths.parents(name)}
-            folders = {"/", *self._made, *filter(paths.is_path, parents)}
+            folders = {"/", *self._made, *filter(paths.is_path, _parents_of(infos))}
             inside = (
                 folder for folder in folders if folder == path or paths.is_below(folder, path)
             )
@@ -247,6 +271,10 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
         """Forget all cached listings."""
         self.dircache.clear()
         super().invalidate_cache(path)
+
+
+def _parents_of(names: Iterable[str]) -> set[str]:
+    return {folder for name in names for folder in paths.parents(name)}
 
 
 def _file_info(path: str, reading: Reading) -> Info:

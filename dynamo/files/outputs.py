@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterable
 from typing import TypeVar
 
-from dynamo.files.catalog import calls, moves, naming
+from dynamo.files.catalog import calls, moves, naming, trash
 from dynamo.files.catalog.moves import Link, Progress
 from dynamo.files.catalog.spool import ByPath, Spool, batches_of
 from dynamo.files.publishing import SUCCESS, outdated_successes
@@ -36,13 +36,22 @@ def move(store: Store, links: ByPath[Link], progress: Progress) -> None:
         moves.link(store, links, progress, moving=True)
 
 
-def remove(store: Store, readings: ByPath[Reading], *, purge: bool = False) -> None:
-    """Delete the files in `readings`, beginning with the `_SUCCESS` files."""
+def remove(
+    store: Store, readings: ByPath[Reading], *, purge: bool = False, folders: Iterable[str] = ()
+) -> None:
+    """Delete the files in `readings`, beginning with the `_SUCCESS` files.
+
+    `folders` are the folders that this deletes completely.
+    """
+    checksums = trash.checksums_of(folders, readings.items())
     now = time.time()  # a shared deletion time lets `undelete` restore the files together
     for group in successes_first(readings):
         failed: calls.Errors = {}
         for batch in batches_of(group):
-            failed |= naming.remove(store, batch, purge=purge, deleted_at=now)[1]
+            _, errors = naming.remove(
+                store, batch, purge=purge, deleted_at=now, checksums=checksums
+            )
+            failed |= errors
         calls.raise_failed("delete", list(group), failed)
 
 

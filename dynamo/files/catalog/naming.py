@@ -178,16 +178,16 @@ def remove(
     *,
     purge: bool = False,
     deleted_at: float = 0.0,
-    folder: str = "",
+    checksums: trash.Checksums | None = None,
 ) -> tuple[set[str], calls.Errors]:
     """Delete the files in `readings`, moving them to the trash unless `purge` is true.
 
     Returns the paths that were deleted permanently, because of `purge` or full disks, and the
-    errors by path. `deleted_at` and `folder` are stored in the `trash.Deleted` records.
+    errors by path. `deleted_at` and `checksums` are stored in the `trash.Deleted` records.
     """
     refused = folders.refusals(store, readings, adding=False)
     files = {p: manifests_in(p, reading) for p, reading in readings.items() if p not in refused}
-    records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at, folder)
+    records, unkept = ({}, {}) if purge else trash.keep(store, files, deleted_at, checksums)
     failed = refused | {path: error for path, error in unkept.items() if not is_full(error)}
     written, errors = calls.delete_read(
         store, {path: reading for path, reading in readings.items() if path not in failed}

@@ -3,6 +3,7 @@
 A file's chunks are kept until the collector drops its record.
 """
 
+import hashlib
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import partial
@@ -14,7 +15,7 @@ from dynamo.errors import UNDECODABLE
 from dynamo.files.catalog import calls, contents, keys, sharing
 from dynamo.files.manifest import Manifest, manifests_among
 from dynamo.files.paths import MARKER, is_below
-from dynamo.store import Store
+from dynamo.store import Reading, Store
 
 
 class Deleted(msgspec.Struct, frozen=True, array_like=True):
@@ -27,24 +28,72 @@ class Deleted(msgspec.Struct, frozen=True, array_like=True):
     """Whether the file is known to be gone from its path. The record is written before it goes."""
     folder: str = ""
     """The folder whose recursive delete removed the file, with a trailing slash, or ""."""
+    folder_checksum: int = 0
+    """The `checksum` of all files that this delete found in `folder`, or 0 if that is unknown."""
 
 
 Records = dict[str, Deleted]
 """Trash records, by their keys in the store."""
+Checksums = Mapping[str, int]
+"""The `checksum` of each folder that is deleted recursively, by its path with a trailing slash."""
+
+
+def checksum(files: Iterable[tuple[str, Manifest]]) -> int:
+    """Return a number that identifies a set of files with their paths, in any order."""
+    total = 0
+    for path, file in files:
+        identity = msgspec.msgpack.encode((path, file.modified_at, file.size_bytes))
+        total ^= int.from_bytes(hashlib.blake2b(identity, digest_size=8).digest())
+    return total
+
+
+def checksums_of(folders: Iterable[str], readings: Iterable[tuple[str, Reading]]) -> Checksums:
+    """Return the checksums of the outermost `folders`, whose files are among `readings`."""
+    checksums = dict.fromkeys((folder.rstrip("/") + "/" for folder in folders), 0)
+    for path, reading in readings if checksums else ():
+        if _is_recorded(path) and (folder := _outermost(checksums, path)):
+            checksums[folder] ^= checksum((path, file) for file in manifests_among(reading.values))
+    return checksums
+
+
+def folders_around(path: str) -> list[str]:
+    """Return the folders that contain `path`, outermost first.
+
+    >>> folders_around("/a/b/c")
+    ['/', '/a/', '/a/b/']
+    """
+    return [path[: end + 1] for end, character in enumerate(path) if character == "/"]
+
+
+def _outermost(folders: Checksums, path: str) -> str:
+    return next((folder for folder in folders_around(path) if folder in folders), "")
+
+
+def _is_recorded(path: str) -> bool:
+    """Return False for an S3 folder marker.
+
+    Clients rewrite these markers, and each rewrite would look like a new state of the folder.
+    """
+    return not path.endswith(f"/{MARKER}")
 
 
 def keep(
-    store: Store, files: Mapping[str, Iterable[Manifest]], deleted_at: float = 0.0, folder: str = ""
+    store: Store,
+    files: Mapping[str, Iterable[Manifest]],
+    deleted_at: float = 0.0,
+    folders: Checksums | None = None,
 ) -> tuple[Records, calls.Errors]:
     """Write trash records for files that are about to be deleted or replaced.
 
     Returns the records by key and the errors by path. `deleted_at` defaults to now; repeating
-    a call with the same time writes the same records. S3 folder markers are not recorded,
-    because clients rewrite them, and each rewrite would look like a new state of the folder.
+    a call with the same time writes the same records.
     """
     deleted_at = deleted_at or time.time()
-    kept = (path for path in files if not path.endswith(f"/{MARKER}"))
-    made = (Deleted(path, deleted_at, file, folder=folder) for path in kept for file in files[path])
+    made = []
+    for path in filter(_is_recorded, files):
+        folder = _outermost(folders, path) if folders else ""
+        whole = folders.get(folder, 0) if folders else 0
+        made += [Deleted(path, deleted_at, file, False, folder, whole) for file in files[path]]
     records = {keys.deleted(record.path, msgspec.msgpack.encode(record)): record for record in made}
     values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
     _, failed = calls.attempt(partial(store.multi_put, values), values)

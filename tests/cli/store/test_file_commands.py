@@ -1,16 +1,20 @@
 """`dynamo mv`, `cp`, `du`, `delete`, `undelete` and `check`."""
 
 import json
+import re
+import shlex
 
 import pytest
 from click.testing import _NamedTextIOWrapper
 
 from dynamo import files
-from dynamo.files.catalog import keys, leases, naming
+from dynamo.errors import Unreachable
+from dynamo.files.catalog import calls, keys, leases, moves, naming
 from dynamo.files.smallfiles import write_many
 from tests.cli.conftest import done, failed
 from tests.dynamo.backup.stores import with_own_crc
 from tests.dynamo.file_system.file_systems import collected, contents
+from tests.support.interleaving import after_first_call
 
 A, B, C = b"a" * 5000, b"b" * 10_000, b"c"
 TREE = {"/d/a": A, "/d/sub/b": B, "/c": C}
@@ -32,6 +36,12 @@ def tree(store):
         ("mv /d/sub/ /d", {"/d/a": A, "/d/b": B, "/c": C}),
         ("mv /c /d/sub /e", {"/d/a": A, "/e/sub/b": B, "/e/c": C}),
         ("mv /c /c", TREE),
+        ("mv /d/s* /e/", {"/d/a": A, "/e/sub/b": B, "/c": C}),
+        ("mv /d/s*/ /e", {"/d/a": A, "/e/sub/b": B, "/c": C}),
+        ("mv /d/*/b /e", {"/d/a": A, "/e/sub/b": B, "/c": C}),
+        ("mv /d/* /", {"/a": A, "/sub/b": B, "/c": C}),
+        ("cp /d/? /e", TREE | {"/e/a": A}),
+        ("cp -r /[d] /e", TREE | {"/e/d/a": A, "/e/d/sub/b": B}),
         ("cp /d/a /e/", TREE | {"/e/a": A}),
         ("cp -r /d /e", TREE | {"/e/a": A, "/e/sub/b": B}),
     ],
@@ -65,6 +75,36 @@ def test_invalid_file_command_changes_nothing(dynamo, store, command, complaint)
     before = list(store.list(""))
     failed(dynamo(*command.split()), 2, complaint)
     assert list(store.list("")) == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("error", [KeyboardInterrupt, Unreachable])
+@pytest.mark.parametrize(
+    ("command", "copy"),
+    [
+        ("cp -r /d /e", "/e"),
+        ("cp -r /d /e/", "/e/d"),
+        ("cp -r /d/ '/e f' --config cluster.ini", "/e f"),
+        ("cp -r /[d] /e", "/e/d"),
+        ("mv /d /e", "/e"),
+        ("mv /d /e/", "/e/d"),
+    ],
+)
+def test_interrupted_copy_or_move_prints_the_command_that_completes_it(
+    dynamo, store, monkeypatch, error, command, copy
+):
+    def interrupt():
+        raise error("stopped")
+
+    monkeypatch.setattr(calls, "BATCH_KEYS", 1)
+    after_first_call(monkeypatch, moves, "_link_batch", interrupt)
+    result = dynamo(*shlex.split(command))
+    assert result.exit_code == 1
+    completion = re.search("finish with `dynamo (.*)`", result.stderr)[1]
+    assert ("--config" in completion) == ("--config" in command)
+    done(dynamo(*shlex.split(completion)))
+    kept = TREE if command.startswith("cp") else {"/c": C}
+    assert contents(store) == kept | {f"{copy}/a": A, f"{copy}/sub/b": B}
 
 
 def test_du_adds_up_each_entry_of_a_folder(dynamo):

@@ -3,15 +3,16 @@
 import time
 
 import pytest
+from msgspec import msgpack, structs
 
-from dynamo.files.catalog import naming
+from dynamo.files.catalog import calls, naming, trash
 from dynamo.files.smallfiles import write_many
 from mapreduce.data.outputs import file_list, open_output
 from mapreduce.data.outputs.parts import tag_for, tagged
 from mapreduce.data.outputs.store import StoreOutput
 from mapreduce.data.outputs.updates import TableUpdate
-from tests.cli.conftest import done
-from tests.dynamo.file_system.file_systems import contents
+from tests.cli.conftest import done, failed
+from tests.dynamo.file_system.file_systems import contents, in_memory
 
 
 def run_job(store, run, parts):
@@ -140,3 +141,82 @@ def test_undelete_does_not_mix_the_named_files_of_two_runs(dynamo, store):
     assert contents(store) == states[1]
     done(dynamo("undelete", "/out", "--replace"))
     assert contents(store) == states[0]
+
+
+OLD = {"/site/old.html": b"old", "/site/img/old.png": b"old"}
+NEW = {"/site/new.html": b"new", "/site/img/new.png": b"new"}
+DELETES = {
+    "command": lambda dynamo, store: done(dynamo("delete", "-r", "/site")),
+    "file system": lambda dynamo, store: in_memory(store).rm("/site", recursive=True),
+    "pattern": lambda dynamo, store: in_memory(store).rm("/sit?", recursive=True),
+    "one by one": lambda dynamo, store: [done(dynamo("delete", path)) for path in NEW],
+}
+
+
+@pytest.fixture
+def site(store):
+    """Write a folder, and its next version in /next."""
+    write_many(store, OLD | {path.replace("site", "next"): data for path, data in NEW.items()})
+
+
+def interrupt_delete(dynamo, monkeypatch):
+    """Let `delete -r /site` record all files, but remove only one of them."""
+    delete_read = calls.delete_read
+
+    def delete_one(store, readings):
+        delete_read(store, {"/site/old.html": readings["/site/old.html"]})
+        raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(calls, "delete_read", delete_one)
+        assert dynamo("delete", "-r", "/site").exit_code == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", [[], ["--version", "2"]])
+@pytest.mark.parametrize("second", DELETES)
+@pytest.mark.parametrize("first", list(DELETES)[:3])
+def test_undelete_separates_a_folder_from_the_one_moved_to_its_place(
+    dynamo, store, site, first, second, version
+):
+    DELETES[first](dynamo, store)
+    done(dynamo("mv", "/next", "/site"))
+    DELETES[second](dynamo, store)
+    done(dynamo("undelete", "/site", *version))
+    assert contents(store) == (OLD if version else NEW)
+
+
+def test_undelete_restores_all_files_of_an_interrupted_and_repeated_delete(
+    dynamo, store, site, monkeypatch
+):
+    before = contents(store)
+    interrupt_delete(dynamo, monkeypatch)
+    done(dynamo("delete", "-r", "/site"))
+    done(dynamo("undelete", "/site"))
+    assert contents(store) == before
+
+
+def test_undelete_asks_which_version_if_files_arrived_after_an_interrupted_delete(
+    dynamo, store, site, monkeypatch
+):
+    interrupt_delete(dynamo, monkeypatch)
+    done(dynamo("mv", "/next/", "/site"))
+    last = contents(store)
+    done(dynamo("delete", "-r", "/site"))
+    failed(dynamo("undelete", "/site"), 2, "`dynamo undelete /site --version 1`")
+    assert contents(store) == {}
+    done(dynamo("undelete", "/site", "--version", "1"))
+    assert contents(store) == last
+    done(dynamo("undelete", "/site", "--version", "1"))
+    assert contents(store) == OLD | NEW
+
+
+def test_undelete_asks_which_version_if_the_records_have_no_checksum(dynamo, store, site):
+    done(dynamo("delete", "-r", "/site"))
+    for key, record in list(trash.records_under(store)):
+        store.put(key, msgpack.encode(structs.astuple(record)[:5]))
+    done(dynamo("mv", "/next", "/site"))
+    done(dynamo("delete", "-r", "/site"))
+    failed(dynamo("undelete", "/site"), 2, "--version 1")
+    done(dynamo("undelete", "/site", "--version", "2"))
+    assert contents(store) == OLD

@@ -4,6 +4,7 @@ import itertools
 import math
 import zipfile
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from fsspec.callbacks import Callback
@@ -226,3 +227,63 @@ def test_a_zip_file_is_written_without_seeking(fs):
     with fs.open("/a.zip", "wb") as file, zipfile.ZipFile(file, "w") as archive:
         archive.writestr("one", ONE)
     assert zipfile.ZipFile(fs.open("/a.zip")).read("one") == ONE
+
+
+@pytest.mark.parametrize("source", ["d", "d/a", "d/*"])
+@pytest.mark.parametrize("method", ["put", "get", "copy", "mv"])
+def test_path_object_means_what_its_string_means(tmp_path, method, source):
+    def result(kind):
+        local, fs = tmp_path / kind.__name__, in_memory()
+        fs.pipe({"/d/a": ONE, "/d/sub/b": TWO})
+        fs.get("/d", str(local / "d"), recursive=True)
+        origin = local if method == "put" else Path("/")
+        destination = local if method == "get" else Path("/")
+        getattr(fs, method)(kind(origin / source), kind(destination / "e"), recursive=True)
+        return contents(fs.store), local_contents(local)
+
+    assert result(Path) == result(str)
+
+
+def write_with_open(fs, local):
+    fs.makedirs("/d/sub")
+    with fs.open("/d/sub/a", "wb") as file:
+        file.write(ONE)
+
+
+def upload(fs, local):
+    (local / "sub").mkdir()
+    (local / "sub/a").write_bytes(ONE)
+    (local / "unused").mkdir()
+    fs.put(str(local), "/d", recursive=True)
+
+
+def copy_into(fs, local):
+    fs.makedirs("/d/sub")
+    fs.pipe("/a", ONE)
+    fs.copy("/a", "/d/sub")
+
+
+def move_into(fs, local):
+    write_with_open(fs, local)
+    fs.mv("/d", "/e", recursive=True)
+    fs.mv("/e", "/d", recursive=True)
+
+
+FILLS = [write_with_open, upload, copy_into, move_into]
+
+
+@pytest.mark.parametrize("fill", FILLS)
+def test_made_folder_is_gone_when_another_process_deletes_its_files(fs, tmp_path, fill):
+    fill(fs, tmp_path)
+    files.remove(fs.store, "/d/sub/a")
+    assert not fs.exists("/d/sub") and not fs.exists("/d")
+
+
+@pytest.mark.parametrize("fill", FILLS)
+@pytest.mark.parametrize("method", ["rm", "rm_file", "mv"])
+def test_made_folder_remains_when_this_process_removes_its_files(fs, tmp_path, fill, method):
+    fill(fs, tmp_path)
+    getattr(fs, method)("/d/sub/a", *["/elsewhere"] * (method == "mv"))
+    assert fs.ls("/d/sub") == [] and fs.isdir("/d")
+    fs.rm("/d", recursive=True)
+    assert not fs.exists("/d")
