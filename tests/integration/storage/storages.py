@@ -14,6 +14,7 @@ import threading
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import fsspec
 import pytest
@@ -43,14 +44,21 @@ class Fault:
         return f"{self.length} calls fail from {self.calls[self.first : self.first + 1]}"
 
 
-def faults(calls, share, seed):
-    """Return a seeded sample of the faults that a program with these `calls` can meet.
+class Sample(NamedTuple):
+    """A share of the faults that last for one of these numbers of calls.
 
-    A fault lasts for one call, for two, so that the reaction to an error fails too, or for ever.
+    In a fault of two calls, the reaction to an error fails too. A fault of one call finds the most
+    bugs, because a job that has mistaken the error goes on to succeed.
     """
-    assert calls
-    every = [Fault(at, length) for at in range(len(calls)) for length in (1, 2, math.inf)]
-    return random.Random(seed).sample(every, math.ceil(len(every) * share))
+
+    share: float
+    lengths: tuple[float, ...] = (1, 2, math.inf)
+
+    def faults(self, calls, seed):
+        """Return a seeded sample of the faults that a program with these `calls` can meet."""
+        assert calls
+        every = [Fault(at, length) for at in range(len(calls)) for length in self.lengths]
+        return random.Random(seed).sample(every, math.ceil(len(every) * self.share))
 
 
 class Storage:

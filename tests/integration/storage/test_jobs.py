@@ -15,7 +15,7 @@ import pytest
 from dynamo.errors import DynamoError
 from mapreduce import Dataset
 from tests.integration.storage import storages
-from tests.integration.storage.storages import Fault, faults
+from tests.integration.storage.storages import Fault, Sample
 
 ONCE = {"runner": "inline", "max_attempts": 1}
 FAILURES = (DynamoError, OSError)
@@ -73,35 +73,40 @@ def template(tmp_path_factory):
     return folder
 
 
-def cases(kinds, works):
-    """Parametrize a test with each storage and work, and with the share of the faults to try.
+ALL = Sample(1)
+EACH_CALL = Sample(1, lengths=(1,))
 
-    `make test` tries a sample on a local folder, so that it runs on the newest Python too. CI adds
-    a sample of every third work on each other storage.
+
+def cases(kinds, works, *, local, others):
+    """Parametrize a test with each storage and work, and with the faults to try.
+
+    `make test` tries a few on a local folder, so that it runs on the newest Python too. CI adds
+    the sample `local` there, and the sample `others` for every third work on each other storage.
     """
     rows = []
     for (i, kind), (j, work) in itertools.product(enumerate(kinds), enumerate(works)):
-        shares = {"all": (1, pytest.mark.long)}
+        samples = {"all": (ALL, pytest.mark.long)}
         if kind == "local":
-            shares["sample"] = 1 / 100, ()
+            samples["few"] = Sample(1 / 100), ()
+            samples["all" if local is ALL else "sample"] = local, pytest.mark.slow
         elif (i + j) % 3 == 0:
-            shares["sample"] = 1 / 250, pytest.mark.slow
+            samples["sample"] = others, pytest.mark.slow
         rows += [
-            pytest.param(kinds[kind], works[work], share, marks=marks, id=f"{kind}-{work}-{name}")
-            for name, (share, marks) in shares.items()
+            pytest.param(kinds[kind], works[work], sample, marks=marks, id=f"{kind}-{work}-{name}")
+            for name, (sample, marks) in samples.items()
         ]
-    return pytest.mark.parametrize(("opened", "work", "share"), rows)
+    return pytest.mark.parametrize(("opened", "work", "sample"), rows)
 
 
 @pytest.mark.guarantee("a call to the input's storage fails")
-@cases(storages.READABLE, READS)
-def test_job_reads_the_right_rows_or_fails(opened, work, share, template, tmp_path, request):
+@cases(storages.READABLE, READS, local=ALL, others=Sample(1 / 3, lengths=(1,)))
+def test_job_reads_the_right_rows_or_fails(opened, work, sample, template, tmp_path, request):
     with opened(tmp_path) as storage:
         url = f"{storage.copy_of(template)[1]}/{work.path}"
         with storage.suffering(counting := Fault()):
             assert ids_in(url) == work.ids
         wrong = []
-        for fault in faults(counting.calls, share, request.node.name):
+        for fault in sample.faults(counting.calls, request.node.name):
             try:
                 with storage.suffering(fault):
                     ids = ids_in(url)
@@ -113,9 +118,9 @@ def test_job_reads_the_right_rows_or_fails(opened, work, share, template, tmp_pa
 
 
 @pytest.mark.guarantee("a call to the output's storage fails")
-@cases(storages.WRITABLE, WRITES)
+@cases(storages.WRITABLE, WRITES, local=EACH_CALL, others=Sample(1 / 250))
 def test_job_writes_the_right_rows_or_keeps_the_old_ones(
-    opened, work, share, template, tmp_path, request
+    opened, work, sample, template, tmp_path, request
 ):
     def outcome(fault):
         """Write a copy of the table under a fault. Return what is wrong afterwards, or None."""
@@ -139,7 +144,8 @@ def test_job_writes_the_right_rows_or_keeps_the_old_ones(
     with opened(tmp_path) as storage:
         counting = Fault()
         assert outcome(counting) is None
-        wrong = list(filter(None, map(outcome, faults(counting.calls, share, request.node.name))))
+        faults = sample.faults(counting.calls, request.node.name)
+        wrong = list(filter(None, map(outcome, faults)))
         assert not wrong, "\n".join(wrong)
 
 

@@ -1,6 +1,6 @@
 """The ordinary seeds detect bugs in the client, in reads, in saved trees and in repair.
 
-Each bug lists a seed of `test_run.py` that exposes it. If a change of the protocol hides the bug
+Each bug lists one of the 500 seeds that exposes it. If a change of the protocol hides the bug
 from that seed, the test goes on to the other seeds; put the one that it finds into the list.
 """
 
@@ -23,7 +23,7 @@ from dynamo.protocol.replica.trees import Trees
 from dynamo.protocol.requests import coordinator
 from dynamo.simulation.run import simulate
 
-SEEDS = range(1, 51)
+SEEDS = range(1, 501)
 
 
 def followed_put_ignores_newer_writes(patch):
@@ -127,16 +127,16 @@ def copying_skips_the_comparison(patch):
 
 
 BUGS = [
-    (followed_put_ignores_newer_writes, "resurrected", 35),
-    (followed_put_takes_a_later_timestamp, "reordered put", 3),
+    (followed_put_ignores_newer_writes, "resurrected", 11),
+    (followed_put_takes_a_later_timestamp, "reordered put", 7),
     (direct_read_ignores_an_arriving_reply, "fetched twice", 8),
     (hedged_request_ignores_an_arriving_reply, "fetched twice", 20),
     (direct_read_ignores_uncommitted_changes, "uncommitted read", 1),
-    (bootstrapping_node_answers_direct_reads, "incomplete read", 13),
+    (bootstrapping_node_answers_direct_reads, "incomplete read", 10),
     (relay_drops_a_record_that_nobody_has_stored, "lost piece", 19),
-    (forgotten_tree_stays_saved, "wrong saved tree", 11),
-    (bootstrapping_node_answers_by_digest, "incomplete fetch", 3),
-    (waiting_put_succeeds_through_an_earlier_write, "unfounded success", 35),
+    (forgotten_tree_stays_saved, "wrong saved tree", 48),
+    (bootstrapping_node_answers_by_digest, "incomplete fetch", 10),
+    (waiting_put_succeeds_through_an_earlier_write, "unfounded success", 111),
     (copying_skips_the_comparison, "hidden copy", 4),
 ]
 

@@ -134,11 +134,11 @@ def test_a_violation_is_printed_with_the_command_that_repeats_it(
     assert "VIOLATION false sibling [key" in shown
     assert "repeat with: make simulate SEED=3" in shown
     assert "StoreCopies key" in shown
-    assert main(["--seed", "3", "--seeds", "2"], broken) == 1
+    assert main(["--seed", "2", "--seeds", "2"], broken) == 1
     shown = capsys.readouterr().out
     assert "2 of 2 seeds, 2 with violations" in shown
     assert "StoreCopies key" not in shown
-    assert main(["--seed", "3", "--seeds", "2", "--ladder"], broken) == 1
+    assert main(["--seed", "2", "--seeds", "2", "--ladder"], broken) == 1
     assert "StoreCopies key" in capsys.readouterr().out
 
 
