@@ -16,7 +16,10 @@ from dynamo.disk.markers import Marker
 MARKER = Marker("OUTDATED")
 """Keeps the finding across restarts. It contains the node's name once the node has refused."""
 ACCEPTED = Marker("ACCEPT-OLD-RECORDS")
-"""The file with which an operator lets the node start once on an outdated database."""
+"""The file with which an operator lets the node start once on an outdated database.
+
+The node deletes the file, so that it does not cover a later loss too.
+"""
 
 
 def refusal(node: str, folder: Path) -> str:

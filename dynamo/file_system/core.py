@@ -220,7 +220,7 @@ class DynamoFileSystem(FileTree):
         if mode == "rb":
             return FileReader(self.store, self._manifest(path))
         self._check_not_made(path)
-        published = partial(self._note_stored, [path])
+        published = partial(self._note_stored, self.store, [path])
         return FileWriter(self.store, path, mode, autocommit=autocommit, published=published)
 
     def pipe_file(self, path: str, value: Any, mode: str = "overwrite", **options: Any) -> None:
@@ -259,7 +259,7 @@ class DynamoFileSystem(FileTree):
     def _write(self, path: str, source: BinaryIO, progress: files.Progress | None = None) -> None:
         self._check_not_made(path)
         files.write(self.store, path, source, progress=progress)
-        self._note_stored([path])
+        self._note_stored(self.store, [path])
 
     def _manifest(self, path: str) -> files.Manifest:
         try:
@@ -386,7 +386,7 @@ class DynamoFileSystem(FileTree):
             outputs.move(self.store, links, callback.relative_update)
         finally:
             self._forget(folders.keys() - folders.values())
-        self._note_stored(links)
+        self._note_stored(self.store, links)
         self._note_removed(_source_files(pairs))
         for warning in rules_left_behind(self.store, folders):
             self._warn(warning)
@@ -520,7 +520,7 @@ class _Copies:
             outputs.copy(self._fs.store, self._links, self._callback.relative_update)
         finally:
             self._fs.invalidate_cache()
-        self._fs._note_stored(self._links)
+        self._fs._note_stored(self._fs.store, self._links)
 
     def discard(self) -> None:
         """Do nothing, because nothing is written before `commit`."""

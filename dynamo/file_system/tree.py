@@ -85,11 +85,14 @@ class FileTree(AbstractFileSystem):  # type: ignore[misc]
             raise OSError(errno.ENOTEMPTY, "not an empty folder; use rm(recursive=True)", path)
         self._forget([path])
 
-    def _note_stored(self, names: Iterable[str]) -> None:
-        """Record that this process has stored the files `names`."""
-        if made := self._made:
+    def _note_stored(self, store: Store, names: Iterable[str]) -> None:
+        """Record that this process has stored the files `names`.
+
+        `store` may differ from `self.store`, if the current folder changed while a file was open.
+        """
+        if made := _made_folders.get(store):
             filled = made & _parents_of(names)
-            self._filled.update(filled)
+            _filled_folders.setdefault(store, set()).update(filled)
             made -= filled
         self.invalidate_cache()
 

@@ -81,7 +81,7 @@ def keep(
     store: Store,
     files: Mapping[str, Iterable[Manifest]],
     deleted_at: float = 0.0,
-    folders: Checksums | None = None,
+    checksums: Checksums | None = None,
 ) -> tuple[Records, calls.Errors]:
     """Write trash records for files that are about to be deleted or replaced.
 
@@ -89,11 +89,12 @@ def keep(
     a call with the same time writes the same records.
     """
     deleted_at = deleted_at or time.time()
+    checksums = checksums or {}
     made = []
     for path in filter(_is_recorded, files):
-        folder = _outermost(folders, path) if folders else ""
-        whole = folders.get(folder, 0) if folders else 0
-        made += [Deleted(path, deleted_at, file, False, folder, whole) for file in files[path]]
+        folder = _outermost(checksums, path)
+        deleted = partial(Deleted, folder=folder, folder_checksum=checksums.get(folder, 0))
+        made += [deleted(path, deleted_at, file) for file in files[path]]
     records = {keys.deleted(record.path, msgspec.msgpack.encode(record)): record for record in made}
     values = {key: msgspec.msgpack.encode(record) for key, record in records.items()}
     _, failed = calls.attempt(partial(store.multi_put, values), values)

@@ -219,7 +219,7 @@ def test_interrupted_copy_or_move_never_marks_partial_output_as_complete(call, p
 
 
 def delete_by_command(fs):
-    deletion._delete(fs.store, fs.store.multi_get(whole(b"")), purge=False, folder="")
+    deletion._delete(fs.store, fs.store.multi_get(whole(b"")), purge=False, folders=[])
 
 
 @pytest.mark.parametrize("error", STOPS)
