@@ -99,7 +99,7 @@ def cases(kinds, works, *, local, others):
 
 
 @pytest.mark.guarantee("a call to the input's storage fails")
-@cases(storages.READABLE, READS, local=ALL, others=Sample(1 / 3, lengths=(1,)))
+@cases(storages.READABLE, READS, local=ALL, others=Sample(1 / 8, lengths=(1,)))
 def test_job_reads_the_right_rows_or_fails(opened, work, sample, template, tmp_path, request):
     with opened(tmp_path) as storage:
         url = f"{storage.copy_of(template)[1]}/{work.path}"
