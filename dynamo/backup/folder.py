@@ -186,7 +186,7 @@ class Folder:
         for folder in folders if self.is_local else ():
             with self._explained("synced"):
                 try:
-                    _sync_locally(self._path(folder))
+                    atomic.sync_folder(Path(self._path(folder)))
                 except OSError as error:
                     if error.errno not in _CANNOT_SYNC:
                         raise
@@ -213,14 +213,6 @@ class Folder:
 
     def _path(self, name: str) -> str:
         return f"{self._root}/{name}"
-
-
-def _sync_locally(folder: str) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _write_locally(partial: Path, path: Path, parts: Iterable[bytes]) -> None:

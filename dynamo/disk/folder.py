@@ -32,9 +32,10 @@ from pathlib import Path
 
 from dynamo.disk import value_files
 from dynamo.disk.markers import Marker
-from dynamo.disk.value_files import ValueFiles, sync_folder
+from dynamo.disk.value_files import ValueFiles
 from dynamo.errors import NodeFailed
 from dynamo.system import lookup
+from dynamo.system.atomic import sync_folder
 
 log = logging.getLogger("dynamo.disk")
 

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
-from dynamo.disk.value_files import sync_folder
 from dynamo.system import lookup
+from dynamo.system.atomic import sync_folder
 
 
 @dataclass(frozen=True)

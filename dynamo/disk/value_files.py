@@ -26,6 +26,7 @@ from typing import NamedTuple
 from dynamo import foreign
 from dynamo.disk.unreadable import raise_if_transient
 from dynamo.system import lookup
+from dynamo.system.atomic import sync_folder
 
 FOLDER = "values"
 FILES_PER_FOLDER = 1024
@@ -160,15 +161,6 @@ class ValueFiles:
     def _sync(self, folder: Path) -> None:
         if self._fsync:
             sync_folder(folder)
-
-
-def sync_folder(folder: Path) -> None:
-    """Sync `folder`, so that new, renamed and deleted files in it survive a power failure."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def _numbered(folder: Path) -> list[int]:

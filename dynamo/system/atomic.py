@@ -1,6 +1,6 @@
 """Atomic writes of local files: each is written under a temporary name, and then renamed.
 
-Nothing here calls fsync. If a file must survive a power failure, sync it in the `with` block.
+If a file must survive a power failure, sync it in the `with` block, and then call `sync_folder`.
 """
 
 # The helpers use strings as paths, because pathlib would take longer than writing a small file.
@@ -37,6 +37,15 @@ def write(path: Path, data: bytes, mode: int = 0o666) -> None:
     """Replace `path` atomically with a new file, created with `mode` minus the umask."""
     with _renaming(_hidden_name(path), path) as partial, _open_new(partial, mode) as file:
         file.write(data)
+
+
+def sync_folder(folder: Path) -> None:
+    """Sync `folder`, so that new, renamed and deleted files in it survive a power failure."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 @contextmanager

@@ -20,8 +20,8 @@ from pysyncobj.node import Node, TCPNode
 from pysyncobj.serializer import Serializer
 from pysyncobj.transport import Transport
 
-from dynamo.disk.value_files import sync_folder
 from dynamo.errors import CorruptData
+from dynamo.system.atomic import sync_folder
 from mapreduce.cluster.consensus.raft_transport import RaftTransport, ReadKey
 from mapreduce.cluster.consensus.raftfile import RaftEntry, UnknownFormat, last_two_of
 from mapreduce.cluster.consensus.raftlog import RaftLog

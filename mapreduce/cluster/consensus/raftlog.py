@@ -19,7 +19,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
-from dynamo.disk.value_files import sync_folder
+from dynamo.system.atomic import sync_folder
 from mapreduce.cluster.consensus.raftfile import (
     FORMAT,
     HEAD_BYTES,
