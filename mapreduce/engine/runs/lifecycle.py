@@ -15,7 +15,7 @@ So five rules hold:
 """
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -229,7 +229,8 @@ class Lifecycle:
                 if whole := self._whole.get(subjob.name):
                     subjob.layout = whole.layout
                     done = as_won(whole.by_task(subjob.name), 0)
-                    self._schedule(subjob, replace(self.run.started(subjob), done=done))
+                    started = replace(self.run.started(subjob), done=done, checksum_of=None)
+                    self._schedule(subjob, started)
                 else:
                     self._procedures.start(self._begin(subjob))
 
@@ -347,7 +348,8 @@ class Lifecycle:
         last = self.run.last
         if not last.is_begun or len(winners) != len(last.layout.splits) + last.reducers:
             raise CorruptData(f"the journal of {last} is incomplete")
-        self._schedule(last, replace(self.run.started(last), resumed=True, done=winners))
+        started = replace(self.run.started(last), resumed=True, done=winners, checksum_of=None)
+        self._schedule(last, started)
 
     def _resume(
         self, stored: StoredRun, journals: Mapping[Subjob, JournalState], workers: tuple[str, ...]
@@ -356,8 +358,6 @@ class Lifecycle:
         if self._is_held:
             self._procedures.start(self._release())
         for subjob, (done, failed) in journals.items():
-            if subjob.maps_vary and subjob.name not in stored.decisions:
-                done = self._without_reduces(done)
             if self.hooks.supplies and not (done or subjob.name in stored.unsupplied):
                 subjob.is_begun = False  # the hooks may not have been asked yet
                 continue
@@ -365,6 +365,12 @@ class Lifecycle:
             self.hooks.subjob_continues(subjob, self._spare_attempt, done)
             started = replace(run.started(subjob), resumed=True, workers=workers)
             started = replace(started, done=done, failed=failed, first_attempt=first_attempt)
+            if subjob.name in stored.decisions:
+                started = replace(started, checksum_of=None)
+            else:
+                # Journal the reduces again. Otherwise an earlier leader's late entry could replace
+                # one of them, after the commit, by an attempt that has read other map output.
+                self._actions += (won for won in done if won.attempt.task.kind == "reduce")
             self._schedule(subjob, started)
         if self.hooks.supplies:
             self._whole = stored.whole
@@ -388,21 +394,6 @@ class Lifecycle:
         self._is_held = False
         for subjob in () if self.run.paused else self.run.running():
             self._emit(events.JobResumed(subjob.name, by_user=False))
-
-    def _without_reduces(self, done: Sequence[events.AttemptWon]) -> tuple[events.AttemptWon, ...]:
-        """Discard the finished reduces, and return only the finished maps.
-
-        This is needed if a map's attempts can give different output, as in a scan of live keys.
-        The journal merges the entries of several leaders, so it does not show which map
-        attempts a reduce has read.
-        """
-        maps = tuple(won for won in done if won.attempt.task.kind == "map")
-        # Journal the maps again, so that an earlier leader's late entry can't replace them.
-        self._actions += maps
-        for won in done:
-            if won.attempt.task.kind == "reduce":
-                self._cleaner.discard(won.attempt, won.result)
-        return maps
 
     def _restore(self, stored: StoredRun) -> dict[Subjob, JournalState]:
         """Bring the run to the stored state. Returns the subjobs that have to continue."""

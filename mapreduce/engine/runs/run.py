@@ -6,6 +6,7 @@ folder of files for later steps, which is deleted when these have finished.
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -212,7 +213,7 @@ class Run:
             request=self.spec.steps[subjob.step].request,
             person=self.person,
             is_followed=subjob is not self.last,
-            maps_vary=subjob.maps_vary,
+            checksum_of=attrgetter("checksum"),
         )
 
     def subjob_spec(self, subjob: Subjob) -> SubjobSpec:

@@ -136,11 +136,6 @@ class Subjob:
         return len(self.layout.reduce_nodes)
 
     @property
-    def maps_vary(self) -> bool:
-        """True if two attempts of a map may give different output, because they scan live keys."""
-        return any(split.is_scan for split in self.layout.splits)
-
-    @property
     def is_running(self) -> bool:
         return self.is_scheduled and not self.has_ended
 

@@ -4,6 +4,7 @@
 zerorpc master, the test simulator) create the events and carry out the actions.
 """
 
+from collections.abc import Callable
 from enum import StrEnum
 from typing import Any, Literal
 
@@ -120,8 +121,11 @@ class JobStarted(Event, frozen=True):
     """The user whose fair share the job uses. All jobs without a user form one share."""
     is_followed: bool = False
     """Whether another job of the same group starts after this job."""
-    maps_vary: bool = False
-    """Whether a map's attempts may differ in output. All reduces must then read the same one."""
+    checksum_of: Callable[[Any], int] | None = None
+    """Returns the checksum of a task's result, or is None if the finished tasks are final.
+
+    The maps' checksums must add up to the same sum as those of the reduces.
+    """
 
 
 class JobKilled(Event, frozen=True):
@@ -314,8 +318,8 @@ class FailureCounted(Action, frozen=True, array_like=True, tag="failed"):
 class OutputLost(Action, frozen=True, array_like=True, tag="lost"):
     """A finished task must run again. The driver records this for the next leader.
 
-    Either the task is a map whose output was lost, or it is a reduce that read such output
-    in a job with `JobStarted.maps_vary`.
+    Either the task is a map whose output was lost, or it is a reduce that may have read other
+    output than that of the winning maps.
     """
 
     task: TaskId

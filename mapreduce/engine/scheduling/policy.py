@@ -66,6 +66,8 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     """How long the store may be unavailable before interrupted attempts count as failures."""
     full_store_wait_s: float = 60.0
     """The same limit for a full store. It is short because the waiting job may be what fills it."""
+    pieces_wait_s: float = 60.0
+    """How long the nodes that store a piece may be unreachable before its map runs again."""
     max_outage_pause_s: float = 10.0
     """The longest delay before an interrupted task is retried."""
 

@@ -24,8 +24,9 @@ Rules (defaults are in `policy`, sources in docs/reference/scheduling.md):
 - Attempts that an earlier leader started are adopted when a worker reports them.
 - The output of finished maps is in the store and survives its worker. A reduce that can't read it
   is retried on another worker. If that worker can't read it either, the maps run again.
-- If a map's attempts may differ in output, as for a scan, rerunning the map restarts all reduces.
-  An earlier leader's reduces are then not adopted, because they may have read other map attempts.
+  Output on nodes that don't answer is treated in the same way, after a wait.
+- A map's attempts may differ in output, as for a scan. If checksums show that the reduces have not
+  all read the output of the winning maps, those that began before the last map ended run again.
 
 The cost of an event grows only logarithmically with tasks and workers: lookups use indexes
 (`pending_tasks`, `workers`) and counts (`stages`). Only `Tick` examines all running attempts.
@@ -126,7 +127,6 @@ class Scheduler(SchedulerTables):
             return
         person = self._people.setdefault(event.person, Person(event.person))
         job = ScheduledSubjob.from_event(event, person, self._now)
-        job.reduces_valid_from = self._step if event.maps_vary else 0
         self._places.step_started(job)
         for other in self._active.values():
             if event.group and other.options.group == event.group:
@@ -214,7 +214,12 @@ class Scheduler(SchedulerTables):
             job.maps.ended_at = self._now
         if job.reduces.started_at is None and not job.is_recovering:
             self._open(job.reduces)
-        if job.reduces.complete and not job.committing:
+        if not job.reduces.complete or job.committing:
+            return
+        if outdated := job.outdated_reduces():
+            for task in outdated:
+                self._rerun_reduce(job, task)
+        else:
             job.reduces.ended_at = self._now
             job.committing = True
             self._actions.append(events.CommitJob(job.id))
@@ -224,6 +229,7 @@ class Scheduler(SchedulerTables):
             for attempt in list(stage.running.values()):
                 self._kill(attempt)
             stage.clear()
+        self._actions += job.superseded
         if state is not JobState.SUCCEEDED:
             for task in (task for stage in job.stages for task in stage.tasks):
                 if task.winner:
@@ -296,7 +302,7 @@ class Scheduler(SchedulerTables):
             self._discard(event, task)
         elif task.winner is attempt or attempt.state is AttemptState.OUTPUT_LOST:
             return  # The event is a duplicate. Discarding its result would delete output in use.
-        elif job.state.ended or task.winner or job.is_outdated(task.id, attempt.began):
+        elif job.state.ended or task.winner:
             self._discard(event, task)
         else:
             self._win(job, task, attempt, event.result)
@@ -340,7 +346,7 @@ class Scheduler(SchedulerTables):
         if event.outage:
             job.outage = job.outage or Outage(began_at=self._now, seen_at=self._now)
             job.outage.record_interruption(self._now, self.policy)
-            if job.outage.is_tolerated(event.outage, self.policy):
+            if job.outage.is_tolerated(event.outage, self.policy, of_pieces=bool(event.lost)):
                 self._interrupt(job, task, attempt, event.outage, job.outage.pause_s(self.policy))
                 return
         lost = [named for named in map(job.task, event.lost) if named and named.id.kind == "map"]
@@ -403,21 +409,17 @@ class Scheduler(SchedulerTables):
         job.maps.lose_output(map_task)
         map_task.losses += 1
         self._actions.append(events.OutputLost(map_task.id))
-        if job.options.maps_vary:
-            self._restart_reduces(job)
         self._try_again(job, map_task, error)
 
-    def _restart_reduces(self, job: ScheduledSubjob) -> None:
-        """Discard all finished reduces, kill the running reduces, and queue them again."""
-        job.reduces_valid_from = self._step
-        for task in job.reduces.tasks:
-            if task.winner:
-                self._actions.append(events.OutputLost(task.id))
-                self._actions.append(events.DiscardResult(task.winner.id, task.result))
-                job.reduces.lose_output(task)
-                self._queue(job.reduces, task)
-            else:
-                self._on_task_killed(events.TaskKilled(task.id))
+    def _rerun_reduce(self, job: ScheduledSubjob, task: Task) -> None:
+        """Run a finished reduce again, because it may have read a former map attempt's output."""
+        if job.state.ended or not task.winner:
+            return
+        job.superseded.append(events.DiscardResult(task.winner.id, task.result))
+        job.reduces.lose_output(task)
+        task.losses += 1
+        self._actions.append(events.OutputLost(task.id))
+        self._try_again(job, task, "map tasks that ran again kept writing different output")
 
     def _lose_running(self, attempt: Attempt, error: str) -> None:
         """Record an attempt as lost, and also kill it in case its worker is still alive."""

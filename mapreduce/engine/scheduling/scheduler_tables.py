@@ -101,13 +101,13 @@ class SchedulerTables(StatusViews):
     def _adopt(self, attempt_id: AttemptId, worker_name: str) -> Attempt | None:
         """Register an attempt that an earlier leader started as running, and return it.
 
-        Return None if the attempt is already known, is outdated, or is no longer needed.
+        Return None if the attempt is already known, or is no longer needed.
         """
         job = self._active.get(attempt_id.task.job)
         task = job.task(attempt_id.task) if job else None
         if not job or not task or task.winner or attempt_id.number in task.attempts:
             return None
-        if not 0 < attempt_id.number < job.options.first_attempt or job.is_outdated(task.id, 0):
+        if not 0 < attempt_id.number < job.options.first_attempt:
             return None
         locality = placement.locality(task, self._workers.get(worker_name), self._workers)
         attempt = Attempt(attempt_id, worker_name, locality, self._now, began=0)

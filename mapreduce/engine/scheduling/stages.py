@@ -8,7 +8,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple
 
-from mapreduce.engine.scheduling.events import AttemptId, JobStarted, JobState, OutageKind, TaskId
+from mapreduce.engine.scheduling.events import (
+    AttemptId,
+    DiscardResult,
+    JobStarted,
+    JobState,
+    OutageKind,
+    TaskId,
+)
 from mapreduce.engine.scheduling.outages import Outage
 from mapreduce.engine.scheduling.pending_tasks import PendingTasks
 from mapreduce.engine.scheduling.task_table import Attempt, AttemptState, Task
@@ -183,11 +190,10 @@ class ScheduledSubjob:
     """The error of the first failed attempt, with its task and worker."""
     ended_at: float | None = None
     backups_started: int = 0
-    reduces_valid_from: int = 0
-    """The lowest `Attempt.began` with which a reduce attempt may win.
+    superseded: list[DiscardResult] = field(default_factory=list)
+    """The results of reduces that had to run again.
 
-    It is set only with `JobStarted.maps_vary`, where an older reduce may have read the
-    output of a map attempt that is no longer the winner.
+    They are kept until the job ends, because a worker may still report one to a later leader.
     """
     failed_on: dict[str, set[TaskId]] = field(default_factory=dict)
     """Worker -> the tasks that failed on it."""
@@ -252,12 +258,21 @@ class ScheduledSubjob:
                 if attempt.early:
                     yield attempt
 
-    def is_outdated(self, task: TaskId, began: int) -> bool:
-        """Return whether an attempt is a reduce that may have read superseded map output.
+    def outdated_reduces(self) -> list[Task]:
+        """Return the reduces that may have read other output than that of the winning maps.
 
-        `began` is the attempt's `Attempt.began`.
+        All tasks must be done. Usually the checksums show that there is no such reduce.
         """
-        return task.kind == "reduce" and began < self.reduces_valid_from
+        checksum_of = self.options.checksum_of
+        if checksum_of is None or not self.reduces.tasks:
+            return []
+        written, read = (sum(checksum_of(t.result) for t in stage.tasks) for stage in self.stages)
+        if written == read:
+            return []
+        # A reduce that began after the last map had ended was given the winners' pieces.
+        ended = max((task.winner.ended for task in self.maps.tasks if task.winner), default=0)
+        tasks = self.reduces.tasks
+        return [task for task in tasks if task.winner and task.winner.began <= ended] or tasks
 
     def stage(self, kind: str) -> Stage:
         return self.maps if kind == "map" else self.reduces

@@ -246,6 +246,11 @@ def unpacked(data: bytes) -> Any:
     return content if content.startswith(_TABLE) else pickle.loads(content)
 
 
+def checksum_in(data: bytes) -> bytes:
+    """Return the checksum that is stored in a block."""
+    return data[: _CHECKSUM.size]
+
+
 def is_intact(data: bytes) -> bool:
     """Return True if the checksum of a block is correct."""
     size = _CHECKSUM.size

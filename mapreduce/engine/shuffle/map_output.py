@@ -103,6 +103,7 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
     runs: tuple[SortedRun, ...] = ()
     column_types: str = ""
     origin: str = ""
+    checksum: int = 0
 
     def __post_init__(self) -> None:
         # Intern the string because most map tasks report the same column types, and for 1,000
@@ -121,7 +122,9 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
         except struct.error:
             raise ValueError("a piece has a negative number") from None
         first = in_order[0]
-        return cls(first.map_index, first.attempt, runs, first.column_types, first.origin)
+        return cls(
+            first.map_index, first.attempt, runs, first.column_types, first.origin, first.checksum
+        )
 
     def __len__(self) -> int:
         return sum(map(len, self.runs))
@@ -150,6 +153,7 @@ class MapOutput(msgspec.Struct, frozen=True, omit_defaults=True):
             self.column_types,
             self.origin,
             run.salts[index] if run.salts else 0,
+            self.checksum,
         )
 
 

@@ -1,11 +1,12 @@
 """Stores the runs of a map attempt as pieces, one for each partition of a run."""
 
+import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 import msgspec
 
-from mapreduce.engine.shuffle.blocks import Block
+from mapreduce.engine.shuffle.blocks import Block, checksum_in
 from mapreduce.engine.shuffle.pieces import LineForm, Piece, Put
 
 
@@ -19,11 +20,15 @@ class PieceWriter:
     runs: int = 0
     """The number of sorted runs started so far. `write` adds blocks to the latest run."""
     _pieces: dict[tuple[int, int], Piece] = field(default_factory=dict)
+    _digest: hashlib.blake2b = field(default_factory=lambda: hashlib.blake2b(digest_size=5))
+    """The digest is short, so that the sum of millions of them fits into 64 bits."""
 
     @property
     def pieces(self) -> tuple[Piece, ...]:
         """All pieces, in order of run and partition."""
-        return tuple(self._pieces[key] for key in sorted(self._pieces))
+        checksum = int.from_bytes(self._digest.digest())
+        in_order = (self._pieces[key] for key in sorted(self._pieces))
+        return tuple(msgspec.structs.replace(piece, checksum=checksum) for piece in in_order)
 
     @property
     def records(self) -> int:
@@ -47,6 +52,7 @@ class PieceWriter:
         size_bytes = piece.size_bytes
         for block in blocks:
             self.put(partition, run, count, block.data)
+            self._digest.update(b"%d %d %b" % (partition, run, checksum_in(block.data)))
             count += 1
             records += block.records
             size_bytes += block.size_bytes

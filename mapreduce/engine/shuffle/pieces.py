@@ -55,6 +55,8 @@ class Piece(msgspec.Struct, frozen=True, array_like=True):
     """The attempt that stored the piece, if it is from the reuse cache (`store_keys.origin`)."""
     salt: int = 0
     """A number in the blocks' store keys that steers their placement (`store_keys.reducer_key`)."""
+    checksum: int = 0
+    """A checksum of all pieces of the map attempt. It differs if another attempt's output does."""
 
 
 Put = Callable[[int, int, int, bytes], None]
@@ -65,6 +67,16 @@ Fetch = Callable[[Sequence[BlockId]], Sequence[bytes | None]]
 """A function that reads blocks by their IDs, and returns None for each missing block."""
 Group = tuple[Any, Iterator[Any]]
 """A key and its values."""
+
+
+def checksum_of(pieces: Iterable[Piece]) -> int:
+    """Return the checksum of the pieces that a map task has written, or a reduce task has read.
+
+    If all reduce tasks have read the output of the same map attempts, their checksums add up to
+    the sum of the checksums of those attempts. Otherwise rows may be lost or doubled, because
+    attempts may differ in their keys, as with UUIDs.
+    """
+    return sum(piece.checksum for piece in pieces if piece.records)
 
 
 def with_updates(known: Iterable[Piece], new: Iterable[Piece]) -> tuple[Piece, ...]:

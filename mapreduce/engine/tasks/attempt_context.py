@@ -14,7 +14,7 @@ from mapreduce.data.inputs import Files, InputSpec
 from mapreduce.engine.plan.notes import Note
 from mapreduce.engine.plan.specs import MapOutputUpdate, MapTask, SubjobSpec, TaskSpec, slices_of
 from mapreduce.engine.shuffle.ordering import Ordering
-from mapreduce.engine.shuffle.pieces import Group
+from mapreduce.engine.shuffle.pieces import Group, Piece
 from mapreduce.engine.shuffle.progress import ReduceProgress
 from mapreduce.engine.tasks.attempt_output import AttemptOutput
 from mapreduce.engine.usercode.shipping.loading import Program
@@ -98,6 +98,8 @@ class AttemptContext:
     heavy_keys: Iterable[tuple[Any, float]] = ()
     """Keys of a total order that are too large for one partition, with their share of all pairs."""
     notes: list[Note] = field(default_factory=list)
+    fetched_pieces: tuple[Piece, ...] | None = None
+    """All pieces of a reduce task, once it has begun to read them."""
 
     @property
     def map_task(self) -> MapTask:

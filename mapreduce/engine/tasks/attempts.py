@@ -21,10 +21,17 @@ from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
 from mapreduce.engine.plan import notes
 from mapreduce.engine.plan.reject_limit import RejectLimit
-from mapreduce.engine.plan.specs import OUR_FILES, MapTask, SubjobSpec, TaskResult, TaskSpec
+from mapreduce.engine.plan.specs import (
+    OUR_FILES,
+    MapTask,
+    ReduceTask,
+    SubjobSpec,
+    TaskResult,
+    TaskSpec,
+)
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.partitioning import Partitioning
-from mapreduce.engine.shuffle.pieces import Piece
+from mapreduce.engine.shuffle.pieces import Piece, checksum_of
 from mapreduce.engine.shuffle.reduce_input import (
     group_by_key,
     group_by_map,
@@ -124,7 +131,15 @@ def run_attempt(
         + notes.from_warnings(task.context._engine.warnings),
         is_async=task.context._engine.is_async,
         sightings=task.context._engine.sightings,
+        checksum=checksum_of(pieces or _input_pieces(task)),
     )
+
+
+def _input_pieces(task: AttemptContext) -> tuple[Piece, ...]:
+    """Return a reduce task's pieces. A reducer may end without reading any, as after `limit(0)`."""
+    if task.fetched_pieces is None and isinstance(task.task_spec, ReduceTask):
+        return task.task_spec.pieces
+    return task.fetched_pieces or ()
 
 
 def _report_drops(task: AttemptContext) -> None:

@@ -144,6 +144,7 @@ def fetch_groups(task: AttemptContext, gather: Gather) -> Iterator[Group]:
         task.task_spec, task.wait_for_update, fetch, task.environment.scratch
     )
     fetched = task.context.ending.enter_context(pieces)
+    task.fetched_pieces = fetched.pieces
     for column_types in {piece.column_types for piece in fetched.pieces}:
         task.context._engine.input_types.add(ColumnTypes.decode(column_types))
     with_pairs = (piece for piece in fetched.pieces if piece.records or not piece.column_types)

@@ -216,7 +216,9 @@ class Lookup:
         if number is None:
             return record
         restored = dict(zip(saved, self._restore(wanted)))
-        if not all(restored[task] for task in needed):
+        # Another run may have replaced some entries with the results of other map output.
+        is_mixed = any(new and new.checksum != saved[t].checksum for t, new in restored.items())
+        if is_mixed or not all(restored[task] for task in needed):
             unused = [
                 (AttemptId(task, number), result) for task, result in restored.items() if result
             ]

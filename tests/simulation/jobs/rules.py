@@ -192,8 +192,6 @@ class RuleChecker:
         job = self._jobs.get(attempt.task.job)
         if job is None or attempt.task.job in self._ended or attempt.task in self._won:
             return False
-        if job.maps_vary and attempt.task.kind == "reduce":
-            return False
         return attempt not in self._closed and attempt.number < job.first_attempt
 
     def _attempt_failed(self, event: AttemptFailed) -> None:

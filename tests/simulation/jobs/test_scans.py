@@ -9,9 +9,8 @@ from itertools import count
 import pytest
 
 from mapreduce.cluster.master.stored import journal
-from mapreduce.engine.runs.lifecycle import ATTEMPTS_EACH
-from mapreduce.engine.runs.subjob import Subjob
 from mapreduce.engine.scheduling.events import JobState
+from mapreduce.engine.scheduling.stages import ScheduledSubjob
 from tests.simulation.jobs.plan import BIG_EVERY, JobPlan, Plan, StepPlan, diamond
 from tests.simulation.jobs.world import World, simulate
 from tests.support import lengths
@@ -74,12 +73,12 @@ def test_scan_job_without_faults_reads_each_partition_once():
 
 @pytest.mark.slow
 def test_simulation_detects_reducers_that_read_different_map_attempts(monkeypatch):
-    monkeypatch.setattr(Subjob, "maps_vary", False)
+    monkeypatch.setattr(ScheduledSubjob, "outdated_reduces", lambda job: [])
     violations = (one for seed in range(1, 50) for one in simulate(troubled(seed)).violations)
     assert "differs from a sequential run" in str(next(violations))
 
 
-def test_a_new_leader_runs_the_finished_reduces_of_a_scan_again():
+def test_a_new_leader_keeps_the_finished_reduces_of_a_scan():
     world, done = World(one_scan(1, task_s=3.0)), []
 
     def replace_the_leader() -> None:
@@ -94,4 +93,4 @@ def test_a_new_leader_runs_the_finished_reduces_of_a_scan_again():
     world.at(0.1, replace_the_leader)
     world.run()
     winners = world.records["job"].published["job.1"]
-    assert done and all(one.number > ATTEMPTS_EACH for one in winners)
+    assert done and {entry.attempt for entry in done} <= set(winners)

@@ -5,6 +5,7 @@ reducer, and reduce tasks count them. In a step without reducers the map tasks c
 computes the same without tasks; the output of a step must equal its result.
 """
 
+import zlib
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -96,7 +97,12 @@ def run_map(
     store.pieces[attempt] = [[w for w in words if w % step.reduces == n] for n in partitions]
     store.makers[attempt] = maker
     named = (pieces.Piece(attempt.task.index, attempt.number, n, 0, 1, 1, 1) for n in partitions)
-    return replace(result, pieces=tuple(named))
+    checksum = sum(map(_checksum, store.pieces[attempt]))
+    return replace(result, pieces=tuple(named), checksum=checksum)
+
+
+def _checksum(piece: Piece) -> int:
+    return zlib.crc32(bytes(piece))
 
 
 def _write_part(store: Store, attempt: AttemptId, words: list[int]) -> outputs.Part:
@@ -137,7 +143,9 @@ class ReduceInput:
     def reduce(self, store: Store) -> FullResult:
         words = [word for piece in self._pieces.values() for word in piece]
         part = _write_part(store, self._attempt, words)
-        return FullResult(parts=(part,), counters={"reduces": 1, "groups": part.records})
+        counters = {"reduces": 1, "groups": part.records}
+        checksum = sum(map(_checksum, self._pieces.values()))
+        return FullResult(parts=(part,), counters=counters, checksum=checksum)
 
 
 def evaluate(step: StepPlan, attempts: Sequence[int] = ()) -> tuple[list[Part], Counter[str]]:
