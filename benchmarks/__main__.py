@@ -35,6 +35,7 @@ BENCHMARKS = {
     "many_jobs": "commands, the dashboard and a takeover with 100 and with 100,000 kept jobs",
     "tiny": "a tiny job on a warm cluster, against PySpark, Dask and Ray",
     "peers": "a word count and a sort on a warm cluster, against Dask and PySpark",
+    "network": "the bytes that jobs send between eight hosts",
     "sizing": "the calculated throughput and bottleneck of ten machines",
     "unit_costs": "the CPU time per MB of files and pieces, from which `sizing` calculates",
     "deaths": "a word count during which a worker, a node or the leading master is killed",

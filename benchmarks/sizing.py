@@ -11,9 +11,11 @@ import sys
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from mapreduce.engine.shuffle.pieces import PIECE_COPIES
+
 
 class Cost(NamedTuple):
-    """The CPU milliseconds that it takes to transfer one MB. A write includes all three copies."""
+    """The CPU milliseconds that it takes to transfer one MB. A write includes all copies."""
 
     node_ms: float
     """The time in the nodes' main threads. A node has only one such thread."""
@@ -27,6 +29,8 @@ READ_FILE = Cost(1.8, 1.8, 6.2)
 WRITE_PIECES = Cost(9.6, 17.7, 4.7)
 READ_PIECES = Cost(2.8, 2.0, 2.9)
 SORT_MS = 86.9
+REMOTE_SHARE = 0.1
+"""The share of the input that tasks read from other machines, in `python -m benchmarks network`."""
 
 # The following values are assumed, not measured.
 COPIES = 3
@@ -62,12 +66,19 @@ JOBS = {
 COLUMNS = {"1 Gbit/s": (1, 1), "10 Gbit/s": (10, 1), "10 Gbit/s, 3 nodes a machine": (10, 3)}
 
 
+def sent_mb(work: Work) -> float:
+    """Return how many MB cross the network for each MB of input.
+
+    One copy of the pieces and of the output stays on the machine that computes it, and reducers
+    run beside the other copy of their pieces.
+    """
+    return REMOTE_SHARE + (PIECE_COPIES - 1) * work.pieces_mb + (COPIES - 1) * work.output_mb
+
+
 def rates_mb_s(work: Work, machines: Machines) -> dict[str, float]:
     """Return the input rate that each resource allows if all other resources are unlimited."""
-    stored_mb, served_mb = COPIES * (work.pieces_mb + work.output_mb), 1 + work.pieces_mb
-    # Each machine stores this share of all data. Reducers run where their pieces are stored.
-    local_share = COPIES / machines.number
-    sent_mb = (1 - local_share) + stored_mb * (1 - 1 / machines.number)
+    stored_mb = PIECE_COPIES * work.pieces_mb + COPIES * work.output_mb
+    served_mb = 1 + work.pieces_mb
     transfers = [
         (READ_FILE, 1),
         (WRITE_PIECES, work.pieces_mb),
@@ -79,7 +90,7 @@ def rates_mb_s(work: Work, machines: Machines) -> dict[str, float]:
     of_one = {
         "cores": machines.cores * 1000 / all_ms,
         "nodes": machines.nodes * 1000 / node_ms / SKEW,
-        "network": machines.gbit_s * MB_S_OF_A_GBIT / sent_mb / SKEW,
+        "network": machines.gbit_s * MB_S_OF_A_GBIT / sent_mb(work) / SKEW,
         "disks": machines.disk_mb_s / (stored_mb + served_mb) / SKEW,
     }
     return {resource: machines.number * rate for resource, rate in of_one.items()}

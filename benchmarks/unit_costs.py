@@ -20,6 +20,7 @@ from benchmarks.support.cluster import Running, cluster
 from dynamo import files
 from dynamo.store import Store
 from mapreduce.cluster.launch.cluster_keys import SETTING
+from mapreduce.engine.shuffle.pieces import PIECE_COPIES
 
 SIZE_MB = 200
 ROUNDS = 3
@@ -54,9 +55,9 @@ def _actions(store: Store, source: Path, name: str) -> dict[str, Callable[[], ob
         "writing a file": partial(_upload, store, source, f"/{name}"),
         "reading a file": lambda: sum(map(len, files.read(store, f"/{name}"))),
         "writing pieces": partial(
-            store.multi_put, dict.fromkeys(keys, piece), ttl_s=3600, ephemeral=True
+            store.multi_put, dict.fromkeys(keys, piece), n=PIECE_COPIES, ttl_s=3600, ephemeral=True
         ),
-        "reading pieces": partial(store.multi_get, keys, r=1),
+        "reading pieces": partial(store.multi_get, keys, n=PIECE_COPIES, r=1),
     }
 
 

@@ -163,6 +163,9 @@ class FencedStore(Store):
     def _partition_owners(self) -> Sequence[tuple[str, ...]]:
         return self._store._partition_owners()
 
+    def _short_of_space(self) -> frozenset[str]:
+        return self._store._short_of_space()
+
     def _scan(self, prefix: str, partition: int) -> Iterator[Scanned]:
         return self._store._scan(prefix, partition)
 

@@ -32,6 +32,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
     nodes = config.node_addresses.values()
     description = describe(config)
     hosts = {node.name: addresses.host_of(node.address) for node in config.nodes}
+    domains = {node.name: (node.zone, node.host) for node in config.nodes}
     with Client(nodes, silence_s=config.timeout_s, cluster=config.name) as store:
         count_as_task(store)
         server.serve(
@@ -39,7 +40,7 @@ def master(name: str, config: ClusterConfig, ready_fd: int | None) -> None:
             config.masters,
             store,
             ready,
-            Policy(preempt_after_s=config.preempt_after_s, node_hosts=hosts),
+            Policy(preempt_after_s=config.preempt_after_s, node_hosts=hosts, node_domains=domains),
             trusted_network=config.trusted_network,
             sandboxed=description.sandboxed,
             description=description,

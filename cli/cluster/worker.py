@@ -157,10 +157,11 @@ def _serve(
     else:
         node = ""
         host = me.host
+    on_host = (name for name, at in config.node_addresses.items() if addresses.host_of(at) == host)
     open_store = partial(
         Client,
         list(config.node_addresses.values()),
-        prefer=me.node if joined_from is None else None,
+        prefer=node or next(on_host, None),
         silence_s=config.timeout_s,
         cluster=config.name,
     )

@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
-from itertools import count
+from itertools import accumulate, count
 
 import msgspec
 
@@ -20,6 +20,8 @@ from dynamo.errors import BatchFailed, RequestError
 from dynamo.files import Progress, index
 from dynamo.files.catalog import calls, keys, leases, naming
 from dynamo.files.manifest import Extent, Manifest, chunk_key, compress_chunk
+from dynamo.files.routes import Routes
+from dynamo.files.writing import EXTENT_BYTES
 from dynamo.store import Reading, Store
 from dynamo.system.threads import ThreadPool
 from dynamo.values.versions import NOTHING_SEEN
@@ -63,7 +65,7 @@ class Writer:
         numbers = count()
         uploads = {path: keys.upload_name(lease, next(numbers)) for path in manifests}
         new = {
-            path: _renamed(file, uploads[path])
+            path: _renamed(file, Routes(self._store, uploads[path]))
             for path, file in manifests.items()
             if not file.depth
         }
@@ -87,16 +89,18 @@ class Writer:
 
     def _write_indexed(self, saved: Manifest, upload: str) -> Manifest:
         """Upload a large file and rebuild its index, which must refer to the new chunk keys."""
-        routes = (f"{upload}:{number:05d}" for number in count())
+        routes = Routes(self._store, upload)
 
         def keep(section: bytes) -> str:
-            route = next(routes)
+            route = routes.anywhere()
             self._store.put(chunk_key(route, 0), compress_chunk(section))
             return route
 
         def pairs() -> Iterator[tuple[Extent, Extent]]:
+            start = 0
             for extent, digests in index.extents(saved, partial(sections_in, self._folder)):
-                new = msgspec.structs.replace(extent, route=next(routes))
+                new = _moved(extent, start, routes)
+                start += extent.size_bytes
                 builder.add(new, digests)
                 if extent.chunk_keys:
                     yield extent, new
@@ -147,13 +151,16 @@ def _ttl_s(expires_at: float) -> float | None:
     return max(expires_at - time.time(), 1e-6) if expires_at else None
 
 
-def _renamed(manifest: Manifest, upload: str) -> Manifest:
-    """Return a copy of `manifest` whose chunk keys use the new upload id `upload`."""
-    extents = (
-        msgspec.structs.replace(extent, route=f"{upload}:{number:05d}")
-        for number, extent in enumerate(manifest.extents)
-    )
+def _renamed(manifest: Manifest, routes: Routes) -> Manifest:
+    """Return a copy of `manifest` whose chunk keys use new routes."""
+    starts = accumulate((extent.size_bytes for extent in manifest.extents), initial=0)
+    extents = (_moved(extent, start, routes) for extent, start in zip(manifest.extents, starts))
     return msgspec.structs.replace(manifest, extents=tuple(extents))
+
+
+def _moved(extent: Extent, start: int, routes: Routes) -> Extent:
+    """Return a copy of the extent that begins at the byte `start`, with a new route."""
+    return msgspec.structs.replace(extent, route=routes.of_extent(start / EXTENT_BYTES))
 
 
 def _files_in(path: str, reading: Reading) -> Reading:

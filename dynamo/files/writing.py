@@ -4,7 +4,7 @@ import io
 import time
 import weakref
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager, suppress
 from functools import partial
@@ -31,6 +31,7 @@ from dynamo.files.manifest import (
 )
 from dynamo.files.ranges import WINDOW_CHUNKS, WINDOWS
 from dynamo.files.reading import Progress
+from dynamo.files.routes import Routes
 from dynamo.files.targets import check_target, publish_upload
 from dynamo.store import Reading, Store
 from dynamo.system.interrupts import OneLineInterrupt
@@ -79,6 +80,7 @@ class Writer(AbstractContextManager["Writer"]):
         owner: str = "",
         keep_small: bool = False,
         resume: Resume | None = None,
+        homes: Callable[[], Collection[str]] = tuple,
     ) -> None:
         """Prepare an upload.
 
@@ -88,6 +90,8 @@ class Writer(AbstractContextManager["Writer"]):
         With `keep_small`, a file smaller than a chunk is also kept in memory, so that `publish`
         can upload it again if its lease expires. This saves waiting for the connections that
         protect the lease while the process is paused.
+
+        `homes` is called for each extent. If it returns any nodes, one of them stores a copy.
         """
         self._store = store
         self._durable = durable
@@ -97,7 +101,10 @@ class Writer(AbstractContextManager["Writer"]):
         self._kept = b""
         self._small_bytes = min(SMALL_BYTES, OWNED_SMALL_BYTES) if owner else SMALL_BYTES
         self._lease = "" if owner else keys.new_lease()
-        self._upload = f"{owner}/{uuid4().hex}" if owner else keys.upload_name(self._lease)
+        upload = f"{owner}/{uuid4().hex}" if owner else keys.upload_name(self._lease)
+        self._routes = Routes(store, upload)
+        self._homes = homes
+        self._cut_bytes = 0
         self._when_dropped = weakref.finalize(self, leases.abandon, [self._lease])
         self._buffer = bytearray()
         self._window: dict[str, bytes] = {}
@@ -109,7 +116,7 @@ class Writer(AbstractContextManager["Writer"]):
         """The number of chunks in each extent, including index extents, by `Extent.route`."""
         self._sections: set[str] = set()
         """The keys of the chunks that hold index sections instead of file contents."""
-        self._open = Extent(self._new_route(), 0, 0, False, ())
+        self._open = Extent("", 0, 0, False, ())
         self._digests = bytearray()
         """The concatenated digests of the chunks in the extent that is being filled."""
 
@@ -233,11 +240,11 @@ class Writer(AbstractContextManager["Writer"]):
         """Move the first `size_bytes` of the buffer into a chunk of the open extent."""
         if self._lease and not self._has_chunks:
             leases.take(self._store, self._lease, wait=not self._kept)
+        if not self._open.chunks or self._open.size_bytes + size_bytes > EXTENT_BYTES:
+            self._begin_extent()
         data = bytes(memoryview(self._buffer)[:size_bytes])
         del self._buffer[:size_bytes]
-        if self._open.chunks and self._open.size_bytes + size_bytes > EXTENT_BYTES:
-            self._index.add(self._open, bytes(self._digests))
-            self._open, self._digests = Extent(self._new_route(), 0, 0, False, ()), bytearray()
+        self._cut_bytes += size_bytes
         key = self._open.chunk_key(len(self._open.chunks))
         self._open = msgspec.structs.replace(
             self._open,
@@ -250,6 +257,14 @@ class Writer(AbstractContextManager["Writer"]):
         self._window[key] = data
         if len(self._window) >= WINDOW_CHUNKS:
             self._send()
+
+    def _begin_extent(self) -> None:
+        route = self._routes.of_extent(self._cut_bytes / EXTENT_BYTES, self._homes())
+        if self._open.chunks:
+            self._index.add(self._open, bytes(self._digests))
+        self._chunk_counts[route] = 0
+        self._open = Extent(route, 0, 0, False, ())
+        self._digests = bytearray()
 
     def _send(self) -> None:
         if self._window:
@@ -277,14 +292,10 @@ class Writer(AbstractContextManager["Writer"]):
             self._progress(stored_bytes)
 
     def _keep_section(self, section: bytes) -> str:
-        route = self._new_route(chunks=1)
+        route = self._routes.anywhere()
+        self._chunk_counts[route] = 1
         self._sections.add(chunk_key(route, 0))
         self._window[chunk_key(route, 0)] = section
-        return route
-
-    def _new_route(self, chunks: int = 0) -> str:
-        route = f"{self._upload}:{len(self._chunk_counts):05d}"
-        self._chunk_counts[route] = chunks
         return route
 
 

@@ -145,6 +145,7 @@ class VirtualNodes:
         self.addresses: list[str] = []
         self.application_until = math.inf if world.plan.application else 0.0
         self.favourites: list[str] = []
+        self.near: frozenset[str] = frozenset()
         self.known: tuple[Ring, int] | None = None
         self.r = 0
         self.refresh()

@@ -23,7 +23,7 @@ Partitions = tuple[tuple[str, tuple[str, ...]], ...]
 """A filter on partition folders: pairs of a column and the folders to read, like year=2024."""
 
 NEARLY = 0.8
-"""A node is local to a split if it holds this fraction of the bytes that the best node holds."""
+"""A node must hold this fraction of the bytes that the best node holds to be local to a split."""
 
 
 class InputSpec(msgspec.Struct, frozen=True):
@@ -151,15 +151,24 @@ class Split(msgspec.Struct, frozen=True, array_like=True):
 
     @property
     def nodes(self) -> tuple[str, ...]:
-        """The store nodes that hold the most bytes of the split, or nearly so, best first."""
+        """The store nodes that are local to the split, best first."""
         if len(self.slices) == 1:
             return self.slices[0].nodes
         held: Counter[str] = Counter()
         for part in self.slices:
             for node in part.nodes:
                 held[node] += part.size_bytes
-        most = max(held.values(), default=0)
-        return tuple(node for node, size in held.most_common() if size >= NEARLY * most)
+        return local_nodes(held, self.size_bytes)
+
+
+def local_nodes(held: Counter[str], size_bytes: int) -> tuple[str, ...]:
+    """Return the nodes that hold most of `size_bytes`, and nearly as much as any other node.
+
+    >>> local_nodes(Counter(a=10, b=9, c=6), 10), local_nodes(Counter(a=4, b=3, c=3), 10)
+    (('a', 'b'), ())
+    """
+    enough = NEARLY * max(held.values(), default=0)
+    return tuple(node for node, size in held.most_common() if enough <= size > size_bytes / 2)
 
 
 class Reader(Protocol):

@@ -18,7 +18,7 @@ def test_sizing_model_computes_network_and_disk_rates_for_three_machines(monkeyp
     monkeypatch.setattr(sizing, "SKEW", 1)
     machines = sizing.Machines(number=3, cores=8, disk_mb_s=100, gbit_s=1, nodes=1)
     rates = sizing.rates_mb_s(sizing.Work(own_ms=1, pieces_mb=0, output_mb=1), machines)
-    assert (rates["network"], rates["disks"]) == pytest.approx((3 * 117 / 2, 3 * 100 / 4))
+    assert (rates["network"], rates["disks"]) == pytest.approx((3 * 117 / 2.1, 3 * 100 / 4))
 
 
 def test_sizing_model_limits_the_local_runner_by_disk_speed():

@@ -11,6 +11,7 @@ blocks one destination, and disabling a switch port isolates a host.
 
 import contextlib
 import ctypes
+import json
 import os
 import shutil
 import subprocess
@@ -126,6 +127,18 @@ class Network:
             finally:
                 link("set", f"to-{host}", "master", "bridge")
                 link("delete", outer)
+
+    def limit(self, host: str, mbit_per_s: int) -> None:
+        """Limit both directions of a host's link in the kernel. 0 removes the limit."""
+        rule = f"tbf rate {mbit_per_s}mbit burst 128kb latency 100ms" if mbit_per_s else "pfifo"
+        for namespace, device in (self._switch, f"to-{host}"), (self._namespace(host), "eth0"):
+            command = ["tc", "-netns", namespace, "qdisc", "replace", "dev", device, "root"]
+            subprocess.run([*command, *rule.split()], check=True)
+
+    def sent_bytes(self, host: str) -> int:
+        """Return how many bytes a host has sent so far, including all headers."""
+        shown = _ip("-netns", self._switch, "-json", "-stats", "link", "show", f"to-{host}")
+        return int(json.loads(shown)[0]["stats64"]["rx"]["bytes"])
 
     def heal(self) -> None:
         """Restore connectivity between all hosts."""

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 from dynamo.config import load
@@ -19,10 +20,17 @@ class ClusterOnHosts(JobCluster):
     The test itself connects from the host "clients".
     """
 
-    def __init__(self, folder: Path, network: Network, masters: int, settings: str = "") -> None:
+    def __init__(
+        self,
+        folder: Path,
+        network: Network,
+        masters: int,
+        settings: str = "",
+        hosts: Sequence[str] = HOSTS,
+    ) -> None:
         super().__init__(folder)
         lines = ["[cluster]", "trusted_network = yes", settings]
-        for number, host in enumerate(HOSTS, start=1):
+        for number, host in enumerate(hosts, start=1):
             address = network.address(host)
             lines += [f"[node {host}]", f"address = {address}:7401"]
             lines += [f"[worker w{number}]", f"node = {host}", "slots = 1"]
@@ -30,6 +38,10 @@ class ClusterOnHosts(JobCluster):
                 lines += [f"[master m{number}]", f"address = {address}:7402"]
                 lines += [f"election = {address}:7403"] if masters > 1 else []
         self.config.path.write_text("\n".join(lines))
+        self.reload(network)
+
+    def reload(self, network: Network) -> None:
+        """Read cluster.ini again."""
         self.config = load(self.config.path)
         self.processes = ProcessesOnHosts(self.config, network)
 

@@ -33,6 +33,7 @@ from dynamo.net.client.hub_router import HubRouter
 from dynamo.net.client.put_order import KeyOrder
 from dynamo.net.client.round_errors import NAME
 from dynamo.net.client.session import Session, Sessions
+from dynamo.net.client.space_survey import SpaceSurvey
 from dynamo.net.traffic import Traffic
 from dynamo.net.transport import probe
 from dynamo.net.transport.hub import HubThread
@@ -64,7 +65,7 @@ from dynamo.protocol.messages import (
     RoundReply,
     repeated,
 )
-from dynamo.store import Dropped, Reading, Scanned, Sightings, Store, Written
+from dynamo.store import Dropped, Neighbourhood, Reading, Scanned, Sightings, Store, Written
 from dynamo.system.interrupts import RemoteResult
 from dynamo.values.ring import Ring
 from dynamo.values.versions import Context, Siblings
@@ -88,7 +89,8 @@ class Client(Store):
     Args:
         addresses: The "host:port" of one or more nodes. The first node that answers tells the
             client about the others.
-        prefer: The name of the node to ask first, for the keys that it stores.
+        prefer: The name of the node to ask first, for the keys that it stores. Files and other bulk
+            work prefer all nodes on that node's host.
         timeout_s: A request fails after this many seconds, even if it is making progress. Each
             call can override it. By default only `silence_s` applies.
         silence_s: Without a `timeout_s`, a request fails after this many seconds with neither
@@ -133,6 +135,7 @@ class Client(Store):
         self._in_task = traffic.is_in_task()
         self._ids = count(1)
         self._window_keys = FIRST_KEYS
+        self._free_space = SpaceSurvey()
         self._key = keyfiles.chosen(key)
         next_id = self._ids.__next__
         self._sessions = Sessions(
@@ -204,7 +207,7 @@ class Client(Store):
             >>> [address for address, status in store.status().items() if isinstance(status, str)]
             []
         """
-        statuses = self._hub.call(lambda: statuses_of(self._addresses, timeout_s, self._context))
+        statuses = self._statuses_at(self._addresses, timeout_s)
         note_other_versions(statuses)
         return statuses
 
@@ -421,6 +424,16 @@ class Client(Store):
     def _partition_owners(self) -> Sequence[tuple[str, ...]]:
         ring, n = self._known_ring("scan", "", None)
         return [ring.partition_owners(partition, n) for partition in range(len(ring.owners))]
+
+    def _neighbourhood(self) -> Neighbourhood:
+        return self._router.neighbourhood()
+
+    def _short_of_space(self) -> frozenset[str]:
+        members = self._hub.call(self._router.reachable_members)
+        return self._free_space.short_nodes(members, self._statuses_at)
+
+    def _statuses_at(self, addresses: list[str], timeout_s: float) -> StatusByAddress:
+        return self._hub.call(lambda: statuses_of(addresses, timeout_s, self._context))
 
     def _scan(self, prefix: str, partition: int) -> Iterator[Scanned]:
         def ask(key: str, request: ListKeys | Get) -> Message:

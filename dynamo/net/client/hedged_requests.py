@@ -15,6 +15,11 @@ from dynamo.net.transport.link import Patience
 
 MIN_WAIT_S = 0.05
 """The minimum time that a request waits before it is hedged."""
+NEAR_WAIT_S = 2.0
+"""How long bulk work waits for a node on the client's host before it is hedged on another host.
+
+A busy host delays its own node, which is no reason to load the network.
+"""
 SHARE = 0.05
 """The share of requests that may be hedged: each answer adds this much to the budget."""
 BURST = 10

@@ -15,6 +15,7 @@ from dynamo.net.client.router import TICK_S, Router
 from dynamo.net.transport.connection import KeyRefused
 from dynamo.net.transport.sockets import SocketContext
 from dynamo.net.transport.supervision import supervised
+from dynamo.store import Neighbourhood
 
 FIRST_BATCH_ID = 1 << 62
 """Request ids of the router's own batches and later rounds start here; the client's are lower."""
@@ -61,6 +62,12 @@ class HubRouter(Router):
         """The round-trip time to the most distant node in use. Thread-safe."""
         links = self._ring_refresh.links.copy()
         return max([link.round_trip_s for link in links.values()], default=0.0)
+
+    def neighbourhood(self) -> Neighbourhood:
+        """Return the members that are near, and those that are down. Thread-safe."""
+        links = self._ring_refresh.links.copy()
+        down = frozenset(node for node, link in links.items() if not link.up)
+        return Neighbourhood(self._ring_refresh.near - down, down)
 
     def has_async_calls(self) -> bool:
         """Return whether there are unfinished asynchronous calls that are certain to end.

@@ -1,10 +1,11 @@
 """Chooses the node to which a client sends a request."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from dynamo.net.client.calls import Operation
 from dynamo.net.client.hedged_requests import HedgedRequests
 from dynamo.net.client.surroundings import Nodes
+from dynamo.net.traffic import Traffic
 from dynamo.protocol.messages import Envelope, Get, KeyRequest, ListKeys, Put
 
 SPILL_OVER_AT = 200
@@ -53,6 +54,12 @@ def candidates_for(operation: Operation, nodes: Nodes, *, forwards: bool) -> lis
     return candidates or (usable if forwards else [])
 
 
+def near_ones(operation: Operation, candidates: Iterable[str], nodes: Nodes) -> list[str]:
+    """Return the candidates that bulk work can reach without crossing the network."""
+    is_bulk = operation.traffic is Traffic.BULK
+    return [node for node in candidates if node in nodes.near] if is_bulk else []
+
+
 def is_arriving(id: int, node: str, nodes: Nodes) -> bool:
     """Return whether a reply to the request `id` may be arriving from `node`."""
     return node in nodes.links and nodes.links[node].is_receiving(id)
@@ -69,8 +76,9 @@ def choose(
 
     Requests to one node travel together, so a client prefers the first of its favourites that
     owns the key, until `SPILL_OVER_AT` requests are queued for it. Large batches go to the
-    least busy owner, so that several nodes work at the same time. If no owner is up, another
-    node is used, which forwards the request. `chosen` has the requests about to be sent.
+    least busy owner, so that several nodes work at the same time. But bulk work stays on the
+    client's host if an owner is there. If no owner is up, another node is used, which forwards the
+    request. `chosen` has the requests about to be sent.
     """
     links = nodes.links
     request = operation.request
@@ -90,6 +98,7 @@ def choose(
         # The put needs to learn from each owner how old the competing write is. A coordinator
         # reports its own answer soonest, so the owners take turns.
         return candidates[operation.overtaken[0].rounds % len(candidates)]
+    candidates = near_ones(operation, candidates, nodes) or candidates
     sent = {node: len(chosen.get(node, ())) for node in candidates}
     if not operation.is_large:
         for node, count in sent.items():

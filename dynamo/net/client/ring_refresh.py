@@ -17,6 +17,7 @@ import gevent
 import gevent.event
 from gevent.pool import Group
 
+from dynamo.addresses import host_of
 from dynamo.errors import DynamoError
 from dynamo.net.identity import Incompatible
 from dynamo.net.transport.connection import KeyRefused
@@ -84,6 +85,8 @@ class RingRefresh:
         self.links: dict[str, Link] = {}
         self.favourites: list[str] = []
         """All members in this client's order of preference, which is random to spread the load."""
+        self.near: frozenset[str] = frozenset()
+        """The members on the host of the preferred member, which is where a task runs."""
         self._preference: dict[str, float] = {}
         """Each member's fixed random sort key for `favourites`."""
         self._routes: dict[tuple[str, str], str] = {}
@@ -216,6 +219,8 @@ class RingRefresh:
         changed = self._relink(addresses) or self.known != (ring, reply.n)
         self.known = (ring, reply.n)
         self.r = reply.r
+        hosts = {node: host_of(address) for node, address in reply.addresses.items()}
+        self.near = frozenset(n for n in hosts if hosts[n] == hosts.get(self._prefer or ""))
         if changed:
             self._on_ring_change()
 

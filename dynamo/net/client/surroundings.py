@@ -53,6 +53,7 @@ class Nodes(Protocol):
     known: tuple[Ring, int] | None
     r: int
     favourites: list[str]
+    near: frozenset[str]
     application_until: float
 
     @property

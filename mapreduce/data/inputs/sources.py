@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from mapreduce.data.formats import hive
 from mapreduce.data.formats.partition_types import Record
-from mapreduce.data.slices import COMPLETE, InputSpec, Missing, Slice
+from mapreduce.data.slices import COMPLETE, InputSpec, Missing, Slice, local_nodes
 from mapreduce.errors import InputChanged
 
 BLOCK_BYTES = 1 << 20
@@ -66,15 +66,14 @@ class InputFile(NamedTuple):
         return None
 
     def nodes_between(self, start: int, stop: int) -> tuple[str, ...]:
-        """Return the N nodes that store most of a byte range, where N is the replica count."""
+        """Return the nodes that are local to a byte range, best first."""
         first = bisect_right(self.extents, start, key=attrgetter("stop"))
         end = bisect_left(self.extents, stop, key=attrgetter("start"))
         covered = [(min(stop, to) - max(start, at), on) for at, to, on in self.extents[first:end]]
         held = Counter[str]()
         for size_bytes, nodes in sorted(covered, key=lambda overlap: -overlap[0]):
             held.update(dict.fromkeys(nodes, size_bytes))
-        replicas = max((len(nodes) for _, nodes in covered), default=0)
-        return tuple(node for node, _ in held.most_common(replicas))
+        return local_nodes(held, sum(size_bytes for size_bytes, _ in covered))
 
 
 def partitioned(spec: InputSpec, files: Iterable[InputFile]) -> list[hive.PartitionedFile]:

@@ -9,6 +9,7 @@ from dynamo.fencing import FencedStore
 from dynamo.store import Store
 from mapreduce.data.locations import KEYS, Files, is_url
 from mapreduce.data.outputs.contract import Output, PartWriter
+from mapreduce.data.outputs.home import Home
 from mapreduce.data.outputs.parts import (
     Part,
     check_output_name,
@@ -47,15 +48,17 @@ def open_output(
     *,
     update: str = "",
     writer: str = "",
+    home: Home | None = None,
 ) -> Output:
     """Return the `Output` for an fsspec URL, `keys:PREFIX` or a plain path.
 
     `kind` says whether plain paths are local or in the store. `run` is the run that writes
-    the output, and `owner` the user who owns its job. See `Output` for `update` and `writer`.
+    the output, and `owner` the user who owns its job. See `Output` for the other arguments.
     """
     output = _open(kind, path, store, run, owner)
     output.update = update
     output.writer = writer
+    output.home = home or Home()
     return output
 
 

@@ -26,6 +26,7 @@ import mapreduce.data.outputs.ownership as ownership
 from dynamo import foreign
 from dynamo.errors import DynamoError
 from mapreduce.data.locations import PUBLISHING, SUCCESS
+from mapreduce.data.outputs.home import Home
 from mapreduce.data.outputs.parts import Choice, Part, is_part, made_by_commit
 from mapreduce.errors import OutputExists
 
@@ -55,6 +56,8 @@ class Output(ABC):
     """
     writer = ""
     """A unique id of the writing run, which gives it its own folder under `_temporary`."""
+    home = Home()
+    """Where a task's files in the store have one of their copies."""
     file_list = b""
     """The content of `_FILES`, which lists user-named output files and is written before them."""
 

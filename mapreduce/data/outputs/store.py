@@ -15,6 +15,7 @@ from dynamo.store import Store
 from mapreduce.data.locations import PUBLISHING, SUCCESS
 from mapreduce.data.outputs.contract import Output, as_json
 from mapreduce.data.outputs.file_list import FILES
+from mapreduce.data.outputs.home import Home
 from mapreduce.data.outputs.parts import (
     Choice,
     Part,
@@ -67,7 +68,7 @@ class StoreOutput(Output):
         return [self._folder] if is_file else self.names()
 
     def open(self, name: str, attempt: str) -> "StorePartWriter":
-        return StorePartWriter(self._store, name, self._run)
+        return StorePartWriter(self._store, name, self._run, self.home)
 
     def commit(self, parts: Sequence[Part], summary: Mapping[str, Any], merged: str = "") -> None:
         """Publish the parts' manifests under their final paths, then write `_SUCCESS`.
@@ -216,13 +217,15 @@ class StoreOutput(Output):
 class StorePartWriter:
     """Uploads a part's chunks to the store. The part has no path until the commit."""
 
-    def __init__(self, store: Store, name: str, run: str) -> None:
+    def __init__(self, store: Store, name: str, run: str, home: Home) -> None:
         self._name = name
-        self._writer = files.Writer(store, owner=run)
+        self._home = home
+        self._writer = files.Writer(store, owner=run, homes=home.nodes)
         self._records = 0
 
     def write(self, data: bytes, records: int) -> None:
         self._writer.write(data)
+        self._home.written_bytes += len(data)
         self._records += records
 
     def close(self) -> Part:

@@ -1,22 +1,37 @@
 """Spreads the reducers of a subjob evenly over the nodes of the store.
 
-All pieces for one reducer are stored where its key hashes to. By chance, some nodes would serve
-several reducers and others none. So the key contains a *salt*: a small number that is chosen to
-move the key to the nodes with the fewest reducers so far.
+A piece is stored on the first two owners of its key, its *holders*. By chance, some nodes would
+serve several reducers and others none. So the key contains a *salt*: a small number that is chosen
+to move the key to the nodes with the fewest reducers so far. The reducer prefers the first holder.
+
+A map task may choose other salts. They keep that holder, and put the second copy on the task's own
+host. Then a piece crosses the network only once.
 
 Each piece records the salt with which it was written. So a new leader or a later run may choose
 other salts, and still finds all pieces.
 """
 
+import functools
 from collections import Counter, defaultdict
+from collections.abc import Collection, Mapping
 
-from dynamo.store import Store, partition_owners
+from dynamo.store import Store, neighbourhood, partition_owners
 from mapreduce.engine.plan import store_keys
+from mapreduce.engine.plan.specs import NodeSite
+from mapreduce.engine.runs import home_nodes
+from mapreduce.engine.shuffle.pieces import PIECE_COPIES
 
 MAX_CANDIDATES = 64
-"""The number of salts that are tried for one reducer."""
+"""The number of salts that the master tries for one reducer."""
+MAX_SALTS = 256
+"""A salt is one byte."""
 MAX_LOOKUPS = 32_768
 """Limits the time to plan a subjob. With many reducers, a few candidates for each are enough."""
+
+
+def holders(store: Store, subjob: str, reducer: int, salt: int) -> tuple[str, ...]:
+    """Return the nodes that store a reducer's pieces with this salt."""
+    return store.locate(store_keys.reducer_key(subjob, reducer, salt))[:PIECE_COPIES]
 
 
 def choose_salts(store: Store, subjob: str, reducers: int) -> bytes:
@@ -25,23 +40,64 @@ def choose_salts(store: Store, subjob: str, reducers: int) -> bytes:
         return bytes(reducers)
     weights = _weights(store)
     # A node's load is its number of reducers, divided by its weight. It starts at half a reducer,
-    # so that large nodes are chosen first.
-    loads = defaultdict(float, {node: 0.5 / weight for node, weight in weights.items()})
+    # so that large nodes are chosen first. First and second holders are counted separately.
+    start = {node: 0.5 / weight for node, weight in weights.items()}
+    loads = [defaultdict(float, start) for _ in range(PIECE_COPIES)]
     salts = bytearray()
     for reducer in range(reducers):
-        lowest = sorted(loads.values())
+        lowest = [min(by_node.values(), default=0) for by_node in loads]
         candidates = []
         for salt in range(min(MAX_CANDIDATES, MAX_LOOKUPS // reducers)):
-            nodes = store.locate(store_keys.reducer_key(subjob, reducer, salt))
-            node_loads = sorted([loads[node] for node in nodes])
-            candidates.append((node_loads[::-1], salt, nodes))  # the busiest replica decides
+            nodes = holders(store, subjob, reducer, salt)
+            node_loads = [by_node[node] for by_node, node in zip(loads, nodes)]
+            candidates.append((node_loads, salt, nodes))
             if node_loads == lowest[: len(nodes)]:  # no other salt can be better
                 break
         _, salt, nodes = min(candidates)
         salts.append(salt)
-        for node in nodes:
-            loads[node] += 1 / weights.get(node, 1)  # the node may have joined just now
+        for by_node, node in zip(loads, nodes):
+            by_node[node] += 1 / weights.get(node, 1)  # the node may have joined just now
     return bytes(salts)
+
+
+def salts_of_task(
+    store: Store, subjob: str, planned: bytes, sites: Mapping[str, NodeSite]
+) -> bytes:
+    """Return the salts for a map task on this host, given the salts that the master has planned."""
+    if not planned:
+        return planned
+    homes = home_nodes.near(store, sites)
+    down = neighbourhood(store).down
+    pairs = {owners[:PIECE_COPIES] for owners in partition_owners(store)}
+    flaws = {pair: _flaws(pair, sites, down) for pair in pairs}
+
+    def rank(pair: tuple[str, ...], first: str) -> tuple[object, ...]:
+        # The ring may have changed just now.
+        return flaws.get(pair, (True,)), first not in pair, homes.isdisjoint(pair)
+
+    best = functools.cache(lambda first: min(rank(pair, first) for pair in pairs))
+    salts = bytearray(planned)
+    for reducer, salt in enumerate(planned):
+        pair = holders(store, subjob, reducer, salt)
+        first = "".join(pair[:1])
+        chosen = rank(pair, first)
+        for other in range(min(MAX_SALTS, MAX_LOOKUPS // len(planned))):
+            if chosen <= best(first):
+                break
+            if (of_other := rank(holders(store, subjob, reducer, other), first)) < chosen:
+                chosen = of_other
+                salts[reducer] = other
+    return bytes(salts)
+
+
+def _flaws(
+    pair: Collection[str], sites: Mapping[str, NodeSite], down: frozenset[str]
+) -> tuple[bool, ...]:
+    """Return whether a holder is down, whether both share a host, and whether they share a zone."""
+    known = [sites[node] for node in pair if node in sites]
+    shares_host = len({site.host for site in known}) < len(known)
+    shares_zone = len({site.zone for site in known}) < len(known)
+    return not down.isdisjoint(pair), shares_host, shares_zone
 
 
 def _weights(store: Store) -> dict[str, int]:

@@ -39,7 +39,7 @@ class TaskTables(Protocol):
 
 
 class TaskLayout(msgspec.Struct, frozen=True):
-    """The tasks of a subjob: a split for each map, and for each reduce the nodes of its pieces."""
+    """The tasks of a subjob: a split for each map, and for each reduce the node of its pieces."""
 
     splits: Sequence[Split] = ()
     reduce_nodes: tuple[tuple[str, ...], ...] = ()
@@ -47,6 +47,8 @@ class TaskLayout(msgspec.Struct, frozen=True):
     """The number of reducers of the step, as decided when it, or its sampling, was planned."""
     salts: bytes = b""
     """One byte per reducer, which selects the nodes for its pieces. Empty without a cluster."""
+    ring_shares: dict[str, float] = {}
+    """The result of `home_nodes.ring_shares` when the subjob was planned."""
 
 
 class SubjobResult(msgspec.Struct, frozen=True, kw_only=True):

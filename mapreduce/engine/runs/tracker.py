@@ -8,9 +8,11 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple, Protocol
 
+from msgspec.structs import replace
+
 from mapreduce.engine.plan import store_keys
 from mapreduce.engine.plan.specs import MapOutputUpdate, SubjobSpec, Task, is_early
-from mapreduce.engine.runs import killed_tasks, lifecycle
+from mapreduce.engine.runs import home_nodes, killed_tasks, lifecycle
 from mapreduce.engine.runs.hooks import Hooks, Reporter
 from mapreduce.engine.runs.journal_entries import Entry
 from mapreduce.engine.runs.lifecycle import Lifecycle
@@ -19,6 +21,7 @@ from mapreduce.engine.runs.run import Run
 from mapreduce.engine.runs.subjob import TaskTables
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import AttemptId
+from mapreduce.engine.scheduling.status import Geography
 
 REMEMBERED_SUBJOBS = 20
 """The number of ended subjobs that the scheduler keeps, so that it can handle late results."""
@@ -30,6 +33,8 @@ class TaskScheduler(TaskTables, Protocol):
     def handle(self, event: events.Event, now: float) -> list[events.Action]: ...
 
     def forget(self, job: str) -> None: ...
+
+    def geography(self) -> Geography: ...
 
 
 class RunEvent(NamedTuple):
@@ -188,7 +193,19 @@ class Tracker:
         task = run.task_spec(action.attempt, action.failures)
         if is_early(task):
             run.subjobs[subjob].updates.started(action.attempt, action.worker, task.known_maps)
-        return Assign(action.worker, self._scheduled[subjob], task)
+        return Assign(action.worker, self._with_sites(subjob), task)
+
+    def _with_sites(self, subjob: str) -> SubjobSpec:
+        """Return a subjob's spec, which is completed when its first task is assigned.
+
+        Before that, a new leader may not know the workers yet.
+        """
+        spec = self._scheduled[subjob]
+        shares = self._lives[spec.run].run.subjobs[subjob].layout.ring_shares
+        if shares and not spec.sites:
+            sites = home_nodes.sites(shares, self._scheduler.geography())
+            spec = self._scheduled[subjob] = replace(spec, sites=sites)
+        return spec
 
     def _send_updates(self) -> Iterator[SendUpdate]:
         for run in self.runs():

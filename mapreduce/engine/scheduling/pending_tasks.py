@@ -7,7 +7,6 @@ entry is stale if its number is no longer the task's `queue_number`.
 """
 
 import heapq
-import math
 from collections import OrderedDict
 
 from mapreduce.engine.scheduling.task_table import Task
@@ -24,8 +23,6 @@ class PendingTasks:
         self.at_host: dict[str, Queue] = {}
         self.failed: Queue = OrderedDict()
         """The tasks that have failed before. They are in the other queues too."""
-        self.host_from = math.inf
-        """A lower bound on the `host_from` times of the queued tasks."""
         self._anywhere: list[tuple[float, int, Task]] = []
         self._last_number = 0
         self._count = 0
@@ -33,11 +30,11 @@ class PendingTasks:
     def __len__(self) -> int:
         return self._count
 
-    def add(self, task: Task, hosts: tuple[str, ...], host_from: float, any_from: float) -> None:
+    def add(self, task: Task, hosts: tuple[str, ...], any_from: float) -> None:
         """Queue `task`, unless it is already queued.
 
-        The task may run at once on a worker at one of its nodes, from the time `host_from`
-        on a worker on `hosts`, and from the time `any_from` on any worker.
+        The task may run at once on a worker at one of its nodes or on `hosts`, and from the time
+        `any_from` on any worker.
         """
         if task.queue_number:
             return
@@ -45,15 +42,12 @@ class PendingTasks:
         self._count += 1
         task.queue_number = self._last_number
         task.hosts = hosts
-        task.host_from = host_from
         if task.failures:
             self.failed[task.id.index] = task
         for node in task.nodes:
             self.at_node.setdefault(node, OrderedDict())[task.id.index] = task
         for host in hosts:
             self.at_host.setdefault(host, OrderedDict())[task.id.index] = task
-        if hosts:
-            self.host_from = min(self.host_from, host_from)
         heapq.heappush(self._anywhere, (any_from, task.queue_number, task))
 
     def remove(self, task: Task) -> None:
@@ -66,7 +60,6 @@ class PendingTasks:
         _leave(self.at_node, task.nodes, task)
         _leave(self.at_host, task.hosts, task)
         if not self._count:
-            self.host_from = math.inf
             self._anywhere.clear()
 
     def for_any_worker(self, now: float, limit: int = 1) -> list[Task]:

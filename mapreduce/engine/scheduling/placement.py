@@ -1,9 +1,9 @@
 """Which pending task runs on which worker: near its data, if the wait for that is short.
 
 The rule is delay scheduling (Zaharia et al., "Delay Scheduling", EuroSys 2010): for a bounded time
-a task declines workers far from its data, because a near one is usually free soon. It waits first
-for a worker at a node with a replica, then for one on a machine with a replica, and then takes any.
-It does not wait for a level that has no live worker.
+a task declines workers far from its data, because a near one is usually free soon. A worker is near
+if it is on a host with a replica, because a task reads from any node on its host. A task does not
+wait if there is no such worker.
 
 In the paper the job waits, so short tasks near the data can renew its wait while other workers are
 idle (SPARK-18886). Here each task has its own wait.
@@ -39,12 +39,11 @@ queue waits too.
 
 
 def queue(stage: Stage, task: Task, workers: Workers, now: float, policy: Policy) -> None:
-    """Queue `task` for a slot, and set the deadlines of its locality waits."""
+    """Queue `task` for a slot, and set the deadline of its locality wait."""
     task.waiting_since = now
     hosts = workers.hosts_of(task.nodes)
-    host_from = now + policy.locality_wait_s if workers.any_on(task.nodes) else now
-    any_from = host_from + policy.host_wait_s if hosts else host_from
-    stage.waiting.add(task, hosts, host_from, any_from)
+    has_near_worker = hosts or workers.any_on(task.nodes)
+    stage.waiting.add(task, hosts, now + policy.locality_wait_s if has_near_worker else now)
 
 
 def choose(
@@ -78,7 +77,7 @@ def choose(
     return (
         _choose_retry(job, stage.waiting, workers, free, avoids)
         or _choose_at_node(stage.waiting, workers, free, avoids)
-        or _choose_on_host(stage.waiting, workers, free, avoids, now)
+        or _choose_on_host(stage.waiting, workers, free, avoids)
         or _choose_anywhere(stage.waiting, free, avoids, now)
     )
 
@@ -115,13 +114,13 @@ def _choose_at_node(
 
 
 def _choose_on_host(
-    waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids, now: float
+    waiting: PendingTasks, workers: Workers, free: Free, avoids: Avoids
 ) -> Pair | None:
-    if waiting.host_from > now or workers.free_hosts.keys().isdisjoint(waiting.at_host):
+    if workers.free_hosts.keys().isdisjoint(waiting.at_host):
         return None
     for worker in free():
         for task in _first(waiting.at_host.get(worker.host)):
-            if task.host_from <= now and not avoids(task, worker):
+            if not avoids(task, worker):
                 return task, worker
     return None
 

@@ -10,18 +10,18 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     keep_place_s: float = 5.0
     """How long a job's last slot is held for its next stage.
 
-    The default covers a commit, the planning of a step, and both locality waits of a task.
+    The default covers a commit, the planning of a step, and the locality wait of a task.
     """
     preempt_after_s: float = 0.0
     """How long a task waits before preempting a user above their fair share; 0 means never."""
 
     # Placement
-    locality_wait_s: float = 1.0
-    """How long a task waits for a worker at a node that has its data."""
-    host_wait_s: float = 1.0
-    """How long after `locality_wait_s` a task waits for a worker on a host that has its data."""
+    locality_wait_s: float = 2.0
+    """How long a task waits for a worker on a host that has its data."""
     node_hosts: dict[str, str] = {}
     """The host of each store node. Workers' reports only cover the nodes that have a worker."""
+    node_domains: dict[str, tuple[str, str]] = {}
+    """The zone and the host of each store node, as cluster.ini names them."""
 
     # Reservations
     reservation_wait_s: float = 60.0

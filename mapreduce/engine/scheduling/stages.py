@@ -269,10 +269,11 @@ class ScheduledSubjob:
         written, read = (sum(checksum_of(t.result) for t in stage.tasks) for stage in self.stages)
         if written == read:
             return []
-        # A reduce that began after the last map had ended was given the winners' pieces.
-        ended = max((task.winner.ended for task in self.maps.tasks if task.winner), default=0)
+        # A reduce that began once the last map had ended was given the winners' pieces. An earlier
+        # leader's attempts have the step 0, and nothing is known about their order.
+        ended = max([1, *(task.winner.ended for task in self.maps.tasks if task.winner)])
         tasks = self.reduces.tasks
-        return [task for task in tasks if task.winner and task.winner.began <= ended] or tasks
+        return [task for task in tasks if task.winner and task.winner.began < ended] or tasks
 
     def stage(self, kind: str) -> Stage:
         return self.maps if kind == "map" else self.reduces

@@ -3,7 +3,7 @@
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -165,6 +165,17 @@ class WorkerStatus(msgspec.Struct, frozen=True):
     """Why the worker is unfit to run tasks, and so is `draining`. The master fills it in."""
 
 
+class Geography(NamedTuple):
+    """Where the store's nodes and the task slots are."""
+
+    hosts: Mapping[str, str]
+    """The host in the address of each node."""
+    domains: Mapping[str, tuple[str, str]]
+    """`Policy.node_domains`. Nodes that have joined since the master started may be missing."""
+    slots: Counter[str]
+    """The number of task slots on each of the `hosts`."""
+
+
 class Scoreboard(msgspec.Struct, frozen=True):
     """Every worker known to the leading master. A worker with `strikes` strikes is lost."""
 
@@ -240,6 +251,12 @@ class StatusViews:
     def workers(self) -> list[WorkerStatus]:
         """Return the status of the live workers, sorted by name."""
         return self._worker_statuses(self._workers)
+
+    def geography(self) -> Geography:
+        slots = Counter[str]()
+        for worker in self._workers:
+            slots[worker.host] += 0 if worker.draining else worker.slots
+        return Geography(self._workers.hosts, self.policy.node_domains, slots)
 
     def scoreboard(self) -> Scoreboard:
         """Return the status of all known workers, including lost and stopped workers."""

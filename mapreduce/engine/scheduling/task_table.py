@@ -86,8 +86,7 @@ class Task:
     """The task's sequence number in `PendingTasks`, or 0 if it is not queued."""
     waiting_since: float = 0.0
     hosts: tuple[str, ...] = ()
-    """The hosts that store the task's data. Any worker there may run it after `host_from`."""
-    host_from: float = 0.0
+    """The hosts that store the task's data."""
 
     @property
     def may_decline_workers(self) -> bool:

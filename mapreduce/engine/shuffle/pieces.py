@@ -7,6 +7,8 @@ import msgspec
 
 MEMORY_BYTES = 256 << 20
 """The default limit of the memory that one task uses for pairs."""
+PIECE_COPIES = 2
+"""The number of copies of a piece. Two survive the loss of a host, and a map can run again."""
 PIECE_TTL_S = 7 * 24 * 3600.0
 """The time after which pieces expire if their job has not deleted them.
 

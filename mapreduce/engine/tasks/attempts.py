@@ -19,6 +19,7 @@ from mapreduce.columns.sightings import Sighting
 from mapreduce.data import outputs
 from mapreduce.data.locations import anchored
 from mapreduce.data.once import counting_second_passes
+from mapreduce.data.outputs.home import Home
 from mapreduce.engine.plan import notes
 from mapreduce.engine.plan.reject_limit import RejectLimit
 from mapreduce.engine.plan.specs import (
@@ -29,6 +30,7 @@ from mapreduce.engine.plan.specs import (
     TaskResult,
     TaskSpec,
 )
+from mapreduce.engine.runs import home_nodes
 from mapreduce.engine.shuffle.columns import ReducedGroups, Results
 from mapreduce.engine.shuffle.partitioning import Partitioning
 from mapreduce.engine.shuffle.pieces import Piece, checksum_of
@@ -79,11 +81,22 @@ def open_attempt(
             files = "local"
             paths = (stack.enter_context(unused),) * 2
         store = environment.store
-        run = subjob.run
-        of_run = {"update": subjob.update, "writer": subjob.writer}
-        folder = named = outputs.open_output(files, paths[0], store, run, **of_run)
+        home = Home(lambda: home_nodes.near(store, subjob.sites))
+
+        def opened(path: str) -> outputs.Output:
+            return outputs.open_output(
+                files,
+                path,
+                store,
+                subjob.run,
+                update=subjob.update,
+                writer=subjob.writer,
+                home=home,
+            )
+
+        folder = named = opened(paths[0])
         if subjob.spec.outputs and paths[1] != paths[0]:
-            named = outputs.open_output(files, paths[1], store, run, **of_run)
+            named = opened(paths[1])
         with AttemptOutput(
             subjob, task_spec.attempt, folder, named, environment.scratch, task_spec.share_name
         ) as output:

@@ -6,7 +6,8 @@ calls.
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 
 import msgspec
 
@@ -16,10 +17,26 @@ from mapreduce.engine.plan import store_keys
 from mapreduce.engine.scheduling.events import AttemptId
 from mapreduce.engine.shuffle.blocks import is_intact
 from mapreduce.engine.shuffle.piece_reader import windows
-from mapreduce.engine.shuffle.pieces import PIECE_TTL_S, BlockId, Fetch, Piece
+from mapreduce.engine.shuffle.pieces import PIECE_COPIES, PIECE_TTL_S, BlockId, Fetch, Piece
+from mapreduce.engine.tasks import piece_copies
 from mapreduce.errors import PieceLost
 
 _SINK_BYTES = 4 << 20
+
+
+class PiecesUnreachable(PieceLost):
+    """The holders of some pieces don't answer. The pieces are lost only if that doesn't end."""
+
+    def __init__(
+        self, pieces: Sequence[Piece], holders: Callable[[Piece], frozenset[str]], cause: Exception
+    ) -> None:
+        super().__init__(pieces[0].map_index, f"its nodes don't answer ({cause})")
+        self._map_indexes.update(piece.map_index for piece in pieces)
+        self._holders = holders
+        self._silent = set(map(holders, pieces))
+
+    def affects(self, piece: Piece) -> bool:
+        return not piece.attached and self._holders(piece) in self._silent
 
 
 class PieceSink:
@@ -81,7 +98,7 @@ class PieceSink:
     def flush(self) -> None:
         """Store the buffered blocks, without waiting for fsync: lost pieces can be made again."""
         if self._waiting and self._store is not None:
-            self._store.multi_put(self._waiting, ttl_s=self._ttl_s, ephemeral=True)
+            piece_copies.put(self._store, self._waiting, self._ttl_s)
         self.stored_bytes += self._waiting_bytes
         self._waiting = {}
         self._waiting_bytes = 0
@@ -90,9 +107,10 @@ class PieceSink:
 def make_fetch(store: Store, job: str) -> Fetch:
     """Return a function that reads shuffle blocks from the store.
 
-    It reads from one replica first. Missing and corrupt blocks are retried with a quorum, and
+    It reads from one holder first. Missing and corrupt blocks are retried with a quorum, and
     then with all replicas. A block that is corrupt everywhere is returned as it is, or as
-    None if the store itself detects the corruption.
+    None if the store itself detects the corruption. Raises `PiecesUnreachable` if the holders of a
+    block don't answer.
     """
 
     def fetch(wanted: Sequence[BlockId]) -> list[bytes | None]:
@@ -102,23 +120,55 @@ def make_fetch(store: Store, job: str) -> Fetch:
             for key, (piece, index) in zip(keys, wanted)
             if piece.attached
         }
-        blocks = _read_blocks(store, [key for key in keys if key not in attached], 1) | attached
-        for read in (_read_blocks, _read_from_all_replicas):
-            if bad := [key for key, data in blocks.items() if data is None or not is_intact(data)]:
-                blocks.update(read(store, bad))
+        asked = [key for key in keys if key not in attached]
+        try:
+            blocks = _read_once(store, asked) | attached
+            for read in (_read_blocks, _read_from_all_replicas):
+                asked = [key for key, data in blocks.items() if not (data and is_intact(data))]
+                blocks.update(read(store, asked) if asked else {})
+        except DynamoError as error:
+            pieces = {key: piece for key, (piece, _) in zip(keys, wanted)}
+            if silent := [pieces[key] for key in _unanswered(error, asked)]:
+                raise PiecesUnreachable(silent, partial(_holders, store, job), error) from error
+            raise
         return [blocks.get(key) for key in keys]
 
     return fetch
 
 
+def _holders(store: Store, job: str, piece: Piece) -> frozenset[str]:
+    return frozenset(store.locate(store_keys.block_key(job, piece, 0))[:PIECE_COPIES])
+
+
+def _unanswered(error: DynamoError, keys: Iterable[str]) -> list[str]:
+    """Return the keys whose get has failed because their replicas don't answer."""
+    failed = piece_copies.failures(error, keys)
+    return [key for key, cause in failed.items() if piece_copies.silent_nodes(cause)]
+
+
+def _read_once(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
+    """Read each block from one of its holders, or from another owner if they don't answer."""
+    n = piece_copies.count(store, keys)
+    try:
+        return _read_blocks(store, keys, n=n, r=1)
+    except DynamoError as error:
+        if not (n and _unanswered(error, keys)):
+            raise
+        blocks = _read_blocks(store, keys, r=1)
+        # Usually the other owners have no copy, which does not show that the block is lost.
+        if not all(map(blocks.get, _unanswered(error, keys))):
+            raise
+        return blocks
+
+
 def _read_blocks(
-    store: Store, keys: Sequence[str], r: int | None = None
+    store: Store, keys: Sequence[str], n: int | None = None, r: int | None = None
 ) -> dict[str, bytes | None]:
     """Read blocks by key, omitting those the store reports as corrupt. Other errors are raised."""
     try:
-        readings = store.multi_get(keys, r=r)
-    except BatchFailed as error:
-        if not all(map(is_corruption, error.failed.values())):
+        readings = store.multi_get(keys, n=n, r=r)
+    except DynamoError as error:
+        if not all(map(is_corruption, piece_copies.failures(error, keys).values())):
             raise
         readings = _readings_in(error)
     return {key: reading.value for key, reading in readings.items()}
@@ -135,8 +185,9 @@ def is_corruption(error: DynamoError) -> bool:
     return isinstance(error, CorruptData)
 
 
-def _readings_in(error: BatchFailed) -> dict[str, Reading]:
-    return {key: result for key, result in error.done.items() if isinstance(result, Reading)}
+def _readings_in(error: DynamoError) -> dict[str, Reading]:
+    done = error.done if isinstance(error, BatchFailed) else {}
+    return {key: result for key, result in done.items() if isinstance(result, Reading)}
 
 
 def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, bytes | None]:
@@ -147,7 +198,7 @@ def _read_from_all_replicas(store: Store, keys: Sequence[str]) -> dict[str, byte
     try:
         readings = store.multi_get(keys, r=len(store.locate(keys[0])) or 1)
     except DynamoError as error:
-        readings = _readings_in(error) if isinstance(error, BatchFailed) else {}
+        readings = _readings_in(error)
     return {
         key: data for key, reading in readings.items() for data in reading.values if is_intact(data)
     }
@@ -161,6 +212,10 @@ def reporting_all_losses(pieces: Iterable[Piece], fetch: Fetch) -> Iterator[None
     """
     try:
         yield
+    except PiecesUnreachable as error:
+        # Reading the other pieces would wait for the same nodes again and again.
+        error._map_indexes.update(piece.map_index for piece in pieces if error.affects(piece))
+        raise
     except PieceLost as error:
         lost = error._map_indexes
         with contextlib.suppress(DynamoError):  # unreachable pieces are not lost

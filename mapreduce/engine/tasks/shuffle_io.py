@@ -12,6 +12,7 @@ from mapreduce.api import Context, Pair, Step
 from mapreduce.columns.known_types import ColumnTypes, KnownTypes
 from mapreduce.data.columnar.stream import TableStream, has_kernels
 from mapreduce.engine.plan.specs import ReduceTask
+from mapreduce.engine.runs.salts import salts_of_task
 from mapreduce.engine.shuffle import blocks, contract
 from mapreduce.engine.shuffle.columns import Results
 from mapreduce.engine.shuffle.combining import CombineAll, Combiner, Fold
@@ -45,7 +46,9 @@ def store_map_output(
     store = task.environment.pieces if task.selection.keeps_output else None
     are_kept = task.environment.keeps_pieces
     ttl_s = KEPT_PIECE_TTL_S if are_kept else PIECE_TTL_S
-    sink = PieceSink(store, attempt, ttl_s, task.subjob.salts)
+    subjob = task.subjob
+    salts = salts_of_task(task.environment.pieces, subjob.name, subjob.salts, subjob.sites)
+    sink = PieceSink(store, attempt, ttl_s, salts)
     writer = PieceWriter(attempt.task.index, attempt.number, sink.put)
     combine = _make_combiner(combiner, task.context)
     collector = _make_collector(task, pairs, writer, partitioning, combiner, combine)

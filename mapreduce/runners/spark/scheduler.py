@@ -3,6 +3,7 @@
 import contextlib
 import re
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from typing import TYPE_CHECKING, Any
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from dynamo.system.threads import ThreadPool
 from mapreduce.engine.scheduling import events
 from mapreduce.engine.scheduling.events import JobState
-from mapreduce.engine.scheduling.status import JobStatus, TaskStatus
+from mapreduce.engine.scheduling.status import Geography, JobStatus, TaskStatus
 from mapreduce.features.outcomes import FullResult
 from mapreduce.runners.spark.rejects import RejectWatch
 from mapreduce.runners.spark.stages import SparkStages
@@ -115,6 +116,9 @@ class SparkScheduler:
 
     def forget(self, job: str) -> None:
         del self._jobs[job]
+
+    def geography(self) -> Geography:
+        return Geography({}, {}, Counter())
 
     def status(self, job: str) -> JobStatus:
         return self._jobs[job].stages.status(self._jobs[job].ended)

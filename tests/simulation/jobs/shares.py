@@ -105,7 +105,7 @@ class Shares:
         per attempt.
         """
         policy = self._world.policy
-        waited_s = max(waited_s, policy.locality_wait_s + policy.host_wait_s)
+        waited_s = max(waited_s, policy.locality_wait_s)
         for name, job in () if self._world.plan.has_requests else self._jobs.items():
             has_task = self._untried[name, "map" if self._maps_left[name] else "reduce"]
             has_room = not job.max_running or self._of_run[run_of(name)] < job.max_running

@@ -16,7 +16,7 @@ from mapreduce.engine.scheduling.events import (
     AttemptId,
     AttemptReturned,
     AttemptSucceeded,
-    TaskId,
+    OutageKind,
 )
 from tests.simulation.jobs.messages import (
     Assignment,
@@ -274,7 +274,10 @@ class Worker:
                 running.input.read(unread, self.world.store)
             except PiecesMissing as error:
                 self.world.counted["pieces missing"] += 1
-                self._fail(running, str(error), error.maps)
+                # The nodes of every second map's pieces don't answer, instead of lacking them.
+                outage = OutageKind.UNAVAILABLE if error.maps[0].index % 2 else None
+                attempt = running.assignment.attempt
+                self._end(AttemptFailed(attempt, self.name, str(error), error.maps, outage=outage))
                 return False
         return True
 
@@ -312,8 +315,8 @@ class Worker:
         else:
             self._end(AttemptSucceeded(attempt, self.name, result))
 
-    def _fail(self, running: Running, error: str, lost: tuple[TaskId, ...] = ()) -> None:
-        self._end(AttemptFailed(running.assignment.attempt, self.name, error, lost))
+    def _fail(self, running: Running, error: str) -> None:
+        self._end(AttemptFailed(running.assignment.attempt, self.name, error))
 
     def _end(self, event: AttemptOutcome) -> None:
         del self.running[event.attempt]

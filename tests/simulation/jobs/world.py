@@ -109,6 +109,7 @@ class World:
         self.policy = Policy(
             max_losses=plan.max_losses,
             full_store_wait_s=6.0,
+            pieces_wait_s=2.0,
             reservation_wait_s=2.0,
             backup_after_s=1.0,
             preempt_after_s=plan.preempt_after_s,

@@ -1,8 +1,7 @@
 """Deterministic seeding of `random` and `numpy.random` for tasks.
 
 Each task gets different numbers, but all its attempts get the same numbers in every runner.
-This matters because a map may rerun after some reducers have read its first output, and the
-new output must match.
+So results can be repeated, and reducers need not start again if a map runs twice.
 
 Each task computes its seed from the job file's name, the job's parameters, the step's number and
 the name of the step's mapper. The seed also includes something that differs between tasks. For a

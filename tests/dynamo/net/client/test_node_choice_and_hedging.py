@@ -58,6 +58,7 @@ class Nodes:
             r=2,
             links=self.links,
             favourites=["n1", "n2", "n3"],
+            near=frozenset(),
             application_until=0.0,
             addresses=[],
         )
@@ -368,3 +369,25 @@ def test_coalescing_keeps_application_and_bulk_traffic_separate():
     operations = [Operation("get", KEY, get, 10.0, traffic=kind) for get, kind in zip(gets, kinds)]
     batches = coalesce(operations, RING, 3, lambda: 0)
     assert [(one.traffic, len(one.members)) for one in batches] == [(k, 100) for k in kinds[:2]]
+
+
+def test_bulk_work_uses_an_owner_on_its_host_even_after_a_slow_reply(nodes):
+    nodes.refresh.near = frozenset(["n3"])
+    nodes.router._hedged.on_arriving("n3", 1.0, nodes.now)
+    nodes.links["n3"].unanswered = 50
+    nodes.get(traffic=Traffic.BULK)
+    nodes.put(bytes(MIB), traffic=Traffic.BULK)
+    nodes.get()
+    assert nodes.asked == ["n3", "n3", "n1"]
+    nodes.links["n3"].up = False
+    nodes.get(traffic=Traffic.BULK)
+    assert nodes.asked[-1] == "n1"
+
+
+def test_bulk_work_is_hedged_on_another_host_only_if_its_own_node_hangs(nodes):
+    nodes.refresh.near = frozenset(["n3"])
+    nodes.get(traffic=Traffic.BULK)
+    nodes.wait(hedged_requests.NEAR_WAIT_S - 0.1)
+    assert nodes.asked == ["n3"]
+    nodes.wait(0.2)
+    assert nodes.asked == ["n3", "n1"]

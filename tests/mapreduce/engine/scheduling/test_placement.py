@@ -30,8 +30,8 @@ class TestPlacement:
         s = with_workers("w1", "w2")
         first = s.handle(JobStarted("job", (("n2",), ("n2",)), ()), 0.0)
         assert runs(first) == [("w2", map_attempt(0))]
-        assert s.handle(Tick(), 0.9) == []
-        assert s.handle(Tick(), 1.0) == [RunAttempt("w1", map_attempt(1), Locality.REMOTE)]
+        assert s.handle(Tick(), 1.9) == []
+        assert s.handle(Tick(), 2.0) == [RunAttempt("w1", map_attempt(1), Locality.REMOTE)]
 
     def test_task_uses_data_local_worker_that_frees_up_during_locality_wait(self):
         s = with_workers("w1", "w2")
@@ -61,13 +61,12 @@ class TestPlacement:
         s = with_workers("w1", slots=3)
         assert len(runs(s.handle(started(10), 0.0))) == 3
 
-    def test_task_waits_for_node_locality_then_for_host_locality(self):
-        policy = Policy(locality_wait_s=1.0, host_wait_s=1.5)
-        s = with_workers("w1@h1", "w2@h1", "w3@h2", policy=policy)
-        beside_w1 = JobStarted("job", (("n1",),) * 3, ())
-        assert runs(s.handle(beside_w1, 0.0)) == [("w1", map_attempt(0))]
-        assert s.handle(Tick(), 0.9) == []
-        assert s.handle(Tick(), 1.0) == [RunAttempt("w2", map_attempt(1), Locality.HOST)]
+    def test_task_takes_any_worker_on_the_host_of_its_data_at_once(self):
+        s = with_workers("w2@h1", "w1@h1", "w3@h2", policy=Policy(locality_wait_s=2.5))
+        assert s.handle(JobStarted("job", (("n1",),) * 3, ()), 0.0) == [
+            RunAttempt("w1", map_attempt(0), Locality.NODE),
+            RunAttempt("w2", map_attempt(1), Locality.HOST),
+        ]
         assert s.handle(Tick(), 2.4) == []
         assert s.handle(Tick(), 2.5) == [RunAttempt("w3", map_attempt(2), Locality.REMOTE)]
 

@@ -1,6 +1,7 @@
 """Tests of the scheduler's rules, which send it events and check the resulting actions."""
 
 import msgspec
+import pytest
 
 from mapreduce.engine.scheduling.events import (
     AttemptFailed,
@@ -20,6 +21,7 @@ from mapreduce.engine.scheduling.events import (
     JobState,
     KillAttempt,
     Locality,
+    OutageKind,
     OutputLost,
     ProcessPaused,
     RunAttempt,
@@ -277,6 +279,33 @@ class TestLostMapOutput:
         ]
         assert s.map_results("job") == ["m0", "again"]
         assert s.status("job").state is JobState.RUNNING
+
+    @pytest.mark.parametrize(("again", "repeated"), [(4, []), (6, [("w1", reduce_attempt(1, 2))])])
+    def test_finished_reduce_runs_again_only_if_a_map_has_changed_its_output(self, again, repeated):
+        """The results are checksums. Each reduce reads half of each map's output."""
+        s = with_workers("w1", slots=2, policy=NO_TIMEOUTS)
+        s.handle(JobStarted("job", ((), ()), ((), ()), slow_start=1.0, checksum_of=int), 0.0)
+        s.handle(AttemptSucceeded(map_attempt(0), "w1", 20), 1.0)
+        s.handle(AttemptSucceeded(map_attempt(1), "w1", 4), 1.0)
+        s.handle(AttemptSucceeded(reduce_attempt(1), "w1", 12), 2.0)
+        s.handle(self.lost(reduce_attempt(0)), 2.0)
+        s.handle(AttemptSucceeded(map_attempt(1, 2), "w1", again), 3.0)
+        actions = s.handle(AttemptSucceeded(reduce_attempt(0, 2), "w1", 10 + again // 2), 4.0)
+        assert runs(actions) == repeated
+        for _, attempt in repeated:
+            actions = s.handle(AttemptSucceeded(attempt, "w1", 10 + again // 2), 5.0)
+        assert actions[-1] == CommitJob("job")
+
+    def test_map_runs_again_only_after_its_pieces_were_unreachable_for_a_while(self):
+        s = self.at_reduce()
+        s.policy = Policy(pieces_wait_s=5.0, worker_timeout_s=100.0)
+        gone = (map_attempt(1).task,)
+        for number, now in (1, 2.0), (2, 6.0), (3, 20.0):
+            s.handle(Tick(), now)
+            assert s.status("job").map.done == 2
+            attempt = reduce_attempt(0, number)
+            s.handle(AttemptFailed(attempt, "w1", "", gone, outage=OutageKind.UNAVAILABLE), now)
+        assert s.status("job").map.done == 1
 
     def test_stale_loss_report_does_not_rerun_an_already_repeated_map(self):
         s = self.at_reduce()
