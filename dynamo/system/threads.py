@@ -1,6 +1,7 @@
 """The project's thread pool, which also works after the main thread has ended, and after a fork."""
 
 import os
+import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent import futures
@@ -26,6 +27,7 @@ class ThreadPool(Executor):
 
     Python's pools refuse work once the main thread has ended, although other threads and `atexit`
     handlers still run. And a pool that a forked child has inherited has no threads.
+    A pool of one thread still runs one call at a time, in the order of submission.
 
     Leaving the `with` block waits for the running calls, and cancels those that have not started.
 
@@ -35,7 +37,10 @@ class ThreadPool(Executor):
     """
 
     def __init__(self, size: int, name: str) -> None:
-        self._pool = STANDARD_POOL(size, thread_name_prefix=name) if STANDARD_POOL else None
+        self._local = threading.local()
+        enter = partial(setattr, self._local, "is_in_pool", True)
+        self._pool = STANDARD_POOL(size, name, initializer=enter) if STANDARD_POOL else None
+        self._is_shut_down = False
         self._size = size
         self._pid = os.getpid()
 
@@ -51,13 +56,21 @@ class ThreadPool(Executor):
         *args: Parameters.args,
         **kwargs: Parameters.kwargs,
     ) -> Future[Result]:
-        if self._pool and not self.is_inherited:
+        pool = None if self.is_inherited else self._pool
+        if pool:
             try:
-                return self._pool.submit(function, *args, **kwargs)
+                return pool.submit(function, *args, **kwargs)
             except RuntimeError as error:
                 # After "can't start new thread", the call is queued and would run twice.
-                if "after interpreter shutdown" not in str(error):
+                if "cannot schedule new futures" not in str(error):
                     raise
+        # Python's message doesn't tell whether `shutdown` was called or the main thread has ended.
+        if self._is_shut_down:
+            raise RuntimeError("cannot schedule new futures after shutdown")
+        # Larger pools promise no order, and their other calls may be waiting for the caller.
+        if pool and self._size == 1 and not hasattr(self._local, "is_in_pool"):
+            pool.shutdown(wait=True)
+            self._pool = None
         return call_here(partial(function, *args, **kwargs))
 
     def lazy_map(
@@ -86,8 +99,9 @@ class ThreadPool(Executor):
         deque(self.lazy_map(function, items), maxlen=0)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        if self._pool and not self.is_inherited:
-            self._pool.shutdown(wait, cancel_futures=cancel_futures)
+        self._is_shut_down = True
+        if (pool := self._pool) and not self.is_inherited:
+            pool.shutdown(wait, cancel_futures=cancel_futures)
 
     def __exit__(self, *error: object) -> None:
         self.shutdown(cancel_futures=True)
