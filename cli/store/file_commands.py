@@ -14,6 +14,7 @@ from typing import Any
 import click
 from click.core import ParameterSource
 
+from dynamo import files
 from dynamo.cli.common_options import hide_s3_option, json_option
 from dynamo.cli.options import config_option, open_store
 from dynamo.cli.store.file_counter import FileCounter, counting
@@ -23,7 +24,7 @@ from dynamo.errors import DynamoError, FileMissing, IsAFolder
 from dynamo.file_system.core import DynamoFileSystem
 from dynamo.file_system.selection import Pair, Selector
 from dynamo.files import listing, paths
-from dynamo.files.catalog import parts, trash
+from dynamo.files.catalog import calls, parts, trash
 from dynamo.store import Store
 
 
@@ -42,6 +43,32 @@ class _Files(DynamoFileSystem):
 
     def _plan(self, selector: Selector, source: Any, target: Any) -> list[Pair]:
         return super()._plan(replace(selector, keeps_names=True), source, target)
+
+    def _check_moved(self, pairs: Sequence[Pair], source: Any) -> None:
+        """Also raise if moving a folder that a pattern matches would replace a file.
+
+        The target folder itself may exist, so that an interrupted move can be repeated.
+        """
+        super()._check_moved(pairs, source)
+        matches = self.matches(source)
+        sources = {
+            pair.target: pair.source
+            for pair in pairs
+            if not pair.is_folder and not matches.keys().isdisjoint(paths.parents(pair.source))
+        }
+        for target, reading in calls.read_all(self.store, sources):
+            # An interrupted move can leave the same file at both paths.
+            if files.newest(target, reading) != files.stat(self.store, sources[target]):
+                raise FileExistsError(
+                    f"{target!r} exists already: remove it, or name the folder that contains "
+                    f"{sources[target]!r} without a pattern and with a trailing slash"
+                )
+
+    def matches(self, source: Any) -> dict[str, str]:
+        """Return the fsspec type of each path that the patterns among the sources match."""
+        selector = Selector(self, recursive=False, maxdepth=None)
+        patterns = list(filter(selector.pattern, selector.paths(source)))
+        return selector.select(patterns) if patterns else {}
 
     def _warn(self, text: str) -> None:
         click.echo(f"warning: {text}", err=True)
@@ -79,6 +106,14 @@ def _completing_arguments(fs: _Files, sources: Sequence[str], target: str) -> li
     return [f"{source}/", target]
 
 
+def _refuse_folder(fs: _Files, source: str) -> None:
+    """Raise if the source of a `cp` without -r is a folder, or matches only folders."""
+    if fs.isdir(source):
+        raise IsAFolder(f"{source!r} is a folder: copy it with `dynamo cp -r`")
+    if set(fs.matches(source).values()) == {"directory"}:
+        raise IsAFolder(f"{source!r} matches only folders: copy them with `dynamo cp -r`")
+
+
 @contextmanager
 def _resumable(verb: str, words: Sequence[str], hint: str = "") -> Iterator[FileCounter]:
     """Count files. If the block stops after it has begun to write, name the command `words`."""
@@ -106,7 +141,7 @@ def mv(sources: tuple[str, ...], target: str, recursive: bool, config: ClusterCo
 
     SOURCE becomes TARGET, or goes into it if TARGET is a folder or ends with /. If SOURCE ends with
     /, the folder's contents are moved. The matches of a quoted pattern go into TARGET. Files at the
-    target are replaced; `dynamo undelete` restores them.
+    target are replaced, except by a folder that a pattern matches; `dynamo undelete` restores them.
 
     \b
     Examples:
@@ -145,8 +180,8 @@ def cp(
     source, to = _arguments(sources, target)
     with open_store(config) as store:
         fs = _FilesWithoutS3(store) if hide_s3 else _Files(store)
-        for folder in () if recursive else filter(fs.isdir, sources):
-            raise IsAFolder(f"{folder!r} is a folder: copy it with `dynamo cp -r`")
+        for name in () if recursive else sources:
+            _refuse_folder(fs, name)
         flags = ["-r"] * recursive + ["--hide-s3"] * hide_s3
         words = ["cp", *flags, *_completing_arguments(fs, sources, target)]
         with _resumable("copied", words) as counter:

@@ -377,9 +377,9 @@ class DynamoFileSystem(FileTree):
             _refuse_folders(selected)
         with self._whole_outputs(selector, source, selected) as pairs:
             pairs += self._plan(selector, source, path2)
-            folders = {pair.source: pair.target for pair in pairs if pair.is_folder}
-            self._check_moved(folders, source)
+            self._check_moved(pairs, source)
             links = moves.moves_of(self.store, _sources_by_target(pairs))
+        folders = {pair.source: pair.target for pair in pairs if pair.is_folder}
         self._copy_made_folders(pairs)
         callback.set_size(len(links))
         try:
@@ -413,14 +413,13 @@ class DynamoFileSystem(FileTree):
         yield planned
         before.check_unchanged(self.store, outputs_of(set(_source_files(planned)) - named))
 
-    def _check_moved(self, folders: dict[str, str], source: Any) -> None:
+    def _check_moved(self, pairs: Sequence[Pair], source: Any) -> None:
         """Raise if a folder would be moved into itself or onto an existing path.
 
-        `folders` maps sources to targets. A source with a trailing slash may be merged into an
-        existing folder.
+        A source with a trailing slash may be merged into an existing folder.
         """
         is_whole = isinstance(source, str) and not source.endswith("/")
-        for folder, target in folders.items():
+        for folder, target, _ in (pair for pair in pairs if pair.is_folder):
             if paths.is_below(target, folder):
                 raise RequestError(
                     f"{folder!r} can't be moved into itself, to {target!r}: name a target outside"

@@ -104,11 +104,9 @@ class Selector:
         to = target_fs._strip_protocol(target)
         is_list = not isinstance(source, str)
         if is_list or self.pattern(path := self.fs._strip_protocol(source)):
-            types = self._copied(self.select(source))
             if self.keeps_names and not is_list:
-                literal = (folder for folder in parents(path) if not self.pattern(folder))
-                yield from self._renamed(types, max(literal, key=len, default="/"), to)
-            elif types:
+                yield from self._named_matches(path, to)
+            elif types := self._copied(self.select(source)):
                 targets = other_paths(list(types), to, exists=len(types) == 1, flatten=is_list)
                 for name, copy in zip(types, targets):
                     yield Pair(name, copy or "/", types[name] == "directory")
@@ -129,8 +127,15 @@ class Selector:
         for path, to in zip(sources, targets):
             if path in files:
                 yield Pair(path, to, is_folder=False)
+            elif self.keeps_names and self.pattern(path):
+                yield from self._named_matches(path, posixpath.dirname(to))
             else:
                 yield from self._renamed(self._tree(path, self.maxdepth), path, to)
+
+    def _named_matches(self, pattern: str, to: str) -> Iterator[Pair]:
+        """Yield the pairs that put a pattern's matches into the folder `to`, for `keeps_names`."""
+        literal = (folder for folder in parents(pattern) if not self.pattern(folder))
+        return self._renamed(self.select(pattern), max(literal, key=len, default="/"), to)
 
     def _renamed(self, types: dict[str, str], old: str, new: str) -> Iterator[Pair]:
         for name, kind in self._copied(types).items():

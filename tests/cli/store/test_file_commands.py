@@ -40,6 +40,9 @@ def tree(store):
         ("mv /d/s*/ /e", {"/d/a": A, "/e/sub/b": B, "/c": C}),
         ("mv /d/*/b /e", {"/d/a": A, "/e/sub/b": B, "/c": C}),
         ("mv /d/* /", {"/a": A, "/sub/b": B, "/c": C}),
+        ("mv /d/s* /[c] /e", {"/d/a": A, "/e/sub/b": B, "/e/c": C}),
+        ("cp -r /d/*/b /c /e/", TREE | {"/e/sub/b": B, "/e/c": C}),
+        ("cp /d/* /e", TREE | {"/e/a": A}),
         ("cp /d/? /e", TREE | {"/e/a": A}),
         ("cp -r /[d] /e", TREE | {"/e/d/a": A, "/e/d/sub/b": B}),
         ("cp /d/a /e/", TREE | {"/e/a": A}),
@@ -88,6 +91,7 @@ def test_invalid_file_command_changes_nothing(dynamo, store, command, complaint)
         ("cp -r /[d] /e", "/e/d"),
         ("mv /d /e", "/e"),
         ("mv /d /e/", "/e/d"),
+        ("mv /[d] /e/", "/e/d"),
     ],
 )
 def test_interrupted_copy_or_move_prints_the_command_that_completes_it(
@@ -105,6 +109,29 @@ def test_interrupted_copy_or_move_prints_the_command_that_completes_it(
     done(dynamo(*shlex.split(completion)))
     kept = TREE if command.startswith("cp") else {"/c": C}
     assert contents(store) == kept | {f"{copy}/a": A, f"{copy}/sub/b": B}
+
+
+@pytest.mark.parametrize("sources", ["/d/s*", "/d/s*/", "/d/*", "/d/**", "/c /d/s*"])
+def test_folder_that_a_pattern_moves_replaces_no_file(dynamo, store, sources):
+    write_many(store, {"/e/sub/b": b"kept"})
+    failed(dynamo("mv", *sources.split(), "/e/"), 2, "'/e/sub/b' exists already")
+    assert contents(store) == TREE | {"/e/sub/b": b"kept"}
+
+
+def test_move_with_a_pattern_continues_if_a_file_is_at_both_paths(dynamo, store):
+    moves.link(store, moves.moves_of(store, {"/e/d/a": "/d/a"}))
+    done(dynamo("mv", "/[d]", "/e/"))
+    assert contents(store) == {"/e/d/a": A, "/e/d/sub/b": B, "/c": C}
+
+
+def test_file_that_a_pattern_moves_replaces_its_target(dynamo, store):
+    write_many(store, {"/e/c": b"old"})
+    done(dynamo("mv", "/[c]", "/e/"))
+    assert contents(store) == {"/d/a": A, "/d/sub/b": B, "/e/c": C}
+
+
+def test_cp_advises_recursion_if_a_pattern_matches_only_folders(dynamo):
+    failed(dynamo("cp", "/d/s*", "/e"), 2, "`dynamo cp -r`")
 
 
 def test_du_adds_up_each_entry_of_a_folder(dynamo):
