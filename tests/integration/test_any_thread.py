@@ -166,7 +166,9 @@ def test_dropped_file_is_published_by_the_thread_that_drops_it(mode, data, compr
     assert fs.cat_file("/a", compression=compression) == b"data"
 
 
-def test_collection_of_cycles_does_not_wait_for_a_file():
+@pytest.mark.parametrize("in_main_thread", [False, True])
+@pytest.mark.parametrize("is_old", [False, True])
+def test_collection_of_cycles_does_not_wait_for_a_file(in_main_thread, is_old):
     fs = in_memory()
     lock = threading.Lock()
     published = threading.Event()
@@ -175,13 +177,44 @@ def test_collection_of_cycles_does_not_wait_for_a_file():
     def collect_while_locked():
         with lock:
             cycle = [fs.open("/a", "wb")]
+            if is_old:
+                gc.collect(1)  # moves the file to the oldest generation
+                cycle = [cycle]
             cycle.append(cycle)
             del cycle
-            gc.collect()
+            gc.collect(1 if is_old else 2)
+
+    if in_main_thread:
+        collect_while_locked()
+    else:
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(collect_while_locked).result()
+    assert published.wait(DEADLINE_S)
+
+
+def test_dropped_file_is_published_at_once_while_another_thread_collects():
+    fs = in_memory()
+    publishers = []
+    fs.invalidate_cache = lambda: publishers.append(threading.current_thread())
+    collecting, dropped = threading.Event(), threading.Event()
+
+    class SlowCycle:
+        def __del__(self):
+            collecting.set()
+            dropped.wait(DEADLINE_S)
+
+    def collect():
+        cycle = SlowCycle()
+        cycle.itself = cycle
+        del cycle
+        gc.collect(1)
 
     with ThreadPoolExecutor(1) as thread:
-        thread.submit(collect_while_locked).result()
-    assert published.wait(DEADLINE_S)
+        thread.submit(collect)
+        assert collecting.wait(DEADLINE_S)
+        fs.open("/a", "wb").write(b"data")
+        dropped.set()
+    assert publishers == [threading.current_thread()]
 
 
 @pytest.mark.slow
