@@ -6,7 +6,8 @@ Going back from the latest deletion, files belong to the same state until we rea
 was deleted before one of them was created, or before an enclosing folder was deleted.
 
 A moved file keeps its time, so it may seem to have survived a recursive delete of its new folder.
-The delete's checksum shows whether the file was really there.
+The delete's checksum shows whether the file was really there. Deletes of single files have no
+checksum, so a file that was moved in between them seems to have been there all along.
 
 Existing files change only if `replace` is true. Restored files then overwrite the files at their
 paths. In a job's output, the parts of other runs are also deleted, because `_SUCCESS` promises that
@@ -137,7 +138,10 @@ def _stays(path: str, versions: Versions, present: Mapping[str, Manifest]) -> It
 
 
 def _after_recursive_deletes(stays: list[_Stay]) -> list[_Stay]:
-    """Let deleted files begin after each earlier delete of their folder that did not find them."""
+    """Correct the start times of deleted files that were moved into a previously deleted folder.
+
+    If a recursive delete did not find a file, the file arrived after that delete.
+    """
     deletes: dict[tuple[float, str, int], list[_Stay]] = defaultdict(list)
     inside: dict[str, list[int]] = defaultdict(list)
     for index, stay in enumerate(stays):
@@ -147,13 +151,13 @@ def _after_recursive_deletes(stays: list[_Stay]) -> list[_Stay]:
             if stay.folder:
                 deletes[stay.ended_at, stay.folder, stay.kept[1].folder_checksum].append(stay)
     stays = stays.copy()
-    for (at, folder, found), removed in sorted(deletes.items(), reverse=True):
+    for (at, folder, checksum), removed in sorted(deletes.items(), reverse=True):
         candidates = ((index, stays[index]) for index in inside[folder])
         survivors = {i: stay for i, stay in candidates if stay.began_at < at < stay.ended_at}
         # An interrupted delete has found the survivors too.
-        if not survivors or _checksum([*removed, *survivors.values()]) == found:
+        if not survivors or _checksum([*removed, *survivors.values()]) == checksum:
             continue
-        is_complete = _checksum(removed) == found
+        is_complete = _checksum(removed) == checksum
         for index, stay in survivors.items():
             earliest = at if is_complete else stay.began_at_earliest
             stays[index] = stay._replace(began_at=at, began_at_earliest=earliest)

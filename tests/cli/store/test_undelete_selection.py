@@ -186,6 +186,14 @@ def test_undelete_separates_a_folder_from_the_one_moved_to_its_place(
     assert contents(store) == (OLD if version else NEW)
 
 
+def test_undelete_takes_a_file_moved_in_between_single_deletes_for_an_old_one(dynamo, store):
+    """The store guide describes this limit: a move leaves no record of its time."""
+    write_many(store, {"/site/old": b"old", "/next/new": b"new"})
+    for command in "delete /site/old", "mv /next /site", "delete /site/new", "undelete /site":
+        done(dynamo(*command.split()))
+    assert contents(store) == {"/site/old": b"old", "/site/new": b"new"}
+
+
 def test_undelete_restores_all_files_of_an_interrupted_and_repeated_delete(
     dynamo, store, site, monkeypatch
 ):
