@@ -124,8 +124,9 @@ def _holder_of(folder: Folder, name: str) -> Holder | None:
 
     Decoding is retried once, because on some file systems the file is incomplete during renewal.
     """
-    for wait_s in (0.0, REREAD_S):
-        time.sleep(wait_s)
+    for is_retry in False, True:
+        if is_retry:
+            time.sleep(REREAD_S)
         try:
             return msgspec.json.decode(folder.read(name), type=Holder)
         except FileNotFoundError:

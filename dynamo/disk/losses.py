@@ -23,7 +23,7 @@ log = logging.getLogger("dynamo.disk")
 
 MARKER = Marker("RECORDS-LOST")
 GAP = Marker("TWO-LOGS")
-"""Keeps the finding of `may_have_gap` until the saved hash trees are invalidated."""
+"""Records that `may_have_gap` was true. It is deleted once the saved hash trees are invalidated."""
 _BEING_CREATED = b"MANIFEST-000001\n"
 """The contents of CURRENT in a new database. Both engines change it after creating the log."""
 

@@ -1,9 +1,9 @@
 """The paths of a store as a tree of files and folders.
 
-In the store, a folder exists only while it contains files. But programs create a folder and then
-list it, or move files into it. So each process remembers the folders that it has created. But
-once it has stored a file in such a folder, the store decides whether the folder exists, because
-another process may delete it.
+In the store, a folder exists only while it contains files. Programs expect to list a new, empty
+folder or to move files into it, so each process remembers the folders that it has created. Once the
+process has stored a file in such a folder, the store decides whether the folder exists, because
+another process may delete the folder.
 """
 
 import errno

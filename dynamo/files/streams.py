@@ -200,9 +200,9 @@ class FileWriter(io.BufferedIOBase):
         self._autocommit = autocommit
         self._published = published
         self._upload = files.Writer(store, keep_small=autocommit)
-        # Keep the upload reachable until this file is collected. The cycle collector clears weak
-        # references before it calls `__del__`, which would end the upload's threads and lease.
-        weakref.finalize(self, id, self._upload).atexit = False
+        # The cycle collector clears weak references before it calls `__del__`, which would end the
+        # upload's threads and lease.
+        _keep_reachable(self._upload, owner=self)
         self._size_bytes = 0
         self._is_pending = False
         """True for a complete upload, until it is published or discarded."""
@@ -298,6 +298,11 @@ class FileWriter(io.BufferedIOBase):
     def __del__(self) -> None:
         if self._is_open:
             finalize(self, self._end, self._leaving_error())
+
+
+def _keep_reachable(target: object, owner: object) -> None:
+    """Hold a global reference to `target` until `owner` is collected."""
+    weakref.finalize(owner, [target].clear).atexit = False
 
 
 _writers: "weakref.WeakSet[FileWriter]" = weakref.WeakSet()
